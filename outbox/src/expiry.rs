@@ -28,6 +28,19 @@ impl Expires {
         Self { after, deletes }
     }
 
+    /// Reads what stands behind the `+` of the header's value; `None` for a message that does not expire any more.
+    pub(crate) fn read(value: &str) -> Result<Option<Self>, Unreadable> {
+        let after = value.split_once('+').map_or(value, |(_, after)| after);
+        if after == "never" {
+            return Ok(None);
+        }
+        let (after, deletes) = match after.strip_suffix(DELETE) {
+            Some(after) => (after, true),
+            None => (after, false),
+        };
+        Ok(Some(Self::new(seconds(after)?, deletes)))
+    }
+
     /// The header's value for a message that is due then.
     pub(crate) fn header(self, due: Due) -> String {
         let from = match due {
@@ -63,21 +76,14 @@ impl Expiry {
         created_at: DbTime,
         due_at: DbTime,
     ) -> Result<Option<Self>, Unreadable> {
-        let (from, after) = value.split_once('+').unwrap_or(("0", value));
+        let from = value.split_once('+').map_or("0", |(from, _)| from);
         let first_due = match from.strip_prefix('@') {
             Some(time) => DbTime::default().plus(seconds(time)?).max(created_at),
             None => created_at.plus(seconds(from)?),
         };
-        if after == "never" {
-            return Ok(None);
-        }
-        let (after, deletes) = match after.strip_suffix(DELETE) {
-            Some(after) => (after, true),
-            None => (after, false),
-        };
-        Ok(Some(Self {
+        Ok(Expires::read(value)?.map(|expires| Self {
             due_at: first_due.min(due_at),
-            expires: Expires::new(seconds(after)?, deletes),
+            expires,
         }))
     }
 

@@ -110,8 +110,8 @@ pub use self::{
         subscribers::Subscriber,
     },
     publish::{
-        Enlist, EnlistBlocking, Enlisted, EnlistedBlocking, Publication, Publish, Publishing, Sqlx,
-        blocking,
+        Enlist, EnlistBlocking, Enlisted, EnlistedBlocking, Publication, Publish, Publishing,
+        Replacement, Sqlx, blocking,
     },
     relay::{
         Counts, Died, Failing, HasState, Health, NeedsState, Relay, RelayBuilder, RelayHandle,

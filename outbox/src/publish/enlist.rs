@@ -101,15 +101,7 @@ impl<'t> Enlisted<'t> {
 #[diagnostic::do_not_recommend]
 impl Enlist for Enlisted<'_> {
     fn enlist(&mut self) -> Result<Enlisted<'_>, Error> {
-        Ok(Enlisted(match &mut self.0 {
-            #[cfg(feature = "mysql")]
-            On::Mysql(connection) => On::Mysql(connection),
-            #[cfg(feature = "postgres")]
-            On::Postgres(connection) => On::Postgres(connection),
-            #[cfg(feature = "sqlite")]
-            On::Sqlite(connection) => On::Sqlite(connection),
-            On::Driver(foreign) => On::Driver(foreign.reborrow()),
-        }))
+        Ok(Enlisted(self.0.reborrow()))
     }
 }
 

@@ -13,6 +13,7 @@ use uuid::Uuid;
 use super::{
     finite,
     json::{self, Noticed},
+    replace::REPLACES,
 };
 use crate::{
     Error, Invalid, Message,
@@ -52,6 +53,7 @@ pub(crate) struct Addressed {
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) due: Due,
     pub(crate) expires_in: Option<Duration>,
+    pub(crate) replaces: bool,
 }
 
 impl Envelope {
@@ -80,6 +82,16 @@ impl Envelope {
         if let Some(expires) = expires::<M>(&addressed, is_read_here)? {
             let value = expires.header(addressed.due);
             addressed.headers.insert(EXPIRES.to_owned(), value);
+        }
+        if addressed.headers.contains_key(REPLACES) {
+            return Err(Error::config(format!(
+                "the header `{REPLACES}` is outbox's own; write `.replace(tx)`"
+            )));
+        }
+        if addressed.replaces {
+            addressed
+                .headers
+                .insert(REPLACES.to_owned(), "0".to_owned());
         }
         let key = addressed.key.or_else(|| M::key(message).map(Into::into));
         for (what, key) in [("key", &key), ("dedup key", &addressed.dedup_key)] {

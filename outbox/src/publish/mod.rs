@@ -11,6 +11,7 @@ mod envelope;
 mod finite;
 mod json;
 mod publication;
+mod replace;
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
@@ -20,10 +21,12 @@ pub use self::{
     blocking::{EnlistBlocking, EnlistedBlocking, blocking},
     enlist::{Enlist, Enlisted, Sqlx},
     publication::Publication,
+    replace::Replacement,
 };
 pub(crate) use self::{
     enlist::EnlistedDatabase,
     envelope::{Contents, check_delay, check_json},
+    replace::REPLACES,
 };
 use crate::{
     Error, Outbox, Published,

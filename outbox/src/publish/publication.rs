@@ -21,8 +21,8 @@ use crate::{
 #[must_use = "a publication does nothing until it is published"]
 pub struct Publication<'m> {
     message: &'m dyn Seal,
-    addressed: Addressed,
-    outbox: Outbox,
+    pub(super) addressed: Addressed,
+    pub(super) outbox: Outbox,
 }
 
 /// A message with its type erased.
@@ -72,6 +72,7 @@ impl<'m> Publication<'m> {
             headers: BTreeMap::new(),
             due: Due::In(Duration::ZERO),
             expires_in: None,
+            replaces: false,
         };
         Self {
             message,

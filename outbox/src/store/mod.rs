@@ -74,7 +74,10 @@ use tokio::sync::watch;
 pub(crate) use self::schedules::{LastTicks, NextTick, Ticked};
 pub(crate) use self::{
     amend::{Amended, Amendment, Target, amend},
-    by_text::{Handled, advance, is_free, keep_result, receive, settle},
+    by_text::{
+        Handled, Predecessor, advance, free_dedup_key, is_free, keep_result, predecessor, receive,
+        replace, settle,
+    },
     claim::{Claim, Claimed, Claims, Probe, Reclaimed, Route, Watermark},
     dead_letters::{
         Action, Chunk, ChunkResult, Corrected, Cursor, DeadLetterBox, Filter, Page, PayloadType,

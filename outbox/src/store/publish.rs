@@ -26,6 +26,20 @@ pub(crate) enum On<'t> {
     Driver(Foreign<'t>),
 }
 
+impl On<'_> {
+    pub(crate) fn reborrow(&mut self) -> On<'_> {
+        match self {
+            #[cfg(feature = "mysql")]
+            Self::Mysql(connection) => On::Mysql(connection),
+            #[cfg(feature = "postgres")]
+            Self::Postgres(connection) => On::Postgres(connection),
+            #[cfg(feature = "sqlite")]
+            Self::Sqlite(connection) => On::Sqlite(connection),
+            Self::Driver(foreign) => On::Driver(foreign.reborrow()),
+        }
+    }
+}
+
 /// A checked, serialized message: what the INSERT takes.
 #[derive(Debug)]
 pub(crate) struct Envelope {

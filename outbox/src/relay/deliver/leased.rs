@@ -15,6 +15,7 @@ use crate::{
     lease::Lease,
     lifecycle::Reclaim,
     meter,
+    publish::REPLACES,
     relay::{
         Run, Served,
         counts::add,
@@ -181,6 +182,7 @@ impl<S: 'static> Leased<S> {
             .map_err(|_| "headers are not a JSON object of strings")?;
         let mut headers = headers.unwrap_or_default();
         expiry::take(&mut headers, row)?;
+        headers.remove(REPLACES);
         Ok(headers)
     }
 

@@ -7,6 +7,7 @@ mod amend;
 mod inbox;
 mod pauses;
 mod publish;
+mod replace;
 #[cfg(feature = "schedule")]
 mod schedules;
 mod settle;
@@ -22,7 +23,9 @@ use uuid::Uuid;
 #[cfg(feature = "schedule")]
 pub(crate) use self::schedules::{last_ticks, tick};
 #[cfg(feature = "postgres")]
-pub(crate) use self::subscribers::{copy_of, drop_repeated, move_to, subscribers_of};
+pub(crate) use self::subscribers::{
+    copy_of, drop_repeated, end_replacing, move_to, subscribers_of,
+};
 #[cfg(any(feature = "mysql", feature = "sqlite"))]
 pub(crate) use self::subscribers::{hand_out, hand_out_in_order};
 #[cfg(feature = "testing")]
@@ -31,6 +34,7 @@ pub(super) use self::{amend::amend, publish::insert};
 pub(crate) use self::{
     inbox::{Handled, advance, is_free, keep_result, receive},
     pauses::{change_pauses, wait},
+    replace::{Predecessor, free_dedup_key, predecessor, replace},
     settle::settle,
     subscribers::{change_subscribers, published_as},
 };
@@ -125,6 +129,7 @@ macro_rules! statements {
 
 statements!(
     insert, existing, find_by_id, find_by_dedup_key, cancel, reschedule, settle, settle_and_keep,
+    predecessor, replace, free_dedup_key, end_replacing,
     receive, received, keep_result, advance, is_free, subscribers, pause, lock_pause, change_pause, end_pause, end_pauses, wait,
     subscribe, unsubscribe, copy, drop_repeated, move_to, drop_waiting, published_as, #[cfg(feature = "testing")] waiting,
     #[cfg(feature = "schedule")] last_ticks, #[cfg(feature = "schedule")] first_ticks, #[cfg(feature = "schedule")] tick;
@@ -138,6 +143,8 @@ impl Statements {
         }
         self.insert = self.insert.waking(settings);
         self.reschedule = self.reschedule.waking(settings);
+        // A relay may have passed over the row while it was locked.
+        self.replace = self.replace.waking(settings);
         self.copy = self.copy.waking(settings);
         self.move_to = self.move_to.waking(settings);
         self

@@ -48,10 +48,10 @@ struct Inserts<'a, 't> {
 }
 
 /// Below this no server's `max_allowed_packet` is worth a question.
-const SMALL: usize = 64 * 1024;
+pub(super) const SMALL: usize = 64 * 1024;
 
 /// What a statement has beside the texts of its rows.
-const OVERHEAD: usize = 4 * 1024;
+pub(super) const OVERHEAD: usize = 4 * 1024;
 
 impl Inserts<'_, '_> {
     /// How many bytes a server of MySQL's kind takes in one packet. What is larger it does not refuse: it ends the connection.

@@ -33,6 +33,7 @@ pub(crate) async fn hand_out(
     if messages.is_empty() {
         return Ok(Some(0));
     }
+    end_replacing(outbox, on, messages).await?;
     let copies = messages.iter().flat_map(|(id, _)| {
         let place = |name: &String| place(from, name);
         others
@@ -70,6 +71,21 @@ pub(crate) async fn hand_out_in_order(
         messages += handed_out.unwrap_or_default();
     }
     Ok(messages)
+}
+
+/// Takes the dedup keys from those of these messages that `replace` has published. A subscriber that still has an earlier message
+/// of the key would otherwise not get the newer one.
+pub(crate) async fn end_replacing(
+    outbox: &Prepared,
+    on: &mut On<'_>,
+    messages: &[(Uuid, bool)],
+) -> Result<(), sqlx::Error> {
+    let keyed = messages.iter().filter(|(_, has_dedup_key)| *has_dedup_key);
+    let ids: Vec<_> = keyed.map(|(id, _)| on.id(*id)).collect();
+    if !ids.is_empty() {
+        ask(on, &outbox.by_text().end_replacing, &json!(ids)).await?;
+    }
+    Ok(())
 }
 
 /// Of these messages, deletes those whose dedup key a subscriber still has.

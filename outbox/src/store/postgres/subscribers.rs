@@ -11,7 +11,8 @@ use super::{
         DbTime, Entry, HandOut, HandOutInOrder, HandsOut, On, Prepared, Subscribed, Subscribing,
         Subscriptions,
         by_text::{
-            change_subscribers, copy_of, drop_repeated, move_to, published_as, subscribers_of,
+            change_subscribers, copy_of, drop_repeated, end_replacing, move_to, published_as,
+            subscribers_of,
         },
         row::Columns as _,
         sql::block,
@@ -103,6 +104,7 @@ async fn give(
     };
     let (mut places, mut ids, mut copies) = (Vec::new(), Vec::new(), Vec::new());
     for (from, messages) in messages {
+        end_replacing(outbox, &mut On::Postgres(&mut *tx), messages).await?;
         for name in others {
             places.extend(messages.iter().map(|_| place(from, name)));
             ids.extend(messages.iter().map(|(id, _)| *id));

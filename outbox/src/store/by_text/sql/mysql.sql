@@ -93,6 +93,42 @@ SET o.available_at = IFNULL((UTC_TIMESTAMP(6) + INTERVAL asked.delay MICROSECOND
                 COLLATE utf8mb4_bin, o.headers)
 WHERE o.state = 'pending';
 
+-- name: predecessor
+-- Binds `[topic, dedup_key]`, and locks the row. `[id, 1 if it was never tried, headers, due, now]`, the times in microseconds
+-- since its publish.
+SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)),
+    IF(o.state = 'pending' AND o.attempts = 0 AND o.unsettled = 0 AND o.redrives = 0 AND o.settled_at IS NULL, 1, 0),
+    CAST(o.headers AS CHAR), TIMESTAMPDIFF(MICROSECOND, o.created_at, o.available_at),
+    TIMESTAMPDIFF(MICROSECOND, o.created_at, UTC_TIMESTAMP(6))) AS CHAR) AS answer
+FROM JSON_TABLE(?, '$' COLUMNS (topic VARCHAR(255) PATH '$[0]',
+    dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
+    ON o.topic = CONVERT(CONVERT(asked.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
+    AND o.dedup_key = CAST(asked.dedup_key AS BINARY)
+/*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
+
+-- name: replace
+-- Binds `[id, version, key, payload, headers]`.
+UPDATE JSON_TABLE(?, '$' COLUMNS (m_id CHAR(32) PATH '$[0]', m_version INT PATH '$[1]',
+    m_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', m_payload LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[3]',
+    m_headers LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[4]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.m_id)
+SET o.version = asked.m_version, o.`key` = asked.m_key, o.payload = asked.m_payload, o.headers = asked.m_headers
+WHERE o.state = 'pending' AND o.attempts = 0 AND o.redrives = 0 AND o.settled_at IS NULL;
+
+-- name: free_dedup_key
+-- Binds `[id]`.
+UPDATE JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+SET o.dedup_key = NULL;
+
+-- name: end_replacing
+-- Binds `[id, ...]`.
+UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+SET o.dedup_key = NULL
+WHERE INSTR(o.headers, '"outbox-replaces":') > 0;
+
 -- name: waiting
 -- Binds `[topic, version]`.
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.`key`, CAST(o.payload AS CHAR), CAST(o.headers AS CHAR),

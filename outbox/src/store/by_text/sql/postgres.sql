@@ -57,6 +57,37 @@ FROM (SELECT (row->>0)::uuid AS id, COALESCE(clock_timestamp() + (row->>1)::bigi
 WHERE o.id = due.id AND o.state = 'pending'
 RETURNING o.id::text AS answer;
 
+-- name: predecessor
+-- Binds `[topic, dedup_key]`, and locks the row. `[id, 1 if it was never tried, headers, due, now]`, the times in microseconds
+-- since its publish.
+SELECT json_build_array(id,
+    (state = 'pending' AND attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL)::int, headers::text,
+    (extract(epoch FROM available_at - created_at) * 1000000)::bigint,
+    (extract(epoch FROM clock_timestamp() - created_at) * 1000000)::bigint)::text AS answer
+FROM "public"."outbox"
+WHERE topic = ($1::text::json->>0) COLLATE "C" AND dedup_key = ($1::text::json->>1) COLLATE "C"
+FOR UPDATE;
+
+-- name: replace
+-- Binds `[id, version, key, payload, headers]`.
+UPDATE "public"."outbox"
+SET version = ($1::text::json->>1)::int, key = $1::text::json->>2, payload = ($1::text::json->>3)::json,
+    headers = ($1::text::json->>4)::json
+WHERE id = ($1::text::json->>0)::uuid AND state = 'pending' AND attempts = 0 AND redrives = 0 AND settled_at IS NULL
+RETURNING id::text AS answer;
+
+-- name: free_dedup_key
+-- Binds `[id]`.
+UPDATE "public"."outbox" SET dedup_key = NULL WHERE id = ($1::text::json->>0)::uuid
+RETURNING id::text AS answer;
+
+-- name: end_replacing
+-- Binds `[id, ...]`.
+UPDATE "public"."outbox" AS o SET dedup_key = NULL
+WHERE o.id = ANY(ARRAY(SELECT value::uuid FROM json_array_elements_text($1::text::json)))
+    AND strpos(o.headers::text, '"outbox-replaces":') > 0
+RETURNING o.id::text AS answer;
+
 -- name: waiting
 -- Binds `[topic, version]`.
 SELECT json_build_array(o.id, o.key, o.payload::text, o.headers::text, o.dedup_key,

@@ -56,6 +56,32 @@ SET available_at = ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) 
 WHERE id = ?1->>0 AND state = 'pending'
 RETURNING id AS answer;
 
+-- name: predecessor
+-- Binds `[topic, dedup_key]`; the INSERT before it has taken the file's write lock. `[id, 1 if it was never tried, headers, due,
+-- now]`, the times in microseconds since its publish.
+SELECT json_array(id, state = 'pending' AND attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL, headers,
+    (available_at - created_at) * 1000,
+    (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - created_at) * 1000) AS answer
+FROM "main"."outbox" INDEXED BY "outbox_dedup" WHERE topic = ?1->>0 AND dedup_key = ?1->>1;
+
+-- name: replace
+-- Binds `[id, version, key, payload, headers]`.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+SET version = ?1->>1, key = ?1->>2, payload = ?1->>3, headers = ?1->>4
+WHERE id = ?1->>0 AND state = 'pending' AND attempts = 0 AND redrives = 0 AND settled_at IS NULL
+RETURNING id AS answer;
+
+-- name: free_dedup_key
+-- Binds `[id]`.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET dedup_key = NULL WHERE id = ?1->>0
+RETURNING id AS answer;
+
+-- name: end_replacing
+-- Binds `[id, ...]`.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET dedup_key = NULL
+WHERE id IN (SELECT value FROM json_each(?1)) AND instr(headers, '"outbox-replaces":') > 0
+RETURNING id AS answer;
+
 -- name: waiting
 -- Binds `[topic, version]`. A row gets a greater rowid than all that are there: the order of publishing.
 SELECT json_array(id, key, payload, headers, dedup_key, (available_at - created_at) * 1000) AS answer

@@ -79,13 +79,14 @@ SET o.token = NULL, o.state = 'dead', o.unsettled = 0, o.leased_until = NULL, o.
 WHERE o.token = UNHEX(lease.token) AND o.state = 'processing';
 
 -- name: postpone
--- Its claim has counted an attempt.
+-- Its claim has counted an attempt. Only `settled_at` still tells a replacement that the message was tried.
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', token CHAR(32) PATH '$[1]',
     text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', delay BIGINT PATH '$[3]',
     attempts INT PATH '$[4]', unsettled INT PATH '$[5]')) AS lease
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(lease.id)
 SET o.token = NULL, o.state = 'pending', o.attempts = IF(o.attempts > 0, o.attempts - 1, 0), o.unsettled = 0,
+    o.settled_at = UTC_TIMESTAMP(6),
     o.leased_until = NULL, o.available_at = UTC_TIMESTAMP(6) + INTERVAL lease.delay MICROSECOND
 WHERE o.token = UNHEX(lease.token) AND o.state = 'processing';
 

@@ -97,9 +97,10 @@ WHERE o.id = ANY(ARRAY[settled.id]) AND o.token = settled.token AND o.state = 'p
 RETURNING o.id;
 
 -- name: postpone
--- Its claim has counted an attempt.
+-- Its claim has counted an attempt. Only `settled_at` still tells a replacement that the message was tried.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', attempts = GREATEST(o.attempts - 1, 0), unsettled = 0, token = NULL, leased_until = NULL,
+    settled_at = statement_timestamp(),
     available_at = statement_timestamp() + settled.delay * interval '1 microsecond'
 FROM unnest($1::uuid[], $2::uuid[], $3::bigint[]) AS settled (id, token, delay)
 WHERE o.id = ANY(ARRAY[settled.id]) AND o.token = settled.token AND o.state = 'processing'

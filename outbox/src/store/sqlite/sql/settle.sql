@@ -47,9 +47,10 @@ WHERE id IN (SELECT key FROM json_each(?1)) AND token = ?2 AND state = 'processi
 RETURNING id;
 
 -- name: postpone
--- Binds the delays by id. Its claim has counted an attempt.
+-- Binds the delays by id. Its claim has counted an attempt. Only `settled_at` still tells a replacement that the message was tried.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET token = NULL, state = 'pending', attempts = max(attempts - 1, 0), unsettled = 0, leased_until = NULL,
+    settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER),
     available_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
         + json_extract(?1, '$."' || id || '"')
 WHERE id IN (SELECT key FROM json_each(?1)) AND token = ?2 AND state = 'processing'

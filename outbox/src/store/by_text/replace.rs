@@ -1,0 +1,91 @@
+//! The statements of a replacement, in the publisher's transaction.
+
+use std::time::Duration;
+
+use serde_json::json;
+use uuid::Uuid;
+
+use super::{
+    super::{Dialect, Envelope, On, Prepared},
+    publish::{OVERHEAD, SMALL},
+    read, unreadable,
+};
+use crate::{Error, error::Kind};
+
+const REPLACING: &str = "replacing a message";
+
+/// The message that has the dedup key of a new one.
+#[derive(Debug)]
+pub(crate) struct Predecessor {
+    pub(crate) id: Uuid,
+    /// No handler and no broker can have seen it.
+    pub(crate) is_untried: bool,
+    pub(crate) headers: Option<String>,
+    /// From its publish to its due time.
+    pub(crate) delay: Duration,
+    /// From its due time to now; zero if it is not due yet.
+    pub(crate) overdue: Duration,
+}
+
+/// Finds the message that has the envelope's dedup key, and locks it until the transaction ends.
+pub(crate) async fn predecessor(
+    outbox: &Prepared,
+    on: &mut On<'_>,
+    envelope: &Envelope,
+) -> Result<Option<Predecessor>, Error> {
+    let sql = outbox.by_text().predecessor.of(on.dialect());
+    let asked = json!([envelope.topic, envelope.dedup_key]).to_string();
+    let Some(row) = on.ask(REPLACING, sql, &asked).await?.pop() else {
+        return Ok(None);
+    };
+    let (id, untried, headers, due, now): (_, u8, _, i64, i64) = read(&row)?;
+    let duration = |micros: i64| Duration::from_micros(micros.max(0).unsigned_abs());
+    Ok(Some(Predecessor {
+        id,
+        is_untried: untried == 1,
+        headers,
+        delay: duration(due),
+        overdue: duration(now.saturating_sub(due)),
+    }))
+}
+
+/// Gives a locked message the version, key, payload and headers of the envelope.
+pub(crate) async fn replace(
+    outbox: &Prepared,
+    on: &mut On<'_>,
+    id: Uuid,
+    new: &Envelope,
+) -> Result<(), Error> {
+    let (statements, dialect) = (outbox.by_text(), on.dialect());
+    let asked = json!([on.id(id), new.version, new.key, new.payload, new.headers]).to_string();
+    if dialect == Dialect::Mysql && asked.len() >= SMALL {
+        // The server would end the connection.
+        let limit = on.ask(REPLACING, &statements.packet, "").await?.pop();
+        let limit = read(&limit.ok_or_else(unreadable)?)?;
+        let (topic, bytes) = (new.topic, asked.len());
+        if bytes + OVERHEAD > limit {
+            return Err(Error::new(Kind::TooLargeForServer {
+                topic,
+                bytes,
+                limit,
+            }));
+        }
+    }
+    let changed = on.ask(REPLACING, statements.replace.of(dialect), &asked);
+    // MySQL returns no rows, and none of its triggers can skip one.
+    match changed.await?.is_empty() && dialect != Dialect::Mysql {
+        true => Err(Error::new(Kind::Skipped)),
+        false => Ok(()),
+    }
+}
+
+/// Takes the dedup key from a locked message, and leaves the rest of it as it is.
+pub(crate) async fn free_dedup_key(
+    outbox: &Prepared,
+    on: &mut On<'_>,
+    id: Uuid,
+) -> Result<(), Error> {
+    let sql = outbox.by_text().free_dedup_key.of(on.dialect());
+    let asked = json!([on.id(id)]).to_string();
+    on.ask(REPLACING, sql, &asked).await.map(drop)
+}
