@@ -122,6 +122,9 @@ use proc_macro::TokenStream;
 /// is a string, an integer, a `Uuid`, a `Cow<str>`, or an `Option` of these. `#[outbox(key = path)]` is for
 /// other types: `fn(&Field) -> impl Into<String>`. In an enum every variant has a key, or none has.
 ///
+/// `#[outbox(tenant)]` on a field of the same types, or `#[outbox(tenant = path)]`, says whose the message is. Relays take turns
+/// among tenants, so that a flood of one does not hold up the others. An ordered message has no tenant.
+///
 /// # Versions
 ///
 /// ```

@@ -46,6 +46,10 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     #[doc(hidden)]
     const SUBSCRIBERS: bool = false;
 
+    /// A field is its tenant: `#[outbox(tenant)]`.
+    #[doc(hidden)]
+    const HAS_TENANT: bool = false;
+
     /// The earlier versions that this build still reads.
     #[doc(hidden)]
     const EARLIER: Option<&'static Lineage> = None;
@@ -66,6 +70,12 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     /// assert_eq!(OrderPlaced::key(&OrderPlaced { customer: 7 }).as_deref(), Some("7"));
     /// ```
     fn key(this: &Self) -> Option<Cow<'_, str>>;
+
+    /// Its tenant, by a name that no other trait of the type has.
+    #[doc(hidden)]
+    fn outbox_tenant(_this: &Self) -> Option<Cow<'_, str>> {
+        None
+    }
 
     /// Checks the message against its rules.
     ///

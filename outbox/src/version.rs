@@ -11,6 +11,7 @@ pub struct Lineage {
     pub(crate) version: u32,
     /// The message's path; see [`Message::PATH`].
     pub(crate) path: &'static str,
+    has_tenant: bool,
     earlier: Option<&'static Lineage>,
 }
 
@@ -21,6 +22,7 @@ impl Lineage {
         Self {
             version: M::VERSION,
             path: M::PATH,
+            has_tenant: M::HAS_TENANT,
             earlier: M::EARLIER,
         }
     }
@@ -30,6 +32,7 @@ impl Lineage {
         Self {
             version: 1,
             path: "",
+            has_tenant: false,
             earlier: None,
         }
     }
@@ -39,6 +42,7 @@ impl Lineage {
         Self {
             version,
             path: topic,
+            has_tenant: false,
             earlier: None,
         }
     }
@@ -50,6 +54,11 @@ impl Lineage {
             at = earlier;
         }
         at.version
+    }
+
+    /// Whether one of the versions has a tenant.
+    pub(crate) fn has_tenants(&self) -> bool {
+        self.has_tenant || self.earlier.is_some_and(Self::has_tenants)
     }
 
     /// The message of this version, by its path.

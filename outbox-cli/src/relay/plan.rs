@@ -23,6 +23,8 @@ pub(crate) struct Forward<'c, T> {
     pub(crate) is_named: bool,
     /// Its messages were published in the order of their keys.
     pub(crate) is_ordered: bool,
+    /// Some were published with a tenant.
+    pub(crate) has_tenants: bool,
 }
 
 /// A topic that a line takes by its beginning, though another relay delivers it.
@@ -59,14 +61,15 @@ pub(crate) fn plan<'c, T>(patterns: &'c Patterns<T>, name: &str, stats: &Stats) 
     let found = stats
         .routes
         .iter()
-        .map(|route| (&*route.topic, route.version, route.ordered));
+        .map(|route| (&*route.topic, route.version, route.ordered, route.tenants));
     // Who publishes by plain SQL and says no version writes the first.
-    let named = patterns.topics().map(|topic| (topic, 1, false));
+    let named = patterns.topics().map(|topic| (topic, 1, false, false));
     let mut plan = Plan {
         forwards: BTreeMap::<_, Forward<'c, T>>::new(),
         taken: Vec::new(),
     };
-    for (topic, version, is_ordered) in named.chain(found).filter(|(_, version, _)| *version > 0) {
+    let routes = named.chain(found).filter(|(_, version, ..)| *version > 0);
+    for (topic, version, is_ordered, has_tenants) in routes {
         let (line, is_named) = match patterns.of(topic) {
             Found::Exact(line) => (line, true),
             Found::Prefix(pattern, line) => {
@@ -89,8 +92,10 @@ pub(crate) fn plan<'c, T>(patterns: &'c Patterns<T>, name: &str, stats: &Stats) 
             line,
             is_named,
             is_ordered: false,
+            has_tenants: false,
         });
         forward.is_ordered |= is_ordered;
+        forward.has_tenants |= has_tenants;
         forward.versions.insert(version);
     }
     // One may be there in several versions.

@@ -42,6 +42,7 @@ struct Served {
     versions: BTreeSet<u32>,
     /// One message of a key at a time, because the file says so, or because they were published in order.
     is_ordered: bool,
+    has_tenants: bool,
 }
 
 pub(crate) struct Server<'c> {
@@ -153,6 +154,7 @@ impl<'c> Server<'c> {
             let served = topics.entry(topic.clone()).or_default();
             served.versions.extend(&forward.versions);
             served.is_ordered |= forward.is_ordered || forward.line.is_ordered;
+            served.has_tenants |= forward.has_tenants;
         }
         if topics.is_empty() || before == Some(&topics) {
             return Ok(());
@@ -163,6 +165,7 @@ impl<'c> Server<'c> {
                 let Served {
                     versions,
                     is_ordered,
+                    ..
                 } = served;
                 tracing::info!(topic, ?versions, in_order = is_ordered, "forwarding");
             }
@@ -197,6 +200,9 @@ impl<'c> Server<'c> {
             .outbox(&database.outbox)
             .name(&self.config.name)
             .error_text(self.status.hider());
+        for (topic, _) in topics.iter().filter(|(_, served)| served.has_tenants) {
+            builder = builder.tenants(topic);
+        }
         match (&settings.listener, &database.pool) {
             (Some(url), _) => builder = builder.listener(url.as_str()),
             // A pooler hands on no notification.

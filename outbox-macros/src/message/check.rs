@@ -1,12 +1,12 @@
-//! Checks an item under `#[outbox::message]`: its fields, its key, its version and its validation
-//! rules.
+//! Checks an item under `#[outbox::message]`: its fields, its version and its validation rules.
 
 use proc_macro2::Ident;
-use syn::{Attribute, ExprPath, Generics, Member, Path, Type, Visibility, spanned::Spanned as _};
+use syn::{Attribute, ExprPath, Generics, Path, Type, Visibility, spanned::Spanned as _};
 
 use super::{
     expires::Expires,
-    parse::{Field, From, Garde, Order, Parsed, Shape, Variant, Version},
+    key::{Key, check_order},
+    parse::{Field, From, Garde, Order, Parsed, Shape, Version},
     schema::Schema,
 };
 use crate::{errors::Errors, krate::Krate, topic_arg::Topic};
@@ -31,24 +31,9 @@ pub(super) struct Message {
     pub(super) garde: Option<Path>,
     pub(super) validate: Option<ExprPath>,
     pub(super) key: Key,
+    pub(super) tenant: Key,
     pub(super) deprecated: bool,
     pub(super) allows: Vec<Attribute>,
-}
-
-/// How the key is found.
-pub(super) enum Key {
-    None,
-    /// The field of a struct.
-    Field(Box<KeyField>),
-    /// The field of each variant.
-    Variants(Vec<(Ident, KeyField)>),
-}
-
-/// A field that is the key.
-pub(super) struct KeyField {
-    pub(super) member: Member,
-    pub(super) ty: Type,
-    pub(super) with: Option<ExprPath>,
 }
 
 /// Checks the item; `None` if serde's derives fail on it, because then not even a stub compiles.
@@ -74,14 +59,9 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
     } = parsed;
     refuse_generics(&generics, errors);
     let unreadable = serde && refuse_borrows(&shape, errors);
-    let key = match shape {
-        Shape::Struct(fields) => {
-            key_field(fields, errors).map_or(Key::None, |field| Key::Field(Box::new(field)))
-        }
-        Shape::Enum(variants) => key_of_enum(variants, errors),
-    };
+    let [key, tenant] = ["key", "tenant"].map(|name| Key::of(&shape, name, errors));
     if let Some(order) = &order {
-        check_order(order, &key, errors);
+        check_order(order, &key, &tenant, errors);
     }
     let garde = rules(garde, errors);
     let (version, from) = lineage(version, errors);
@@ -111,37 +91,11 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
         garde,
         validate,
         key,
+        tenant,
         deprecated,
         allows,
     };
     (!unreadable).then_some(message)
-}
-
-/// The order is that of a key, which each message needs.
-fn check_order(order: &Order, key: &Key, errors: &mut Errors) {
-    let fields: Vec<&KeyField> = match key {
-        Key::None => {
-            errors.at(
-                &order.at,
-                "an ordered message needs a key, by which its order is kept; mark a field with `#[outbox(key)]`",
-            );
-            return;
-        }
-        Key::Field(field) => vec![field],
-        Key::Variants(fields) => fields.iter().map(|(_, field)| field).collect(),
-    };
-    for field in fields.into_iter().filter(|field| field.with.is_none()) {
-        if let Type::Path(path) = &field.ty
-            && let Some(last) = path.path.segments.last()
-            && last.ident == "Option"
-        {
-            errors.at(
-                &field.ty,
-                "the key of an ordered message can't be missing; make the field no `Option`, or make a key by \
-                 `#[outbox(key = path::to_fn)]`",
-            );
-        }
-    }
 }
 
 fn refuse_generics(generics: &Generics, errors: &mut Errors) {
@@ -190,53 +144,6 @@ fn refuse_borrows(shape: &Shape, errors: &mut Errors) -> bool {
         }
     }
     borrows
-}
-
-/// The one field that is the key.
-fn key_field(fields: Vec<Field>, errors: &mut Errors) -> Option<KeyField> {
-    let mut found = None;
-    for Field {
-        member, ty, keys, ..
-    } in fields
-    {
-        for key in keys {
-            if found.is_some() {
-                errors.at(&key.at, "a message has one key; remove this one, or make it of both fields by `key = path::to_fn`");
-            } else {
-                found = Some(KeyField {
-                    member: member.clone(),
-                    ty: ty.clone(),
-                    with: key.with,
-                });
-            }
-        }
-    }
-    found
-}
-
-fn key_of_enum(variants: Vec<Variant>, errors: &mut Errors) -> Key {
-    let names: Vec<_> = variants
-        .iter()
-        .map(|variant| variant.ident.clone())
-        .collect();
-    let keys: Vec<_> = variants
-        .into_iter()
-        .map(|variant| key_field(variant.fields, errors))
-        .collect();
-    if keys.iter().all(Option::is_none) {
-        return Key::None;
-    }
-    let mut found = Vec::new();
-    for (name, key) in names.into_iter().zip(keys) {
-        match key {
-            Some(key) => found.push((name, key)),
-            None => errors.at(
-                &name,
-                format!("variant `{name}` has no key, but others have; mark one of its fields with `#[outbox(key)]`"),
-            ),
-        }
-    }
-    Key::Variants(found)
 }
 
 /// The version and the message of the previous one. If stored messages can't be read any more, the

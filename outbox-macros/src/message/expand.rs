@@ -4,7 +4,8 @@ use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
 
 use super::{
-    check::{Key, KeyField, Message},
+    check::Message,
+    key::{Key, KeyField},
     schema,
 };
 use crate::{
@@ -28,8 +29,9 @@ pub(super) fn expand(message: &Message, sound: bool) -> TokenStream {
     let this = ours("outbox_this");
     let topic = topic(message);
     let path = unraw(ident);
+    let tenant = tenant(message, &this).filter(|_| sound);
     let (key, validate) = if sound {
-        (key(message, &this), validate(message, &this))
+        (key(message, &message.key, &this), validate(message, &this))
     } else {
         (stub(span), stub(span))
     };
@@ -78,6 +80,7 @@ pub(super) fn expand(message: &Message, sound: bool) -> TokenStream {
             #order
             #subscribers
             #expires
+            #tenant
 
             fn key(#this: &Self) -> #private::Option<#private::Cow<'_, #private::str>> {
                 #key
@@ -213,10 +216,25 @@ fn assertion(message: &Message) -> Option<TokenStream> {
     Some(quote!(#allow #is_valid))
 }
 
-fn key(message: &Message, this: &proc_macro2::Ident) -> TokenStream {
-    let Message {
-        krate, ident, key, ..
-    } = message;
+/// What `#[outbox(tenant)]` adds to a message.
+fn tenant(message: &Message, this: &proc_macro2::Ident) -> Option<TokenStream> {
+    if matches!(message.tenant, Key::None) {
+        return None;
+    }
+    let span = over(&message.ident);
+    let private = message.krate.private(span);
+    let tenant = key(message, &message.tenant, this);
+    Some(quote_spanned! {span=>
+        const HAS_TENANT: #private::bool = true;
+
+        fn outbox_tenant(#this: &Self) -> #private::Option<#private::Cow<'_, #private::str>> {
+            #tenant
+        }
+    })
+}
+
+fn key(message: &Message, key: &Key, this: &proc_macro2::Ident) -> TokenStream {
+    let Message { krate, ident, .. } = message;
     let span = over(ident);
     match key {
         Key::None => {

@@ -10,6 +10,7 @@ mod check;
 mod contract;
 mod expand;
 mod expires;
+mod key;
 mod parse;
 mod schema;
 

@@ -77,13 +77,15 @@ pub(super) struct Variant {
 pub(super) struct Field {
     pub(super) member: Member,
     pub(super) ty: Type,
-    /// Each `#[outbox(key)]` on the field.
+    /// Each `#[outbox(key)]` and `#[outbox(tenant)]` on the field.
     pub(super) keys: Vec<Key>,
     /// Whether the field has a `#[serde(..)]` attribute.
     pub(super) has_serde: bool,
 }
 
 pub(super) struct Key {
+    /// `key` or `tenant`.
+    pub(super) name: &'static str,
     pub(super) at: Ident,
     pub(super) with: Option<ExprPath>,
 }
@@ -290,7 +292,7 @@ fn fields(fields: Fields, errors: &mut Errors) -> Vec<Field> {
         keys: field
             .attrs
             .iter()
-            .filter_map(|attr| key(attr, errors))
+            .flat_map(|attr| keys(attr, errors))
             .collect(),
         has_serde: field.attrs.iter().any(|attr| attr.path().is_ident("serde")),
         ty: field.ty,
@@ -298,28 +300,36 @@ fn fields(fields: Fields, errors: &mut Errors) -> Vec<Field> {
     members.into_iter().zip(fields).map(field).collect()
 }
 
-fn key(attr: &Attribute, errors: &mut Errors) -> Option<Key> {
+fn keys(attr: &Attribute, errors: &mut Errors) -> Vec<Key> {
+    const NAMES: &[&str] = &["key", "tenant"];
     if !attr.path().is_ident("outbox") {
-        return None;
+        return Vec::new();
     }
-    let list = errors.ok(attr.meta.require_list())?;
+    let Some(list) = errors.ok(attr.meta.require_list()) else {
+        return Vec::new();
+    };
+    if list.tokens.is_empty() {
+        errors.at(attr, "`#[outbox()]` says nothing; write `#[outbox(key)]`");
+    }
     let mut args = Args::parse(
         list.tokens.clone(),
         "`#[outbox(..)]` on a field",
-        &["key"],
+        NAMES,
         errors,
     );
-    let Some(arg) = args.take("key") else {
-        if list.tokens.is_empty() {
-            errors.at(attr, "`#[outbox()]` says nothing; write `#[outbox(key)]`");
-        }
-        return None;
-    };
-    let with = match &arg.value {
-        Some(_) => Some(errors.ok(arg.path("key = path::to_fn").cloned())?),
-        None => None,
-    };
-    Some(Key { at: arg.name, with })
+    let keys = NAMES.iter().filter_map(|name| {
+        let arg = args.take(name)?;
+        let with = match &arg.value {
+            Some(_) => Some(errors.ok(arg.path(&format!("{name} = path::to_fn")).cloned())?),
+            None => None,
+        };
+        Some(Key {
+            name,
+            at: arg.name,
+            with,
+        })
+    });
+    keys.collect()
 }
 
 impl Garde {

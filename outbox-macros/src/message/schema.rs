@@ -4,7 +4,10 @@ use proc_macro2::{Ident, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
 use syn::{Expr, ExprLit, ExprPath, Lit, LitStr};
 
-use super::check::{Key, KeyField, Message};
+use super::{
+    check::Message,
+    key::{Key, KeyField},
+};
 use crate::{
     args::{Arg, Args},
     errors::Errors,

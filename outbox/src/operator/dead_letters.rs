@@ -330,6 +330,13 @@ impl DeadLetters {
         let store = self.store?;
         let database = self.pool.depth_exceeded(depth.levels).await?;
         depth.check(database).map_err(refused)?;
+        let row = store.admin().message(&Target::Id(id)).await;
+        let Some(row) = row.context(READING)? else {
+            return Ok(false);
+        };
+        let made = made
+            .map(|made| made.tagged(row.version.tag()))
+            .transpose()?;
         let corrected = Corrected { payload, made };
         let entry = Entry::new(&self.signature, "correct");
         let redriven = store.admin().redrive(id, Some(&corrected), entry).await;

@@ -1,7 +1,7 @@
 //! What is in the table: per topic, version and state; and who serves it.
 
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     fmt,
     future::{Future, IntoFuture},
     pin::Pin,
@@ -76,6 +76,8 @@ pub struct RouteStats {
     pub held_up: u64,
     /// Messages were published in the order of their keys; see [Order](crate::docs::order).
     pub ordered: bool,
+    /// Messages were published with a tenant; see [Tenants](crate::docs::tenants).
+    pub tenants: bool,
     /// Those that have failed and wait for their next attempt: of an ordered topic a part of those due, else of those
     /// scheduled.
     pub failing: u64,
@@ -154,10 +156,15 @@ impl StatsQuery {
         let (all_paused, paused): (Vec<_>, Vec<_>) =
             paused.into_iter().partition(|paused| paused.topic == ALL);
         let all_paused = all_paused.into_iter().next();
-        // An ordered topic has several places in the table.
+        // An ordered topic has several places in the table, and a version may have several tags.
         let mut routes: BTreeMap<_, RouteCount> = BTreeMap::new();
+        let mut unrouted = BTreeSet::new();
         for count in counts {
-            match routes.entry((count.topic.clone(), count.version)) {
+            let route = (count.topic.clone(), count.version.number());
+            if is_unrouted(&count, &relays) {
+                unrouted.insert(route.clone());
+            }
+            match routes.entry(route) {
                 Entry::Vacant(entry) => drop(entry.insert(count)),
                 Entry::Occupied(mut entry) => entry.get_mut().add(&count),
             }
@@ -167,7 +174,7 @@ impl StatsQuery {
         if routes.values().any(may_fail) {
             let found = store.failing(self.limit).await;
             for found in found.context("looking for failing messages")? {
-                match failing.entry((found.topic.clone(), found.version)) {
+                match failing.entry((found.topic.clone(), found.version.number())) {
                     Entry::Vacant(entry) => drop(entry.insert(found)),
                     Entry::Occupied(mut entry) => entry.get_mut().add(found),
                 }
@@ -177,7 +184,16 @@ impl StatsQuery {
             let failing = failing.remove(&route);
             let is_paused =
                 all_paused.is_some() || paused.iter().any(|paused| paused.topic == count.topic);
-            RouteStats::new(count, failing, self.limit, &relays, is_paused, &waits)
+            let is_unrouted = unrouted.contains(&route);
+            RouteStats::new(
+                count,
+                failing,
+                self.limit,
+                &relays,
+                is_paused,
+                is_unrouted,
+                &waits,
+            )
         });
         let stats = Stats {
             routes: routes.collect(),
@@ -192,6 +208,15 @@ impl StatsQuery {
     }
 }
 
+/// Whether rows wait that no live relay would claim.
+fn is_unrouted(count: &RouteCount, relays: &[LiveRelay]) -> bool {
+    let mut claims = relays.iter().flat_map(|relay| &relay.claims);
+    let is_served =
+        claims.any(|(topic, served)| is_of_topic(&count.topic, topic) && *served == count.version);
+    let waits = count.due + count.scheduled + count.expired > 0;
+    waits && !is_served
+}
+
 impl RouteStats {
     fn new(
         count: RouteCount,
@@ -199,14 +224,10 @@ impl RouteStats {
         limit: Option<u64>,
         relays: &[LiveRelay],
         is_paused: bool,
+        is_unrouted: bool,
         unavailable: &[Unavailable],
     ) -> Self {
         let version = count.version.number();
-        let is_served = relays
-            .iter()
-            .flat_map(|relay| &relay.routes)
-            .any(|(topic, served)| is_of_topic(&count.topic, topic) && *served == version);
-        let waits = count.due + count.scheduled + count.expired > 0;
         let failed = failing.as_ref().map_or(0, |failing| failing.count);
         let is_counted = limit.is_none_or(|limit| count.scheduled < limit);
         Self {
@@ -230,7 +251,7 @@ impl RouteStats {
             delivered: count.delivered,
             dead: count.dead,
             oldest_due: count.oldest_due,
-            unrouted: waits && !is_served,
+            unrouted: is_unrouted,
             paused: is_paused,
             unavailable: unavailable
                 .iter()
@@ -239,6 +260,7 @@ impl RouteStats {
                 .cloned(),
             held_up: count.held_up,
             ordered: count.is_ordered,
+            tenants: count.has_tenants,
             failing: failed,
             failing_since: failing
                 .as_ref()

@@ -436,14 +436,14 @@ impl<'s> Around<'s> {
     }
 
     fn waiting(&self, row: &MessageRow) -> Standing {
-        let (topic, version) = (topic_of(&row.place), row.version.number());
+        let (topic, version) = (topic_of(&row.place), row.version);
         let until = row.due_at.into();
         if let Some(pause) = pause_of(&self.paused, topic) {
             return Standing::Paused {
                 reason: pause.reason.clone(),
             };
         }
-        let mut routes = self.relays.iter().flat_map(|relay| &relay.routes);
+        let mut routes = self.relays.iter().flat_map(|relay| &relay.claims);
         if !routes.any(|(served, of)| served == topic && *of == version) {
             Standing::Unrouted
         } else if let Some(lacks) = self.lacks(topic, row.now.into()) {

@@ -21,7 +21,7 @@ use crate::{
     expiry::{EXPIRES, Expires},
     lane::{self, LaneKey, Order},
     lifecycle::LONGEST_DELAY,
-    store::{Depth, Due, Envelope, MessageVersion},
+    store::{Depth, Due, Envelope, MessageVersion, Tag},
 };
 
 /// The longest key and dedup key in bytes. The latter stands in an index, whose entries are limited
@@ -121,6 +121,9 @@ impl Envelope {
             addressed.due,
             addressed.dedup_key.as_deref(),
         )?;
+        // Shares are for relays.
+        let tenant = M::outbox_tenant(message).filter(|_| is_read_here);
+        let version = version.tagged(topic, Tag::of(tenant.as_deref(), false))?;
 
         let headers = &addressed.headers;
         let headers = (!headers.is_empty())

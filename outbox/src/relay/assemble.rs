@@ -19,12 +19,17 @@ use crate::{Error, lane::Order, meter, router::Entry, store};
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     pub(super) async fn assemble(self, state: Arc<S>) -> Result<Relay<S>, Error> {
         self.config.check()?;
+        self.check_tenants()?;
         let is_free = |entry: &&Entry<S>| entry.promise.order == Order::None;
         let (free, in_order): (Vec<_>, Vec<_>) = self.entries.iter().partition(is_free);
-        let mut served: Vec<_> = free
-            .into_iter()
-            .flat_map(|entry| Served::versions(entry, &self.config, &state))
-            .collect::<Result<_, _>>()?;
+        let mut served = Vec::new();
+        for entry in free {
+            let tags = self.tags(entry);
+            for version in Served::versions(entry, &self.config, &state) {
+                let version = version?;
+                served.extend(tags.iter().filter_map(|tag| version.tagged(*tag)));
+            }
+        }
         let subscribed = Subscribed::of(&self.entries, &served);
         let unnamed = served.iter().filter(|served| !served.has_name());
         let unnamed: Vec<_> = unnamed.map(Served::without_name).collect();
@@ -37,7 +42,8 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
                 served.push(version?);
             }
         }
-        let ordered = Ordered::all(&ordered, &mut served);
+        let has_tags = |entry: &Entry<S>| self.tags(entry).len() > 1;
+        let ordered = Ordered::all(&ordered, &mut served, has_tags);
         if served.is_empty() {
             return Err(Error::config(
                 "the relay has no topic to serve; list a handler: `outbox::router![my_handler]`",

@@ -17,6 +17,8 @@ pub(super) struct Config {
     pub(super) keep_delivered: bool,
     pub(super) retention: Retention,
     pub(super) store_timeout: Duration,
+    /// Topics with tenants of which the router does not know.
+    pub(super) tenants: Vec<String>,
 }
 
 impl Default for Config {
@@ -37,6 +39,7 @@ impl Default for Config {
             keep_delivered: false,
             retention: Retention::new(),
             store_timeout: Duration::from_secs(10),
+            tenants: Vec::new(),
         }
     }
 }

@@ -27,6 +27,7 @@ mod schedules;
 mod served;
 mod state;
 mod subscribed;
+mod tags;
 #[cfg(feature = "testing")]
 mod testing;
 mod upkeep;

@@ -20,7 +20,7 @@ use crate::{
     lane::{LANES, Order, lane},
     lifecycle::Retry,
     router::{Callee, Entry, Work, forwards::kept},
-    store::{MessageVersion, Route},
+    store::{MessageVersion, Route, Tag},
     subscriber::place,
 };
 
@@ -39,6 +39,8 @@ pub(super) struct Ordered {
     pub(super) versions: RangeInclusive<u32>,
     /// What comes after a dead letter goes on.
     pub(super) passes: bool,
+    /// Rows with a tag may wait in the topic itself, from before it was ordered.
+    pub(super) has_tags: bool,
 }
 
 /// What stands in the lanes.
@@ -56,7 +58,14 @@ pub(super) enum Part {
 impl Ordered {
     /// All that a relay may do with ordered topics, for entries whose oldest versions stand at these positions among what is
     /// `served`. What is served by handlers without names as subscribers is put behind.
-    pub(super) fn all<S>(entries: &[(&Entry<S>, usize)], served: &mut Vec<Served<S>>) -> Vec<Self> {
+    pub(super) fn all<S>(
+        entries: &[(&Entry<S>, usize)],
+        served: &mut Vec<Served<S>>,
+        has_tags: impl Fn(&Entry<S>) -> bool,
+    ) -> Vec<Self> {
+        let of = |entry: &Entry<S>, topic, part, first| {
+            Self::of(entry, topic, part, first, has_tags(entry))
+        };
         let mut topics: Vec<&str> = Vec::new();
         let (mut published, mut subscribers) = (Vec::new(), Vec::new());
         for (entry, first) in entries {
@@ -64,12 +73,12 @@ impl Ordered {
             let has_name = entry.promise.subscriber.is_some();
             if has_name {
                 let place = served[*first].route.topic;
-                subscribers.push(Self::of(entry, place, Part::Subscriber, *first));
+                subscribers.push(of(entry, place, Part::Subscriber, *first));
             } else {
                 let versions = *first..=first + newest(&entry.versions());
                 let unnamed: Vec<_> = served[versions].iter().map(Served::without_name).collect();
                 let place = unnamed[0].route.topic;
-                subscribers.push(Self::of(entry, place, Part::Unnamed, served.len()));
+                subscribers.push(of(entry, place, Part::Unnamed, served.len()));
                 served.extend(unnamed);
             }
             if topics.contains(&topic) {
@@ -84,13 +93,19 @@ impl Ordered {
                 has_handler: unnamed.is_some(),
             };
             let (entry, first) = unnamed.copied().unwrap_or((entry, *first));
-            published.push(Self::of(entry, topic, part, first));
+            published.push(of(entry, topic, part, first));
         }
         published.append(&mut subscribers);
         published
     }
 
-    fn of<S>(entry: &Entry<S>, topic: &'static str, part: Part, first: usize) -> Self {
+    fn of<S>(
+        entry: &Entry<S>,
+        topic: &'static str,
+        part: Part,
+        first: usize,
+        has_tags: bool,
+    ) -> Self {
         Self {
             topic,
             told_as: match part {
@@ -106,6 +121,7 @@ impl Ordered {
             first,
             versions: entry.versions(),
             passes: entry.promise.order == Order::Pass,
+            has_tags,
         }
     }
 
@@ -242,6 +258,20 @@ impl<S> Served<S> {
             availability: Arc::clone(&self.availability),
             ..*self
         }
+    }
+
+    /// The same handler for rows with this tag; `None` if no row of its version can have one.
+    pub(super) fn tagged(&self, tag: Tag) -> Option<Self> {
+        let version = self.route.version.tagged(self.topic, tag).ok()?;
+        Some(Self {
+            route: Route {
+                version,
+                ..self.route
+            },
+            limiter: Arc::clone(&self.limiter),
+            availability: Arc::clone(&self.availability),
+            ..*self
+        })
     }
 
     /// How many rows a claim may take now.

@@ -10,8 +10,8 @@ use async_trait::async_trait;
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::{DbTime, Entry, MessageVersion, row::Columns};
-use crate::lane::topic_of;
+use super::{DbTime, Entry, MessageVersion, Tag, row::Columns};
+use crate::{Error, lane::topic_of};
 
 /// What an operator asks about dead letters.
 ///
@@ -136,6 +136,17 @@ pub(crate) struct PayloadType {
     pub(crate) topic: &'static str,
     pub(crate) version: MessageVersion,
     pub(crate) oldest: MessageVersion,
+}
+
+impl PayloadType {
+    /// The same for a row with this tag, which it keeps.
+    pub(crate) fn tagged(self, tag: Tag) -> Result<Self, Error> {
+        Ok(Self {
+            version: self.version.tagged(self.topic, tag)?,
+            oldest: self.oldest.tagged(self.topic, tag)?,
+            ..self
+        })
+    }
 }
 
 /// A message that was given up.

@@ -33,6 +33,7 @@ mod lanes;
 mod lent;
 mod listed;
 mod listener;
+mod message_version;
 mod migrate;
 #[cfg(feature = "mysql")]
 mod mysql;
@@ -95,6 +96,7 @@ pub(crate) use self::{
         Restored, Restorer, Snapshot,
     },
     listed::ListedClaims,
+    message_version::{MessageVersion, Tag},
     migrate::{Version, compatible},
     notify::{Listener, ListenerFactory, Notification, NotifyGate},
     pauses::{
@@ -105,7 +107,6 @@ pub(crate) use self::{
     publish::{Due, Envelope, On, insert},
     purge::{PurgeKind, PurgeTarget, Purges, Settled},
     register::{ALIVE, Heartbeats, served},
-    row::MessageVersion,
     session::{Limits, Session},
     settle::{Address, LeaseId, Renewed, Settlement, Settles, Told, Verdict},
     stats::{FailingCount, RouteCount, Statistics},

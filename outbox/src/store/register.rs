@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{Route, row::Columns};
+use super::{MessageVersion, Route, row::Columns};
 use crate::lane::{is_in_order, topic_of};
 
 /// What a relay tells of itself.
@@ -99,6 +99,8 @@ pub struct LiveRelay {
     pub unavailable: Vec<Unavailable>,
     /// The topics whose messages it can deliver in the order of their keys.
     pub(crate) ordered: Vec<String>,
+    /// Its routes with their tags.
+    pub(crate) claims: Vec<(String, MessageVersion)>,
 }
 
 impl LiveRelay {
@@ -114,11 +116,21 @@ impl LiveRelay {
             .filter(|(entry, _)| !entry.contains(LACKS));
         let (lanes, routes): (Vec<_>, _) = routes.partition(|(topic, _)| is_in_order(topic));
         let ordered = lanes.iter().map(|(lane, _)| topic_of(lane).to_owned());
+        let claims = routes
+            .into_iter()
+            .map(|(topic, column)| (topic, MessageVersion::of_column(column.cast_signed())));
+        let claims: Vec<_> = claims.collect();
+        let routes = claims
+            .iter()
+            .map(|(topic, version)| (topic.clone(), version.number()));
+        let mut routes: Vec<_> = routes.collect();
+        routes.dedup();
         Ok(Self {
             id: row.id(0)?,
             routes,
             unavailable,
             ordered: ordered.collect(),
+            claims,
             started_at: row.time(2)?.into(),
             seen: row.maybe_age(3)?.unwrap_or_default(),
         })

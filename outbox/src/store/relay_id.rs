@@ -73,6 +73,7 @@ mod tests {
             started_at: SystemTime::now(),
             seen: Duration::ZERO,
             unavailable: Vec::new(),
+            claims: Vec::new(),
             ordered: Vec::new(),
         };
         assert!(live(Some("billing")).is_named("billing"));

@@ -4,8 +4,7 @@ use std::{string::FromUtf8Error, time::Duration};
 
 use uuid::Uuid;
 
-use super::DbTime;
-use crate::Error;
+use super::{DbTime, MessageVersion};
 
 /// A row, read column by column in the types that all databases have in common.
 pub(super) trait Columns {
@@ -61,35 +60,7 @@ pub(super) trait Columns {
     }
 
     fn version(&self, column: usize) -> Result<MessageVersion, sqlx::Error> {
-        self.int(column).map(MessageVersion)
-    }
-}
-
-/// The version of a message, as its column holds it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
-pub(crate) struct MessageVersion(i32);
-
-impl MessageVersion {
-    /// # Errors
-    ///
-    /// [`Error::is_config`] for a version that no column can hold.
-    pub(crate) fn new(topic: &str, version: u32) -> Result<Self, Error> {
-        let column = i32::try_from(version);
-        column.map(Self).map_err(|_| {
-            Error::config(format!(
-                "version {version} of topic `{topic}` is too large; give at most {}",
-                i32::MAX
-            ))
-        })
-    }
-
-    pub(crate) fn column(self) -> i32 {
-        self.0
-    }
-
-    /// As messages count their versions; zero for a number that no message can have.
-    pub(crate) fn number(self) -> u32 {
-        u32::try_from(self.0).unwrap_or(0)
+        self.int(column).map(MessageVersion::of_column)
     }
 }
 

@@ -62,7 +62,7 @@ impl FailingCount {
         })
     }
 
-    /// Adds the rows of another lane or line of the same topic and version.
+    /// Adds the rows of another lane, line or tag of the same topic and version.
     pub(crate) fn add(&mut self, other: Self) {
         self.count += other.count;
         self.since = match (self.since, other.since) {
@@ -98,10 +98,11 @@ pub(crate) struct RouteCount {
     pub(crate) held_up: u64,
     /// Some stand in a lane or a line.
     pub(crate) is_ordered: bool,
+    pub(crate) has_tenants: bool,
 }
 
 impl RouteCount {
-    /// Adds the rows of another lane or line of the same topic and version.
+    /// Adds the rows of another lane, line or tag of the same topic and version.
     pub(crate) fn add(&mut self, other: &Self) {
         self.due += other.due;
         for (due, other) in self.due_for.iter_mut().zip(other.due_for) {
@@ -115,6 +116,7 @@ impl RouteCount {
         self.oldest_due = self.oldest_due.max(other.oldest_due);
         self.held_up += other.held_up;
         self.is_ordered |= other.is_ordered;
+        self.has_tenants |= other.has_tenants;
     }
 
     /// Reads what a lane of Postgres tells of its rows, which all look as if they were leased: how many wait, since when, and how
@@ -146,6 +148,7 @@ impl RouteCount {
             place: topic,
             held_up,
             is_ordered,
+            has_tenants: version.tag().has_tenant(),
             version,
             due: row.rows(first)? + row.rows(first + 1)?,
             due_for: [

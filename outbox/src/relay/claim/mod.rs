@@ -243,8 +243,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
                 }
                 self.backoff.reset();
                 self.max_rows = (self.max_rows * 2).min(CLAIM_BATCH);
-                let routes = self.run.setup.routes().len();
-                self.round.served(found, claimed, routes);
+                self.round.served(found, claimed);
                 Ok(self.turn_ends())
             }
             Err(error) => self.claim_refused(found, error).await,

@@ -1,6 +1,9 @@
 //! Which topics an operator has paused, logged when it changes; and which ones have got subscribers.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use super::Claimer;
 use crate::{
@@ -34,19 +37,17 @@ impl PausedRoutes {
 
     /// Logs what an operator has paused or resumed since the last probe.
     fn update(&mut self, paused: &[usize], routes: &[Route]) {
-        let is_fenced = |route: &&usize| self.fenced.contains(route);
-        for route in paused.iter().filter(|route| !self.routes.contains(route)) {
-            if !is_fenced(&route) {
-                tracing::info!(
-                    topic = routes[*route].topic,
-                    "the topic is paused: nothing is claimed from it"
-                );
-            }
+        let topics = |of: &[usize], not_of: &[usize]| {
+            let changed = of
+                .iter()
+                .filter(|route| !not_of.contains(route) && !self.fenced.contains(route));
+            BTreeSet::from_iter(changed.map(|route| routes[*route].topic))
+        };
+        for topic in topics(paused, &self.routes) {
+            tracing::info!(topic, "the topic is paused: nothing is claimed from it");
         }
-        for route in self.routes.iter().filter(|route| !paused.contains(route)) {
-            if !is_fenced(&route) {
-                tracing::info!(topic = routes[*route].topic, "the topic is resumed");
-            }
+        for topic in topics(&self.routes, paused) {
+            tracing::info!(topic, "the topic is resumed");
         }
         self.routes = paused.to_vec();
     }

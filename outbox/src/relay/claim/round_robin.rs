@@ -26,8 +26,10 @@ impl Found {
 #[derive(Debug, Default)]
 pub(super) struct Round {
     found: VecDeque<Found>,
-    /// Where the next round begins: after the route that was served last.
-    next_route: usize,
+    /// The number of each route's last turn. A route that its handler's limits have held back keeps its place, so that it comes
+    /// before the other routes of that handler the next time.
+    last_turns: HashMap<usize, u64>,
+    turns: u64,
     /// Rows that this round has brought.
     claimed: usize,
     /// Routes whose claims the database refuses, each with the time of its next try. The others must
@@ -50,13 +52,10 @@ impl Round {
             .filter(is_eligible)
             .map(Found::Expired)
             .collect();
-        let (before, after): (Vec<_>, Vec<_>) = probe
-            .due
-            .iter()
-            .map(|(route, _)| *route)
-            .filter(is_eligible)
-            .partition(|&route| route < self.next_route);
-        let due = after.into_iter().chain(before).map(Found::Due);
+        let due = probe.due.iter().map(|(route, _)| *route);
+        let mut due: Vec<_> = due.filter(is_eligible).collect();
+        due.sort_by_cached_key(|route| self.last_turns.get(route));
+        let due = due.into_iter().map(Found::Due);
         self.found = if others_first {
             due.chain(expired).collect()
         } else {
@@ -115,11 +114,12 @@ impl Round {
     }
 
     /// A claim from this route brought this many rows.
-    pub(super) fn served(&mut self, found: Found, claimed: usize, routes: usize) {
+    pub(super) fn served(&mut self, found: Found, claimed: usize) {
         self.backed_off.remove(&found.route());
         self.claimed += claimed;
         if let Found::Due(route) = found {
-            self.next_route = (route + 1) % routes;
+            self.turns += 1;
+            self.last_turns.insert(route, self.turns);
         }
     }
 

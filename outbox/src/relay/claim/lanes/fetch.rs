@@ -234,10 +234,15 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let mut round = Round::Idle(probe.next);
         // Of relays that know nothing of lanes, some may have been killed.
         let is_plain = due.contains(&0) || probe.expired().any(|route| route < versions.len());
-        if is_plain && held.contains(&0) && probe.paused.is_empty() {
+        // The probe does not see rows with a tag.
+        let spread_at = self.topics[topic].spread_at;
+        let may_be_tagged =
+            ordered.has_tags && spread_at.is_none_or(|at| at.elapsed() >= self.poll);
+        if (is_plain || may_be_tagged) && held.contains(&0) && probe.paused.is_empty() {
             let moved = with_session!(self.connection, "moving messages into lanes", |session| {
                 session.spread(ordered.topic, SPREAD_BATCH)
             })?;
+            self.topics[topic].spread_at = (moved == 0).then(Instant::now);
             if moved > 0 {
                 round = Round::Again;
             }

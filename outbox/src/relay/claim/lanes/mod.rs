@@ -64,6 +64,7 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
         written: [false; LANES],
         watermarks: Default::default(),
         looked_at: None,
+        spread_at: None,
         looked_at_all: Instant::now(),
         look_at: Instant::now(),
         shared_at: Instant::now(),
@@ -138,6 +139,8 @@ struct Topic {
     in_vain: HashMap<LaneKey, Instant>,
     /// When it last looked for free lanes and for keys that are held up.
     looked_at: Option<Instant>,
+    /// When it last found nothing to move into the lanes.
+    spread_at: Option<Instant>,
     /// The lanes in which the last probe has found rows that were written since they were published.
     written: [bool; LANES],
     watermarks: [LaneWatermark; LANES],

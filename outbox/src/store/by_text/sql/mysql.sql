@@ -135,7 +135,8 @@ SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.`key`, CAST(o.payload AS CHAR), CAST(
     CONVERT(o.dedup_key USING utf8mb4), TIMESTAMPDIFF(MICROSECOND, o.created_at, o.available_at)) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (topic VARCHAR(255) PATH '$[0]', version INT PATH '$[1]')) AS asked
 STRAIGHT_JOIN `outbox` AS o
-WHERE SUBSTRING_INDEX(o.topic, '/', 1) = asked.topic AND o.version = asked.version
+WHERE SUBSTRING_INDEX(o.topic, '/', 1) = asked.topic
+    AND asked.version IN (o.version, CASE WHEN o.version BETWEEN 2140010000 AND 2141169999 THEN o.version % 10000 END)
     AND o.state IN ('pending', 'processing')
 ORDER BY o.created_at, o.id;
 

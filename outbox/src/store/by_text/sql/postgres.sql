@@ -93,7 +93,8 @@ RETURNING o.id::text AS answer;
 SELECT json_build_array(o.id, o.key, o.payload::text, o.headers::text, o.dedup_key,
     (extract(epoch FROM o.available_at - o.created_at) * 1000000)::bigint)::text AS answer
 FROM (SELECT $1::text::json->>0 AS topic, ($1::text::json->>1)::int AS version) AS asked, "public"."outbox" AS o
-WHERE (o.topic = asked.topic COLLATE "C" OR starts_with(o.topic, asked.topic || '/')) AND o.version = asked.version
+WHERE (o.topic = asked.topic COLLATE "C" OR starts_with(o.topic, asked.topic || '/'))
+    AND asked.version IN (o.version, CASE WHEN o.version BETWEEN 2140010000 AND 2141169999 THEN o.version % 10000 END)
     AND o.state IN ('pending', 'processing')
 ORDER BY o.created_at, o.id;
 

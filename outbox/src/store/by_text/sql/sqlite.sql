@@ -86,7 +86,9 @@ RETURNING id AS answer;
 -- Binds `[topic, version]`. A row gets a greater rowid than all that are there: the order of publishing.
 SELECT json_array(id, key, payload, headers, dedup_key, (available_at - created_at) * 1000) AS answer
 FROM "main"."outbox"
-WHERE (topic = ?1->>0 OR instr(topic, (?1->>0) || '/') = 1) AND version = ?1->>1 AND state IN ('pending', 'processing')
+WHERE (topic = ?1->>0 OR instr(topic, (?1->>0) || '/') = 1)
+    AND (?1->>1) IN (version, CASE WHEN version BETWEEN 2140010000 AND 2141169999 THEN version % 10000 END)
+    AND state IN ('pending', 'processing')
 ORDER BY rowid;
 
 -- name: settle

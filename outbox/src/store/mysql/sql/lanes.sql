@@ -83,10 +83,12 @@ LIMIT ?
 FOR UPDATE;
 
 -- name: spread
+-- No version in a lane has a tag; see `message_version.rs`.
 -- Binds a JSON array of ids and lanes. In a lane a dedup key would speak of that lane alone.
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', lane VARCHAR(255) PATH '$[1]')) AS moved
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(moved.id)
-SET o.topic = moved.lane, o.dedup_key = NULL
+SET o.topic = moved.lane, o.dedup_key = NULL,
+    o.version = CASE WHEN o.version BETWEEN 2140010000 AND 2141169999 THEN o.version % 10000 ELSE o.version END
 WHERE o.state = 'pending' AND o.unsettled = 0;
 
 -- name: first

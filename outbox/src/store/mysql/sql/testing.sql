@@ -1,7 +1,9 @@
 -- name: waiting
 SELECT id, `key`, payload, headers, dedup_key, TIMESTAMPDIFF(MICROSECOND, created_at, available_at)
 FROM `outbox`
-WHERE SUBSTRING_INDEX(topic, '/', 1) = ? AND version = ? AND state IN ('pending', 'processing')
+WHERE SUBSTRING_INDEX(topic, '/', 1) = ?
+    AND ? IN (version, CASE WHEN version BETWEEN 2140010000 AND 2141169999 THEN version % 10000 END)
+    AND state IN ('pending', 'processing')
 ORDER BY created_at, id;
 
 -- name: look

@@ -249,9 +249,11 @@ LIMIT $2
 FOR UPDATE;
 
 -- name: spread
+-- No version in a lane has a tag; see `message_version.rs`.
 -- In a lane a dedup key would speak of that lane alone. These rows keep their old places, which lie before what others have read.
 -- So they wait there as rows that have been written.
-UPDATE "public"."outbox" AS o SET topic = moved.topic, dedup_key = NULL
+UPDATE "public"."outbox" AS o SET topic = moved.topic, dedup_key = NULL,
+    version = CASE WHEN o.version BETWEEN 2140010000 AND 2141169999 THEN o.version % 10000 ELSE o.version END
 FROM unnest($1::uuid[], $2::text[]) AS moved (id, topic)
 WHERE o.id = ANY(ARRAY[moved.id]) AND o.state || '' = 'pending' AND o.unsettled + 0 = 0
 RETURNING o.id;

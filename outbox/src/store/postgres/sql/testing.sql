@@ -2,7 +2,9 @@
 SELECT id, key, payload::text, headers::text, dedup_key,
     (extract(epoch FROM available_at - created_at) * 1000000)::bigint
 FROM "public"."outbox"
-WHERE (topic = $1 COLLATE "C" OR starts_with(topic, $1 || '/')) AND version = $2 AND state IN ('pending', 'processing')
+WHERE (topic = $1 COLLATE "C" OR starts_with(topic, $1 || '/'))
+    AND $2 IN (version, CASE WHEN version BETWEEN 2140010000 AND 2141169999 THEN version % 10000 END)
+    AND state IN ('pending', 'processing')
 ORDER BY created_at, id;
 
 -- name: look

@@ -108,9 +108,11 @@ ORDER BY version, available_at, id
 LIMIT ?2;
 
 -- name: spread
+-- No version in a lane has a tag; see `message_version.rs`.
 -- Binds a JSON object of lanes by id. In a lane a dedup key would speak of that lane alone.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET topic = json_extract(?1, '$."' || id || '"'), dedup_key = NULL
+SET topic = json_extract(?1, '$."' || id || '"'), dedup_key = NULL,
+    version = CASE WHEN version BETWEEN 2140010000 AND 2141169999 THEN version % 10000 ELSE version END
 WHERE id IN (SELECT key FROM json_each(?1)) AND state = 'pending' AND unsettled = 0;
 
 -- name: first

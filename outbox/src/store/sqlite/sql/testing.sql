@@ -3,7 +3,9 @@
 -- millisecond.
 SELECT id, key, payload, headers, dedup_key, (available_at - created_at) * 1000
 FROM "main"."outbox"
-WHERE (topic = ?1 OR instr(topic, ?1 || '/') = 1) AND version = ?2 AND state IN ('pending', 'processing')
+WHERE (topic = ?1 OR instr(topic, ?1 || '/') = 1)
+    AND ?2 IN (version, CASE WHEN version BETWEEN 2140010000 AND 2141169999 THEN version % 10000 END)
+    AND state IN ('pending', 'processing')
 ORDER BY rowid;
 
 -- name: look

@@ -1,0 +1,110 @@
+//! The fields that are the key and the tenant of a message.
+
+use proc_macro2::Ident;
+use syn::{ExprPath, Member, Type};
+
+use super::parse::{Field, Order, Shape, Variant};
+use crate::errors::Errors;
+
+/// How the key, or the tenant, is found.
+pub(super) enum Key {
+    None,
+    /// The field of a struct.
+    Field(Box<KeyField>),
+    /// The field of each variant.
+    Variants(Vec<(Ident, KeyField)>),
+}
+
+/// A field that is the key, or the tenant.
+pub(super) struct KeyField {
+    pub(super) member: Member,
+    pub(super) ty: Type,
+    pub(super) with: Option<ExprPath>,
+}
+
+impl Key {
+    /// By the fields with `#[outbox(name)]`.
+    pub(super) fn of(shape: &Shape, name: &str, errors: &mut Errors) -> Self {
+        match shape {
+            Shape::Struct(fields) => key_field(fields, name, errors)
+                .map_or(Self::None, |field| Self::Field(Box::new(field))),
+            Shape::Enum(variants) => key_of_enum(variants, name, errors),
+        }
+    }
+}
+
+/// The order is that of a key, which each message needs.
+pub(super) fn check_order(order: &Order, key: &Key, tenant: &Key, errors: &mut Errors) {
+    if !matches!(tenant, Key::None) {
+        errors.at(
+            &order.at,
+            "an ordered message is delivered by its key, and can't take turns by a tenant; remove `ordered` or `#[outbox(tenant)]`",
+        );
+    }
+    let fields: Vec<&KeyField> = match key {
+        Key::None => {
+            errors.at(
+                &order.at,
+                "an ordered message needs a key, by which its order is kept; mark a field with `#[outbox(key)]`",
+            );
+            return;
+        }
+        Key::Field(field) => vec![field],
+        Key::Variants(fields) => fields.iter().map(|(_, field)| field).collect(),
+    };
+    for field in fields.into_iter().filter(|field| field.with.is_none()) {
+        if let Type::Path(path) = &field.ty
+            && let Some(last) = path.path.segments.last()
+            && last.ident == "Option"
+        {
+            errors.at(
+                &field.ty,
+                "the key of an ordered message can't be missing; make the field no `Option`, or make a key by \
+                 `#[outbox(key = path::to_fn)]`",
+            );
+        }
+    }
+}
+
+/// The one field with `#[outbox(name)]`.
+fn key_field(fields: &[Field], name: &str, errors: &mut Errors) -> Option<KeyField> {
+    let mut found = None;
+    for field in fields {
+        for key in field.keys.iter().filter(|key| key.name == name) {
+            if found.is_some() {
+                errors.at(
+                    &key.at,
+                    format!("a message has one {name}; remove this one, or make it of both fields by `{name} = path::to_fn`"),
+                );
+            } else {
+                found = Some(KeyField {
+                    member: field.member.clone(),
+                    ty: field.ty.clone(),
+                    with: key.with.clone(),
+                });
+            }
+        }
+    }
+    found
+}
+
+fn key_of_enum(variants: &[Variant], name: &str, errors: &mut Errors) -> Key {
+    let keys: Vec<_> = variants
+        .iter()
+        .map(|variant| key_field(&variant.fields, name, errors))
+        .collect();
+    if keys.iter().all(Option::is_none) {
+        return Key::None;
+    }
+    let mut found = Vec::new();
+    for (Variant { ident, .. }, key) in variants.iter().zip(keys) {
+        match key {
+            Some(key) => found.push((ident.clone(), key)),
+            None => errors.at(
+                ident,
+                format!("variant `{ident}` has no {name}, but others have; mark one of its fields with `#[outbox({name})]`"),
+            ),
+        }
+    }
+    Key::Variants(found)
+}

@@ -1,0 +1,144 @@
+//! The column `version`: the version of a message, and a tag for rows that only some relays may claim.
+//!
+//! A tagged version reads `214 S TT VVVV`: sealed or not, the tenant's share, the message's version. Every index that claims use begins
+//! with topic and version, so a tag makes a route of its own without a new column or index. Dedup keys, pauses and filters go by the
+//! topic, and stay as they are. Released relays claim no version that they don't know.
+
+use crate::{
+    Error,
+    lane::{LANES, LaneKey},
+};
+
+const TAGGED: i32 = 2_140_000_000;
+const SEALED: i32 = 1_000_000;
+const SHARE: i32 = 10_000;
+
+/// Tenants are spread over shares as keys are over lanes.
+const SHARES: i32 = LANES as i32;
+
+/// What a row's version says beside the version of its message.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Tag {
+    /// From 1 up; 0 without a tenant.
+    share: i32,
+    pub(crate) is_sealed: bool,
+}
+
+impl Tag {
+    pub(crate) fn of(tenant: Option<&str>, is_sealed: bool) -> Self {
+        let share = tenant.map_or(0, |tenant| LaneKey::of(Some(tenant)).lane() as i32 + 1);
+        Self { share, is_sealed }
+    }
+
+    /// All that the rows of a topic may have, the empty one first.
+    pub(crate) fn all(has_tenants: bool, has_seal: bool) -> Vec<Self> {
+        let shares = 0..=if has_tenants { SHARES } else { 0 };
+        let tags =
+            shares.flat_map(|share| [false, true].map(|is_sealed| Self { share, is_sealed }));
+        tags.filter(|tag| has_seal || !tag.is_sealed).collect()
+    }
+
+    pub(crate) fn has_tenant(self) -> bool {
+        self.share > 0
+    }
+}
+
+/// The version of a message, as its column holds it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
+pub(crate) struct MessageVersion(i32);
+
+impl MessageVersion {
+    /// # Errors
+    ///
+    /// [`Error::is_config`] for a version that no column can hold.
+    pub(crate) fn new(topic: &str, version: u32) -> Result<Self, Error> {
+        let column = i32::try_from(version);
+        column.map(Self).map_err(|_| {
+            Error::config(format!(
+                "version {version} of topic `{topic}` is too large; give at most {}",
+                i32::MAX
+            ))
+        })
+    }
+
+    pub(super) fn of_column(column: i32) -> Self {
+        Self(column)
+    }
+
+    pub(crate) fn column(self) -> i32 {
+        self.0
+    }
+
+    /// A version from [`new`](Self::new), with this tag.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_config`] for a version that leaves no room for one.
+    pub(crate) fn tagged(self, topic: &str, tag: Tag) -> Result<Self, Error> {
+        if tag == Tag::default() {
+            return Ok(self);
+        }
+        if self.0 >= SHARE {
+            return Err(Error::config(format!(
+                "version {} of topic `{topic}` is too large for a message that is sealed or has a tenant; give at most {}",
+                self.0,
+                SHARE - 1
+            )));
+        }
+        let sealed = i32::from(tag.is_sealed) * SEALED;
+        Ok(Self(TAGGED + sealed + tag.share * SHARE + self.0))
+    }
+
+    pub(crate) fn tag(self) -> Tag {
+        // Statements that take a tag away have the same range.
+        match self.0 {
+            2_140_010_000..=2_141_169_999 => Tag {
+                share: self.0 % SEALED / SHARE,
+                is_sealed: self.0 >= TAGGED + SEALED,
+            },
+            _ => Tag::default(),
+        }
+    }
+
+    /// As messages count their versions; zero for a number that no message can have.
+    pub(crate) fn number(self) -> u32 {
+        let number = match self.tag() == Tag::default() {
+            true => self.0,
+            false => self.0 % SHARE,
+        };
+        u32::try_from(number).unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_tag_is_read_back() {
+        for tag in Tag::all(true, true) {
+            for number in [1, 9_999] {
+                let version = MessageVersion(number).tagged("a", tag).expect("fits");
+                assert_eq!(
+                    (version.tag(), version.number()),
+                    (tag, number.unsigned_abs())
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_tenant_has_its_share_for_ever() {
+        let version = MessageVersion(2).tagged("a", Tag::of(Some("42"), true));
+        assert_eq!(version.expect("fits").column(), 2_141_050_002);
+    }
+
+    #[test]
+    fn a_large_version_has_no_tag() {
+        for number in [10_000, 20_261_225, 2_026_122_501, i32::MAX] {
+            let version = MessageVersion(number);
+            assert_eq!(version.number(), number.unsigned_abs());
+            assert!(version.tagged("a", Tag::of(None, true)).is_err());
+        }
+    }
+}
