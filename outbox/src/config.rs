@@ -6,7 +6,8 @@ use std::{
 };
 
 use crate::{
-    Error,
+    Error, Seal,
+    seal::Sealer,
     store::{Prepared, Settings, Signature, Table},
 };
 
@@ -207,6 +208,20 @@ impl OutboxBuilder {
         self
     }
 
+    /// Encrypts the payload of each message that is published to this outbox; its relays decrypt it. `message.publish(tx)` goes to
+    /// the default outbox, which has no seal. Default: none. The page [Sealed payloads](crate::docs::sealing) has the rest.
+    ///
+    /// ```
+    /// # fn example(keys: impl outbox::Seal) -> Result<(), outbox::Error> {
+    /// let outbox = outbox::Outbox::builder().seal(keys).build()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn seal(mut self, seal: impl Seal) -> Self {
+        self.settings.seal = Some(Sealer::new(seal));
+        self
+    }
+
     /// The outbox.
     ///
     /// ```
@@ -216,7 +231,8 @@ impl OutboxBuilder {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for a table name that is no identifier, for limits of zero, and for the name of an environment that is empty.
+    /// [`Error::is_config`] for a table name that is no identifier, for limits of zero, for the name of an environment that is empty,
+    /// and for a seal with `captured(true)`.
     pub fn build(mut self) -> Result<Outbox, Error> {
         if let Some(name) = &self.table {
             self.settings.table = Table::parse(name)?;
@@ -233,6 +249,11 @@ impl OutboxBuilder {
         }
         if let Some(name) = &self.settings.environment {
             check_environment(name)?;
+        }
+        if self.settings.captured && self.settings.seal.is_some() {
+            return Err(Error::config(
+                "an outbox with `captured(true)` can't have a seal: no relay would open its payloads; remove one of the two",
+            ));
         }
         if self.settings.captured {
             // No relay waits for them.

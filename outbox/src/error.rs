@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, fmt};
 
-use crate::{Dialect, DriverError, Invalid, store::Foreseen, subscriber};
+use crate::{Dialect, DriverError, Invalid, SealError, store::Foreseen, subscriber};
 
 /// Why an operation failed.
 ///
@@ -27,6 +27,8 @@ pub(crate) enum Kind {
     Inbox(&'static str),
     #[error("the corrected payload is refused: {0}")]
     Correction(Invalid),
+    #[error("message for topic `{topic}` can't be sealed: {source}")]
+    Seal { topic: String, source: SealError },
     #[error("message for topic `{topic}` can't be serialized: {source}")]
     Serialize {
         topic: &'static str,
@@ -395,7 +397,7 @@ impl Error {
     #[must_use]
     pub fn is_config(&self) -> bool {
         match &*self.0 {
-            Kind::Config(_) => true,
+            Kind::Config(_) | Kind::Seal { .. } => true,
             Kind::Database { source, .. } => {
                 crate::store::is_read_only(source) || wants_encryption(source)
             }

@@ -34,6 +34,7 @@ mod fnv;
 mod lane;
 mod lease;
 mod lifecycle;
+mod seal;
 
 mod handler;
 mod inbox;
@@ -119,6 +120,7 @@ pub use self::{
     },
     retention::Retention,
     router::{Router, forwards::Forwards},
+    seal::{Seal, SealError, Sealed},
     sink::{Outgoing, Sink},
     store::{
         Answering, Contents, DatabasePool, DatabaseUrl, DeadLetter, DeadReason, Dialect, Discarded,

@@ -27,8 +27,7 @@ pub(crate) async fn show(database: &Database, args: &args::Story) -> Result<(), 
     if args.json {
         let mut json = as_json(&story);
         if let Some(contents) = contents {
-            json["headers"] = json!(contents.headers);
-            json["payload"] = json!(contents.payload);
+            add_contents(&mut json, &contents);
         }
         return print_json(&json);
     }
@@ -218,13 +217,25 @@ fn next(story: &Story) -> Vec<String> {
     }
 }
 
+/// Adds headers and payload to what is printed as JSON.
+pub(super) fn add_contents(json: &mut Value, contents: &Contents) {
+    json["headers"] = json!(contents.headers);
+    json["payload"] = json!(contents.payload);
+    if let Some(key) = &contents.sealed_with {
+        json["sealed_with"] = json!(key);
+    }
+}
+
 /// Headers and payload.
 pub(super) fn said(contents: &Contents) -> String {
     let mut text = String::new();
     for (name, value) in &contents.headers {
         text.push_str(&format!("\nheader {}: {}", safe(name), safe(value)));
     }
-    text.push_str(&format!("\npayload\n{}\n", safe_json(&contents.payload)));
+    text.push_str(&match &contents.sealed_with {
+        Some(key) => format!("\npayload\nsealed with key {}\n", safe(key)),
+        None => format!("\npayload\n{}\n", safe_json(&contents.payload)),
+    });
     text
 }
 

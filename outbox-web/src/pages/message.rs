@@ -216,7 +216,9 @@ fn payload(visit: &Visit, story: &Story, contents: &Contents) -> Markup {
     let payload = indented(&contents.payload);
     html! {
         h2 { "Payload" }
-        @if is_dead(story) && rights.redrive && rights.change_payloads {
+        @if let Some(key) = &contents.sealed_with {
+            p { "It is sealed with key " strong { (foreign(key)) } "." }
+        } @else if is_dead(story) && rights.redrive && rights.change_payloads {
             @let before = Names::of(&contents.payload).unwrap_or_default().packed();
             (correct::edit(visit, &Draft { id: story.id, payload: &payload, before: &before }, ""))
         } @else {

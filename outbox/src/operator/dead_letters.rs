@@ -13,11 +13,14 @@ use super::{
 use crate::{
     DeadLetter, DeadReason, Discarded, Error, Inspected, Invalid, Message, MessageState, Outbox,
     error::{Context as _, Kind},
+    lane::{is_in_order, topic_of},
     publish::{Contents, check_json},
+    seal::Sealer,
     store::{
         self, Action, Corrected, Cursor, DatabasePool, Depth, Entry, Filter, Handle, MessageRow,
         MessageVersion, Page, PayloadType, Signature, Store, Target,
     },
+    subscriber::published_to,
     version::Lineage,
 };
 
@@ -28,6 +31,7 @@ pub struct DeadLetters {
     pool: Handle,
     signature: Signature,
     max_payload: usize,
+    seal: Option<Sealer>,
     pub(super) filter: Filter,
     pub(super) older_than: Option<Duration>,
     pub(super) younger_than: Option<Duration>,
@@ -67,6 +71,7 @@ impl Outbox {
             pool: pool.handle(),
             signature: self.signature(),
             max_payload: self.settings().max_payload,
+            seal: self.settings().seal.clone(),
             filter: Filter::default(),
             older_than: None,
             younger_than: None,
@@ -331,12 +336,22 @@ impl DeadLetters {
         let database = self.pool.depth_exceeded(depth.levels).await?;
         depth.check(database).map_err(refused)?;
         let row = store.admin().message(&Target::Id(id)).await;
-        let Some(row) = row.context(READING)? else {
+        let row = row.context(READING)?;
+        let Some(row) = row.filter(|row| row.state == MessageState::Dead) else {
             return Ok(false);
         };
         let made = made
             .map(|made| made.tagged(row.version.tag()))
             .transpose()?;
+        let payload = match (is_sealed(&*store, &row).await?, &self.seal) {
+            (false, _) => payload,
+            (true, Some(seal)) => seal.seal(published_to(topic_of(&row.place)), &payload)?,
+            (true, None) => {
+                return Err(refused(
+                    "would stand unencrypted in place of a sealed one; correct it by an outbox that has the seal".to_owned(),
+                ));
+            }
+        };
         let corrected = Corrected { payload, made };
         let entry = Entry::new(&self.signature, "correct");
         let redriven = store.admin().redrive(id, Some(&corrected), entry).await;
@@ -372,6 +387,15 @@ impl DeadLetters {
         });
         Bulk::new(sweep, limit)
     }
+}
+
+/// In a lane only the payload tells.
+async fn is_sealed(store: &dyn Store, row: &MessageRow) -> Result<bool, Error> {
+    if !is_in_order(&row.place) {
+        return Ok(row.version.tag().is_sealed);
+    }
+    let contents = store.admin().contents(row.id).await.context(READING)?;
+    Ok(contents.is_some_and(|contents| contents.sealed_with.is_some()))
 }
 
 fn refused(reason: String) -> Error {

@@ -16,11 +16,12 @@ use super::{
     replace::REPLACES,
 };
 use crate::{
-    Error, Invalid, Message,
+    Error, Invalid, Message, Outbox,
     error::Kind,
     expiry::{EXPIRES, Expires},
     lane::{self, LaneKey, Order},
     lifecycle::LONGEST_DELAY,
+    seal::looks_sealed,
     store::{Depth, Due, Envelope, MessageVersion, Tag},
 };
 
@@ -59,7 +60,7 @@ pub(crate) struct Addressed {
 impl Envelope {
     /// Validates and serializes `message`; sends nothing anywhere. It is not read here if a reader takes it from the
     /// database's stream of changes.
-    pub(crate) fn seal<M: Message>(
+    pub(crate) fn of<M: Message>(
         message: &M,
         mut addressed: Addressed,
         limit: usize,
@@ -123,7 +124,7 @@ impl Envelope {
         )?;
         // Shares are for relays.
         let tenant = M::outbox_tenant(message).filter(|_| is_read_here);
-        let version = version.tagged(topic, Tag::of(tenant.as_deref(), false))?;
+        let version = version.tagged(topic, Tag::of(tenant.as_deref()))?;
 
         let headers = &addressed.headers;
         let headers = (!headers.is_empty())
@@ -143,6 +144,29 @@ impl Envelope {
             due: addressed.due,
             dedup_key: addressed.dedup_key,
         })
+    }
+
+    /// Seals the payload, if the outbox has a seal.
+    pub(crate) fn sealed(mut self, outbox: &Outbox) -> Result<Self, Error> {
+        let topic = self.topic;
+        let Some(seal) = &outbox.settings().seal else {
+            if looks_sealed(&self.payload) && lane::is_in_order(&self.place) {
+                let invalid = Invalid::new(
+                    "outbox-sealed",
+                    "is outbox's own name; give the field another one",
+                );
+                return Err(Error::new(Kind::Invalid { topic, invalid }));
+            }
+            return Ok(self);
+        };
+        // A row needs room for the tag in a lane, too: it may leave it.
+        let version = MessageVersion::new(topic, self.version.number())?;
+        let version = version.tagged(topic, self.version.tag().sealed())?;
+        if !lane::is_in_order(&self.place) {
+            self.version = version;
+        }
+        self.payload = seal.seal(topic, &self.payload)?;
+        Ok(self)
     }
 }
 

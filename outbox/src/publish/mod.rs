@@ -253,13 +253,13 @@ impl Outbox {
     ) -> Publishing<'t, Vec<Published>> {
         let envelopes = messages
             .into_iter()
-            .map(|message| message.publication().seal(self))
+            .map(|message| message.publication().envelope(self))
             .collect();
         write(self.clone(), envelopes, tx.enlist())
     }
 }
 
-/// Writes sealed envelopes on an enlisted connection.
+/// Writes envelopes on an enlisted connection.
 fn write<'t>(
     outbox: Outbox,
     envelopes: Result<Vec<Envelope>, Error>,

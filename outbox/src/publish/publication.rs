@@ -20,14 +20,14 @@ use crate::{
 #[derive(Clone)]
 #[must_use = "a publication does nothing until it is published"]
 pub struct Publication<'m> {
-    message: &'m dyn Seal,
+    message: &'m dyn AnyMessage,
     pub(super) addressed: Addressed,
     pub(super) outbox: Outbox,
 }
 
 /// A message with its type erased.
-trait Seal: Sync {
-    fn seal(
+trait AnyMessage: Sync {
+    fn envelope(
         &self,
         addressed: Addressed,
         limit: usize,
@@ -36,14 +36,14 @@ trait Seal: Sync {
     fn topic(&self) -> &'static str;
 }
 
-impl<M: Message> Seal for M {
-    fn seal(
+impl<M: Message> AnyMessage for M {
+    fn envelope(
         &self,
         addressed: Addressed,
         limit: usize,
         is_read_here: bool,
     ) -> Result<Envelope, Error> {
-        Envelope::seal(self, addressed, limit, is_read_here)
+        Envelope::of(self, addressed, limit, is_read_here)
     }
 
     fn topic(&self) -> &'static str {
@@ -256,7 +256,7 @@ impl<'m> Publication<'m> {
         tx: &'t mut T,
     ) -> Publishing<'t, Published> {
         let outbox = self.outbox.clone();
-        let envelope = self.seal(&outbox).map(|envelope| vec![envelope]);
+        let envelope = self.envelope(&outbox).map(|envelope| vec![envelope]);
         let written = super::write(outbox, envelope, tx.enlist());
         Box::pin(async move {
             let mut written = written.await?;
@@ -265,7 +265,12 @@ impl<'m> Publication<'m> {
         })
     }
 
-    pub(crate) fn seal(mut self, outbox: &Outbox) -> Result<Envelope, Error> {
+    /// The message as it is written into this outbox.
+    pub(super) fn envelope(self, outbox: &Outbox) -> Result<Envelope, Error> {
+        self.unsealed(outbox)?.sealed(outbox)
+    }
+
+    pub(crate) fn unsealed(mut self, outbox: &Outbox) -> Result<Envelope, Error> {
         trace_context::inject(&mut self.addressed.headers);
         let settings = outbox.settings();
         if settings.captured && self.addressed.due != Due::In(Duration::ZERO) {
@@ -274,7 +279,7 @@ impl<'m> Publication<'m> {
             ));
         }
         self.message
-            .seal(self.addressed, settings.max_payload, !settings.captured)
+            .envelope(self.addressed, settings.max_payload, !settings.captured)
     }
 }
 

@@ -102,7 +102,7 @@ impl Publication<'_> {
             ));
         }
         self.addressed.replaces = true;
-        self.seal(outbox)
+        self.envelope(outbox)
     }
 }
 

@@ -40,6 +40,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
             .tenants
             .iter()
             .any(|topic| topic == entry.promise.topic);
-        Tag::all(is_named || entry.promise.lineage.has_tenants(), false)
+        let has_seal = self.outbox.settings().seal.is_some();
+        Tag::all(is_named || entry.promise.lineage.has_tenants(), has_seal)
     }
 }

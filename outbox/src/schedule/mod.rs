@@ -114,7 +114,7 @@ impl Recurring {
         at: &'static str,
     ) -> Self {
         let mut recurring = Self::topic(M::TOPIC, pattern, zone, all, at);
-        recurring.make = Some(|tick, outbox| M::from_tick(tick).publication().seal(outbox));
+        recurring.make = Some(|tick, outbox| M::from_tick(tick).publication().unsealed(outbox));
         recurring
     }
 
@@ -190,7 +190,7 @@ impl Scheduled {
     ) -> Result<(), Error> {
         let Envelope {
             version, payload, ..
-        } = self.message(self.sample.clone(), outbox)?;
+        } = self.unsealed(self.sample.clone(), outbox)?;
         let (topic, version) = (self.topic(), version.number());
         let mut is_handled = false;
         for handler in handlers.filter(|handler| handler.topic == topic) {
@@ -230,6 +230,10 @@ impl Scheduled {
 
     /// The message of a tick.
     pub(crate) fn message(&self, tick: Tick, outbox: &Outbox) -> Result<Envelope, Error> {
+        self.unsealed(tick, outbox)?.sealed(outbox)
+    }
+
+    fn unsealed(&self, tick: Tick, outbox: &Outbox) -> Result<Envelope, Error> {
         let topic = self.topic();
         let Some(make) = self.recurring.make else {
             let payload = payload(&tick);

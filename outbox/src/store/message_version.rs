@@ -25,9 +25,19 @@ pub(crate) struct Tag {
 }
 
 impl Tag {
-    pub(crate) fn of(tenant: Option<&str>, is_sealed: bool) -> Self {
+    pub(crate) fn of(tenant: Option<&str>) -> Self {
         let share = tenant.map_or(0, |tenant| LaneKey::of(Some(tenant)).lane() as i32 + 1);
-        Self { share, is_sealed }
+        Self {
+            share,
+            is_sealed: false,
+        }
+    }
+
+    pub(crate) fn sealed(self) -> Self {
+        Self {
+            is_sealed: true,
+            ..self
+        }
     }
 
     /// All that the rows of a topic may have, the empty one first.
@@ -129,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_tenant_has_its_share_for_ever() {
-        let version = MessageVersion(2).tagged("a", Tag::of(Some("42"), true));
+        let version = MessageVersion(2).tagged("a", Tag::of(Some("42")).sealed());
         assert_eq!(version.expect("fits").column(), 2_141_050_002);
     }
 
@@ -138,7 +148,7 @@ mod tests {
         for number in [10_000, 20_261_225, 2_026_122_501, i32::MAX] {
             let version = MessageVersion(number);
             assert_eq!(version.number(), number.unsigned_abs());
-            assert!(version.tagged("a", Tag::of(None, true)).is_err());
+            assert!(version.tagged("a", Tag::of(None).sealed()).is_err());
         }
     }
 }

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 use super::{Table, by_text};
+use crate::seal::Sealer;
 
 /// How an outbox is used; [`OutboxBuilder`](crate::OutboxBuilder) says what each setting means.
 #[derive(Debug, Clone)]
@@ -19,6 +20,7 @@ pub(crate) struct Settings {
     pub(crate) captured: bool,
     /// Whose tables they have to be; relays ask the process's environment if none is given.
     pub(crate) environment: Option<String>,
+    pub(crate) seal: Option<Sealer>,
 }
 
 impl Default for Settings {
@@ -32,6 +34,7 @@ impl Default for Settings {
             strict: None,
             captured: false,
             environment: None,
+            seal: None,
         }
     }
 }

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{Cursor, DbTime, DeadLetter, Discarded, MessageVersion, Target, row::Columns};
-use crate::{Failure, MessageState, lane::topic_of};
+use crate::{Failure, MessageState, lane::topic_of, seal};
 
 /// What an operator asks about one message.
 #[async_trait]
@@ -114,6 +114,8 @@ pub struct Contents {
     pub payload: String,
     /// Its headers.
     pub headers: BTreeMap<String, String>,
+    /// The name of the key, if the payload is [sealed](crate::docs::sealing).
+    pub sealed_with: Option<String>,
 }
 
 impl Contents {
@@ -121,8 +123,10 @@ impl Contents {
     pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
         let headers = row.maybe_text(1)?;
         let headers = headers.and_then(|json| serde_json::from_str(&json).ok());
+        let payload = row.text(0)?;
         Ok(Self {
-            payload: row.text(0)?,
+            sealed_with: seal::key_name(&payload),
+            payload,
             headers: headers.unwrap_or_default(),
         })
     }

@@ -8,7 +8,8 @@ use crate::{
     Enlist, Enlisted, Error, Message, Outbox, Publishing,
     decode::decode,
     error::Kind,
-    publish::answered,
+    publish::{REPLACES, answered},
+    seal,
     store::{
         MessageVersion,
         testing::{READING, Waiting, waiting},
@@ -130,11 +131,11 @@ pub fn undelivered_in<'t, M: Message>(
         let version = MessageVersion::new(M::TOPIC, M::VERSION)?;
         let rows = waiting(outbox.prepared(), on, M::TOPIC, version);
         let rows = answered(&outbox, READING, rows).await?;
-        rows.into_iter().map(read).collect()
+        rows.into_iter().map(|row| read(&outbox, row)).collect()
     })
 }
 
-fn read<M: Message>(row: Waiting) -> Result<Undelivered<M>, Error> {
+fn read<M: Message>(outbox: &Outbox, mut row: Waiting) -> Result<Undelivered<M>, Error> {
     let unreadable = |reason: String| {
         Error::new(Kind::Undecodable {
             id: row.id,
@@ -147,13 +148,19 @@ fn read<M: Message>(row: Waiting) -> Result<Undelivered<M>, Error> {
             "its keys, payload or headers are not UTF-8".to_owned(),
         ));
     }
+    if seal::looks_sealed(&row.payload) {
+        let opened = seal::open(outbox.settings().seal.as_ref(), M::TOPIC, &row.payload);
+        row.payload = opened.map_err(|why| unreadable(why.to_string()))?;
+    }
     let headers = row.headers.as_deref().map(serde_json::from_str);
+    let mut headers = headers.unwrap_or(Ok(BTreeMap::new())).map_err(|_| {
+        // serde's text would quote a value.
+        unreadable("headers are not a JSON object of strings".to_owned())
+    })?;
+    headers.remove(REPLACES);
     Ok(Undelivered {
         message: decode(M::VERSION, &row.payload).map_err(|why| unreadable(why.to_string()))?,
-        headers: headers.unwrap_or(Ok(BTreeMap::new())).map_err(|_| {
-            // serde's text would quote a value.
-            unreadable("headers are not a JSON object of strings".to_owned())
-        })?,
+        headers,
         id: row.id,
         key: row.key,
         dedup_key: row.dedup_key,

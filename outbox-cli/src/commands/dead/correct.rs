@@ -23,7 +23,7 @@ pub(super) async fn ask(
     yes: bool,
 ) -> Result<(), Failure> {
     let contents = each!(database, pool => database.outbox.contents(pool, id).await)?;
-    let Some(before) = contents else {
+    let Some(before) = contents.filter(|contents| contents.sealed_with.is_none()) else {
         return Ok(());
     };
     let Some(differs) = difference(&before.payload, corrected) else {

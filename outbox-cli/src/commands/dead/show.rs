@@ -1,10 +1,9 @@
 //! `outbox dead show`.
 
 use outbox::DeadLetter;
-use serde_json::json;
 
 use super::{
-    super::story::{errors, said},
+    super::story::{add_contents, errors, said},
     letter, letters, not_dead,
 };
 use crate::{
@@ -26,8 +25,7 @@ pub(super) async fn show(database: &Database, args: &Show) -> Result<(), Failure
     if args.json {
         let mut json = letter::as_json(&letter);
         if let Some(contents) = contents {
-            json["headers"] = json!(contents.headers);
-            json["payload"] = json!(contents.payload);
+            add_contents(&mut json, &contents);
         }
         return print_json(&json);
     }

@@ -93,7 +93,7 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
         }
     }
     let (answers, mut answered) = mpsc::unbounded_channel();
-    let messages = examined(&run, &mut rows, callee, &answers);
+    let messages = examined(&run, &mut rows, callee, &admitted, &answers);
     // The channel ends with the last message that is neither answered nor dropped.
     drop(answers);
     if messages.is_empty() {
@@ -161,11 +161,12 @@ fn span<S>(served: &Served<S>, callee: Callee<S>, attempt: u32, messages: usize)
     }
 }
 
-/// The messages of the call; those that can't be delivered are dead.
+/// The messages of the call; those that can't be delivered are settled.
 fn examined<S: Send + Sync + 'static>(
     run: &Run<S>,
     rows: &mut Rows<S>,
     callee: Callee<S>,
+    admitted: &Admitted,
     answers: &mpsc::UnboundedSender<Answer>,
 ) -> Vec<Handed> {
     let mut messages = Vec::with_capacity(rows.all.len());
@@ -180,6 +181,10 @@ fn examined<S: Send + Sync + 'static>(
             continue;
         };
         let served = &run.setup.served[leased.route];
+        if let Err(verdict) = leased.open_payload(served, admitted) {
+            rows.settle(number, |_| verdict);
+            continue;
+        }
         let examined = leased.examine(served).and_then(|headers| {
             let raw = Raw {
                 version: served.version,

@@ -82,6 +82,9 @@ pub(super) async fn attempt<S: Send + Sync + 'static>(
     let Some(admitted) = served.availability.admit() else {
         return End::Verdict(leased.release());
     };
+    if let Err(verdict) = leased.open_payload(served, &admitted) {
+        return End::Verdict(verdict);
+    }
     let (id, attempt) = (leased.row.id, leased.row.attempts);
     // The handler's own log lines stand in this span. It records neither payload nor headers.
     let span = tracing::info_span!(

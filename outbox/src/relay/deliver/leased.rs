@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use crate::{
-    handler::{Delivery, DeliveryParts, Position, Settles},
+    handler::{Delivery, DeliveryParts, Failed, Position, Settles},
     lane::LaneKey,
     lease::Lease,
     lifecycle::Reclaim,
@@ -20,11 +20,13 @@ use crate::{
         Run, Served,
         counts::add,
         deliver::{
+            availability::Admitted,
             expiry::{self, Expiring},
             in_order::{Ending, Hand, InHand},
             limits::Waiting,
         },
     },
+    seal,
     store::{Address, Claimed, LeaseId, Settlement, Told, Verdict},
 };
 
@@ -184,6 +186,29 @@ impl<S: 'static> Leased<S> {
         expiry::take(&mut headers, row)?;
         headers.remove(REPLACES);
         Ok(headers)
+    }
+
+    /// Opens the payload, if it is sealed; or says what becomes of the message.
+    pub(super) fn open_payload(
+        &mut self,
+        served: &Served<S>,
+        admitted: &Admitted,
+    ) -> Result<(), Verdict> {
+        let may_be_sealed = self.key.is_some() || served.route.version.tag().is_sealed;
+        if !may_be_sealed || !seal::looks_sealed(&self.row.payload) {
+            return Ok(());
+        }
+        let (run, seal) = (&self.run, self.run.setup.outbox.settings().seal.as_ref());
+        self.row.payload = seal::open(seal, served.topic, &self.row.payload).map_err(|error| {
+            let text = error.to_string();
+            match error.is_missing_key {
+                true => run.unavailable(served, admitted, &Failed::retry(text)),
+                false => Verdict::Dead {
+                    text: run.setup.error_texts.of(&text),
+                },
+            }
+        })?;
+        Ok(())
     }
 
     /// Its delivery begins; returns what it is told. A handler may settle the message in a transaction of its own.

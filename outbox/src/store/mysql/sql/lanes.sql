@@ -104,6 +104,8 @@ UPDATE `outbox` AS o FORCE INDEX (phase) SET o.topic = ?
 WHERE o.topic = ? AND o.version = ? AND o.phase = 'dead';
 
 -- name: gather
-UPDATE `outbox` SET topic = ?, leased_until = NULL
+-- Outside of a lane, the version of a sealed row has a tag; see `message_version.rs`.
+UPDATE `outbox` SET topic = ?, leased_until = NULL,
+    version = CASE WHEN version < 10000 AND substr(payload, 1, 17) = '{"outbox-sealed":' THEN version + 2141000000 ELSE version END
 WHERE topic = ? AND version = ? AND phase IN ('pending', 'delivered', 'dead')
 LIMIT ?;

@@ -280,8 +280,10 @@ WHERE o.id = ANY(ARRAY(
 RETURNING o.id;
 
 -- name: gather
+-- Outside of a lane, the version of a sealed row has a tag; see `message_version.rs`.
 UPDATE "public"."outbox" AS o
 SET topic = $1, state = CASE WHEN o.token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE o.state END,
+    version = CASE WHEN o.version < 10000 AND substr(o.payload::text, 1, 17) = '{"outbox-sealed":' THEN o.version + 2141000000 ELSE o.version END,
     unsettled = 0, token = NULL, leased_until = NULL
 WHERE o.id = ANY(ARRAY(
         (SELECT id FROM "public"."outbox" WHERE state = 'pending' AND unsettled = 0

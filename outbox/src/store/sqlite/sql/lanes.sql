@@ -129,7 +129,9 @@ WHERE o.id = ifnull(
 UPDATE "main"."outbox" INDEXED BY "outbox_dead_route" SET topic = ?2 WHERE topic = ?1 AND state = 'dead';
 
 -- name: gather
-UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET topic = ?1, leased_until = NULL
+-- Outside of a lane, the version of a sealed row has a tag; see `message_version.rs`.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET topic = ?1, leased_until = NULL,
+    version = CASE WHEN version < 10000 AND substr(payload, 1, 17) = '{"outbox-sealed":' THEN version + 2141000000 ELSE version END
 WHERE id IN (
         SELECT id FROM (SELECT id FROM "main"."outbox" INDEXED BY "outbox_claim"
             WHERE state = 'pending' AND unsettled = 0 AND topic >= ?1 || '/' AND topic < ?1 || '0' LIMIT ?2)
