@@ -38,6 +38,12 @@ page!(ready_made_relay, "ready-made-relay.md", needs [], api
 page!(publishing, "publishing.md", needs ["postgres", "garde"], api
     "[`message`](macro@crate::message), [`Publication`](crate::Publication), [`Published`](crate::Published), \
      [`Event`](derive@crate::Event), [`Outbox`](crate::Outbox), [`Error`](crate::Error)");
+page!(replacing, "replacing.md", needs ["postgres"], api
+    "[`Publication::replace`](crate::Publication::replace), [`Replacement`](crate::Replacement)");
+page!(tenants, "tenants.md", needs [], api
+    "[`message`](macro@crate::message), [`RelayBuilder::tenants`](crate::RelayBuilder::tenants)");
+page!(sealing, "sealing.md", needs [], api
+    "[`Seal`](crate::Seal), [`OutboxBuilder::seal`](crate::OutboxBuilder::seal)");
 page!(order, "order.md", needs [], api
     "[`message`](macro@crate::message), [`Outbox::held_up`](crate::Outbox::held_up), \
      [`Outbox::pass_over`](crate::Outbox::pass_over), [`Outbox::unorder`](crate::Outbox::unorder)");

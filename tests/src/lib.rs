@@ -11,6 +11,7 @@ pub mod crew;
 pub mod db;
 pub mod dialect;
 pub mod forwarding;
+pub mod keys;
 pub mod log;
 pub mod process;
 pub mod proxy;

@@ -27,6 +27,7 @@ on_every_database! {
         a_topic_of_another_relay_is_left_to_it,
         two_copies_run_beside_each_other,
         the_order_of_keys_is_kept,
+        the_messages_of_tenants_are_found,
     ],
     sqlite: [
         a_dry_run_says_what_would_go_where,
@@ -294,4 +295,18 @@ async fn a_broker_that_is_unavailable_is_named(db: Db) {
         "{log}"
     );
     assert_eq!(db.count("attempts = 0 AND state = 'pending'").await, 1);
+}
+
+#[outbox::message(topic = "mails.requested")]
+struct MailRequested(#[outbox(tenant)] u32);
+
+async fn the_messages_of_tenants_are_found(db: Db) {
+    let (hooks, received) = hooks().await;
+    db.publish_all(&[1, 2, 3].map(MailRequested)).await;
+    let relay = Running::start(
+        &db,
+        &format!("[forward]\n\"mails.*\" = \"http.hooks\"\n{hooks}"),
+    );
+    eventually(LONG, async || topics(&received).len(), |count| *count == 3).await;
+    relay.stop().await;
 }

@@ -1,6 +1,6 @@
 //! `outbox show` and `outbox find`: one message in whatever state.
 
-use outbox_tests::{Db, on_every_database, wait::secs};
+use outbox_tests::{Db, keys::Keys, on_every_database, recorder::Task, wait::secs};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -9,6 +9,7 @@ use crate::{outbox, settled, waiting};
 on_every_database![
     a_message_in_any_state_is_told_of,
     a_message_is_found_by_its_keys,
+    a_sealed_payload_is_shown_as_sealed,
     a_payload_that_is_looked_at_stands_in_the_journal,
 ];
 
@@ -124,4 +125,20 @@ async fn a_payload_that_is_looked_at_stands_in_the_journal(db: Db) {
     }
     let shown = outbox(&db, &["show", &id]).await;
     assert_eq!(shown.ok().matches("ann").count(), 2, "{}", shown.shown());
+}
+
+async fn a_sealed_payload_is_shown_as_sealed(db: Db) {
+    let sealing = Keys::named("2026").outbox(&db);
+    let id = db
+        .publish_to(&sealing, &Task::named("task"))
+        .await
+        .id
+        .to_string();
+    let shown = outbox(&db, &["show", &id, "--payload"]).await;
+    for told in ["lab.task, version 1\n", "payload\nsealed with key 2026\n"] {
+        assert!(shown.ok().contains(told), "{told}: {}", shown.shown());
+    }
+    let json = outbox(&db, &["show", &id, "--payload", "--json"]).await;
+    let json: Value = serde_json::from_str(json.ok()).expect("JSON");
+    assert_eq!(json["sealed_with"], "2026");
 }

@@ -1,6 +1,6 @@
 //! One message: found by what a person knows of it, and delivered with a corrected payload.
 
-use outbox_tests::{Db, eventually, on_every_database, wait::LONG};
+use outbox_tests::{Db, eventually, keys::Keys, on_every_database, recorder::Task, wait::LONG};
 
 use crate::{
     browser::{Browser, Setup},
@@ -9,6 +9,7 @@ use crate::{
 
 on_every_database![
     a_message_is_found_by_its_key_and_corrected,
+    a_sealed_payload_is_shown_as_sealed,
     a_held_up_key_goes_on
 ];
 
@@ -141,4 +142,17 @@ async fn several_messages_of_a_key_are_listed() {
     );
     browser.close().await;
     db.remove().await;
+}
+
+async fn a_sealed_payload_is_shown_as_sealed(db: Db) {
+    let sealing = Keys::named("<b>2026").outbox(&db);
+    let id = db.publish_to(&sealing, &Task::named("task")).await.id;
+    db.execute("UPDATE outbox SET state = 'dead'").await;
+    let browser = Browser::start(Setup::default()).await;
+    let page = serve(page_for_ann(&db)).await;
+    browser.open(&format!("{page}/messages/{id}")).await;
+    browser.press("Show the payload").await;
+    let shown = browser.sees("It is sealed with key <b>2026.").await;
+    assert!(!shown.contains("Redrive with this payload"), "{shown}");
+    browser.close().await;
 }

@@ -2,8 +2,10 @@
 
 use outbox::{Counts, Inbox, Relay};
 use outbox_tests::{
-    Db, Row, each, eventually,
+    Db, Recorder, Row, each, eventually,
+    recorder::Task,
     wait::{LONG, secs, within},
+    worker::{Settings, Workers},
 };
 use uuid::Uuid;
 
@@ -107,4 +109,26 @@ pub(crate) async fn old_traces(db: &Db) -> &'static str {
     }
     "SELECT (SELECT count(*) FROM outbox_discarded) + (SELECT count(*) FROM outbox_journal) \
      + (SELECT count(*) FROM outbox_inbox)"
+}
+
+/// Has a relay of the released version deliver one more task; the names of all tasks that it has started by then.
+pub(crate) async fn released_relay_starts(db: &Db) -> Vec<String> {
+    let last = db.publish(&Task::named("last")).await.id;
+    let program = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it");
+    let released = Workers::new(&program, db);
+    let relay = released.relay(&Settings::default());
+    delivered(db, last).await;
+    eventually(LONG, || db.count("state = 'processing'"), |rows| *rows == 0).await;
+    relay.kill();
+    let starts = released.starts().into_iter().map(|start| start.name);
+    let mut starts: Vec<_> = starts.collect();
+    starts.sort();
+    starts
+}
+
+/// The names of the messages that handlers have got, sorted.
+pub(crate) fn names(recorder: &Recorder) -> Vec<String> {
+    let mut names: Vec<_> = recorder.calls().into_iter().map(|call| call.name).collect();
+    names.sort();
+    names
 }

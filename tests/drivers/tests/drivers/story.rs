@@ -67,6 +67,13 @@ macro_rules! story {
             let second = $ask!(tx, |tx| keyed.publication().dedup_key(TEXT).publish(tx));
             let there = Fate::Duplicate { id: first.id, state };
             assert_eq!(second.expect("publishes").fate, there);
+            let third = $ask!(tx, |tx| keyed.publication().dedup_key("replaced").replace(tx));
+            let id = third.expect("publishes").id();
+            let replaced = $ask!(tx, |tx| task.publication().dedup_key("replaced").replace(tx));
+            assert_eq!(replaced.expect("replaces"), outbox::Replacement::Replaced { id });
+            let seen = $ask!(enlisted tx, |tx| testing::published::<Task>(tx)).expect("reads");
+            assert_eq!((seen[2].id, &*seen[2].name), (id, TEXT));
+            $ask!(tx, |tx| outbox.cancel(id, tx)).expect("cancels");
 
             // Many at once, in their order.
             let many = Task::numbered(3);

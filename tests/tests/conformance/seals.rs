@@ -1,0 +1,307 @@
+//! Sealed payloads: the table has none in the clear, and a missing key costs no message.
+
+use std::collections::BTreeMap;
+
+use outbox::{Delivery, HandlerError, Publish, Router, State, testing};
+use outbox_tests::{
+    Db, Recorder,
+    broker::{Broker, FORWARDS},
+    each,
+    forwarding::unavailable,
+    keys::Keys,
+    on_every_database,
+    recorder::{TASK, TASKS, Task},
+    relay,
+    team::{self, Team, once},
+};
+
+use crate::support::{all_delivered, drained, insert, names, released_relay_starts, row};
+
+on_every_database! {
+    all: [
+        only_handlers_see_the_payload,
+        a_missing_key_costs_no_attempt,
+        a_sink_gets_what_can_be_opened,
+        rules_run_before_sealing_and_after_opening,
+        what_the_cipher_refuses_is_a_dead_letter,
+        a_correction_is_sealed_or_refused,
+        relays_without_a_seal_claim_nothing_sealed,
+        a_sealed_topic_can_become_ordered_and_go_back,
+    ],
+    sqlite: [what_can_not_be_sealed_is_refused, a_seal_that_panics_costs_no_attempt],
+}
+
+/// A task with an order, and without rules.
+#[outbox::message(topic = "lab.task", ordered)]
+struct Step {
+    name: String,
+    #[outbox(key)]
+    number: i64,
+}
+
+fn step(name: &str) -> Step {
+    Step {
+        name: name.to_owned(),
+        number: 0,
+    }
+}
+
+/// A task with a tenant, and without rules.
+#[outbox::message(topic = "lab.task")]
+struct Unchecked {
+    name: String,
+    #[outbox(tenant)]
+    number: i64,
+}
+
+#[outbox::handler]
+async fn take(
+    step: Step,
+    State(recorder): State<Recorder>,
+    delivery: Delivery,
+) -> Result<(), HandlerError> {
+    recorder.run(step.name, step.number, delivery).await
+}
+
+pub(crate) static IN_ORDER: Router<Recorder> = outbox::router![take];
+
+async fn assert_sealed(db: &Db) {
+    let rows = db.rows("1 = 1").await;
+    assert!(!rows.is_empty());
+    for row in rows {
+        assert!(
+            row.payload
+                .starts_with(r#"{"outbox-sealed":"2026","base64":""#),
+            "{row:?}"
+        );
+        assert!(!row.payload.contains("secret"), "{row:?}");
+    }
+}
+
+async fn only_handlers_see_the_payload(db: Db) {
+    let (keys, team) = (Keys::named("2026"), Team::succeeding());
+    let outbox = keys.outbox(&db);
+    let relay = relay!(db, team::ALL, team; outbox(&outbox));
+    let (task, mut tx) = (Task::named("secret"), db.begin().await);
+    let id = outbox
+        .publish_all([&task], &mut tx)
+        .await
+        .expect("publishes")[0]
+        .id;
+    for task in [&task, &Task::named("secret too")] {
+        task.publication()
+            .dedup_key("key")
+            .to(&outbox)
+            .replace(&mut tx)
+            .await
+            .expect("replaces");
+    }
+    tx.commit().await;
+    assert_sealed(&db).await;
+    let contents = each!(db, pool => outbox.contents(pool, id).await).expect("reads");
+    assert_eq!(
+        contents.expect("it is there").sealed_with.as_deref(),
+        Some("2026")
+    );
+    let waiting = each!(db, pool => {
+        let mut tx = pool.begin().await.expect("begins");
+        testing::undelivered_in::<Task>(&outbox, &mut tx).await
+    });
+    assert_eq!(waiting.expect("reads")[0], task);
+
+    keys.add("2027");
+    db.publish_to(&outbox, &Task::named("rotated")).await;
+    db.publish(&Task::named("plain")).await;
+    drained(&relay).await;
+    assert_eq!(
+        team.starts(),
+        [(); 3].map(|()| once(&["plain", "rotated", "secret", "secret too"]))
+    );
+}
+
+async fn a_missing_key_costs_no_attempt(db: Db) {
+    let (task, step) = (Task::named("secret"), step("secret"));
+    for (message, router) in [(task.publication(), TASKS), (step.publication(), IN_ORDER)] {
+        db.publish_to(&Keys::named("2027").outbox(&db), &message)
+            .await;
+        let (keys, recorder) = (Keys::named("2026"), Recorder::succeeding());
+        let relay =
+            relay!(db, router, recorder; outbox(&keys.outbox(&db)), max_attempts(1)).spawn();
+        unavailable(&relay, "sealed with key \"2027\"").await;
+        keys.add("2027");
+        all_delivered(&db).await;
+        relay.shutdown().await.expect("stops");
+        assert_eq!(names(&recorder), ["secret"]);
+        assert_eq!(recorder.calls()[0].delivery.attempt(), 1);
+    }
+}
+
+async fn a_sink_gets_what_can_be_opened(db: Db) {
+    let outbox = Keys::named("2026").outbox(&db);
+    let waits = db
+        .publish_to(&Keys::named("2027").outbox(&db), &Task::named("waits"))
+        .await
+        .id;
+    db.publish_to(&outbox, &Task::named("secret")).await;
+    let broker = Broker::willing(10);
+    drained(&relay!(db, FORWARDS, broker.state(); outbox(&outbox))).await;
+    let sent = Vec::from_iter(
+        broker
+            .sent()
+            .into_iter()
+            .map(|sent| (sent.version, sent.payload)),
+    );
+    assert_eq!(sent, [(1, r#"{"name":"secret","number":0}"#.to_owned())]);
+    let waits = row(&db, waits).await;
+    assert_eq!((&*waits.state, waits.attempts), ("pending", 0));
+}
+
+async fn rules_run_before_sealing_and_after_opening(db: Db) {
+    let outbox = Keys::named("2026").outbox(&db);
+    let mut tx = db.begin().await;
+    assert!(
+        outbox
+            .publish(&Task::named(""), &mut tx)
+            .await
+            .expect_err("invalid")
+            .is_invalid()
+    );
+    tx.rollback().await;
+    let unchecked = Unchecked {
+        name: "secret".to_owned(),
+        number: -1,
+    };
+    let id = db.publish_to(&outbox, &unchecked).await.id;
+    drained(&relay!(db, TASKS, Recorder::succeeding(); outbox(&outbox), tenants(TASK))).await;
+    assert!(
+        row(&db, id)
+            .await
+            .last_text()
+            .starts_with("payload is invalid: `number`")
+    );
+    assert_sealed(&db).await;
+}
+
+async fn what_the_cipher_refuses_is_a_dead_letter(db: Db) {
+    let relay = relay!(db, TASKS, Recorder::succeeding(); outbox(&Keys::named("2026").outbox(&db)));
+    for (base64, says) in [
+        ("AAAA", "of another topic"),
+        ("?", "is damaged"),
+        ("bGFiLnRhc2sA", "not UTF-8"),
+    ] {
+        let id = insert(&db, "task", &[("version", "2141000001")]).await;
+        db.execute(&format!(
+            r#"UPDATE outbox SET payload = '{{"outbox-sealed":"2026","base64":"{base64}"}}'"#
+        ))
+        .await;
+        assert_eq!(drained(&relay).await.dead, 1);
+        let row = row(&db, id).await;
+        assert!(row.last_text().contains(says), "{row:?}");
+    }
+}
+
+async fn a_correction_is_sealed_or_refused(db: Db) {
+    let outbox = Keys::named("2026").outbox(&db);
+    let (task, step) = (Task::named("secret"), step("secret"));
+    let dying = Recorder::new(|_| async { Err(HandlerError::dead_letter("never")) });
+    for (message, router) in [(task.publication(), TASKS), (step.publication(), IN_ORDER)] {
+        let id = db.publish_to(&outbox, &message).await.id;
+        drained(&relay!(db, router, dying; outbox(&outbox))).await;
+        let refused =
+            each!(db, pool => db.outbox().dead_letters(pool).redrive_with_json(id, "{}").await);
+        assert!(
+            refused
+                .expect_err("it has no seal")
+                .to_string()
+                .contains("has the seal")
+        );
+        let corrected = Task::named("another secret");
+        assert!(
+            each!(db, pool => outbox.dead_letters(pool).redrive_with(id, &corrected).await)
+                .expect("corrects")
+        );
+        assert_sealed(&db).await;
+        let recorder = Recorder::succeeding();
+        drained(&relay!(db, router, recorder; outbox(&outbox))).await;
+        assert_eq!(names(&recorder), ["another secret"]);
+    }
+}
+
+async fn relays_without_a_seal_claim_nothing_sealed(db: Db) {
+    let id = db
+        .publish_to(&Keys::named("2026").outbox(&db), &Task::named("secret"))
+        .await
+        .id;
+    let before = row(&db, id).await;
+    assert_eq!(released_relay_starts(&db).await, ["last"]);
+    assert_eq!(
+        drained(&relay!(db, TASKS, Recorder::succeeding()))
+            .await
+            .claimed,
+        0
+    );
+    assert_eq!(row(&db, id).await, before);
+}
+
+async fn a_sealed_topic_can_become_ordered_and_go_back(db: Db) {
+    let (outbox, recorder) = (Keys::named("2026").outbox(&db), Recorder::succeeding());
+    db.publish_to(&outbox, &Task::named("before")).await;
+    drained(&relay!(db, IN_ORDER, recorder; outbox(&outbox))).await;
+    assert_eq!(names(&recorder), ["before"]);
+
+    db.publish_to(&outbox, &step("ordered")).await;
+    let counts = drained(&relay!(db, IN_ORDER, recorder)).await;
+    assert_eq!((counts.delivered, counts.dead, counts.failed), (0, 0, 0));
+    assert_eq!(
+        each!(db, pool => outbox.unorder(pool, TASK).await).expect("moves"),
+        1
+    );
+    assert_eq!(released_relay_starts(&db).await, ["last"]);
+    drained(&relay!(db, TASKS, recorder; outbox(&outbox))).await;
+    assert_eq!(names(&recorder), ["before", "ordered"]);
+}
+
+/// Whatever fields a customer has chosen.
+#[outbox::message(topic = "lab.fields", ordered)]
+struct Fields {
+    #[serde(flatten)]
+    chosen: BTreeMap<String, String>,
+    #[outbox(key)]
+    customer: i64,
+}
+
+#[outbox::message(topic = "lab.dated", version = 20_261_225, from = none)]
+struct Dated;
+
+async fn what_can_not_be_sealed_is_refused(db: Db) {
+    let chosen = [("outbox-sealed".to_owned(), "2026".to_owned())].into();
+    let (task, fields) = (
+        Task::named("task"),
+        Fields {
+            chosen,
+            customer: 1,
+        },
+    );
+    let cases: [(&dyn Publish, _, _); 4] = [
+        (&task, Keys::named("").outbox(&db), "give the key a name"),
+        (&task, Keys::named("a\0").outbox(&db), "give the key a name"),
+        (&Dated, Keys::named("2026").outbox(&db), "give at most 9999"),
+        (&fields, db.outbox(), "outbox's own name"),
+    ];
+    let mut tx = db.begin().await;
+    for (message, outbox, says) in cases {
+        let error = outbox.publish(message, &mut tx).await.expect_err(says);
+        assert!(error.to_string().contains(says), "{error}");
+    }
+    tx.commit().await;
+    assert_eq!(db.count("1 = 1").await, 0);
+    let captured = db.outbox_builder().captured(true).seal(Keys::named("2026"));
+    assert!(captured.build().expect_err("no relay opens it").is_config());
+}
+
+async fn a_seal_that_panics_costs_no_attempt(db: Db) {
+    let outbox = Keys::named("panics").outbox(&db);
+    let id = db.publish_to(&outbox, &Task::named("task")).await.id;
+    let counts = drained(&relay!(db, TASKS, Recorder::succeeding(); outbox(&outbox))).await;
+    assert_eq!((counts.given_back, row(&db, id).await.attempts), (1, 0));
+}
