@@ -2,7 +2,7 @@
 
 use std::{str::FromStr as _, time::Duration};
 
-use outbox::Outbox;
+use outbox::{DatabaseUrl, Outbox};
 use sqlx::{
     ConnectOptions as _, Connection as _, MySqlPool, PgPool, SqlitePool,
     mysql::{MySqlConnectOptions, MySqlPoolOptions},
@@ -36,6 +36,15 @@ pub(crate) struct Database {
 pub(crate) enum Pool {
     Mysql(MySqlPool),
     Postgres(PgPool),
+    /// A primary of Postgres and its replicas, with their URL.
+    Replicated(
+        DatabaseUrl,
+        #[cfg_attr(
+            not(feature = "relay"),
+            expect(dead_code, reason = "only a relay listens")
+        )]
+        String,
+    ),
     Sqlite(SqlitePool),
 }
 
@@ -45,6 +54,7 @@ macro_rules! each {
         match &$database.pool {
             crate::database::Pool::Mysql($pool) => $body,
             crate::database::Pool::Postgres($pool) => $body,
+            crate::database::Pool::Replicated($pool, _) => $body,
             crate::database::Pool::Sqlite($pool) => $body,
         }
     };
@@ -101,6 +111,8 @@ impl Database {
             match &self.pool {
                 Pool::Mysql(pool) => pool.connect_options().connect().await?.close().await,
                 Pool::Postgres(pool) => pool.connect_options().connect().await?.close().await,
+                // The first call tells what each server says.
+                Pool::Replicated(..) => Ok(()),
                 Pool::Sqlite(pool) => pool.connect_options().connect().await?.close().await,
             }
         };
@@ -120,7 +132,7 @@ impl Database {
             Err(_) => format!("no answer within {PATIENCE:?}"),
         };
         let hint = match self.pool {
-            Pool::Mysql(_) | Pool::Postgres(_) => "is the server there?",
+            Pool::Mysql(_) | Pool::Postgres(_) | Pool::Replicated(..) => "is the server there?",
             Pool::Sqlite(_) => {
                 "is the path right? `outbox migrate` makes a file that is not there if `?mode=rwc` stands after its path"
             }
@@ -152,6 +164,11 @@ impl Pool {
     fn of(url: &str, pooler: bool, may_be_new: bool) -> Result<Self, Failure> {
         const UNREADABLE: &str = "the database's URL can't be read";
         match url.split_once(':').map_or("", |(scheme, _)| scheme) {
+            "postgres" | "postgresql" if url::has_several_hosts(url) => {
+                let servers =
+                    outbox::connect(url).map_err(|error| Failure::Usage(error.to_string()))?;
+                Ok(Self::Replicated(servers, url.to_owned()))
+            }
             "postgres" | "postgresql" => {
                 let options = PgConnectOptions::from_str(url)
                     .map_err(|_| Failure::Usage(format!("{UNREADABLE}; {FORMS}; {ENCODING}")))?;
@@ -223,6 +240,7 @@ impl Pool {
                 let database = options.get_database().unwrap_or(user);
                 tried(&host, options.get_port(), database, user)
             }
+            Self::Replicated(..) => "it was tried with several hosts".to_owned(),
             Self::Sqlite(pool) => {
                 let options = pool.connect_options();
                 format!("the file is {}", options.get_filename().display())

@@ -35,8 +35,7 @@ pub(crate) fn url(given: Option<&str>) -> Result<String, Failure> {
 }
 
 fn holds_password(url: &str) -> bool {
-    let authority = rest(url).split(['/', '?']).next().unwrap_or_default();
-    let user = authority.rsplit_once('@').map_or("", |(user, _)| user);
+    let user = authority(url).rsplit_once('@').map_or("", |(user, _)| user);
     user.contains(':') || url.contains("password=")
 }
 
@@ -45,6 +44,15 @@ fn holds_password(url: &str) -> bool {
 pub(crate) fn may_be_cut(url: &str) -> bool {
     let after = rest(url).split_once(['/', '?', '#']);
     after.is_some_and(|(_, after)| after.contains('@'))
+}
+
+pub(crate) fn has_several_hosts(url: &str) -> bool {
+    let hosts = authority(url).rsplit('@').next();
+    hosts.is_some_and(|hosts| hosts.contains(','))
+}
+
+fn authority(url: &str) -> &str {
+    rest(url).split(['/', '?']).next().unwrap_or_default()
 }
 
 fn rest(url: &str) -> &str {

@@ -382,7 +382,9 @@ impl Error {
     pub(crate) fn is_down(&self) -> bool {
         match &*self.0 {
             Kind::Timeout { .. } => true,
-            Kind::Database { source, .. } => crate::store::is_down(source),
+            Kind::Database { source, .. } => {
+                crate::store::is_down(source) || crate::store::is_replica(source)
+            }
             _ => false,
         }
     }
@@ -438,6 +440,12 @@ impl fmt::Display for Error {
                     f,
                     "{doing}: {source}; if a pooler such as PgBouncer stands before the database, \
                      use an outbox of `Outbox::builder().transaction_pooling(true)`"
+                )
+            }
+            Kind::Database { doing, source } if crate::store::is_replica(source) => {
+                write!(
+                    f,
+                    "{doing}: {source}; if the server is a read-only replica, promote it or connect to the primary"
                 )
             }
             Kind::Database { doing, source } if wants_encryption(source) => {

@@ -25,6 +25,10 @@ macro_rules! in_transaction {
                 $tx.commit().await?;
                 outcome
             }
+            Pool::Replicated(..) => {
+                let why = "this command takes one host; give the URL of the primary";
+                return Err(Failure::Usage(why.to_owned()));
+            }
             Pool::Sqlite(pool) => {
                 let mut $tx = pool.begin_with("BEGIN IMMEDIATE").await?;
                 let outcome = $body.await?;

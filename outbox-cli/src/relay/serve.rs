@@ -209,6 +209,9 @@ impl<'c> Server<'c> {
             (None, Pool::Postgres(pool)) if !database.is_pooled => {
                 builder = builder.listener((*pool.connect_options()).clone());
             }
+            (None, Pool::Replicated(_, url)) if !database.is_pooled => {
+                builder = builder.listener(url)
+            }
             _ => {}
         }
         if let Some(calls) = settings.concurrency {

@@ -29,6 +29,8 @@ on_every_database! {
         the_order_of_keys_is_kept,
         the_messages_of_tenants_are_found,
     ],
+    // The URL is that of the server.
+    direct: [the_primary_is_found_among_several_hosts],
     sqlite: [
         a_dry_run_says_what_would_go_where,
         a_broker_that_is_unavailable_is_named,
@@ -309,4 +311,23 @@ async fn the_messages_of_tenants_are_found(db: Db) {
     );
     eventually(LONG, async || topics(&received).len(), |count| *count == 3).await;
     relay.stop().await;
+}
+
+async fn the_primary_is_found_among_several_hosts(db: Db) {
+    let (hooks, received) = hooks().await;
+    db.publish(&MailRequested(1)).await;
+    let (_, down) = db.behind_a_proxy().await;
+    down.refuse();
+    let url = db
+        .url()
+        .replace('@', &format!("@127.0.0.1:{},", down.port()));
+    let forward = format!("[forward]\n\"mails.*\" = \"http.hooks\"\n{hooks}");
+    let relay = Running::with(&forward, |args| {
+        let mut command = command(&db, args);
+        command.env("OUTBOX_DATABASE_URL", &url);
+        command
+    });
+    eventually(LONG, async || topics(&received).len(), |count| *count == 1).await;
+    relay.stop().await;
+    assert!(down.accepted() > 0, "both were asked");
 }

@@ -457,7 +457,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// old; [`Error::is_schema_mismatch`] if the tables are missing, or not of a version that this build can use; [`Error::is_connection`] if the database refuses the relay, or its file can't be
     /// opened.
     ///
-    /// A server that does not answer is no error: it may still be starting. The relay then checks the
+    /// A server that does not answer or is read-only is no error: it may still start, or be promoted. The relay then checks the
     /// tables before its first claim, and is degraded until it can; that begins after at most the store
     /// timeout.
     // Boxed, so that one mistake at the call prints one error.

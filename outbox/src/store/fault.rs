@@ -35,6 +35,7 @@ pub(crate) fn fault(error: &Error) -> Fault {
         _ if is_connection(source) || of_an_outdated_session(source) || code.is_server_fault() => {
             Fault::Connection
         }
+        _ if is_replica(source) => Fault::Connection,
         _ if code.is_storage() => Fault::Storage,
         // SQLite has one writer, which holds all rows.
         Code::Sqlite(_) if is_retryable(source) => Fault::Busy,
@@ -301,6 +302,18 @@ pub(crate) fn is_down(error: &Driver) -> bool {
     match error {
         Driver::Io(_) | Driver::PoolTimedOut => true,
         _ => Code::of(error).is_some_and(|code| code.is_down()),
+    }
+}
+
+/// The server takes no writes now, as a replica before its promotion.
+pub(crate) fn is_replica(error: &Driver) -> bool {
+    match Code::of(error) {
+        Some(Code::Sqlite(_)) | None => false,
+        Some(Code::Mysql(code)) => matches!(code, 1290 | 1836),
+        // The second one is the answer to `BEGIN READ WRITE`.
+        Some(Code::State(code)) => {
+            code == "25006" || (code == "0A000" && raised_by(error, "call_bool_check_hook"))
+        }
     }
 }
 

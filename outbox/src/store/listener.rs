@@ -63,9 +63,9 @@ impl From<std::sync::Arc<sqlx::postgres::PgConnectOptions>> for ListenerAddress 
 
 #[cfg(feature = "postgres")]
 impl ListenerAddress {
-    pub(super) fn postgres(&self) -> Result<sqlx::postgres::PgConnectOptions, crate::Error> {
+    pub(super) fn postgres(&self) -> Result<Vec<sqlx::postgres::PgConnectOptions>, crate::Error> {
         match &self.0 {
-            Address::Postgres(options) => Ok((**options).clone()),
+            Address::Postgres(options) => Ok(vec![(**options).clone()]),
             // The parser's error may quote the password.
             Address::Url(url) => {
                 let none = || {
@@ -79,7 +79,7 @@ impl ListenerAddress {
                 if !ours.iter().any(|scheme| url.starts_with(scheme)) {
                     return Err(none());
                 }
-                url.parse().map_err(|_| none())
+                super::postgres::addresses(url).map_err(|_| none())
             }
         }
     }
@@ -113,7 +113,7 @@ mod tests {
             options.into(),
         ];
         for address in addresses {
-            let options = address.postgres().expect("an address");
+            let options = &address.postgres().expect("an address")[0];
             assert_eq!(
                 (options.get_port(), options.get_database()),
                 (6432, Some("shop"))

@@ -88,7 +88,7 @@ pub(crate) use self::{
     erase::Erasures,
     fault::{
         Fault, Foreseen, fault, is_connection, is_down, is_missing_table, is_outdated,
-        is_read_only, is_retryable, is_stale_statement,
+        is_read_only, is_replica, is_retryable, is_stale_statement,
     },
     journal::{Entry, JournalPage, Journals, Signature},
     lanes::{

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+#[cfg(feature = "postgres")]
+use super::postgres::Servers;
 use super::{DepthLimit, Prepared, Store};
 use crate::Error;
 
@@ -27,7 +29,7 @@ pub(super) enum Database {
     #[cfg(feature = "mysql")]
     Mysql(sqlx::MySqlPool),
     #[cfg(feature = "postgres")]
-    Postgres(sqlx::PgPool),
+    Postgres(Arc<Servers>),
     #[cfg(feature = "sqlite")]
     Sqlite(sqlx::SqlitePool),
 }
@@ -64,7 +66,7 @@ impl PooledDatabase for sqlx::MySql {
 #[cfg(feature = "postgres")]
 impl PooledDatabase for sqlx::Postgres {
     fn handle(pool: sqlx::PgPool) -> Handle {
-        Handle(Database::Postgres(pool))
+        Handle(Database::Postgres(Servers::new(vec![pool])))
     }
 }
 
@@ -87,7 +89,9 @@ impl Handle {
             #[cfg(feature = "mysql")]
             Database::Mysql(pool) => Ok(Arc::new(super::mysql::Mysql::new(outbox, pool))),
             #[cfg(feature = "postgres")]
-            Database::Postgres(pool) => Ok(Arc::new(super::postgres::Postgres::new(outbox, pool))),
+            Database::Postgres(servers) => {
+                Ok(Arc::new(super::postgres::Postgres::new(outbox, servers)))
+            }
             #[cfg(feature = "sqlite")]
             Database::Sqlite(pool) => Ok(Arc::new(super::sqlite::Sqlite::new(outbox, pool)?)),
         }
@@ -113,6 +117,9 @@ impl DatabasePool for DatabaseUrl {
 /// operator's calls take in place of a pool, so that a program with another driver needs no sqlx of its own. It connects when
 /// it is used first, and has to be called within a runtime of tokio's.
 ///
+/// A URL of Postgres may name a primary and its replicas, as `postgres://app@one:5432,two:5432/shop`. Calls go to the one that takes
+/// writes; see [Failover and clusters](crate::docs::failover).
+///
 /// ```no_run
 /// # async fn example(router: &'static outbox::Router) -> Result<(), outbox::Error> {
 /// let database = outbox::connect("postgres://app@127.0.0.1/shop")?;
@@ -129,10 +136,11 @@ pub fn connect(url: &str) -> Result<DatabaseUrl, Error> {
     let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
     let database = match scheme {
         #[cfg(feature = "postgres")]
-        "postgres" | "postgresql" => sqlx::postgres::PgPoolOptions::new()
-            .max_connections(POOL)
-            .connect_lazy(url)
-            .map(Database::Postgres),
+        "postgres" | "postgresql" => Servers::of_url(
+            url,
+            sqlx::postgres::PgPoolOptions::new().max_connections(POOL),
+        )
+        .map(Database::Postgres),
         #[cfg(feature = "mysql")]
         "mysql" | "mariadb" => sqlx::mysql::MySqlPoolOptions::new()
             .max_connections(POOL)

@@ -78,7 +78,8 @@ SELECT to_regclass('OLD') IS NOT NULL
         let unused = rendered(store, OLD)
             .replace("'OLD'", &format!("'{index}'"))
             .replace("'SECOND'", &format!("'{second}'"));
-        let mut connection = store.pool.acquire().await.context(MAKING)?;
+        let pool = store.servers.pool().await.context(MAKING)?;
+        let mut connection = pool.acquire().await.context(MAKING)?;
         if truth(&mut connection, unused).await? {
             old.push(statement);
         }
@@ -115,7 +116,7 @@ async fn turn(store: &Postgres) -> Result<Transaction<'_, sqlx::Postgres>, Error
         "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = 0";
     const TRY: &str = r#"SELECT pg_try_advisory_xact_lock(hashtext('outbox indexes'), hashtext('"public"."outbox"'))"#;
     loop {
-        let mut tx = store.pool.begin_with(BEGIN).await.context(MAKING)?;
+        let mut tx = store.servers.begin(BEGIN).await.context(MAKING)?;
         if truth(&mut tx, rendered(store, TRY)).await? {
             return Ok(tx);
         }
@@ -135,7 +136,7 @@ struct Work {
 
 impl Work {
     async fn begin(store: &Postgres, patience: Duration) -> Result<Self, Error> {
-        let options = store.pool.connect_options();
+        let options = store.servers.choose().await.context(MAKING)?.options();
         let mut worker = options.connect().await.context(MAKING)?;
         if !store.outbox.settings().transaction_pooling {
             // A role's limits are made for other statements.

@@ -114,7 +114,7 @@ pub(super) async fn migrate(store: &Postgres) -> Result<(), Error> {
 async fn attempt(store: &Postgres) -> Result<(), Error> {
     const OPERATION: &str = "migrating the outbox's tables";
     let table = &store.outbox.settings().table;
-    let mut tx = store.pool.begin_with(BEGIN).await.context(OPERATION)?;
+    let mut tx = store.servers.begin(BEGIN).await.context(OPERATION)?;
     sqlx::query(LOCK)
         .persistent(false)
         .bind(table.render(r#""public"."outbox""#, DEFAULT_SCHEMA))
@@ -162,7 +162,7 @@ pub(super) fn inbox_script(table: &Table) -> String {
 pub(super) async fn migrate_inbox(store: &Postgres) -> Result<(), Error> {
     const OPERATION: &str = "making the table of the inbox";
     let table = &store.outbox.settings().table;
-    let mut tx = store.pool.begin_with(BEGIN).await.context(OPERATION)?;
+    let mut tx = store.servers.begin(BEGIN).await.context(OPERATION)?;
     let lock = sqlx::query(LOCK)
         .persistent(false)
         .bind(table.render(r#""public"."outbox""#, DEFAULT_SCHEMA));

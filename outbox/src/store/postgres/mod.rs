@@ -15,6 +15,7 @@ mod purge;
 mod register;
 mod rights;
 mod row_security;
+mod servers;
 mod session;
 mod settle;
 mod signals;
@@ -29,13 +30,18 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use sqlx::{
-    AssertSqlSafe, PgPool, Transaction,
-    postgres::{PgArguments, PgRow},
+    AssertSqlSafe, Transaction,
+    postgres::{PgArguments, PgPoolOptions, PgRow},
 };
 
 #[cfg(feature = "testing")]
 pub(super) use self::testing::waiting;
-pub(super) use self::{amend::amend, journal::note, publish::insert};
+pub(super) use self::{
+    amend::amend,
+    journal::note,
+    publish::insert,
+    servers::{Servers, addresses},
+};
 use self::{session::Connected, signals::Signals};
 use super::{
     Admin, Limits, ListenerAddress, ListenerFactory, MigrationScript, MissingRights, Prepared,
@@ -97,14 +103,14 @@ impl Statements {
 #[derive(Debug)]
 pub(super) struct Postgres {
     outbox: Prepared,
-    pool: PgPool,
+    servers: Arc<Servers>,
 }
 
 impl Postgres {
-    pub(super) fn new(outbox: &Prepared, pool: PgPool) -> Self {
+    pub(super) fn new(outbox: &Prepared, servers: Arc<Servers>) -> Self {
         Self {
             outbox: outbox.clone(),
-            pool,
+            servers,
         }
     }
 
@@ -119,7 +125,7 @@ impl Postgres {
         const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; SET LOCAL jit = off; \
             SET LOCAL plan_cache_mode = force_custom_plan; SET LOCAL enable_seqscan = off; \
             SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off";
-        self.pool.begin_with(BEGIN).await
+        self.servers.begin(BEGIN).await
     }
 
     /// Runs one statement in a transaction of its own.
@@ -151,7 +157,7 @@ impl Store for Postgres {
     }
 
     fn place(&self) -> String {
-        let options = self.pool.connect_options();
+        let options = self.servers.first();
         let database = options.get_database().unwrap_or_default();
         let table = self
             .outbox
@@ -202,8 +208,7 @@ impl Store for Postgres {
     }
 
     async fn open(&self, limits: Limits) -> Result<Box<dyn Session>, Error> {
-        let options = self.pool.connect_options();
-        let session = Connected::open(&self.outbox, &options, limits).await?;
+        let session = Connected::open(&self.outbox, &self.servers, limits).await?;
         Ok(Box::new(session))
     }
 
@@ -213,7 +218,7 @@ impl Store for Postgres {
 
     fn listeners(&self, address: &ListenerAddress) -> Result<Arc<dyn ListenerFactory>, Error> {
         Ok(Arc::new(notify::Listeners {
-            options: address.postgres()?,
+            servers: Servers::at(address.postgres()?, &PgPoolOptions::new()),
             signals: Signals::of(&self.outbox.settings().table),
         }))
     }

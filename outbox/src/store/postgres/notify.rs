@@ -1,6 +1,6 @@
 //! Listening for notifications, and the gate that turns them on and off.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use sqlx::{
@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::{
     super::{Listener, ListenerFactory, Notification, NotifyGate, is_retryable},
+    servers::Servers,
     signals::{LOOK, Signals},
 };
 use crate::{Error, error::Context as _};
@@ -20,21 +21,22 @@ const GATING: &str = "telling publishers whether to notify";
 
 /// Where to listen.
 pub(super) struct Listeners {
-    pub(super) options: PgConnectOptions,
+    pub(super) servers: Arc<Servers>,
     pub(super) signals: Signals,
 }
 
 impl Listeners {
     /// Should this side be stopped or cut off, the server itself ends the session, and so releases its
     /// locks. A NOTIFY has to wait for the commits of all others: no shorter limit of the role's ends that.
-    fn ending(&self, silence: Duration, name: &str) -> PgConnectOptions {
+    async fn ending(&self, silence: Duration, name: &str) -> Result<PgConnectOptions, Error> {
         let silence = silence.as_millis().max(1).to_string();
-        let options = self.options.clone().application_name(name);
-        options.options([
+        let server = self.servers.choose().await.context(LISTENING)?;
+        let options = Arc::unwrap_or_clone(server.options()).application_name(name);
+        Ok(options.options([
             ("idle_session_timeout", &silence),
             ("lock_timeout", &silence),
             ("tcp_user_timeout", &silence),
-        ])
+        ]))
     }
 }
 
@@ -45,7 +47,7 @@ impl ListenerFactory for Listeners {
         // notifications reach whoever uses that session next. A pooler refuses settings of a session, or
         // forgets them.
         let mark = Uuid::new_v4().to_string();
-        let options = self.ending(silence, "outbox listener");
+        let options = self.ending(silence, "outbox listener").await?;
         let options = options.options([(MARK, &mark)]);
         // sqlx's listener takes a connection out of a pool; this one holds no other.
         let pool = PgPoolOptions::new()
@@ -78,7 +80,7 @@ impl ListenerFactory for Listeners {
 
     async fn notify_gate(&self, silence: Duration) -> Result<Box<dyn NotifyGate>, Error> {
         // Operators know this name from `pg_stat_activity`.
-        let options = self.ending(silence, "outbox lookout");
+        let options = self.ending(silence, "outbox lookout").await?;
         Ok(Box::new(SessionGate {
             connection: options.connect().await.context(GATING)?,
             signals: self.signals,

@@ -19,13 +19,16 @@ use super::super::{
 };
 use super::{
     super::{Limits, Prepared, Session},
-    Query, notify, signals,
+    Query, notify,
+    servers::{Chosen, Servers},
+    signals,
 };
 use crate::{Error, error::Context as _};
 
 pub(super) struct Connected {
     pub(super) outbox: Prepared,
     connection: PgConnection,
+    server: Chosen,
     begin: Arc<str>,
 }
 
@@ -51,9 +54,11 @@ const MARK: (&str, &str) = ("outbox.session", "direct");
 impl Connected {
     pub(super) async fn open(
         outbox: &Prepared,
-        options: &PgConnectOptions,
+        servers: &Arc<Servers>,
         limits: Limits,
     ) -> Result<Self, Error> {
+        let server = servers.choose().await.context(CONNECTING)?;
+        let options: &PgConnectOptions = &server.options();
         let millis = |limit: Duration| limit.as_millis().max(1).to_string();
         let limits = [
             ("statement_timeout", millis(limits.statement)),
@@ -73,6 +78,7 @@ impl Connected {
             return Ok(Self {
                 outbox: outbox.clone(),
                 connection: options.connect().await.context(CONNECTING)?,
+                server,
                 begin: begin.into(),
             });
         }
@@ -102,6 +108,7 @@ impl Connected {
         Ok(Self {
             outbox: outbox.clone(),
             connection,
+            server,
             begin: "BEGIN".into(),
         })
     }
@@ -111,6 +118,7 @@ impl Connected {
         if self.outbox.settings().transaction_pooling {
             return self.run_together(vec![statement]).await;
         }
+        self.server.check()?;
         statement.fetch_all(&mut self.connection).await
     }
 
@@ -149,6 +157,7 @@ impl Connected {
 
     /// A transaction of more than one statement.
     pub(super) async fn begin(&mut self) -> Result<Transaction<'_, sqlx::Postgres>, sqlx::Error> {
+        self.server.check()?;
         let begin = Arc::clone(&self.begin);
         self.connection.begin_with(AssertSqlSafe(begin)).await
     }
