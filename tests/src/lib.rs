@@ -13,6 +13,7 @@ pub mod dialect;
 pub mod forwarding;
 pub mod keys;
 pub mod log;
+pub mod orders;
 pub mod process;
 pub mod proxy;
 pub mod readers;

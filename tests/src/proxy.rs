@@ -5,7 +5,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicU16, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -33,6 +33,8 @@ struct State {
     /// Connections up to this number are swallowed or cut.
     faults: watch::Sender<Faults>,
     accepted: AtomicUsize,
+    /// The server's.
+    port: AtomicU16,
 }
 
 /// What happens to which connections, by their number from 1.
@@ -73,8 +75,9 @@ impl Proxy {
         let state = Arc::new(State {
             faults: watch::channel(Faults::default()).0,
             accepted: AtomicUsize::new(0),
+            port: AtomicU16::new(port),
         });
-        let accepting = tokio::spawn(accept(listener, (server.into(), port), Arc::clone(&state)));
+        let accepting = tokio::spawn(accept(listener, server.into(), Arc::clone(&state)));
         Self {
             address,
             state,
@@ -147,6 +150,12 @@ impl Proxy {
         self.cut();
     }
 
+    /// Closes the connections there are, and leads new ones to the server at this port.
+    pub fn move_to(&self, port: u16) {
+        self.state.port.store(port, Ordering::SeqCst);
+        self.cut();
+    }
+
     /// Lets new connections through again.
     pub fn admit(&self) {
         self.state
@@ -164,13 +173,14 @@ impl Drop for Proxy {
     }
 }
 
-async fn accept(listener: TcpListener, server: (String, u16), state: Arc<State>) {
+async fn accept(listener: TcpListener, host: String, state: Arc<State>) {
     while let Ok((client, _)) = listener.accept().await {
         let number = state.accepted.fetch_add(1, Ordering::SeqCst) + 1;
         if state.faults.borrow().refusing {
             continue;
         }
-        let (server, faults) = (server.clone(), state.faults.subscribe());
+        let server = (host.clone(), state.port.load(Ordering::SeqCst));
+        let faults = state.faults.subscribe();
         tokio::spawn(async move {
             // Either side may end it; the other one is told by its end of the connection.
             let _ = connection(client, server, faults, number).await;

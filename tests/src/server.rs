@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::Db;
+use crate::{Db, process::free_port};
 
 /// A private server; stopped and removed when dropped.
 #[derive(Debug)]
@@ -10,7 +10,7 @@ pub struct Server {
     kind: Kind,
     folder: tempfile::TempDir,
     port: u16,
-    settings: Vec<&'static str>,
+    settings: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -40,7 +40,7 @@ impl Server {
     ///
     /// If that fails.
     #[must_use]
-    pub fn mariadb(settings: &[&'static str]) -> Self {
+    pub fn mariadb(settings: &[&str]) -> Self {
         Self::of(Kind::Mariadb, settings)
     }
 
@@ -60,23 +60,96 @@ impl Server {
     ///
     /// If that fails.
     #[must_use]
-    pub fn started_with(settings: &[&'static str]) -> Self {
+    pub fn started_with(settings: &[&str]) -> Self {
         Self::of(Kind::Postgres, settings)
     }
 
-    fn of(kind: Kind, settings: &[&'static str]) -> Self {
+    /// Creates a streaming replica of the Postgres at this port, and starts it.
+    ///
+    /// # Panics
+    ///
+    /// If that fails.
+    #[must_use]
+    pub fn replica_of(port: u16) -> Self {
+        let mut server = Self::new(Kind::Postgres, &["synchronous_standby_names="]);
+        server.run("replica", &[port.to_string()]);
+        server.start();
+        server
+    }
+
+    fn of(kind: Kind, settings: &[&str]) -> Self {
+        let mut server = Self::new(kind, settings);
+        server.start();
+        server
+    }
+
+    fn new(kind: Kind, settings: &[&str]) -> Self {
         let folder = tempfile::Builder::new()
             .prefix("outbox-server")
             .tempdir()
             .expect("a temporary folder");
-        let mut server = Self {
+        Self {
             kind,
             folder,
             port: 0,
-            settings: settings.to_vec(),
-        };
-        server.start();
-        server
+            settings: settings.iter().map(ToString::to_string).collect(),
+        }
+    }
+
+    /// Creates a Galera cluster of three MariaDB nodes and starts it. The second and the third can be started again.
+    ///
+    /// # Panics
+    ///
+    /// If that fails.
+    #[must_use]
+    pub fn galera() -> [Self; 3] {
+        let address = || format!("127.0.0.1:{}", free_port());
+        let nodes = [address(), address(), address()];
+        std::array::from_fn(|node| {
+            let (own, others) = (&nodes[node], if node == 0 { "" } else { &nodes[0] });
+            Self::mariadb(&[
+                "wsrep-on=ON",
+                "wsrep-provider=/usr/lib/galera/libgalera_smm.so",
+                "binlog-format=ROW",
+                "innodb-log-file-size=32M",
+                &format!("wsrep-node-address={own}"),
+                &format!("wsrep-node-name=node{node}"),
+                &format!("wsrep-cluster-address=gcomm://{others}"),
+                &format!("wsrep-sst-receive-address={}", address()),
+                &format!(
+                    "wsrep-provider-options=gmcast.listen_addr=tcp://{own};ist.recv_addr={};gcache.size=32M",
+                    address()
+                ),
+            ])
+        })
+    }
+
+    /// A database of the first node at each node, once all of them have it.
+    pub async fn in_cluster(nodes: &[Self], db: &Db) -> Vec<Db> {
+        let mut copies = Vec::new();
+        for node in nodes {
+            // A change of the schema waits for all that came before it.
+            let system = Db::open(&format!("{}/mysql", node.url())).await;
+            system.execute("DROP DATABASE IF EXISTS nothing").await;
+            copies.push(node.copy_of(db).await);
+        }
+        copies
+    }
+
+    /// Where it listens, on 127.0.0.1.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
+    /// A database of another server, as this one has replicated it.
+    pub async fn copy_of(&self, db: &Db) -> Db {
+        let (_, port) = db.server();
+        Db::open(
+            &db.url()
+                .replace(&format!(":{port}/"), &format!(":{}/", self.port)),
+        )
+        .await
     }
 
     /// Starts it again, on the port that it had.
@@ -85,7 +158,7 @@ impl Server {
     ///
     /// If that fails.
     pub fn start(&mut self) {
-        self.port = self.run("start").parse().expect("a port");
+        self.port = self.run("start", &self.settings).parse().expect("a port");
     }
 
     /// Stops it as a crash would.
@@ -94,7 +167,7 @@ impl Server {
     ///
     /// If that fails.
     pub fn stop(&self) {
-        self.run("stop");
+        self.run("stop", &[]);
     }
 
     /// The URL of a superuser's database, or on MariaDB of no database.
@@ -106,7 +179,7 @@ impl Server {
         }
     }
 
-    fn run(&self, what: &str) -> String {
+    fn run(&self, what: &str, arguments: &[String]) -> String {
         let script = match self.kind {
             Kind::Postgres => concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/server"),
             Kind::Mariadb => concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/mariadb"),
@@ -114,7 +187,7 @@ impl Server {
         let output = Command::new(script)
             .arg(what)
             .arg(self.folder.path())
-            .args(self.settings.iter().filter(|_| what == "start"))
+            .args(arguments)
             .output()
             .expect("the script runs");
         let text = String::from_utf8_lossy(&output.stderr);

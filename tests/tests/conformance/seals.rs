@@ -7,7 +7,6 @@ use outbox_tests::{
     Db, Recorder,
     broker::{Broker, FORWARDS},
     each,
-    forwarding::unavailable,
     keys::Keys,
     on_every_database,
     recorder::{TASK, TASKS, Task},
@@ -15,7 +14,7 @@ use outbox_tests::{
     team::{self, Team, once},
 };
 
-use crate::support::{all_delivered, drained, insert, names, released_relay_starts, row};
+use crate::support::{all_delivered, drained, insert, names, released_relay_starts, row, troubled};
 
 on_every_database! {
     all: [
@@ -127,7 +126,7 @@ async fn a_missing_key_costs_no_attempt(db: Db) {
         let (keys, recorder) = (Keys::named("2026"), Recorder::succeeding());
         let relay =
             relay!(db, router, recorder; outbox(&keys.outbox(&db)), max_attempts(1)).spawn();
-        unavailable(&relay, "sealed with key \"2027\"").await;
+        troubled(&relay, "sealed with key \"2027\"").await;
         keys.add("2027");
         all_delivered(&db).await;
         relay.shutdown().await.expect("stops");

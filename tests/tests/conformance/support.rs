@@ -1,6 +1,6 @@
 //! Waits that many tests share.
 
-use outbox::{Counts, Inbox, Relay};
+use outbox::{Counts, Health, Inbox, Relay, RelayHandle};
 use outbox_tests::{
     Db, Recorder, Row, each, eventually,
     recorder::Task,
@@ -131,4 +131,15 @@ pub(crate) fn names(recorder: &Recorder) -> Vec<String> {
     let mut names: Vec<_> = recorder.calls().into_iter().map(|call| call.name).collect();
     names.sort();
     names
+}
+
+/// Waits until the relay's health names a trouble with this text.
+pub(crate) async fn troubled(relay: &RelayHandle, text: &str) {
+    let says = |health: &Health| match health {
+        Health::Degraded(troubles) => troubles
+            .iter()
+            .any(|trouble| trouble.to_string().contains(text)),
+        _ => false,
+    };
+    eventually(LONG, async || relay.health(), says).await;
 }

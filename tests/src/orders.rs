@@ -1,0 +1,131 @@
+//! Publishers that go on through faults, and an account of each of their messages.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
+    },
+};
+
+use sqlx::AssertSqlSafe;
+use tokio::task::JoinSet;
+
+use crate::{
+    Db, Recorder, each, eventually,
+    recorder::Task,
+    wait::{millis, secs},
+};
+
+/// Each transaction writes an order, and a task with its number.
+#[derive(Debug)]
+pub struct Orders {
+    shared: Arc<Shared>,
+    publishers: JoinSet<()>,
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    next: AtomicI64,
+    committed: Mutex<BTreeSet<i64>>,
+    stop: AtomicBool,
+}
+
+/// What became of the orders, apart from those that are there and were handled once.
+#[derive(Debug)]
+pub struct Account {
+    /// Orders in the database.
+    pub there: usize,
+    /// Committed, as the publisher was told; neither there nor handled.
+    pub lost_together: usize,
+    /// Handled more than once.
+    pub handled_again: usize,
+    /// Handled, although the order is not there.
+    pub handled_without_order: usize,
+}
+
+impl Orders {
+    /// Makes the table, and starts a publisher for each of these ways to one database.
+    pub async fn start(ways: &[Db]) -> Self {
+        ways[0]
+            .execute("CREATE TABLE orders (number BIGINT PRIMARY KEY)")
+            .await;
+        let shared = Arc::<Shared>::default();
+        let publishers = ways
+            .iter()
+            .map(|db| publish(db.clone(), Arc::clone(&shared)));
+        let publishers = publishers.collect();
+        Self { shared, publishers }
+    }
+
+    /// Waits until so many more orders are committed.
+    pub async fn more(&self, orders: usize) {
+        let committed = async || self.shared.committed.lock().expect("not poisoned").len();
+        let wanted = committed().await + orders;
+        eventually(secs(120), committed, |committed| *committed >= wanted).await;
+    }
+
+    /// Stops the publishers, and waits until the relays have emptied the outbox.
+    ///
+    /// # Panics
+    ///
+    /// If an order is there whose message was not handled.
+    pub async fn account(self, db: &Db, recorder: &Recorder) -> Account {
+        self.shared.stop.store(true, Relaxed);
+        self.publishers.join_all().await;
+        // Another node of a cluster may have committed more: a write waits until this one has all of it.
+        db.execute("INSERT INTO orders VALUES (-1); DELETE FROM orders WHERE number = -1")
+            .await;
+        eventually(secs(120), || db.count("1 = 1"), |left| *left == 0).await;
+        let there = BTreeSet::from_iter(db.scalars("SELECT number FROM orders").await);
+        let mut handled = BTreeMap::<_, usize>::new();
+        for call in recorder.calls() {
+            *handled.entry(call.number).or_default() += 1;
+        }
+        let is_unhandled = |number: &&i64| !handled.contains_key(number);
+        assert_eq!(
+            there.iter().find(is_unhandled),
+            None,
+            "an order without its message"
+        );
+        let committed = self.shared.committed.lock().expect("not poisoned");
+        Account {
+            there: there.len(),
+            lost_together: committed.iter().filter(is_unhandled).count(),
+            handled_again: handled.values().filter(|times| **times > 1).count(),
+            handled_without_order: handled
+                .keys()
+                .filter(|number| !there.contains(number))
+                .count(),
+        }
+    }
+}
+
+async fn publish(db: Db, shared: Arc<Shared>) {
+    while !shared.stop.load(Relaxed) {
+        let number = shared.next.fetch_add(1, Relaxed);
+        if order(&db, number).await.is_ok() {
+            shared
+                .committed
+                .lock()
+                .expect("not poisoned")
+                .insert(number);
+        }
+        tokio::time::sleep(millis(10)).await;
+    }
+}
+
+async fn order(db: &Db, number: i64) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let insert = AssertSqlSafe(format!("INSERT INTO orders VALUES ({number})"));
+    let task = Task {
+        number,
+        ..Task::named("order")
+    };
+    each!(db, pool => {
+        let mut tx = pool.begin().await?;
+        sqlx::query(insert).persistent(false).execute(&mut *tx).await?;
+        task.publish(&mut tx).await?;
+        Ok(tx.commit().await?)
+    })
+}
