@@ -53,6 +53,14 @@ impl Outbox {
         }
     }
 
+    /// An outbox with the same settings in another table.
+    pub(crate) fn in_table(&self, table: Table) -> Self {
+        Self::with(Settings {
+            table,
+            ..self.settings().clone()
+        })
+    }
+
     pub(crate) fn signed(&self, signature: Signature) -> Self {
         Self {
             prepared: self.prepared.clone(),

@@ -34,6 +34,7 @@ mod fnv;
 mod lane;
 mod lease;
 mod lifecycle;
+mod origin;
 mod seal;
 
 mod handler;
@@ -110,13 +111,14 @@ pub use self::{
         story::{Found, Standing, Story},
         subscribers::Subscriber,
     },
+    origin::Origin,
     publish::{
         Enlist, EnlistBlocking, Enlisted, EnlistedBlocking, Publication, Publish, Publishing,
         Replacement, Sqlx, blocking,
     },
     relay::{
-        Counts, Died, Failing, HasState, Health, NeedsState, Relay, RelayBuilder, RelayHandle,
-        StateOf, Trouble,
+        Counts, Died, Failing, HasState, Health, NeedsState, Outboxes, Relay, RelayBuilder,
+        RelayHandle, StateOf, Trouble,
     },
     retention::Retention,
     router::{Router, forwards::Forwards},

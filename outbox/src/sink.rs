@@ -105,6 +105,11 @@ impl Outgoing {
         self.0.version
     }
 
+    /// The outbox that the message comes from, if its relay serves [many](crate::docs::many_outboxes).
+    pub fn origin(&self) -> Option<&crate::Origin> {
+        self.0.delivery.origin()
+    }
+
     /// Its key; see [`Message::key`].
     pub fn key(&self) -> Option<&str> {
         self.0.delivery.key()

@@ -33,6 +33,7 @@ struct State {
     /// Connections up to this number are swallowed or cut.
     faults: watch::Sender<Faults>,
     accepted: AtomicUsize,
+    open: AtomicUsize,
     /// The server's.
     port: AtomicU16,
 }
@@ -75,6 +76,7 @@ impl Proxy {
         let state = Arc::new(State {
             faults: watch::channel(Faults::default()).0,
             accepted: AtomicUsize::new(0),
+            open: AtomicUsize::new(0),
             port: AtomicU16::new(port),
         });
         let accepting = tokio::spawn(accept(listener, server.into(), Arc::clone(&state)));
@@ -95,6 +97,12 @@ impl Proxy {
     #[must_use]
     pub fn accepted(&self) -> usize {
         self.state.accepted.load(Ordering::SeqCst)
+    }
+
+    /// How many connections are open now.
+    #[must_use]
+    pub fn open(&self) -> usize {
+        self.state.open.load(Ordering::SeqCst)
     }
 
     /// From now on nothing passes on the connections there are, in either direction; they stay open.
@@ -181,9 +189,12 @@ async fn accept(listener: TcpListener, host: String, state: Arc<State>) {
         }
         let server = (host.clone(), state.port.load(Ordering::SeqCst));
         let faults = state.faults.subscribe();
+        let state = Arc::clone(&state);
         tokio::spawn(async move {
+            state.open.fetch_add(1, Ordering::SeqCst);
             // Either side may end it; the other one is told by its end of the connection.
             let _ = connection(client, server, faults, number).await;
+            state.open.fetch_sub(1, Ordering::SeqCst);
         });
     }
 }

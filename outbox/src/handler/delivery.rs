@@ -9,7 +9,7 @@ use std::{
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::{Message, Outbox, lease::Lease, store::DbTime, subscriber::MESSAGE_ID};
+use crate::{Message, Origin, Outbox, lease::Lease, store::DbTime, subscriber::MESSAGE_ID};
 
 /// The header that says a message's place in its order.
 const POSITION: &str = "outbox-position";
@@ -37,6 +37,7 @@ pub(crate) struct DeliveryParts {
     pub(crate) cancellation: OnceLock<CancellationToken>,
     /// What it takes to settle the message; none in a unit test, and for a sink.
     pub(crate) settles: Option<Settles>,
+    pub(crate) origin: Option<Origin>,
 }
 
 /// Where a message stands among those of its key.
@@ -102,6 +103,7 @@ impl Delivery {
             lease: Lease::new(Instant::now() + Duration::from_secs(30)),
             cancellation: OnceLock::new(),
             settles: None,
+            origin: None,
         })
     }
 
@@ -122,6 +124,11 @@ impl Delivery {
     /// The message's topic.
     pub fn topic(&self) -> &'static str {
         self.0.topic
+    }
+
+    /// The outbox that the message comes from, if its relay serves [many](crate::docs::many_outboxes).
+    pub fn origin(&self) -> Option<&Origin> {
+        self.0.origin.as_ref()
     }
 
     /// The message's key; see [`Message::key`].

@@ -10,16 +10,41 @@ use futures_util::future::try_join_all;
 use super::{
     Relay, RelayBuilder, Setup,
     environment::Environment,
-    preflight,
     served::{Ordered, Served},
     subscribed::Subscribed,
 };
-use crate::{Error, lane::Order, meter, router::Entry, store};
+use crate::{DatabasePool, Error, Outbox, lane::Order, meter, router::Entry, store};
 
-impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
+impl<S: Send + Sync + 'static> RelayBuilder<S, ()> {
     pub(super) async fn assemble(self, state: Arc<S>) -> Result<Relay<S>, Error> {
         self.config.check()?;
         self.check_tenants()?;
+        let setup = self.setup(state, self.outbox.clone(), &*self.pool)?;
+        let timeout = self.config.store_timeout;
+        let topics = setup.served.chunk_by(|one, next| one.topic == next.topic);
+        // What is for the handler without a name goes to the same sink.
+        let topics = topics.filter(|versions| !versions[0].route.topic.ends_with('@'));
+        let checks =
+            topics.map(|versions| versions[0].check_sink(&setup.state, timeout, &self.error_texts));
+        try_join_all(checks).await?;
+        match &self.config.outboxes {
+            None => setup.preflight().await?,
+            Some(outboxes) => outboxes.check(&setup)?,
+        }
+        meter::describe();
+        Ok(Relay {
+            setup: Arc::new(setup),
+            many: self.config.outboxes.is_some().then(|| Arc::new(self)),
+        })
+    }
+
+    /// What a relay needs to serve this outbox. Asks nothing of the database.
+    pub(super) fn setup(
+        &self,
+        state: Arc<S>,
+        outbox: Outbox,
+        pool: &dyn DatabasePool,
+    ) -> Result<Setup<S>, Error> {
         let is_free = |entry: &&Entry<S>| entry.promise.order == Order::None;
         let (free, in_order): (Vec<_>, Vec<_>) = self.entries.iter().partition(is_free);
         let mut served = Vec::new();
@@ -65,53 +90,34 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         #[cfg(feature = "schedule")]
         for scheduled in &schedules {
             let handlers = self.entries.iter().map(|entry| &entry.promise);
-            scheduled.check(handlers, &self.outbox)?;
+            scheduled.check(handlers, &outbox)?;
         }
-        #[cfg(feature = "schedule")]
-        let has_schedule = !schedules.is_empty();
-        #[cfg(not(feature = "schedule"))]
-        let has_schedule = false;
 
-        let timeout = self.config.store_timeout;
-        let topics = served.chunk_by(|one, next| one.topic == next.topic);
-        // What is for the handler without a name goes to the same sink.
-        let topics = topics.filter(|versions| !versions[0].route.topic.ends_with('@'));
-        let checks =
-            topics.map(|versions| versions[0].check_sink(&state, timeout, &self.error_texts));
-        try_join_all(checks).await?;
-        let store = store::reach(self.outbox.prepared(), &*self.pool)?;
+        let store = store::reach(outbox.prepared(), pool)?;
         let listeners = self
             .listener
             .as_ref()
             .map(|address| store.listeners(address))
             .transpose()?;
-        let holds_lanes = !ordered.is_empty();
-        let checked =
-            preflight::check(&store, &self.config, holds_lanes, has_schedule, &subscribed);
-        let checked = checked.await?;
-        let environment = Arc::new(Environment::of(&self.outbox)?);
-        let setup = Setup {
-            name: self.name,
+        Ok(Setup {
+            name: self.name.clone(),
             store,
-            outbox: self.outbox,
+            environment: Arc::new(Environment::of(&outbox)?),
+            outbox,
             routes,
             subscribed: Arc::new(subscribed),
             served,
             ordered,
             state,
-            config: self.config,
+            config: self.config.clone(),
             listeners,
             health_state: Arc::default(),
-            on_dead_letter: self.on_dead_letter,
-            error_texts: Arc::new(self.error_texts),
-            environment,
+            on_dead_letter: self.on_dead_letter.clone(),
+            error_texts: Arc::clone(&self.error_texts),
             #[cfg(feature = "schedule")]
             schedules: Arc::new(schedules),
-            checked: AtomicBool::new(checked),
-        };
-        meter::describe();
-        Ok(Relay {
-            setup: Arc::new(setup),
+            checked: AtomicBool::new(false),
+            one_of_many: None,
         })
     }
 }

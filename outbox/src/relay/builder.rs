@@ -25,7 +25,7 @@ pub struct RelayBuilder<S: 'static, G = NeedsState> {
     pub(super) config: Config,
     pub(super) listener: Option<ListenerAddress>,
     pub(super) on_dead_letter: Option<OnDeadLetter>,
-    pub(super) error_texts: ErrorTexts,
+    pub(super) error_texts: Arc<ErrorTexts>,
     #[cfg(feature = "schedule")]
     pub(super) schedule: crate::Schedule,
     #[cfg(feature = "testing")]
@@ -87,7 +87,7 @@ impl<S: 'static, G> RelayBuilder<S, G> {
             config: Config::default(),
             listener: None,
             on_dead_letter: None,
-            error_texts: ErrorTexts::default(),
+            error_texts: Arc::default(),
             #[cfg(feature = "schedule")]
             schedule: crate::Schedule::default(),
             #[cfg(feature = "testing")]
@@ -415,7 +415,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// # }
     /// ```
     pub fn error_text(mut self, mask: impl Fn(&str) -> String + Send + Sync + 'static) -> Self {
-        self.error_texts = ErrorTexts::masked_by(mask);
+        self.error_texts = Arc::new(ErrorTexts::masked_by(mask));
         self
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::many::List;
 use crate::{Error, Retention, lifecycle::Retry};
 
 /// The settings of a relay; its builder's methods say what each means.
@@ -19,6 +20,9 @@ pub(super) struct Config {
     pub(super) store_timeout: Duration,
     /// Topics with tenants of which the router does not know.
     pub(super) tenants: Vec<String>,
+    /// Those that it serves in place of one, and how many of a database have their turn at once.
+    pub(super) outboxes: Option<List>,
+    pub(super) outboxes_at_once: usize,
 }
 
 impl Default for Config {
@@ -40,12 +44,14 @@ impl Default for Config {
             retention: Retention::new(),
             store_timeout: Duration::from_secs(10),
             tenants: Vec::new(),
+            outboxes: None,
+            outboxes_at_once: 8,
         }
     }
 }
 
 /// Longer than this is a mistake in the unit.
-const LONGEST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+pub(super) const LONGEST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// More than this is meant as "unlimited", which a process can't afford.
 const MOST_HANDLERS: usize = 100_000;
@@ -117,6 +123,7 @@ impl Config {
             ("concurrency", self.concurrency, MOST_HANDLERS),
             ("prefetch", self.prefetch(), 4 * MOST_HANDLERS),
             ("max_attempts", max_attempts as usize, MOST_ATTEMPTS),
+            ("outboxes_at_once", self.outboxes_at_once, MOST_HANDLERS),
         ];
         for (name, number, most) in numbers {
             if number == 0 || number > most {

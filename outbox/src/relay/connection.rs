@@ -6,6 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
 use crate::{
     Error,
     error::{Context as _, Kind},
@@ -16,12 +18,33 @@ use crate::{
 /// no other kind.
 pub(super) struct Connection {
     store: Arc<dyn Store>,
-    /// With the time when it was of use last.
-    session: Option<(Instant, Box<dyn Session>)>,
+    session: Kept,
+    /// Where the session is between operations, if other tasks use it as well.
+    shared: Option<SharedSession>,
+    /// The last operation has left a session there.
+    has_shared: bool,
     /// The session that was taken last had been opened for that.
     is_new: bool,
     /// How long one operation may take.
     limits: Limits,
+}
+
+/// A session between operations, with the time when it was of use last.
+type Kept = Option<(Instant, Box<dyn Session>)>;
+
+/// The one session on which all tasks of an outbox take turns, where a relay serves many.
+#[derive(Clone)]
+pub(super) struct SharedSession {
+    kept: Arc<Mutex<Kept>>,
+    /// What the server is told, whichever task connects.
+    limits: Limits,
+}
+
+impl SharedSession {
+    pub(super) fn new(limits: Limits) -> Self {
+        let kept = Arc::default();
+        Self { kept, limits }
+    }
 }
 
 /// A session that was of no use for longer than this is asked whether it lives: the server may have ended it, or a network
@@ -36,6 +59,8 @@ impl Connection {
         Self {
             store,
             session: None,
+            shared: None,
+            has_shared: false,
             is_new: false,
             limits: limits.into(),
         }
@@ -43,9 +68,36 @@ impl Connection {
 
     /// Connects, if there is no connection. Safe to cancel.
     pub(super) async fn connect(&mut self) -> Result<(), Error> {
+        let shared = self.lock_shared().await;
         let session = self.take().await?;
         self.session = Some((Instant::now(), session));
+        self.unlock_shared(shared);
         Ok(())
+    }
+
+    /// Uses this session in place of one of its own.
+    pub(super) fn sharing(self, shared: Option<SharedSession>) -> Self {
+        Self { shared, ..self }
+    }
+
+    /// Waits for the shared session, if there is one, and makes it its own.
+    pub(super) async fn lock_shared(&mut self) -> Option<OwnedMutexGuard<Kept>> {
+        let mut kept = Arc::clone(&self.shared.as_ref()?.kept).lock_owned().await;
+        (self.session, self.has_shared) = (kept.take(), false);
+        Some(kept)
+    }
+
+    pub(super) fn unlock_shared(&mut self, kept: Option<OwnedMutexGuard<Kept>>) {
+        if let Some(mut kept) = kept {
+            *kept = self.session.take();
+            self.has_shared = kept.is_some();
+        }
+    }
+
+    /// Closes the shared session, which [`close`](Self::close) leaves to the other tasks.
+    pub(super) async fn close_shared(&mut self) {
+        let _locked = self.lock_shared().await;
+        self.close().await;
     }
 
     /// Takes the session for one operation, connecting if need be. If the operation is dropped
@@ -57,7 +109,8 @@ impl Connection {
             self.is_new = false;
             return Ok(session);
         }
-        let open = self.store.open(self.limits);
+        let of_shared = self.shared.as_ref().map(|shared| shared.limits);
+        let open = self.store.open(of_shared.unwrap_or(self.limits));
         let session = within(self.limits.statement, "connecting the relay", open).await?;
         self.is_new = true;
         Ok(session)
@@ -102,15 +155,15 @@ impl Connection {
 
     /// Whether the last operation has left a session for the next one.
     pub(super) fn is_usable(&self) -> bool {
-        self.session.is_some()
+        self.session.is_some() || self.has_shared
     }
 
     /// What kind of trouble the error of the last operation is. Whatever the server says to one that it does not let in, it
     /// says nothing of the operation.
     pub(super) fn fault(&self, error: &Error) -> Fault {
-        match self.session {
-            Some(_) => fault(error),
-            None => Fault::Connection,
+        match self.is_usable() {
+            true => fault(error),
+            false => Fault::Connection,
         }
     }
 
@@ -134,6 +187,7 @@ impl Connection {
 macro_rules! with_session {
     ($connection:expr, $doing:literal, |$session:ident| $operation:expr) => {{
         let connection: &mut Connection = &mut $connection;
+        let shared = connection.lock_shared().await;
         loop {
             let (result, again) = match connection.take().await {
                 Err(error) => (Err(error), false),
@@ -144,6 +198,7 @@ macro_rules! with_session {
                 }
             };
             if !again {
+                connection.unlock_shared(shared);
                 break result;
             }
         }

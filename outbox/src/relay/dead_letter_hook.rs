@@ -8,6 +8,8 @@ use std::{
 
 use uuid::Uuid;
 
+use crate::Origin;
+
 /// A message that this relay has just dead-lettered; see
 /// [`RelayBuilder::on_dead_letter`](crate::RelayBuilder::on_dead_letter).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +21,8 @@ pub struct Died {
     pub topic: &'static str,
     /// Why: the last error.
     pub reason: String,
+    /// Its outbox, if the relay serves [many](crate::docs::many_outboxes).
+    pub origin: Option<Origin>,
 }
 
 /// The function to call.

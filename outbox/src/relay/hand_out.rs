@@ -97,7 +97,7 @@ impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
         let (setup, config) = (&run.setup, &run.setup.config);
         Self {
             run,
-            connection: Connection::new(Arc::clone(&setup.store), config.store_timeout),
+            connection: setup.connection(config.store_timeout),
             routes: Vec::new(),
             watermarks: Watermarks::new(0, config.lease),
             limit: MOST,

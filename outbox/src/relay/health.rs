@@ -53,12 +53,16 @@ pub(super) enum Operation {
     HandingOut,
     HandingOutTopic(&'static str),
     Listening,
+    ListingOutboxes,
     Purging,
     Recording,
     Registering,
     Renewing,
     #[cfg(feature = "schedule")]
     Scheduling,
+    ServingOutbox(&'static str),
+    Surveying(Option<&'static str>),
+    SurveyingOutbox(&'static str),
 }
 
 impl Operation {
@@ -77,6 +81,9 @@ impl Operation {
             Self::Renewing => "renew",
             #[cfg(feature = "schedule")]
             Self::Scheduling => "schedule",
+            // What has failed there is counted.
+            Self::ServingOutbox(_) => return,
+            Self::ListingOutboxes | Self::Surveying(_) | Self::SurveyingOutbox(_) => "survey",
         });
     }
 }
@@ -106,6 +113,13 @@ impl fmt::Display for Operation {
             Self::Renewing => "renewing leases",
             #[cfg(feature = "schedule")]
             Self::Scheduling => "publishing recurring messages",
+            Self::ListingOutboxes => "listing outboxes",
+            Self::ServingOutbox(name) => return write!(f, "serving outbox `{name}`"),
+            Self::Surveying(None) => "looking for work",
+            Self::Surveying(Some(name)) => {
+                return write!(f, "looking for work in database `{name}`");
+            }
+            Self::SurveyingOutbox(name) => return write!(f, "looking for work in outbox `{name}`"),
         })
     }
 }
@@ -119,10 +133,19 @@ pub(super) struct HealthState {
     /// How many troubles there are: what works is reported often, and seldom ends one.
     open: AtomicUsize,
     /// What handlers make of their messages is no trouble of the relay's.
-    pub(super) handlers: FailingState,
+    pub(super) handlers: Arc<FailingState>,
 }
 
 impl HealthState {
+    /// That of one of the relay's many outboxes. Its troubles outlast its turns, as if one run never ended.
+    pub(super) fn of_outbox(&self) -> Self {
+        Self {
+            runs: AtomicUsize::new(1),
+            handlers: Arc::clone(&self.handlers),
+            ..Self::default()
+        }
+    }
+
     /// Notes that something works, or does not. Logs the first failure and the first success after
     /// it, however often it fails in between.
     pub(super) fn note<E: fmt::Display>(&self, operation: Operation, result: Result<(), E>) {

@@ -19,6 +19,7 @@ mod failing;
 mod hand_out;
 mod health;
 mod log_limit;
+mod many;
 mod preflight;
 mod report;
 mod run;
@@ -36,7 +37,7 @@ mod wake;
 use std::{
     fmt,
     future::Future,
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
 };
 
 use tokio::{
@@ -52,10 +53,12 @@ pub use self::{
     dead_letter_hook::Died,
     failing::Failing,
     health::{Health, Trouble},
+    many::Outboxes,
     state::{HasState, NeedsState, StateOf},
 };
 use self::{
     config::Config,
+    connection::Connection,
     counts::Counters,
     dead_letter_hook::OnDeadLetter,
     deliver::{in_flight::InFlight, in_order::Hand},
@@ -63,13 +66,14 @@ use self::{
     error_text::ErrorTexts,
     health::{HealthState, Running},
     log_limit::LogLimiter,
+    many::OneOfMany,
     served::{Ordered, Part, Served},
     subscribed::Subscribed,
     wake::Wake,
 };
 use crate::{
-    Error, Outbox,
-    store::{ListenerFactory, Route, Settlement, Store, relay_id},
+    Error, Origin, Outbox,
+    store::{Limits, ListenerFactory, Route, Settlement, Store, relay_id},
 };
 
 /// Delivers committed messages to the handlers of a router. Cheap to clone.
@@ -78,6 +82,8 @@ use crate::{
 #[must_use = "a relay does nothing until it is told to: `run_until`, `spawn` or `drain`"]
 pub struct Relay<S: 'static = ()> {
     setup: Arc<Setup<S>>,
+    /// If it serves many outboxes, what the setup of each is made of.
+    many: Option<Arc<RelayBuilder<S, ()>>>,
 }
 
 /// What all runs of a relay share.
@@ -103,9 +109,20 @@ struct Setup<S: 'static> {
     schedules: Arc<Vec<crate::schedule::Scheduled>>,
     /// Its tables are known to be those that this build can use.
     checked: AtomicBool,
+    one_of_many: Option<OneOfMany>,
 }
 
 impl<S> Setup<S> {
+    /// A connection for one task.
+    fn connection(&self, limits: impl Into<Limits>) -> Connection {
+        let shared = self.one_of_many.as_ref().map(|one| one.session.clone());
+        Connection::new(Arc::clone(&self.store), limits).sharing(shared)
+    }
+
+    fn origin(&self) -> Option<Origin> {
+        self.one_of_many.as_ref().map(|one| one.origin.clone())
+    }
+
     /// Those that it claims from without an order.
     fn routes(&self) -> &[Route] {
         match self.subscribed.with_others() {
@@ -138,7 +155,9 @@ struct Run<S: 'static> {
     mode: Mode,
     in_flight: InFlight,
     /// One permit per handler that may run.
-    slots: Semaphore,
+    slots: Arc<Semaphore>,
+    /// Set when its first handler starts.
+    started: OnceLock<()>,
     outcomes: mpsc::UnboundedSender<Settlement>,
     /// Those of ordered topics, which are recorded in the order of their messages.
     in_order: mpsc::UnboundedSender<Settlement>,
@@ -166,6 +185,56 @@ enum Mode {
     Serve,
     /// Until nothing is left that was due when it began.
     Drain,
+}
+
+/// What the runs of a relay with many outboxes have in common.
+#[derive(Clone)]
+struct Common {
+    slots: Arc<Semaphore>,
+    counters: Arc<Counters>,
+    stop: CancellationToken,
+    kill: CancellationToken,
+}
+
+impl<S: Send + Sync + 'static> Run<S> {
+    /// A new run, and its work.
+    fn begin(
+        setup: &Arc<Setup<S>>,
+        mode: Mode,
+        common: Common,
+    ) -> (
+        Arc<Self>,
+        impl Future<Output = Result<Counts, Error>> + Send + use<S>,
+    ) {
+        let Common {
+            slots,
+            counters,
+            stop,
+            kill,
+        } = common;
+        let (outcomes, settled) = mpsc::unbounded_channel();
+        let (in_order, settled_in_order) = mpsc::unbounded_channel();
+        let run = Arc::new(Self {
+            id: relay_id::of_run(setup.name.as_deref()),
+            setup: Arc::clone(setup),
+            mode,
+            in_flight: InFlight::new(setup.config.prefetch()),
+            slots,
+            started: OnceLock::new(),
+            outcomes,
+            in_order,
+            hands: setup.ordered.iter().map(|_| Hand::default()).collect(),
+            counters,
+            wake: Wake::default(),
+            stop,
+            kill,
+            deliveries: TaskTracker::new(),
+            renews_late: AtomicBool::new(false),
+            losses: LogLimiter::default(),
+            _running: setup.health_state.begin(),
+        });
+        (Arc::clone(&run), run.run(settled, settled_in_order))
+    }
 }
 
 impl<S: Send + Sync + 'static> Relay<S> {
@@ -289,27 +358,16 @@ impl<S: Send + Sync + 'static> Relay<S> {
         stop: CancellationToken,
         counters: Arc<Counters>,
     ) -> JoinHandle<Result<Counts, Error>> {
-        let (outcomes, settled) = mpsc::unbounded_channel();
-        let (in_order, settled_in_order) = mpsc::unbounded_channel();
-        let run = Arc::new(Run {
-            id: relay_id::of_run(self.setup.name.as_deref()),
-            setup: Arc::clone(&self.setup),
-            mode,
-            in_flight: InFlight::new(self.setup.config.prefetch()),
-            slots: Semaphore::new(self.setup.config.concurrency),
-            outcomes,
-            in_order,
-            hands: self.setup.ordered.iter().map(|_| Hand::default()).collect(),
+        let common = Common {
+            slots: Arc::new(Semaphore::new(self.setup.config.concurrency)),
             counters,
-            wake: Wake::default(),
             stop,
             kill: CancellationToken::new(),
-            deliveries: TaskTracker::new(),
-            renews_late: AtomicBool::new(false),
-            losses: LogLimiter::default(),
-            _running: self.setup.health_state.begin(),
-        });
-        tokio::spawn(run.run(settled, settled_in_order))
+        };
+        match &self.many {
+            None => tokio::spawn(Run::begin(&self.setup, mode, common).1),
+            Some(builder) => tokio::spawn(many::run(&self.setup, builder, mode, common)),
+        }
     }
 }
 
@@ -396,6 +454,7 @@ impl<S> Clone for Relay<S> {
     fn clone(&self) -> Self {
         Self {
             setup: Arc::clone(&self.setup),
+            many: self.many.clone(),
         }
     }
 }

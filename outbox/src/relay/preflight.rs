@@ -18,7 +18,7 @@ use crate::{
 
 /// Checks all of it. False if the database is unreachable: that is no error, since a server may still
 /// be starting. The relay then checks the tables before its first claim.
-pub(super) async fn check(
+async fn check(
     store: &Arc<dyn Store>,
     config: &Config,
     holds_lanes: bool,
@@ -75,6 +75,26 @@ async fn check_rights(store: &dyn Store, uses: Uses) -> Result<(), Error> {
 }
 
 impl<S> Setup<S> {
+    pub(super) async fn preflight(&self) -> Result<(), Error> {
+        let (holds_lanes, has_schedule) = (!self.ordered.is_empty(), self.has_schedule());
+        let checked = check(
+            &self.store,
+            &self.config,
+            holds_lanes,
+            has_schedule,
+            &self.subscribed,
+        );
+        self.checked.store(checked.await?, Ordering::Relaxed);
+        Ok(())
+    }
+
+    pub(super) fn has_schedule(&self) -> bool {
+        #[cfg(feature = "schedule")]
+        return !self.schedules.is_empty();
+        #[cfg(not(feature = "schedule"))]
+        false
+    }
+
     /// Refuses tables of another environment.
     pub(super) async fn check_environment(&self) -> Result<(), Error> {
         let timeout = self.config.store_timeout;

@@ -55,12 +55,15 @@ impl<S> Run<S> {
     pub(super) fn dead(&self, id: Uuid, topic: &'static str, attempt: Option<u32>, error: &str) {
         meter::dead_lettered(topic);
         let handler = self.handler(topic);
-        tracing::warn!(%id, topic, handler, attempt, error, "dead letter");
+        let origin = self.setup.origin();
+        let outbox = origin.as_ref().map(tracing::field::display);
+        tracing::warn!(%id, topic, handler, attempt, error, outbox, "dead letter");
         if let Some(hook) = &self.setup.on_dead_letter {
             hook.tell(&Died {
                 id,
                 topic,
                 reason: error.to_owned(),
+                origin,
             });
         }
     }

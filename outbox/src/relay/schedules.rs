@@ -63,7 +63,7 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
         let (setup, config) = (&run.setup, &run.setup.config);
         Self {
             run,
-            connection: Connection::new(Arc::clone(&setup.store), config.store_timeout),
+            connection: setup.connection(config.store_timeout),
         }
     }
 

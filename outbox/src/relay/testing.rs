@@ -86,9 +86,11 @@ impl<S: Send + Sync + 'static> Relay<S> {
             on_dead_letter: on_dead_letter.clone(),
             error_texts: Arc::clone(error_texts),
             checked: AtomicBool::new(checked.load(Ordering::Relaxed)),
+            one_of_many: None,
         };
         Self {
             setup: Arc::new(setup),
+            many: None,
         }
     }
 }

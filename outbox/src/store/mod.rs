@@ -12,6 +12,7 @@
 //! | [`register`], [`purge`] | relays, operators | live relays, pauses, and deleting old rows |
 //! | [`dead_letters`], [`stats`] | operators | looking, redriving, discarding |
 //! | [`story`], [`journal`], [`erase`] | operators | one message, who did what, and what is forgotten |
+//! | [`survey`] | relays with many outboxes | which there are, and which have work |
 //! | [`migrate`] | all | the tables themselves |
 //!
 //! [`Store`] is one outbox in one database; [`Session`] is one connection that a relay owns. They
@@ -60,6 +61,7 @@ mod sqlite;
 mod stats;
 mod story;
 mod subscribers;
+mod survey;
 mod table;
 #[cfg(feature = "testing")]
 pub(crate) mod testing;
@@ -102,7 +104,7 @@ pub(crate) use self::{
     pauses::{
         ALL, ENVIRONMENT, Pauses, Pausing, environment, has_subscribers, is_own_reason, pause_of,
     },
-    pool::Handle,
+    pool::{Handle, connect_briefly},
     prepared::{Prepared, Settings},
     publish::{Due, Envelope, On, insert},
     purge::{PurgeKind, PurgeTarget, Purges, Settled},
@@ -112,6 +114,7 @@ pub(crate) use self::{
     stats::{FailingCount, RouteCount, Statistics},
     story::{Look, Looked, MessageRow, Phase, Stories},
     subscribers::{HandOut, HandOutInOrder, HandsOut, Subscribed, Subscribing, Subscriptions},
+    survey::{Surveys, Wanted},
     table::Table,
     time::{DbTime, micros},
 };

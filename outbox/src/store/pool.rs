@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use sqlx::pool::PoolOptions;
+
 #[cfg(feature = "postgres")]
 use super::postgres::Servers;
 use super::{DepthLimit, Prepared, Store};
@@ -99,7 +101,6 @@ impl Handle {
 }
 
 /// Statistics and purges by hand take one connection each; relays have their own.
-#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
 const POOL: u32 = 4;
 
 /// A database by its URL, for programs that have no pool of sqlx's; made by [`connect`].
@@ -133,22 +134,38 @@ impl DatabasePool for DatabaseUrl {
 ///
 /// [`Error::is_config`] for a URL that can't be read, and for one of a database whose feature is off.
 pub fn connect(url: &str) -> Result<DatabaseUrl, Error> {
+    pool_of(url, true)
+}
+
+/// The same with one connection, which is closed after each use.
+pub(crate) fn connect_briefly(url: &str) -> Result<DatabaseUrl, Error> {
+    pool_of(url, false)
+}
+
+fn options<DB: sqlx::Database>(keeps_connections: bool) -> PoolOptions<DB> {
+    match keeps_connections {
+        true => PoolOptions::new().max_connections(POOL),
+        false => PoolOptions::new()
+            .max_connections(1)
+            .after_release(|_, _| Box::pin(async { Ok(false) })),
+    }
+}
+
+fn pool_of(url: &str, keeps_connections: bool) -> Result<DatabaseUrl, Error> {
+    #[cfg(not(any(feature = "mysql", feature = "postgres", feature = "sqlite")))]
+    let _ = keeps_connections;
     let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
     let database = match scheme {
         #[cfg(feature = "postgres")]
-        "postgres" | "postgresql" => Servers::of_url(
-            url,
-            sqlx::postgres::PgPoolOptions::new().max_connections(POOL),
-        )
-        .map(Database::Postgres),
+        "postgres" | "postgresql" => {
+            Servers::of_url(url, options(keeps_connections)).map(Database::Postgres)
+        }
         #[cfg(feature = "mysql")]
-        "mysql" | "mariadb" => sqlx::mysql::MySqlPoolOptions::new()
-            .max_connections(POOL)
+        "mysql" | "mariadb" => options(keeps_connections)
             .connect_lazy(url)
             .map(Database::Mysql),
         #[cfg(feature = "sqlite")]
-        "sqlite" => sqlx::sqlite::SqlitePoolOptions::new()
-            .max_connections(POOL)
+        "sqlite" => options(keeps_connections)
             .connect_lazy(url)
             .map(Database::Sqlite),
         #[cfg(not(feature = "postgres"))]

@@ -81,7 +81,6 @@ pub(super) fn stored(count: u32) -> i32 {
 }
 
 /// The routes as statements take them: `[["topic", version], ...]`.
-#[cfg(any(feature = "mysql", feature = "sqlite"))]
 pub(super) fn routes_json(routes: &[super::Route]) -> String {
     let routes: Vec<_> = routes
         .iter()

@@ -5,14 +5,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{Claims, HandsOut, Heartbeats, Lanes, ListedClaims, Purges, Settles};
+use super::{Claims, HandsOut, Heartbeats, Lanes, ListedClaims, Purges, Settles, Surveys};
 #[cfg(feature = "schedule")]
 use super::{LastTicks, NextTick, Ticked};
 
 /// A connection that belongs to a relay. An operation that fails leaves no transaction open.
 #[async_trait]
 pub(crate) trait Session:
-    Claims + Lanes + ListedClaims + Settles + Heartbeats + Purges + HandsOut + Send + Sync
+    Claims + Lanes + ListedClaims + Settles + Heartbeats + Purges + HandsOut + Surveys + Send + Sync
 {
     /// Asks whether the server still answers. No statement.
     async fn ping(&mut self) -> Result<(), sqlx::Error>;

@@ -6,7 +6,7 @@ use crate::Error;
 const AUTOMATIC_INDEX: &str = "sqlite_autoindex_";
 
 /// Where an outbox lives.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Table {
     /// None is the database's default schema.
     schema: Option<String>,

@@ -24,8 +24,8 @@ use crate::{
         HandsOut, Heartbeats, KeptLane, Lanes, LeaseId, Limits, Line, ListedClaims,
         ListenerAddress, ListenerFactory, MessageVersion, MigrationScript, MissingRights,
         OrderedClaim, OrderedRow, Probe, PurgeTarget, Purges, Reclaimed, Renewed, Restored,
-        Restorer, Route, Session, Settled, Settlement, Settles, Store, Uses, Verdict, Version,
-        Watermark, testing::Testing,
+        Restorer, Route, Session, Settled, Settlement, Settles, Store, Surveys, Table, Uses,
+        Verdict, Version, Wanted, Watermark, testing::Testing,
     },
 };
 
@@ -386,6 +386,21 @@ impl HandsOut for RiggedSession {
 
     async fn hand_out_in_order(&mut self, hand_out: &HandOutInOrder) -> Result<u64, sqlx::Error> {
         self.session.hand_out_in_order(hand_out).await
+    }
+}
+
+#[async_trait]
+impl Surveys for RiggedSession {
+    async fn schemas_with(&mut self, table: &str) -> Result<Vec<String>, sqlx::Error> {
+        self.session.schemas_with(table).await
+    }
+
+    async fn with_work(
+        &mut self,
+        tables: &[&Table],
+        wanted: &Wanted,
+    ) -> Result<Vec<usize>, sqlx::Error> {
+        self.session.with_work(tables, wanted).await
     }
 }
 

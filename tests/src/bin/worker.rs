@@ -68,6 +68,10 @@ async fn relay(db: &Db, url: &str, log: PathBuf, settings: Settings) -> Relay<Re
         .concurrency(settings.concurrency)
         .window(settings.window)
         .backoff(millis(20), millis(50));
+    let builder = match std::env::var("TABLES") {
+        Ok(tables) => builder.outboxes(tables.split(' ').map(outbox::Outboxes::table)),
+        Err(_) => builder,
+    };
     let builder = match settings.listener {
         true => builder.listener(url),
         false => builder,

@@ -42,6 +42,7 @@ mod limits;
 mod listener;
 mod load;
 mod lost_sessions;
+mod many_outboxes;
 mod metrics;
 mod metrics_recorder;
 mod migrations;

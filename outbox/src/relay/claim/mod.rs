@@ -53,7 +53,7 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(
     }
     let mut claimer = Claimer {
         run,
-        connection: Connection::new(Arc::clone(&run.setup.store), config.store_timeout),
+        connection: run.setup.connection(config.store_timeout),
         round: Round::default(),
         watermarks: Watermarks::new(run.setup.routes.len(), config.lease),
         probed_at: Instant::now(),

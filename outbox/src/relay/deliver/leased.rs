@@ -98,6 +98,7 @@ impl<S: 'static> Leased<S> {
     /// Its handler may start.
     pub(crate) fn starts(&mut self) {
         self.waiting = None;
+        self.run.started.get_or_init(|| ());
     }
 
     /// Has its outcome recorded.
@@ -236,6 +237,7 @@ impl<S: 'static> Leased<S> {
             created_at: row.created_at.into(),
             lease: self.lease.clone(),
             cancellation: OnceLock::new(),
+            origin: setup.origin(),
             settles: is_handler.then(|| Settles {
                 outbox: setup.outbox.clone(),
                 token: self.id.token,

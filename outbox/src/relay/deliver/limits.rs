@@ -31,8 +31,8 @@ pub(crate) struct Limiter {
     /// For a sink, whose calls may all hang at once: the most rows that leave the others room. It follows how many rows
     /// fill the relay.
     share: Option<AtomicUsize>,
-    slots: Semaphore,
-    tokens: Option<Mutex<Tokens>>,
+    slots: Arc<Semaphore>,
+    tokens: Option<Arc<Mutex<Tokens>>>,
     /// Its rows in flight, and those that are done.
     held: AtomicUsize,
     done: AtomicU64,
@@ -93,11 +93,25 @@ impl Limiter {
             most_held,
             least_claimed: 1,
             share,
-            slots: Semaphore::new(most.unwrap_or(0).min(Semaphore::MAX_PERMITS)),
-            tokens: rate.map(|rate| Mutex::new(Tokens::new(rate, Instant::now()))),
+            slots: Semaphore::new(most.unwrap_or(0).min(Semaphore::MAX_PERMITS)).into(),
+            tokens: rate.map(|rate| Mutex::new(Tokens::new(rate, Instant::now())).into()),
             held: AtomicUsize::new(0),
             done: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),
+        }
+    }
+
+    /// The same handler in another outbox. Its concurrency and rate hold for both together; each counts the rows that it holds.
+    pub(crate) fn sibling(&self) -> Self {
+        let share = self
+            .share
+            .as_ref()
+            .map(|share| share.load(Ordering::Relaxed).into());
+        Self {
+            least_claimed: self.least_claimed,
+            slots: Arc::clone(&self.slots),
+            tokens: self.tokens.clone(),
+            ..Self::with(self.most, self.most_held, share, None)
         }
     }
 

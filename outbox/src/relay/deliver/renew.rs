@@ -26,7 +26,7 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
     let lease = run.setup.config.lease;
     // Leaves time for a second try before the deadline.
     let timeout = run.setup.config.store_timeout.min(lease / 4);
-    let mut connection = Connection::new(Arc::clone(&run.setup.store), timeout);
+    let mut connection = run.setup.connection(timeout);
     let mut heartbeat = Heartbeat::of(&run);
     // Checked every eighth of a lease, so a lease is renewed with at least three eighths left.
     let mut tick = tokio::time::interval(lease / 8);

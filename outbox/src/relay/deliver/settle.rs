@@ -62,12 +62,8 @@ pub(crate) async fn run<S: Send + Sync + 'static>(
     order: Order,
     done: CancellationToken,
 ) {
-    let timeout = run.setup.config.store_timeout;
-    let limits = Limits {
-        statement: timeout,
-        lock: LOCK_TIMEOUT.min(timeout / 4),
-    };
-    let connection = Connection::new(Arc::clone(&run.setup.store), limits);
+    let limits = limits(run.setup.config.store_timeout);
+    let connection = run.setup.connection(limits);
     let mut settler = Settler {
         run: &run,
         connection,
@@ -83,6 +79,14 @@ pub(crate) async fn run<S: Send + Sync + 'static>(
     // After `done` no task waits for a settle: one that is under way is dropped with its connection.
     let _ = done.run_until_cancelled(settler.settle()).await;
     settler.connection.close().await;
+}
+
+/// The limits of a session that settles.
+pub(crate) fn limits(timeout: Duration) -> Limits {
+    Limits {
+        statement: timeout,
+        lock: LOCK_TIMEOUT.min(timeout / 4),
+    }
 }
 
 struct Settler<'a, S: 'static> {

@@ -30,7 +30,7 @@ const LOOK_FOR_INBOX: Duration = Duration::from_secs(3_600);
 /// Purges now and then, as long as no other relay of the table does.
 pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: CancellationToken) {
     let config = &run.setup.config;
-    let mut connection = Connection::new(Arc::clone(&run.setup.store), config.store_timeout);
+    let mut connection = run.setup.connection(config.store_timeout);
     // What nobody has asked for, a relay may lack the rights to.
     if !config.retention.purges() {
         let found = inbox(&*run.setup.store, &mut connection);
@@ -68,6 +68,15 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
     }
 }
 
+/// One purge after a drain, unless another relay has made one lately.
+pub(crate) async fn once<S>(run: &Run<S>) -> Result<u64, Error> {
+    let config = &run.setup.config;
+    let mut connection = run.setup.connection(config.store_timeout);
+    // The lock lasts for three of these, and the next drain has another id.
+    let interval = interval(config.retention, config.poll_interval) / 4;
+    purge(run, &mut connection, interval, &mut false).await
+}
+
 /// Waits until there is an inbox that this relay may purge, with the rights that a purge takes.
 async fn inbox(store: &dyn Store, connection: &mut Connection) {
     // Not while it starts, when all others of a deploy do.
@@ -90,7 +99,7 @@ async fn inbox(store: &dyn Store, connection: &mut Connection) {
 }
 
 /// Often enough that a row stays hardly longer than it should, and not more often than a poll.
-fn interval(retention: Retention, poll_interval: Duration) -> Duration {
+pub(crate) fn interval(retention: Retention, poll_interval: Duration) -> Duration {
     let ages = [
         retention.delivered,
         retention.dead,

@@ -34,6 +34,7 @@ mod settle;
 mod stats;
 mod story;
 mod subscribers;
+mod survey;
 #[cfg(feature = "testing")]
 mod testing;
 mod values;

@@ -22,6 +22,7 @@ mod signals;
 mod stats;
 mod story;
 mod subscribers;
+mod survey;
 #[cfg(feature = "testing")]
 mod testing;
 mod values;

@@ -24,6 +24,7 @@ mod settle;
 mod stats;
 mod story;
 mod subscribers;
+mod survey;
 #[cfg(feature = "testing")]
 mod testing;
 mod values;

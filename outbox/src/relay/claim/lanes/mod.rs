@@ -81,7 +81,7 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
         run: &run,
         hold,
         poll: config.poll_interval.min(hold / 3),
-        connection: Connection::new(Arc::clone(&run.setup.store), config.store_timeout),
+        connection: run.setup.connection(config.store_timeout),
         topics: topics.collect(),
         keys: SideBySide::new(&run.deliveries),
         kept_at: Instant::now(),

@@ -1,0 +1,188 @@
+//! The application's list of the outboxes that one relay serves.
+
+use std::{collections::BTreeMap, fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+
+use futures_util::{FutureExt as _, future::BoxFuture};
+
+use crate::{
+    Error, RelayBuilder,
+    relay::Setup,
+    store::{Table, connect_briefly},
+};
+
+/// One or many outboxes of a database, for [`RelayBuilder::outboxes`]. The page [Many outboxes](crate::docs::many_outboxes) says more.
+///
+/// ```
+/// use outbox::Outboxes;
+///
+/// let all = [
+///     Outboxes::schemas("customer_"),
+///     Outboxes::table("outbox").in_database("eu", "postgres://relay@eu.internal/shop"),
+/// ];
+/// ```
+#[derive(Clone)]
+#[must_use = "give it to `RelayBuilder::outboxes`"]
+pub struct Outboxes {
+    tables: Tables,
+    database: Option<OtherDatabase>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Tables {
+    Named(String),
+    InSchemas { prefix: String },
+}
+
+/// No `Debug`, since the URL may hold a password.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct OtherDatabase {
+    pub(super) name: String,
+    pub(super) url: String,
+}
+
+/// `None` is the database of the relay's pool.
+pub(super) type ByDatabase = BTreeMap<Option<OtherDatabase>, Vec<Tables>>;
+
+impl Outboxes {
+    /// The outbox in this table, named as for [`OutboxBuilder::table`](crate::OutboxBuilder::table).
+    pub fn table(name: impl Into<String>) -> Self {
+        Self {
+            tables: Tables::Named(name.into()),
+            database: None,
+        }
+    }
+
+    /// The outbox of each schema whose name begins with `prefix`, those included that are made while the relay runs. Their tables have
+    /// the name of the relay's [outbox](RelayBuilder::outbox). On MySQL and MariaDB a schema is a database.
+    pub fn schemas(prefix: impl Into<String>) -> Self {
+        let prefix = prefix.into();
+        Self {
+            tables: Tables::InSchemas { prefix },
+            database: None,
+        }
+    }
+
+    /// They stand in the database of this URL, as [`connect`](crate::connect()) takes it. Handlers, health and logs know it by `name`.
+    /// Default: the database of the relay's pool.
+    pub fn in_database(mut self, name: impl Into<String>, url: impl Into<String>) -> Self {
+        let (name, url) = (name.into(), url.into());
+        self.database = Some(OtherDatabase { name, url });
+        self
+    }
+}
+
+impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
+    /// Serves [many outboxes](crate::docs::many_outboxes) in place of one, each in its turn. They have the settings of the relay's
+    /// [outbox](Self::outbox), all but its table. May be called several times. Such a relay takes no listener and no schedule.
+    ///
+    /// ```no_run
+    /// use outbox::{Outboxes, Relay};
+    ///
+    /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
+    /// let relay = Relay::builder(pool, router).outboxes([Outboxes::schemas("customer_")]).build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn outboxes(mut self, outboxes: impl IntoIterator<Item = Outboxes>) -> Self {
+        self.config
+            .outboxes
+            .get_or_insert_default()
+            .fixed
+            .extend(outboxes);
+        self
+    }
+
+    /// Serves the outboxes that `find` returns, beside those of [`outboxes`](Self::outboxes). The relay calls it at its start and after
+    /// every ten poll intervals. If it fails or takes longer than the store timeout, its last answer holds, and health says so.
+    pub fn find_outboxes<F, E>(mut self, find: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Vec<Outboxes>, E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        let find = move || {
+            let found = find();
+            async move { found.await.map_err(|error| error.to_string()) }.boxed()
+        };
+        self.config.outboxes.get_or_insert_default().find = Some(Arc::new(find));
+        self
+    }
+
+    /// How many [outboxes](Self::outboxes) of one database have their turn at once, each with one connection: 1 to 100,000. Default: 8.
+    pub fn outboxes_at_once(mut self, outboxes: usize) -> Self {
+        self.config.outboxes_at_once = outboxes;
+        self
+    }
+}
+
+type Find = dyn Fn() -> BoxFuture<'static, Result<Vec<Outboxes>, String>> + Send + Sync;
+
+/// What the builder was told.
+#[derive(Clone, Default)]
+pub(in crate::relay) struct List {
+    fixed: Vec<Outboxes>,
+    find: Option<Arc<Find>>,
+}
+
+impl List {
+    /// Refuses what can be known to be wrong without a database.
+    pub(in crate::relay) fn check<S>(&self, setup: &Setup<S>) -> Result<(), Error> {
+        if setup.listeners.is_some() || setup.has_schedule() {
+            return Err(Error::config(
+                "a listener and a schedule are for one outbox, and this relay serves many; give them to a relay of their own",
+            ));
+        }
+        if self.fixed.is_empty() && self.find.is_none() {
+            return Err(Error::config(
+                "the list of outboxes is empty; give one, such as `Outboxes::table(\"outbox\")`",
+            ));
+        }
+        for Outboxes { tables, database } in &self.fixed {
+            if let Tables::Named(name) = tables {
+                Table::parse(name)?;
+            }
+            if let Some(OtherDatabase { name, url }) = database {
+                connect_briefly(url)
+                    .map_err(|error| Error::config(format!("database {name:?}: {error}")))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Calls the application's function, if there is one.
+    pub(super) async fn find(&self, timeout: Duration) -> Result<Vec<Outboxes>, String> {
+        let Some(find) = &self.find else {
+            return Ok(Vec::new());
+        };
+        let found = AssertUnwindSafe(async { find().await }).catch_unwind();
+        match tokio::time::timeout(timeout, found).await {
+            Ok(Ok(found)) => found,
+            Ok(Err(_)) => Err("it panicked".to_owned()),
+            Err(_) => Err(format!("no answer within {timeout:?}")),
+        }
+    }
+
+    /// The fixed ones and those that were found.
+    pub(super) fn with(&self, found: &[Outboxes]) -> ByDatabase {
+        let mut all = ByDatabase::new();
+        for Outboxes { tables, database } in self.fixed.iter().chain(found).cloned() {
+            all.entry(database).or_default().push(tables);
+        }
+        all
+    }
+}
+
+impl fmt::Debug for List {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.fixed.fmt(f)
+    }
+}
+
+impl fmt::Debug for Outboxes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let database = self.database.as_ref().map(|database| &database.name);
+        f.debug_struct("Outboxes")
+            .field("tables", &self.tables)
+            .field("database", &database)
+            .finish()
+    }
+}

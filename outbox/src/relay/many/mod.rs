@@ -1,0 +1,179 @@
+//! A relay with many outboxes: [`list`] names them, [`survey`] finds those of a database that have work, and [`turn`] drains each for a
+//! limited time. An outbox without work has no connection and sends no statement of its own.
+
+mod list;
+mod survey;
+mod turn;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use tokio::sync::watch;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+pub(super) use self::list::List;
+pub use self::list::Outboxes;
+use super::{
+    Common, Counts, Mode, RelayBuilder, Setup, connection::SharedSession, health::Operation,
+    run::SETTLE_MARGIN,
+};
+use crate::{
+    Error, Origin,
+    store::{MessageVersion, Route, Wanted},
+};
+
+/// What sets the setup of one of many outboxes apart.
+pub(super) struct OneOfMany {
+    pub(super) origin: Origin,
+    pub(super) session: SharedSession,
+}
+
+/// One run of such a relay.
+struct Many<S: 'static> {
+    /// The relay's own: its settings, its health, and the limits of its handlers.
+    setup: Arc<Setup<S>>,
+    builder: Arc<RelayBuilder<S, ()>>,
+    mode: Mode,
+    common: Common,
+    wanted: Wanted,
+    tasks: TaskTracker,
+    /// Ends all tasks at once.
+    over: CancellationToken,
+    /// The first error of a drain.
+    error: Mutex<Option<Error>>,
+}
+
+/// Serves until it is told to stop. A drain looks once, and goes on with the other outboxes after an error.
+pub(super) fn run<S: Send + Sync + 'static>(
+    setup: &Arc<Setup<S>>,
+    builder: &Arc<RelayBuilder<S, ()>>,
+    mode: Mode,
+    common: Common,
+) -> impl Future<Output = Result<Counts, Error>> + Send + use<S> {
+    let running = setup.health_state.begin();
+    let many = Arc::new(Many {
+        setup: Arc::clone(setup),
+        builder: Arc::clone(builder),
+        mode,
+        common,
+        wanted: wanted(setup, builder),
+        tasks: TaskTracker::new(),
+        over: CancellationToken::new(),
+        error: Mutex::default(),
+    });
+    async move {
+        let _until_the_end = (running, many.over.clone().drop_guard());
+        many.common
+            .stop
+            .run_until_cancelled(many.follow_the_list())
+            .await;
+        many.tasks.close();
+        tokio::select! {
+            () = many.tasks.wait() => {}
+            () = many.out_of_time() => {}
+        }
+        let mut error = many.error.lock().unwrap_or_else(PoisonError::into_inner);
+        error
+            .take()
+            .map_or_else(|| Ok(many.common.counters.read()), Err)
+    }
+}
+
+/// The rows that the relay claims, hands out, or moves into lanes.
+fn wanted<S: Send + Sync + 'static>(setup: &Setup<S>, builder: &RelayBuilder<S, ()>) -> Wanted {
+    let mut routes: Vec<_> = setup.served.iter().map(|served| served.route).collect();
+    for entry in &builder.entries {
+        let (topic, tags) = (entry.promise.topic, builder.tags(entry));
+        for version in entry
+            .versions()
+            .flat_map(|number| MessageVersion::new(topic, number))
+        {
+            let versions = tags.iter().flat_map(|tag| version.tagged(topic, *tag));
+            routes.extend(versions.map(|version| Route { topic, version }));
+        }
+    }
+    routes.sort_by_key(|route| (route.topic, route.version));
+    routes.dedup();
+    let ordered: Vec<_> = setup.ordered.iter().map(|ordered| ordered.topic).collect();
+    Wanted::new(&routes, &ordered)
+}
+
+impl<S: Send + Sync + 'static> Many<S> {
+    /// Keeps a survey running for each database of the list. A survey ends when its sender is dropped.
+    async fn follow_the_list(self: &Arc<Self>) {
+        let config = &self.setup.config;
+        let Some(list) = &config.outboxes else { return };
+        let (mut found, mut surveys) = (Vec::new(), BTreeMap::new());
+        loop {
+            let answer = list.find(config.store_timeout).await.map_err(|why| {
+                let why = self.setup.error_texts.of(&why);
+                Error::config(format!(
+                    "the function given to `find_outboxes` failed: {why}"
+                ))
+            });
+            self.note(
+                Operation::ListingOutboxes,
+                answer.map(|answer| found = answer),
+            );
+            let all = list.with(&found);
+            surveys.retain(|database, _| all.contains_key(database));
+            for (database, tables) in all {
+                let survey = surveys.entry(database.clone()).or_insert_with(|| {
+                    let (sender, tables) = watch::channel(tables.clone());
+                    self.spawn(survey::run(Arc::clone(self), database, tables));
+                    sender
+                });
+                survey.send_replace(tables);
+            }
+            if self.mode == Mode::Drain {
+                return;
+            }
+            tokio::time::sleep(self.listing_interval()).await;
+        }
+    }
+
+    /// How often the relay looks for new outboxes.
+    fn listing_interval(&self) -> Duration {
+        self.setup.config.poll_interval * 10
+    }
+
+    /// Waits for the stop, and for as long as handlers and their outcomes may take after it.
+    async fn out_of_time(&self) {
+        let (
+            Common {
+                stop, kill, slots, ..
+            },
+            config,
+        ) = (&self.common, &self.setup.config);
+        stop.cancelled().await;
+        let all_ended = slots.acquire_many(u32::try_from(config.concurrency).unwrap_or(u32::MAX));
+        if tokio::time::timeout(config.grace, all_ended).await.is_err() {
+            tracing::warn!(
+                "shutdown timeout reached: aborting running handlers; their messages will be redelivered"
+            );
+            kill.cancel();
+        }
+        tokio::time::sleep(SETTLE_MARGIN).await;
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks
+            .spawn(self.over.clone().run_until_cancelled_owned(task));
+    }
+
+    /// Reports to the relay's health, and to the caller of a drain.
+    fn note(&self, operation: Operation, result: Result<(), Error>) {
+        self.setup
+            .health_state
+            .note(operation, result.as_ref().copied());
+        if let (Err(error), Mode::Drain) = (result, self.mode) {
+            self.error
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .get_or_insert(error);
+        }
+    }
+}

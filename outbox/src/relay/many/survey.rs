@@ -1,0 +1,229 @@
+//! The task that finds the outboxes of one database, and wakes those that have work.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use tokio::sync::{Semaphore, watch};
+
+use super::{
+    Many,
+    list::{OtherDatabase, Tables},
+    turn::{Database, Member},
+};
+use crate::{
+    Error, Origin,
+    relay::{
+        Mode,
+        connection::{Connection, with_session},
+        deliver::settle,
+        health::Operation,
+        upkeep::purge,
+    },
+    router::forwards::kept,
+    store::{self, Table, connect_briefly},
+};
+
+/// How many outboxes one statement looks at. Postgres locks each table and its indexes meanwhile.
+const AT_ONCE: usize = 100;
+
+/// Surveys a database until the relay stops, or its list does not have the database any more.
+pub(super) async fn run<S: Send + Sync + 'static>(
+    many: Arc<Many<S>>,
+    other: Option<OtherDatabase>,
+    tables: watch::Receiver<Vec<Tables>>,
+) {
+    let operation = Operation::Surveying(other.as_ref().map(|other| kept(&other.name)));
+    let mut removed = tables.clone();
+    let surveying = async {
+        match Survey::new(&many, other) {
+            Ok(survey) => survey.serve(operation, tables).await,
+            Err(error) => many.note(operation, Err(error)),
+        }
+        if many.mode == Mode::Serve {
+            // The error stands until the list has another URL.
+            std::future::pending().await
+        }
+    };
+    let removed = async { while removed.changed().await.is_ok() {} };
+    tokio::select! {
+        () = surveying => {}
+        () = many.common.stop.cancelled() => {}
+        () = removed, if many.mode == Mode::Serve => many.note(operation, Ok(())),
+    }
+}
+
+struct Survey<'m, S: 'static> {
+    many: &'m Arc<Many<S>>,
+    /// `None` for the database of the relay's pool, the only one whose connection stays open.
+    name: Option<String>,
+    database: Arc<Database>,
+    connection: Connection,
+    members: BTreeMap<Table, Member>,
+    /// Those that the database refuses to look at. They are left out until the next listing.
+    refused: BTreeSet<Table>,
+    /// Why a name of the last listing is that of no outbox.
+    misnamed: Option<String>,
+    listed_at: Option<Instant>,
+    /// When an outbox was last woken only to be purged, and how many were so far.
+    visited_at: Instant,
+    visits: usize,
+}
+
+impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
+    fn new(many: &'m Arc<Many<S>>, other: Option<OtherDatabase>) -> Result<Self, Error> {
+        let config = &many.setup.config;
+        let pool = match &other {
+            None => Arc::clone(&many.builder.pool),
+            Some(other) => Arc::new(connect_briefly(&other.url)?),
+        };
+        let store = store::reach(many.setup.outbox.prepared(), &*pool)?;
+        let turns = Semaphore::new(config.outboxes_at_once);
+        Ok(Self {
+            many,
+            name: other.map(|other| other.name),
+            database: Arc::new(Database { pool, turns }),
+            // A table that a migration has locked must not hold up the others.
+            connection: Connection::new(store, settle::limits(config.store_timeout)),
+            members: BTreeMap::new(),
+            refused: BTreeSet::new(),
+            misnamed: None,
+            listed_at: None,
+            visited_at: Instant::now(),
+            visits: 0,
+        })
+    }
+
+    async fn serve(mut self, operation: Operation, tables: watch::Receiver<Vec<Tables>>) {
+        let many = self.many;
+        loop {
+            let tables = tables.borrow().clone();
+            many.note(operation, self.round(&tables).await);
+            if many.mode == Mode::Drain {
+                return self.connection.close().await;
+            }
+            self.visit();
+            tokio::time::sleep(many.setup.config.poll_interval).await;
+        }
+    }
+
+    async fn round(&mut self, tables: &[Tables]) -> Result<(), Error> {
+        if self
+            .listed_at
+            .is_none_or(|at| at.elapsed() >= self.many.listing_interval())
+        {
+            let found = self.list(tables).await?;
+            self.follow(found).await;
+        }
+        let all: Vec<_> = self.members.keys().cloned().collect();
+        let (mut with_work, mut result) = (Vec::new(), Ok(()));
+        for some in all.chunks(AT_ONCE) {
+            result = self.look(some, &mut with_work).await;
+            if result.is_err() {
+                break;
+            }
+        }
+        if self.name.is_some() {
+            self.connection.close().await;
+        }
+        with_work
+            .iter()
+            .for_each(|table| self.members[table].wake());
+        result?;
+        self.misnamed
+            .clone()
+            .map_or(Ok(()), |why| Err(Error::config(why)))
+    }
+
+    /// The tables that the list means now.
+    async fn list(&mut self, tables: &[Tables]) -> Result<BTreeSet<Table>, Error> {
+        let own = self.many.setup.outbox.settings().table.name();
+        let mut names = Vec::new();
+        for tables in tables {
+            match tables {
+                Tables::Named(name) => names.push(name.clone()),
+                Tables::InSchemas { prefix } => {
+                    let schemas =
+                        with_session!(self.connection, "listing schemas", |session| session
+                            .schemas_with(own))?;
+                    let schemas = schemas.iter().filter(|schema| schema.starts_with(prefix));
+                    names.extend(schemas.map(|schema| format!("{schema}.{own}")));
+                }
+            }
+        }
+        let parsed = names.iter().map(|name| Table::parse(name));
+        self.misnamed = parsed
+            .clone()
+            .find_map(Result::err)
+            .map(|error| error.to_string());
+        Ok(parsed.flatten().collect())
+    }
+
+    /// Serves these tables from now on.
+    async fn follow(&mut self, found: BTreeSet<Table>) {
+        if !self.members.keys().eq(&found) {
+            // The server keeps a large plan for each statement of the former list.
+            self.connection.close().await;
+        }
+        self.members.retain(|table, _| found.contains(table));
+        for table in found {
+            self.members.entry(table).or_insert_with_key(|table| {
+                let origin = Origin::new(self.name.clone(), table.clone());
+                Member::start(self.many, &self.database, origin)
+            });
+        }
+        self.refused.clear();
+        self.listed_at = Some(Instant::now());
+    }
+
+    /// Adds those of these tables that have work. If the database refuses the statement, halves find the table that is to blame.
+    async fn look<'t>(
+        &mut self,
+        tables: &'t [Table],
+        with_work: &mut Vec<&'t Table>,
+    ) -> Result<(), Error> {
+        let tables = Vec::from_iter(tables.iter().filter(|table| !self.refused.contains(table)));
+        // Busy ones are asked for with the others, so that the statement stays the same.
+        if tables.iter().all(|table| self.members[table].is_busy()) {
+            return Ok(());
+        }
+        let (many, mut left) = (self.many, vec![&tables[..]]);
+        while let Some(tables) = left.pop() {
+            let found = with_session!(self.connection, "looking for work", |session| session
+                .with_work(tables, &many.wanted));
+            let operation = |table| Operation::SurveyingOutbox(self.members[table].name);
+            match (found, tables) {
+                (Ok(found), _) => {
+                    with_work.extend(found.into_iter().map(|position| tables[position]));
+                    tables
+                        .iter()
+                        .for_each(|table| many.note(operation(*table), Ok(())));
+                }
+                (Err(error), _) if !self.connection.is_usable() => return Err(error),
+                (Err(error), &[table]) => {
+                    many.note(operation(table), Err(error));
+                    self.refused.insert(table.clone());
+                }
+                (Err(_), _) => left.extend(<[_; 2]>::from(tables.split_at(tables.len() / 2))),
+            }
+        }
+        Ok(())
+    }
+
+    /// With a retention, wakes the outboxes one after the other, so that idle ones are purged as well: one a second at most.
+    fn visit(&mut self) {
+        let config = &self.many.setup.config;
+        if !config.retention.purges() || self.members.is_empty() {
+            return;
+        }
+        let all = purge::interval(config.retention, config.poll_interval);
+        let each = all / u32::try_from(self.members.len()).unwrap_or(u32::MAX);
+        if self.visited_at.elapsed() >= each.max(Duration::from_secs(1)) {
+            let next = self.members.values().nth(self.visits % self.members.len());
+            next.inspect(|member| member.wake());
+            (self.visited_at, self.visits) = (Instant::now(), self.visits + 1);
+        }
+    }
+}

@@ -1,0 +1,470 @@
+//! One relay for many outboxes: schemas, tables and databases.
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Instant,
+};
+
+use outbox::{Delivery, HandlerError, Health, Outbox, Outboxes, Retention, Router, State};
+use outbox_tests::{
+    Db, Gate, Recorder, Server,
+    accounts::{ACCOUNTS, ACCOUNTS_10, Judge, change},
+    each, eventually, on_every_database,
+    orders::Orders,
+    recorder::{TASKS, Task},
+    relay,
+    team::{self, Team, once},
+    try_relay,
+    wait::{LONG, millis, secs, within},
+    worker::{Settings, Workers},
+};
+
+use crate::support::{all_delivered, drained, names, troubled};
+
+on_every_database! {
+    all: [
+        a_drain_goes_on_past_a_missing_table,
+        a_flood_and_a_slow_handler_hold_up_no_other_outbox,
+        order_is_kept_from_turn_to_turn,
+        subscribers_and_a_retention_work_in_each,
+        killed_relays_lose_nothing,
+    ],
+    servers: [schemas_come_and_go_while_it_runs],
+    // Other databases are reached by their URLs, and the server counts.
+    direct: [
+        a_thousand_idle_schemas_cost_little,
+        a_database_that_is_down_delays_no_other,
+        another_database_has_one_connection_and_none_while_idle,
+    ],
+    sqlite: [
+        the_limits_of_a_handler_hold_for_all_outboxes,
+        databases_are_found_while_it_runs,
+        a_stop_ends_handlers_after_their_grace,
+        a_wrong_list_is_refused,
+    ],
+}
+
+async fn migrated(db: &Db, table: &str) -> Outbox {
+    let outbox = db.outbox_builder().table(table).build().expect("builds");
+    each!(db, pool => outbox.migrate(pool).await).expect("migrates");
+    outbox
+}
+
+async fn publish_all(db: &Db, outbox: &Outbox, tasks: &[Task]) {
+    let mut tx = db.begin().await;
+    outbox.publish_all(tasks, &mut tx).await.expect("publishes");
+    tx.commit().await;
+}
+
+fn tables(names: &[&str]) -> Vec<Outboxes> {
+    names.iter().copied().map(Outboxes::table).collect()
+}
+
+/// The outboxes from which handlers have got messages.
+fn origins(recorder: &Recorder) -> Vec<String> {
+    let calls = recorder.calls().into_iter();
+    let origins = calls.map(|call| call.delivery.origin().expect("an origin").to_string());
+    BTreeSet::from_iter(origins).into_iter().collect()
+}
+
+/// Holds tasks with the name `slow` at the gate; others take 20 ms.
+fn gated(gate: &Gate) -> Recorder {
+    let gate = gate.clone();
+    Recorder::new(move |call| {
+        let gate = gate.clone();
+        async move {
+            match &*call.name {
+                "slow" => gate.pass().await,
+                _ => tokio::time::sleep(millis(20)).await,
+            }
+            Ok(())
+        }
+    })
+}
+
+async fn a_drain_goes_on_past_a_missing_table(db: Db) {
+    for table in ["a", "z", "outbox"] {
+        db.publish_to(&migrated(&db, table).await, &Task::named(table))
+            .await;
+    }
+    let recorder = Recorder::succeeding();
+    let relay = relay!(db, TASKS, recorder; outboxes(tables(&["a", "missing", "z"])));
+    let error = within(LONG, relay.drain())
+        .await
+        .expect_err("one is missing");
+    assert!(error.is_schema_mismatch(), "{error}");
+    assert_eq!(origins(&recorder), ["a", "z"]);
+}
+
+async fn a_flood_and_a_slow_handler_hold_up_no_other_outbox(db: Db) {
+    let (other, gate) = (migrated(&db, "other").await, Gate::closed());
+    let recorder = gated(&gate);
+    let slow = db.publish_to(&other, &Task::named("slow")).await.id;
+    // A minute of work.
+    db.publish_all(&Task::numbered(3_000)).await;
+    let relay = relay!(db, TASKS, recorder; outboxes(tables(&["outbox", "other"])), outboxes_at_once(1), concurrency(2),
+        grace(millis(1))).spawn();
+    eventually(
+        LONG,
+        async || origins(&recorder).len(),
+        |outboxes| *outboxes == 2,
+    )
+    .await;
+    let next = db.publish_to(&other, &Task::named("next")).await.id;
+    eventually(LONG, async || recorder.starts(next), |starts| *starts == 1).await;
+    assert_eq!(recorder.ends(slow), [], "the end of a turn ends no handler");
+    gate.open();
+    eventually(
+        LONG,
+        || db.scalar("SELECT count(*) FROM other"),
+        |left| *left == 0,
+    )
+    .await;
+    relay.shutdown().await.expect("stops");
+    assert!(
+        recorder
+            .calls()
+            .iter()
+            .all(|call| call.delivery.attempt() == 1)
+    );
+}
+
+async fn order_is_kept_from_turn_to_turn(db: Db) {
+    change(&db, &ACCOUNTS_10, 1..=60).await;
+    let judge = Judge::new(millis(40), |_, number, attempt| {
+        match (number % 20, attempt) {
+            (0, 1) => Err(HandlerError::retry("not now")),
+            _ => Ok(()),
+        }
+    });
+    let relay = relay!(db, ACCOUNTS, judge; outboxes(tables(&["outbox"]))).spawn();
+    eventually(4 * LONG, || db.count("1 = 1"), |left| *left == 0).await;
+    assert_eq!(relay.shutdown().await.expect("stops").delivered, 600);
+    assert_eq!(judge.violations(), Vec::<String>::new());
+}
+
+async fn subscribers_and_a_retention_work_in_each(db: Db) {
+    let (other, team) = (migrated(&db, "other").await, Team::succeeding());
+    let relay = relay!(db, team::ALL, team; outboxes(tables(&["outbox", "other"])),
+        retention(Retention::new().delivered(secs(1))))
+    .spawn();
+    eventually(
+        LONG,
+        || db.scalar("SELECT count(*) FROM other_subscribers"),
+        |all| *all == 3,
+    )
+    .await;
+    db.publish(&Task::named("one").publication().delay(millis(300)))
+        .await;
+    db.publish_to(&other, &Task::named("two")).await;
+    all_delivered(&db).await;
+    eventually(
+        LONG,
+        || db.scalar("SELECT count(*) FROM other"),
+        |left| *left == 0,
+    )
+    .await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(team.starts(), [(); 3].map(|()| once(&["one", "two"])));
+}
+
+async fn killed_relays_lose_nothing(db: Db) {
+    let all = ["a", "b", "c"];
+    for table in all {
+        let tasks = vec![
+            Task {
+                number: 20,
+                ..Task::named(table)
+            };
+            200
+        ];
+        publish_all(&db, &migrated(&db, table).await, &tasks).await;
+    }
+    let workers = Workers::new(env!("CARGO_BIN_EXE_worker"), &db).with("TABLES", "a b c");
+    let settings = Settings {
+        concurrency: 8,
+        window: 16,
+        lease: secs(2),
+        ..Settings::default()
+    };
+    for starts in [50, 150] {
+        let relay = workers.relay(&settings);
+        eventually(LONG, async || workers.starts().len(), |now| *now >= starts).await;
+        relay.kill();
+    }
+    let relay = workers.relay(&settings);
+    for table in all {
+        let left = format!("SELECT count(*) FROM {table}");
+        eventually(4 * LONG, || db.scalar(&left), |left| *left == 0).await;
+    }
+    relay.kill();
+    let ends = workers.entries().into_iter().filter(|entry| !entry.start);
+    assert_eq!(BTreeSet::from_iter(ends.map(|end| end.id)).len(), 600);
+}
+
+async fn schemas_come_and_go_while_it_runs(db: Db) {
+    // On MySQL they are databases of a server that all tests share.
+    let prefix = format!("c{}_", uuid::Uuid::new_v4().simple());
+    let schemas = [
+        format!("no_{prefix}"),
+        format!("{prefix}1"),
+        format!("{prefix}2"),
+    ];
+    let remove = async |schema| {
+        db.execute(&format!(
+            "DROP SCHEMA {schema} {}",
+            db.pick("CASCADE", "", "")
+        ))
+        .await
+    };
+    let recorder = Recorder::succeeding();
+    let relay = relay!(db, TASKS, recorder; outboxes([Outboxes::schemas(&prefix)])).spawn();
+    for (delivered, schema) in (0..).zip(&schemas) {
+        db.execute(&format!("CREATE SCHEMA {schema}")).await;
+        db.publish_to(
+            &migrated(&db, &format!("{schema}.outbox")).await,
+            &Task::named(schema),
+        )
+        .await;
+        eventually(
+            LONG,
+            async || relay.counts().delivered,
+            |now| *now == delivered,
+        )
+        .await;
+        if delivered == 1 {
+            remove(schema).await;
+        }
+    }
+    eventually(
+        LONG,
+        async || relay.health(),
+        |health| *health == Health::Live,
+    )
+    .await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(names(&recorder), schemas[1..]);
+    for call in recorder.calls() {
+        assert_eq!(
+            call.delivery.origin().and_then(|origin| origin.schema()),
+            Some(&*call.name)
+        );
+    }
+    remove(&schemas[0]).await;
+    remove(&schemas[2]).await;
+}
+
+async fn a_thousand_idle_schemas_cost_little(_: Db) {
+    let server = Server::started();
+    let db = Db::on(&server).await;
+    // Idle is also one whose messages are for later, or for another service.
+    db.execute(
+        "DO $$ BEGIN FOR n IN 1..999 LOOP EXECUTE format('CREATE SCHEMA customer_%1$s;
+            CREATE TABLE customer_%1$s.outbox (LIKE public.outbox INCLUDING ALL);
+            INSERT INTO customer_%1$s.outbox (topic, payload, available_at)
+            VALUES (''lab.task'', ''{}'', now() + interval ''1 day''), (''other'', ''{}'', now())', n); COMMIT; END LOOP; END $$",
+    )
+    .await;
+    db.execute("CREATE SCHEMA customer_last; CREATE EXTENSION pg_stat_statements")
+        .await;
+    let last = migrated(&db, "customer_last.outbox").await;
+    db.publish_to(&last, &Task::named("task")).await;
+    let ((of_relay, proxy), recorder) = (db.behind_a_proxy().await, Recorder::succeeding());
+    let relay = relay!(of_relay, TASKS, recorder; outboxes([Outboxes::schemas("customer_")]), poll_interval(secs(1))).spawn();
+    eventually(
+        4 * LONG,
+        async || relay.counts().delivered,
+        |delivered| *delivered == 1,
+    )
+    .await;
+
+    let began = Instant::now();
+    db.execute("SELECT pg_stat_statements_reset()").await;
+    for _ in 0..50 {
+        assert!(proxy.open() <= 5, "{} connections", proxy.open());
+        tokio::time::sleep(millis(100)).await;
+    }
+    let statements = db
+        .scalar("SELECT sum(calls)::bigint FROM pg_stat_statements")
+        .await;
+    let each_second = statements as f64 / began.elapsed().as_secs_f64();
+    let busy = db
+        .scalar("SELECT sum(total_exec_time)::bigint FROM pg_stat_statements")
+        .await;
+    println!(
+        "{each_second:.1} statements a second on {} connections; {busy} ms in {:?}",
+        proxy.open(),
+        began.elapsed()
+    );
+    assert!(each_second <= 50.0, "{each_second}");
+    assert_eq!(relay.health(), Health::Live);
+    db.publish_to(&last, &Task::named("task")).await;
+    recorder.started(2).await;
+    relay.shutdown().await.expect("stops");
+}
+
+async fn a_database_that_is_down_delays_no_other(db: Db) {
+    let mut server = Server::started();
+    let shard = Db::on(&server).await;
+    let (_, silent) = shard.behind_a_proxy().await;
+    silent.silence();
+    let all = [
+        Outboxes::table("outbox").in_database("a silent one", shard.url_through(&silent)),
+        Outboxes::table("outbox").in_database("killed", shard.url()),
+        Outboxes::table("outbox").in_database("well", db.url()),
+    ];
+    let (of_shard, of_others) = (Recorder::succeeding(), Recorder::succeeding());
+    let both = (of_shard.clone(), of_others.clone());
+    let recorder = Recorder::forgetful(move |call| {
+        let database = call.delivery.origin().and_then(|origin| origin.database());
+        let recorder = if database == Some("killed") {
+            both.0.clone()
+        } else {
+            both.1.clone()
+        };
+        async move { recorder.run(call.name, call.number, call.delivery).await }
+    });
+    let relay = relay!(db, TASKS, recorder; outboxes(all.clone()), outboxes_at_once(1), store_timeout(secs(600)), lease(secs(4))).spawn();
+    let orders = Orders::start(&vec![shard.clone(); 3]).await;
+    of_shard.started(200).await;
+    server.stop();
+    troubled(&relay, "killed").await;
+    db.publish(&Task::named("meanwhile")).await;
+    of_others.started(1).await;
+    server.start();
+    orders.more(100).await;
+    let account = orders.account(&shard, &of_shard).await;
+    assert_eq!(
+        (account.lost_together, account.handled_without_order),
+        (0, 0)
+    );
+    within(LONG, relay.shutdown()).await.expect("stops");
+}
+
+async fn another_database_has_one_connection_and_none_while_idle(db: Db) {
+    let ((_, proxy), gate) = (db.behind_a_proxy().await, Gate::closed());
+    let recorder = gated(&gate);
+    db.publish_all(&[Task::named("slow"), Task::named("quick")])
+        .await;
+    let other = Outboxes::table("outbox").in_database("other", db.url_through(&proxy));
+    let relay = relay!(db, TASKS, recorder; outboxes([other.clone()]));
+    let watched = async {
+        // It has claimed and settled, and holds a lease.
+        eventually(LONG, || db.count("1 = 1"), |left| *left == 1).await;
+        eventually(LONG, async || proxy.open(), |open| *open == 1).await;
+        gate.open();
+    };
+    assert_eq!(tokio::join!(drained(&relay), watched).0.delivered, 2);
+
+    let relay = relay.spawn();
+    db.publish(&Task::named("quick")).await;
+    all_delivered(&db).await;
+    eventually(LONG, async || proxy.open(), |open| *open == 0).await;
+    relay.shutdown().await.expect("stops");
+}
+
+#[outbox::handler(concurrency = 1)]
+async fn run_alone(
+    task: Task,
+    State(recorder): State<Recorder>,
+    delivery: Delivery,
+) -> Result<(), HandlerError> {
+    recorder.run(task.name, task.number, delivery).await
+}
+
+static ALONE: Router<Recorder> = outbox::router![run_alone];
+
+async fn the_limits_of_a_handler_hold_for_all_outboxes(db: Db) {
+    let running = Arc::new(AtomicUsize::new(0));
+    let recorder = Recorder::new(move |_| {
+        let running = Arc::clone(&running);
+        async move {
+            let others = running.fetch_add(1, SeqCst);
+            tokio::time::sleep(millis(20)).await;
+            running.fetch_sub(1, SeqCst);
+            assert_eq!(others, 0);
+            Ok(())
+        }
+    });
+    for (router, slots) in [(ALONE, 64), (TASKS, 1)] {
+        for table in ["a", "b"] {
+            publish_all(&db, &migrated(&db, table).await, &Task::numbered(20)).await;
+        }
+        let counts = drained(
+            &relay!(db, router, recorder; outboxes(tables(&["a", "b"])), concurrency(slots)),
+        )
+        .await;
+        assert_eq!((counts.delivered, counts.panicked), (40, 0));
+    }
+}
+
+async fn databases_are_found_while_it_runs(db: Db) {
+    let (shard, recorder) = (Db::sqlite().await, Recorder::succeeding());
+    let directory = Arc::new(Mutex::new(Ok(Vec::new())));
+    let answer = |answer: Result<Vec<Outboxes>, &'static str>| {
+        *directory.lock().expect("not poisoned") = answer
+    };
+    let asked = Arc::clone(&directory);
+    let find = move || std::future::ready(asked.lock().expect("not poisoned").clone());
+    let relay = relay!(db, TASKS, recorder; find_outboxes(find.clone())).spawn();
+    shard.publish(&Task::named("found")).await;
+    answer(Ok(vec![
+        Outboxes::table("outbox").in_database("shard", shard.url()),
+        Outboxes::table("no name").in_database("shard", shard.url()),
+        Outboxes::table("outbox").in_database("mistyped", "sqlit://x"),
+    ]));
+    all_delivered(&shard).await;
+    troubled(&relay, "database `mistyped` fails: not the URL").await;
+    troubled(&relay, "no name").await;
+
+    answer(Err("the directory is down"));
+    troubled(&relay, "the directory is down").await;
+    shard.publish(&Task::named("still")).await;
+    all_delivered(&shard).await;
+    answer(Ok(Vec::new()));
+    eventually(
+        LONG,
+        async || relay.health(),
+        |health| *health == Health::Live,
+    )
+    .await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(origins(&recorder), ["shard/outbox"]);
+}
+
+async fn a_stop_ends_handlers_after_their_grace(db: Db) {
+    let recorder = gated(&Gate::closed());
+    let id = db.publish(&Task::named("slow")).await.id;
+    let relay = relay!(db, TASKS, recorder; outboxes(tables(&["outbox"])), grace(millis(300)));
+    let handle = relay.spawn();
+    recorder.started(1).await;
+    let began = Instant::now();
+    within(LONG, handle.shutdown()).await.expect("stops");
+    assert!(began.elapsed() >= millis(300));
+    assert_eq!(
+        (recorder.ends(id).len(), relay.health()),
+        (1, Health::Stopped)
+    );
+}
+
+async fn a_wrong_list_is_refused(db: Db) {
+    let elsewhere = Outboxes::table("outbox").in_database("eu", "postgre://app:secret@host");
+    assert!(!format!("{elsewhere:?}").contains("secret"));
+    for (list, says) in [
+        (vec![], "is empty"),
+        (tables(&["a b"]), "a b"),
+        (vec![elsewhere], "\"eu\": not the URL"),
+    ] {
+        let error =
+            try_relay!(db, TASKS, Recorder::succeeding(); outboxes(list.clone())).expect_err(says);
+        let text = error.to_string();
+        assert!(
+            error.is_config() && text.contains(says) && !text.contains("secret"),
+            "{text}"
+        );
+    }
+}
