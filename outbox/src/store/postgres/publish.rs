@@ -1,6 +1,6 @@
 //! The INSERT that joins the caller's transaction.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use sqlx::PgConnection;
@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Envelope, Prepared, Published,
+        Due, Envelope, Prepared, Published,
         publish::{Existing, Writer, in_lanes, wait_in_lanes, write},
         row::Columns as _,
         sql::block,
@@ -19,12 +19,14 @@ use super::{
 use crate::{
     Error,
     error::{Context as _, Kind},
+    lane::is_in_order,
 };
 
 #[derive(Debug)]
 pub(super) struct Statements {
     plain: Inserting,
     in_lanes: Inserting,
+    many_alike: Notifying,
     existing: Arc<str>,
     verify_transaction: Arc<str>,
 }
@@ -64,9 +66,11 @@ VALUES ('orders.placed', '{"order": 42}', 'pending', NULL);
 
 impl Statements {
     pub(super) fn new(render: impl Fn(&str) -> Arc<str>, signals: Signals, captured: bool) -> Self {
+        let many_alike = render(&written(block!("sql/publish.sql", many_alike), captured));
         Self {
             plain: Inserting::new(|sql| render(&written(sql, captured)), signals),
             in_lanes: Inserting::new(|sql| render(&in_lanes(sql)), signals),
+            many_alike: Notifying::all_rows(many_alike, signals),
             existing: render(block!("sql/publish.sql", existing)),
             verify_transaction: render(block!("sql/publish.sql", verify_transaction)),
         }
@@ -127,6 +131,25 @@ impl Inserts<'_> {
         }
     }
 
+    /// The cheaper statement for fresh rows, if they differ only in id, key and payload.
+    fn alike(&self, rows: &[&Envelope]) -> Option<Query> {
+        let [first, _, ..] = rows else { return None };
+        let is_alike = |row: &&Envelope| {
+            (&row.place, row.version, &row.headers) == (&first.place, first.version, &first.headers)
+                && row.due == Due::In(Duration::ZERO)
+        };
+        let sql = self.outbox.postgres().publish.many_alike.of(self.outbox);
+        (!is_in_order(&first.place) && rows.iter().all(is_alike)).then(|| {
+            super::query(self.outbox, sql)
+                .bind(column(rows, |row| row.id))
+                .bind(first.topic)
+                .bind(first.version.column())
+                .bind(column(rows, |row| row.key.as_deref()))
+                .bind(column(rows, |row| row.payload.as_str()))
+                .bind(first.headers.as_deref())
+        })
+    }
+
     fn bound(&self, chunk: &[&Envelope], one: &Notifying, many: &Notifying) -> Query {
         match chunk {
             [row] => {
@@ -172,7 +195,8 @@ impl Writer for Inserts<'_> {
 
     async fn insert_fresh(&mut self, chunk: &[&Envelope]) -> Result<usize, Error> {
         let statements = self.statements(chunk);
-        let query = self.bound(chunk, &statements.one_fresh, &statements.many_fresh);
+        let of_any = || self.bound(chunk, &statements.one_fresh, &statements.many_fresh);
+        let query = self.alike(chunk).unwrap_or_else(of_any);
         let done = query.execute(&mut *self.connection).await;
         let rows = done.context("publishing")?.rows_affected();
         Ok(usize::try_from(rows).unwrap_or(usize::MAX))

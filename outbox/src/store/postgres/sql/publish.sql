@@ -41,6 +41,13 @@ FROM unnest($1::uuid[], $2::text[], $3::int[], $4::text[], $5::text[], $6::text[
     WITH ORDINALITY AS row (id, topic, version, key, payload, headers, delay, at, dedup_key, n)
 ORDER BY n;
 
+-- name: many_alike
+-- Fresh rows of one topic and version that are due at once and have the same headers: three arrays in place of nine.
+INSERT INTO "public"."outbox" (id, topic, version, key, payload, headers, state, settled_at)
+SELECT id, $2, $3, key, payload::json, $6::json, 'pending', NULL
+FROM unnest($1::uuid[], $4::text[], $5::text[]) WITH ORDINALITY AS row (id, key, payload, n)
+ORDER BY n;
+
 -- name: existing
 -- The LIMIT makes the planner look up key by key. What waits in a lane is `processing` there.
 SELECT id, topic, dedup_key, CASE WHEN token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE state END
