@@ -211,6 +211,8 @@ impl Store for Sqlite {
         refuse_memory(&options)?;
         let options = SqliteConnectOptions::clone(&options)
             .create_if_missing(false)
+            // The rows of a whole claim: SQLite's thread need not wait for the relay's.
+            .row_buffer_size(1_024)
             // What is left is for another way; see `settle::renew`.
             .busy_timeout(limits.statement / 2);
         let connection = options.connect().await.context("connecting the relay")?;

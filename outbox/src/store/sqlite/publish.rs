@@ -20,8 +20,10 @@ use crate::{Error, error::Context as _};
 
 #[derive(Debug)]
 pub(super) struct Statements {
-    one: Arc<str>,
-    many: Arc<str>,
+    /// For one row and for many.
+    returning: [Arc<str>; 2],
+    /// The same without RETURNING, for which SQLite makes a temporary table.
+    counting: [Arc<str>; 2],
     existing: Arc<str>,
 }
 
@@ -37,9 +39,13 @@ VALUES ('orders.placed', '{"order": 42}', 'pending', NULL);
 impl Statements {
     pub(super) fn new(render: impl Fn(&str) -> Arc<str>, captured: bool) -> Self {
         let writing = |sql: &str| render(&written(sql, captured));
+        let inserts = [
+            block!("sql/publish.sql", one),
+            block!("sql/publish.sql", many),
+        ];
         Self {
-            one: writing(block!("sql/publish.sql", one)),
-            many: writing(block!("sql/publish.sql", many)),
+            returning: inserts.map(writing),
+            counting: inserts.map(|sql| writing(sql.trim_end_matches("RETURNING id"))),
             existing: render(block!("sql/publish.sql", existing)),
         }
     }
@@ -79,12 +85,11 @@ struct Inserts<'a> {
 }
 
 impl Inserts<'_> {
-    fn bound(&self, chunk: &[&Envelope]) -> Query {
-        let statements = &self.outbox.sqlite().publish;
+    fn bound([one, many]: &[Arc<str>; 2], chunk: &[&Envelope]) -> Query {
         match chunk {
             [row] => {
                 let (delay, at) = row.due.millis();
-                super::query(&statements.one)
+                super::query(one)
                     .bind(row.id.to_string())
                     .bind(row.place.clone())
                     .bind(row.version.column())
@@ -111,7 +116,7 @@ impl Inserts<'_> {
                     ])
                 });
                 let rows = serde_json::Value::from_iter(rows);
-                super::query(&statements.many).bind(rows.to_string())
+                super::query(many).bind(rows.to_string())
             }
         }
     }
@@ -120,9 +125,17 @@ impl Inserts<'_> {
 #[async_trait]
 impl Writer for Inserts<'_> {
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
-        let rows = self.bound(chunk).fetch_all(&mut *self.connection).await;
+        let query = Self::bound(&self.outbox.sqlite().publish.returning, chunk);
+        let rows = query.fetch_all(&mut *self.connection).await;
         let ids = rows.and_then(|rows| rows.iter().map(|row| row.id(0)).collect());
         ids.context("publishing")
+    }
+
+    async fn insert_fresh(&mut self, chunk: &[&Envelope]) -> Result<usize, Error> {
+        let query = Self::bound(&self.outbox.sqlite().publish.counting, chunk);
+        let done = query.execute(&mut *self.connection).await;
+        let rows = done.context("publishing")?.rows_affected();
+        Ok(usize::try_from(rows).unwrap_or(usize::MAX))
     }
 
     async fn existing(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {

@@ -21,7 +21,7 @@ use super::{
 };
 
 statements!("sql/settle.sql":
-    renew, kept, delete, keep, retry, dead, postpone, release, held_up, dead_in_line, behind,
+    renew, kept, delete, delete_all, keep, retry, dead, postpone, release, held_up, dead_in_line, behind,
 );
 
 #[async_trait]
@@ -57,6 +57,10 @@ impl Settles for Connected {
         }
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;
+        let is_delivered = |one: &Settlement| matches!(one.verdict, Verdict::Delivered);
+        if batch.iter().all(is_delivered) && self.delete_all(&claims).await? {
+            return Ok(batch.iter().map(|one| one.lease.message).collect());
+        }
         let mut tx = self.begin().await?;
         let mut rows = Vec::with_capacity(batch.len());
         for (token, of_claim) in claims {
@@ -68,6 +72,21 @@ impl Settles for Connected {
 }
 
 impl Connected {
+    /// Deletes the delivered rows if all of them are still this relay's; otherwise false, and it changes nothing.
+    async fn delete_all(&mut self, claims: &BTreeMap<Uuid, OfClaim>) -> Result<bool, sqlx::Error> {
+        let outbox = self.outbox.clone();
+        let mut tx = self.begin().await?;
+        for (token, OfClaim { delivered, .. }) in claims {
+            let query = super::query(&outbox.sqlite().settle.delete_all)
+                .bind(json!(delivered).to_string())
+                .bind(token.to_string());
+            if query.execute(&mut *tx).await?.rows_affected() != delivered.len() as u64 {
+                return tx.rollback().await.map(|()| false);
+            }
+        }
+        tx.commit().await.map(|()| true)
+    }
+
     /// Those of the leases that stand in the file.
     async fn kept(&mut self, leases: &[LeaseId]) -> Result<Vec<LeaseId>, sqlx::Error> {
         let ids: Vec<_> = leases.iter().map(|lease| lease.message).collect();

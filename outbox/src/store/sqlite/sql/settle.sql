@@ -14,6 +14,11 @@ DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (SELECT value FROM json_each(?1)) AND token = ?2 AND state = 'processing'
 RETURNING id;
 
+-- name: delete_all
+-- The same without RETURNING, whose rows pass one by one from SQLite's thread to the relay's.
+DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE id IN (SELECT value FROM json_each(?1)) AND token = ?2 AND state = 'processing';
+
 -- name: keep
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET token = NULL, state = 'delivered', unsettled = 0, leased_until = NULL,
