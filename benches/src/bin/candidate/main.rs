@@ -5,6 +5,7 @@ mod by_hand;
 mod in_order;
 mod orders;
 mod outbox;
+mod tenant;
 
 use std::error::Error;
 
@@ -25,6 +26,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         "outbox-ordered" => in_order::run(&job, Accounts::Many).await?,
         "outbox-ordered-one-key" => in_order::run(&job, Accounts::One).await?,
         "outbox-ordered-stuck-key" => in_order::run(&job, Accounts::ManyAndAStuckOne).await?,
+        "outbox-one-tenant" => tenant::run(&job).await?,
         "outbox-default" => outbox::run(&job, outbox::Settings::DEFAULT).await?,
         "outbox-silent" => outbox::run(&job, outbox::Settings::SILENT).await?,
         name => return Err(format!("there is no candidate `{name}`").into()),

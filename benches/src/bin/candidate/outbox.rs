@@ -20,7 +20,7 @@ use crate::orders::{self, BATCH};
 
 #[outbox::message(topic = "orders.placed")]
 #[derive(Debug, Clone, garde::Validate)]
-struct OrderPlaced {
+pub(crate) struct OrderPlaced {
     #[garde(skip)]
     order_id: i64,
     #[garde(length(min = 1))]
@@ -32,7 +32,7 @@ struct OrderPlaced {
 }
 
 impl OrderPlaced {
-    fn new(order_id: i64) -> Self {
+    pub(crate) fn new(order_id: i64) -> Self {
         Self {
             order_id,
             item: orders::ITEM.to_owned(),

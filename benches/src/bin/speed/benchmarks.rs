@@ -14,6 +14,8 @@ pub(crate) enum Benchmark {
     Drain,
     Backlog,
     Order,
+    Tenants,
+    Earlier,
     Pressure,
     Publish,
     Bulk,
@@ -24,10 +26,12 @@ pub(crate) enum Benchmark {
 }
 
 impl Benchmark {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 12] = [
         Self::Drain,
         Self::Backlog,
         Self::Order,
+        Self::Tenants,
+        Self::Earlier,
         Self::Pressure,
         Self::Publish,
         Self::Bulk,
@@ -42,6 +46,8 @@ impl Benchmark {
             Self::Drain => "drain",
             Self::Backlog => "backlog",
             Self::Order => "order",
+            Self::Tenants => "tenants",
+            Self::Earlier => "earlier",
             Self::Pressure => "pressure",
             Self::Publish => "publish",
             Self::Bulk => "bulk",
@@ -75,6 +81,8 @@ impl Benchmark {
             Self::Drain => play.drain().await,
             Self::Backlog => play.backlog().await,
             Self::Order => play.order().await,
+            Self::Tenants => play.tenants().await,
+            Self::Earlier => play.earlier().await,
             Self::Pressure => play.pressure().await,
             Self::Publish => play.publish().await,
             Self::Bulk => play.bulk().await,

@@ -20,12 +20,13 @@ pub(crate) struct Candidates {
 const EARLIER: &str = "earlier ";
 
 /// Ours and the hand-written ones.
-const OURS: [&str; 9] = [
+const OURS: [&str; 10] = [
     "by-hand",
     "by-hand-notifying",
     "orders-only",
     "outbox",
     "outbox-default",
+    "outbox-one-tenant",
     "outbox-ordered",
     "outbox-ordered-one-key",
     "outbox-ordered-stuck-key",

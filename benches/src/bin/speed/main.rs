@@ -7,6 +7,7 @@ mod benchmarks;
 mod candidates;
 mod drain;
 mod order;
+mod pairs;
 mod pressure;
 mod publish;
 mod stage;
