@@ -80,6 +80,10 @@ page!(how_it_works, "how-it-works.md", needs [], api
 page!(running_relays, "running-relays.md", needs ["postgres"], api
     "[`Relay`](crate::Relay), [`RelayBuilder`](crate::RelayBuilder), [`RelayHandle`](crate::RelayHandle), \
      [`Health`](crate::Health)");
+page!(many_outboxes, "many-outboxes.md", needs ["postgres"], api
+    "[`Outboxes`](crate::Outboxes), [`RelayBuilder::outboxes`](crate::RelayBuilder::outboxes), [`Origin`](crate::Origin)");
+page!(failover, "failover.md", needs [], api "[`connect`](crate::connect()), [`Relay::health`](crate::Relay::health)");
+page!(capacity, "capacity.md", needs [], api "[`RelayBuilder`](crate::RelayBuilder)");
 page!(settings, "settings.md", needs ["postgres"], api
     "[`RelayBuilder`](crate::RelayBuilder), [`OutboxBuilder`](crate::OutboxBuilder), \
      [`Retention`](crate::Retention), [`handler`](macro@crate::handler)");
