@@ -51,7 +51,7 @@ impl Default for Config {
 }
 
 /// Longer than this is a mistake in the unit.
-pub(super) const LONGEST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+const LONGEST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// More than this is meant as "unlimited", which a process can't afford.
 const MOST_HANDLERS: usize = 100_000;

@@ -45,6 +45,11 @@ impl SharedSession {
         let kept = Arc::default();
         Self { kept, limits }
     }
+
+    /// Waits for the operations that are under way.
+    pub(super) async fn flush(&self) {
+        drop(self.kept.lock().await);
+    }
 }
 
 /// A session that was of no use for longer than this is asked whether it lives: the server may have ended it, or a network

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::{
     Run,
+    activity::Task,
     backoff::Backoff,
     claim::watermarks::Watermarks,
     connection::{Connection, with_session},
@@ -30,6 +31,7 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
     let subscribed = &run.setup.subscribed;
     let mut changes = subscribed.changes();
     while subscribed.published().is_empty() {
+        run.activity.idle(Task::HandingOut);
         if done.run_until_cancelled(changes.changed()).await.is_none() {
             return;
         }
@@ -111,16 +113,18 @@ impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
         let mut backoff = Backoff::default();
         let mut may = None;
         loop {
+            run.activity.busy(Task::HandingOut);
             if may.is_none() {
                 may = may_hand_out(run).await.ok();
             }
             if may == Some(false) {
-                return;
+                return run.activity.idle(Task::HandingOut);
             }
             let result = self.all_due().await;
             let wait = match &result {
                 Ok(()) => {
                     backoff.reset();
+                    run.activity.idle(Task::HandingOut);
                     run.setup.config.poll_interval
                 }
                 Err(_) => backoff.next(),

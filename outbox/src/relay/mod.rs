@@ -4,6 +4,7 @@
 //! rows, [`deliver`] runs their handlers, renews their leases and records their outcomes, [`wake`]
 //! tells the claiming task that there may be more, and [`upkeep`] purges old rows.
 
+mod activity;
 mod assemble;
 mod backoff;
 mod builder;
@@ -37,7 +38,7 @@ mod wake;
 use std::{
     fmt,
     future::Future,
-    sync::{Arc, OnceLock, atomic::AtomicBool},
+    sync::{Arc, atomic::AtomicBool},
 };
 
 use tokio::{
@@ -47,16 +48,8 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
-pub use self::{
-    builder::RelayBuilder,
-    counts::Counts,
-    dead_letter_hook::Died,
-    failing::Failing,
-    health::{Health, Trouble},
-    many::Outboxes,
-    state::{HasState, NeedsState, StateOf},
-};
 use self::{
+    activity::Activity,
     config::Config,
     connection::Connection,
     counts::Counters,
@@ -70,6 +63,15 @@ use self::{
     served::{Ordered, Part, Served},
     subscribed::Subscribed,
     wake::Wake,
+};
+pub use self::{
+    builder::RelayBuilder,
+    counts::Counts,
+    dead_letter_hook::Died,
+    failing::Failing,
+    health::{Health, Trouble},
+    many::Outboxes,
+    state::{HasState, NeedsState, StateOf},
 };
 use crate::{
     Error, Origin, Outbox,
@@ -119,6 +121,24 @@ impl<S> Setup<S> {
         Connection::new(Arc::clone(&self.store), limits).sharing(shared)
     }
 
+    /// Whether it may claim: always, unless it is one of many outboxes.
+    fn has_turn(&self) -> bool {
+        self.one_of_many
+            .as_ref()
+            .is_none_or(|one| *one.has_turn.borrow())
+    }
+
+    async fn next_turn(&self) {
+        if let Some(one) = &self.one_of_many {
+            // The sender is right here.
+            let _ = one
+                .has_turn
+                .subscribe()
+                .wait_for(|has_turn| *has_turn)
+                .await;
+        }
+    }
+
     fn origin(&self) -> Option<Origin> {
         self.one_of_many.as_ref().map(|one| one.origin.clone())
     }
@@ -156,8 +176,7 @@ struct Run<S: 'static> {
     in_flight: InFlight,
     /// One permit per handler that may run.
     slots: Arc<Semaphore>,
-    /// Set when its first handler starts.
-    started: OnceLock<()>,
+    activity: Activity,
     outcomes: mpsc::UnboundedSender<Settlement>,
     /// Those of ordered topics, which are recorded in the order of their messages.
     in_order: mpsc::UnboundedSender<Settlement>,
@@ -193,7 +212,6 @@ struct Common {
     slots: Arc<Semaphore>,
     counters: Arc<Counters>,
     stop: CancellationToken,
-    kill: CancellationToken,
 }
 
 impl<S: Send + Sync + 'static> Run<S> {
@@ -210,7 +228,6 @@ impl<S: Send + Sync + 'static> Run<S> {
             slots,
             counters,
             stop,
-            kill,
         } = common;
         let (outcomes, settled) = mpsc::unbounded_channel();
         let (in_order, settled_in_order) = mpsc::unbounded_channel();
@@ -220,14 +237,14 @@ impl<S: Send + Sync + 'static> Run<S> {
             mode,
             in_flight: InFlight::new(setup.config.prefetch()),
             slots,
-            started: OnceLock::new(),
+            activity: Activity::default(),
             outcomes,
             in_order,
             hands: setup.ordered.iter().map(|_| Hand::default()).collect(),
             counters,
             wake: Wake::default(),
             stop,
-            kill,
+            kill: CancellationToken::new(),
             deliveries: TaskTracker::new(),
             renews_late: AtomicBool::new(false),
             losses: LogLimiter::default(),
@@ -362,7 +379,6 @@ impl<S: Send + Sync + 'static> Relay<S> {
             slots: Arc::new(Semaphore::new(self.setup.config.concurrency)),
             counters,
             stop,
-            kill: CancellationToken::new(),
         };
         match &self.many {
             None => tokio::spawn(Run::begin(&self.setup, mode, common).1),

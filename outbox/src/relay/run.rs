@@ -15,7 +15,9 @@ use tokio_util::sync::CancellationToken;
 #[cfg(feature = "schedule")]
 use super::schedules;
 use super::{
-    Counts, Mode, Run, claim,
+    Counts, Mode, Run,
+    activity::Task,
+    claim,
     deliver::{renew, settle},
     hand_out, unwrapped,
     upkeep::purge,
@@ -25,7 +27,7 @@ use crate::{Error, store::Settlement};
 
 /// How long a stop may take beyond its handlers, or beyond their grace. An orchestrator kills the
 /// process after a while, and a silent database must not make the stop last that long.
-pub(super) const SETTLE_MARGIN: Duration = Duration::from_millis(1_900);
+const SETTLE_MARGIN: Duration = Duration::from_millis(1_900);
 
 /// The part of that margin for a claim that was sent before the stop.
 const CLAIM_MARGIN: Duration = Duration::from_millis(1_400);
@@ -67,6 +69,7 @@ impl<S: Send + Sync + 'static> Run<S> {
         let mut helpers = self.serving_tasks(&done);
         let (drained, lanes) = oneshot::channel();
         if self.setup.ordered.is_empty() {
+            self.activity.idle(Task::HoldingLanes);
             let _ = drained.send(Ok(()));
         } else {
             let settler = settle::run(
@@ -152,16 +155,11 @@ impl<S: Send + Sync + 'static> Run<S> {
         }
         let stopped_at = Instant::now();
         let grace_over = stopped_at + self.setup.config.grace;
-        let claim_margin = match self.setup.one_of_many {
-            // The end of a turn is not that of the process.
-            Some(_) => self.setup.config.lease,
-            None => CLAIM_MARGIN,
-        };
         let result = match ended {
             Some(result) => result,
             None => tokio::select! {
                 result = &mut claims => result,
-                () = self.claim_abandoned(stopped_at + claim_margin, grace_over) => {
+                () = self.claim_abandoned(stopped_at + CLAIM_MARGIN, grace_over) => {
                     tracing::warn!(
                         "the database does not answer a claim that was sent before the stop; \
                          its messages are delivered once their lease expires"

@@ -12,7 +12,7 @@ use std::{
 use outbox::{Delivery, HandlerError, Health, Outbox, Outboxes, Retention, Router, State};
 use outbox_tests::{
     Db, Gate, Recorder, Server,
-    accounts::{ACCOUNTS, ACCOUNTS_10, Judge, change},
+    accounts::{ACCOUNTS, ACCOUNTS_10, AccountChanged, Judge, change},
     each, eventually, on_every_database,
     orders::Orders,
     recorder::{TASKS, Task},
@@ -23,13 +23,17 @@ use outbox_tests::{
     worker::{Settings, Workers},
 };
 
-use crate::support::{all_delivered, drained, names, troubled};
+use crate::{
+    seals::{IN_ORDER, Step},
+    support::{all_delivered, drained, names, rows_left, troubled},
+};
 
 on_every_database! {
     all: [
         a_drain_goes_on_past_a_missing_table,
         a_flood_and_a_slow_handler_hold_up_no_other_outbox,
         order_is_kept_from_turn_to_turn,
+        a_slow_key_holds_up_no_other,
         subscribers_and_a_retention_work_in_each,
         killed_relays_lose_nothing,
     ],
@@ -107,7 +111,7 @@ async fn a_flood_and_a_slow_handler_hold_up_no_other_outbox(db: Db) {
     // A minute of work.
     db.publish_all(&Task::numbered(3_000)).await;
     let relay = relay!(db, TASKS, recorder; outboxes(tables(&["outbox", "other"])), outboxes_at_once(1), concurrency(2),
-        grace(millis(1))).spawn();
+        prefetch(16), grace(millis(1))).spawn();
     eventually(
         LONG,
         async || origins(&recorder).len(),
@@ -141,17 +145,55 @@ async fn order_is_kept_from_turn_to_turn(db: Db) {
             _ => Ok(()),
         }
     });
-    let relay = relay!(db, ACCOUNTS, judge; outboxes(tables(&["outbox"]))).spawn();
+    // What waits behind a pause makes another outbox ask for turns.
+    let other = migrated(&db, "other").await;
+    db.publish_to(
+        &other,
+        &AccountChanged {
+            account: "a".to_owned(),
+            number: 1,
+        },
+    )
+    .await;
+    each!(db, pool => other.pause(pool, "lab.account", None).await).expect("pauses");
+    let relay =
+        relay!(db, ACCOUNTS, judge; outboxes(tables(&["outbox", "other"])), outboxes_at_once(1))
+            .spawn();
     eventually(4 * LONG, || db.count("1 = 1"), |left| *left == 0).await;
     assert_eq!(relay.shutdown().await.expect("stops").delivered, 600);
     assert_eq!(judge.violations(), Vec::<String>::new());
 }
 
+async fn a_slow_key_holds_up_no_other(db: Db) {
+    let gate = Gate::closed();
+    let recorder = gated(&gate);
+    let relay = relay!(db, IN_ORDER, recorder; outboxes(tables(&["outbox"]))).spawn();
+    db.publish(&Step {
+        name: "slow".to_owned(),
+        number: 0,
+    })
+    .await;
+    // For longer than a turn.
+    for number in 1..=25 {
+        db.publish(&Step {
+            name: "quick".to_owned(),
+            number,
+        })
+        .await;
+        rows_left(&db, 1).await;
+        tokio::time::sleep(millis(50)).await;
+    }
+    gate.open();
+    assert_eq!(relay.shutdown().await.expect("stops").delivered, 26);
+}
+
 async fn subscribers_and_a_retention_work_in_each(db: Db) {
-    let (other, team) = (migrated(&db, "other").await, Team::succeeding());
+    let team = Team::succeeding();
     let relay = relay!(db, team::ALL, team; outboxes(tables(&["outbox", "other"])),
         retention(Retention::new().delivered(secs(1))))
     .spawn();
+    troubled(&relay, "serving outbox `other`").await;
+    let other = migrated(&db, "other").await;
     eventually(
         LONG,
         || db.scalar("SELECT count(*) FROM other_subscribers"),

@@ -32,10 +32,10 @@ on_every_database! {
 
 /// A task with an order, and without rules.
 #[outbox::message(topic = "lab.task", ordered)]
-struct Step {
-    name: String,
+pub(crate) struct Step {
+    pub(crate) name: String,
     #[outbox(key)]
-    number: i64,
+    pub(crate) number: i64,
 }
 
 fn step(name: &str) -> Step {

@@ -183,6 +183,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
     ) -> usize {
         let claimed = rows.len();
         if claimed > 0 {
+            self.run.activity.claimed();
             add(&self.run.counters.claimed, claimed);
             self.cooldown.claimed(Instant::now());
             let before = &self.handlings[route];

@@ -27,6 +27,7 @@ use self::{
 };
 use super::{
     Mode, Run,
+    activity::Task,
     backoff::Backoff,
     connection::{Connection, with_session},
     deliver::{dispatch::Handling, side_by_side::SideBySide},
@@ -46,6 +47,7 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(
     let config = &run.setup.config;
     if run.setup.routes.is_empty() {
         // All its topics are ordered.
+        run.activity.idle(Task::Claiming);
         if run.mode == Mode::Serve {
             run.stop.cancelled().await;
         }
@@ -54,7 +56,7 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(
     let mut claimer = Claimer {
         run,
         connection: run.setup.connection(config.store_timeout),
-        round: Round::default(),
+        round: Round::new(run.setup.one_of_many.is_some()),
         watermarks: Watermarks::new(run.setup.routes.len(), config.lease),
         probed_at: Instant::now(),
         max_rows: CLAIM_BATCH,
@@ -142,6 +144,13 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
                 let over = tokio::time::sleep_until(until.into());
                 let _ = self.run.stop.run_until_cancelled(over).await;
             }
+            if !self.run.setup.has_turn() {
+                self.run
+                    .stop
+                    .run_until_cancelled(self.run.setup.next_turn())
+                    .await;
+                continue;
+            }
             let step = if self.has_room() {
                 self.step().await
             } else {
@@ -173,6 +182,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
 
     /// The database could not be asked: begins anew after a pause.
     async fn pause_after(&mut self, error: &Error) {
+        self.run.activity.busy(Task::Claiming);
         self.note(Operation::Claiming, Err(error));
         self.round.clear();
         self.watermarks.reset();
@@ -298,7 +308,13 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             wait = self.cooldown.idle_wait(wait, Instant::now());
         }
         let until = Instant::now() + wait;
-        let Some(woken) = idle(run, &mut self.connection, &self.held_back, until).await else {
+        match self.held_back.is_empty() {
+            true => run.activity.idle(Task::Claiming),
+            false => run.activity.busy(Task::Claiming),
+        }
+        let woken = idle(run, &mut self.connection, &self.held_back, until).await;
+        run.activity.busy(Task::Claiming);
+        let Some(woken) = woken else {
             return;
         };
         self.watermarks.request_reset();

@@ -5,7 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{relay::backoff::Backoff, store::Probe};
+use crate::{
+    relay::backoff::{Backoff, random},
+    store::Probe,
+};
 
 /// A route, by its position, with rows to claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -30,6 +33,8 @@ pub(super) struct Round {
     /// before the other routes of that handler the next time.
     last_turns: HashMap<usize, u64>,
     turns: u64,
+    /// Routes that had no turn yet come in a random order: a short run may not get to all of them.
+    shuffles: bool,
     /// Rows that this round has brought.
     claimed: usize,
     /// Routes whose claims the database refuses, each with the time of its next try. The others must
@@ -38,6 +43,13 @@ pub(super) struct Round {
 }
 
 impl Round {
+    pub(super) fn new(shuffles: bool) -> Self {
+        Self {
+            shuffles,
+            ..Self::default()
+        }
+    }
+
     /// Begins a round. Expired leases come first, since they have waited longest; unless it is the
     /// others' turn. The rest goes in rotation.
     pub(super) fn begin(&mut self, probe: &Probe, others_first: bool) {
@@ -54,7 +66,8 @@ impl Round {
             .collect();
         let due = probe.due.iter().map(|(route, _)| *route);
         let mut due: Vec<_> = due.filter(is_eligible).collect();
-        due.sort_by_cached_key(|route| self.last_turns.get(route));
+        let chance = || self.shuffles.then(|| random().to_bits());
+        due.sort_by_cached_key(|route| (self.last_turns.get(route), chance()));
         let due = due.into_iter().map(Found::Due);
         self.found = if others_first {
             due.chain(expired).collect()

@@ -98,7 +98,6 @@ impl<S: 'static> Leased<S> {
     /// Its handler may start.
     pub(crate) fn starts(&mut self) {
         self.waiting = None;
-        self.run.started.get_or_init(|| ());
     }
 
     /// Has its outcome recorded.

@@ -1,5 +1,5 @@
-//! A relay with many outboxes: [`list`] names them, [`survey`] finds those of a database that have work, and [`turn`] drains each for a
-//! limited time. An outbox without work has no connection and sends no statement of its own.
+//! A relay with many outboxes: [`list`] names them, [`survey`] finds those of a database that have work, and [`turn`] serves each
+//! for as long as it has some. An outbox without work has no connection and sends no statement of its own.
 
 mod list;
 mod survey;
@@ -12,13 +12,12 @@ use std::{
 };
 
 use tokio::sync::watch;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::task::TaskTracker;
 
 pub(super) use self::list::List;
 pub use self::list::Outboxes;
 use super::{
     Common, Counts, Mode, RelayBuilder, Setup, connection::SharedSession, health::Operation,
-    run::SETTLE_MARGIN,
 };
 use crate::{
     Error, Origin,
@@ -29,6 +28,8 @@ use crate::{
 pub(super) struct OneOfMany {
     pub(super) origin: Origin,
     pub(super) session: SharedSession,
+    /// Whether its run may claim.
+    pub(super) has_turn: watch::Sender<bool>,
 }
 
 /// One run of such a relay.
@@ -40,8 +41,6 @@ struct Many<S: 'static> {
     common: Common,
     wanted: Wanted,
     tasks: TaskTracker,
-    /// Ends all tasks at once.
-    over: CancellationToken,
     /// The first error of a drain.
     error: Mutex<Option<Error>>,
 }
@@ -61,20 +60,16 @@ pub(super) fn run<S: Send + Sync + 'static>(
         common,
         wanted: wanted(setup, builder),
         tasks: TaskTracker::new(),
-        over: CancellationToken::new(),
         error: Mutex::default(),
     });
     async move {
-        let _until_the_end = (running, many.over.clone().drop_guard());
+        let _until_the_end = running;
         many.common
             .stop
             .run_until_cancelled(many.follow_the_list())
             .await;
         many.tasks.close();
-        tokio::select! {
-            () = many.tasks.wait() => {}
-            () = many.out_of_time() => {}
-        }
+        many.tasks.wait().await;
         let mut error = many.error.lock().unwrap_or_else(PoisonError::into_inner);
         error
             .take()
@@ -123,7 +118,8 @@ impl<S: Send + Sync + 'static> Many<S> {
             for (database, tables) in all {
                 let survey = surveys.entry(database.clone()).or_insert_with(|| {
                     let (sender, tables) = watch::channel(tables.clone());
-                    self.spawn(survey::run(Arc::clone(self), database, tables));
+                    self.tasks
+                        .spawn(survey::run(Arc::clone(self), database, tables));
                     sender
                 });
                 survey.send_replace(tables);
@@ -138,30 +134,6 @@ impl<S: Send + Sync + 'static> Many<S> {
     /// How often the relay looks for new outboxes.
     fn listing_interval(&self) -> Duration {
         self.setup.config.poll_interval * 10
-    }
-
-    /// Waits for the stop, and for as long as handlers and their outcomes may take after it.
-    async fn out_of_time(&self) {
-        let (
-            Common {
-                stop, kill, slots, ..
-            },
-            config,
-        ) = (&self.common, &self.setup.config);
-        stop.cancelled().await;
-        let all_ended = slots.acquire_many(u32::try_from(config.concurrency).unwrap_or(u32::MAX));
-        if tokio::time::timeout(config.grace, all_ended).await.is_err() {
-            tracing::warn!(
-                "shutdown timeout reached: aborting running handlers; their messages will be redelivered"
-            );
-            kill.cancel();
-        }
-        tokio::time::sleep(SETTLE_MARGIN).await;
-    }
-
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks
-            .spawn(self.over.clone().run_until_cancelled_owned(task));
     }
 
     /// Reports to the relay's health, and to the caller of a drain.

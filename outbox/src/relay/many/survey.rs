@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use super::{
     Many,
@@ -80,11 +80,10 @@ impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
             Some(other) => Arc::new(connect_briefly(&other.url)?),
         };
         let store = store::reach(many.setup.outbox.prepared(), &*pool)?;
-        let turns = Semaphore::new(config.outboxes_at_once);
         Ok(Self {
             many,
             name: other.map(|other| other.name),
-            database: Arc::new(Database { pool, turns }),
+            database: Arc::new(Database::new(pool, config.outboxes_at_once)),
             // A table that a migration has locked must not hold up the others.
             connection: Connection::new(store, settle::limits(config.store_timeout)),
             members: BTreeMap::new(),

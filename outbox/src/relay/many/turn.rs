@@ -1,10 +1,11 @@
 //! The task that serves one of many outboxes, in turns.
 //!
-//! A turn is a drain that is told to stop after a while: it releases what has not started, and the outbox waits behind the others.
-//! Handlers that run go on beside the next turn, on the same connection.
+//! An outbox with work has a run like that of any relay, which ends when it is idle. It claims only during its turn. If others wait, the
+//! turn ends once all claimed rows have started, so that an outbox without a turn has a connection only while its handlers run.
 
 use std::{
     collections::HashMap,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -13,31 +14,35 @@ use std::{
 };
 
 use tokio::{
-    sync::{Semaphore, mpsc},
-    task::JoinSet,
+    sync::{Semaphore, SemaphorePermit, mpsc, watch},
+    task::JoinHandle,
     time::{sleep, timeout},
 };
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::TaskTracker,
+};
 
 use super::{Many, OneOfMany};
 use crate::{
-    DatabasePool, Error, Health, Origin,
+    Counts, DatabasePool, Error, Health, Origin,
     relay::{
         Common, Mode, Run, Setup,
-        config::LONGEST,
         connection::{SharedSession, within},
         deliver::settle,
         health::Operation,
-        upkeep::purge,
+        unwrapped,
     },
     router::forwards::kept,
 };
 
-/// How long a turn lasts. One in which no handler has started goes on for up to the store timeout: its rows would lose their place
-/// among those that wait for a slot.
+/// How long an outbox may claim while others wait.
 const TURN: Duration = Duration::from_secs(1);
 
-/// For how many poll intervals at most an outbox is left alone whose turns start nothing, such as behind a pause.
+/// How often a run is looked at.
+const TICK: Duration = Duration::from_millis(5);
+
+/// For how many poll intervals at most an outbox is left alone whose runs claim nothing, such as behind a pause.
 const LONGEST_BACKOFF: u32 = 5;
 
 /// An outbox that was idle for this long gives up the memory of its statements.
@@ -45,9 +50,30 @@ const FORGET_AFTER: Duration = Duration::from_secs(60);
 
 /// What the outboxes of one database share.
 pub(super) struct Database {
-    pub(super) pool: Arc<dyn DatabasePool>,
+    pool: Arc<dyn DatabasePool>,
     /// Outboxes get them in the order in which they ask.
-    pub(super) turns: Semaphore,
+    turns: Semaphore,
+    waiting: TaskTracker,
+}
+
+impl Database {
+    pub(super) fn new(pool: Arc<dyn DatabasePool>, turns: usize) -> Self {
+        Self {
+            pool,
+            turns: Semaphore::new(turns),
+            waiting: TaskTracker::new(),
+        }
+    }
+
+    /// The semaphore is never closed.
+    async fn turn(&self) -> Option<SemaphorePermit<'_>> {
+        let _waits = self.waiting.token();
+        self.turns.acquire().await.ok()
+    }
+
+    fn others_wait(&self) -> bool {
+        !self.waiting.is_empty() && self.turns.available_permits() == 0
+    }
 }
 
 /// An outbox as the survey holds it. Dropped, it gets no more turns, but for that of a drain.
@@ -80,15 +106,11 @@ impl Member {
             stop,
             setup: None,
             is_checked: false,
-            purged_at: None,
             in_vain: 0,
-            ending: JoinSet::new(),
+            running: None,
         };
-        many.spawn(turns.run(woken, Arc::clone(&member.is_busy)));
-        if many.setup.subscribed.has_names() {
-            // Its handlers subscribe before another service hands out a message.
-            member.wake();
-        }
+        many.tasks
+            .spawn(turns.run(woken, Arc::clone(&member.is_busy)));
         member
     }
 
@@ -114,116 +136,166 @@ struct Turns<S: 'static> {
     setup: Option<Arc<Setup<S>>>,
     /// Its tables and the relay's rights on them were found as they have to be.
     is_checked: bool,
-    purged_at: Option<Instant>,
-    /// How often in a row it was woken and started nothing.
+    /// How often in a row it was woken and claimed nothing.
     in_vain: u32,
-    /// Earlier turns whose handlers still run, and purges.
-    ending: JoinSet<()>,
+    running: Option<Running<S>>,
 }
 
-/// How a turn ended.
-#[derive(Default)]
-struct Ended {
-    has_started: bool,
-    is_cut_short: bool,
+struct Running<S: 'static> {
+    run: Arc<Run<S>>,
+    task: JoinHandle<Result<Counts, Error>>,
+}
+
+/// Why a turn has ended.
+enum Ended {
+    Idle,
+    OthersWait,
 }
 
 impl<S: Send + Sync + 'static> Turns<S> {
-    async fn run(mut self, mut woken: mpsc::UnboundedReceiver<()>, is_busy: Arc<AtomicBool>) {
-        while self.beside_endings(woken.recv()).await.flatten().is_some() {
-            self.serve().await;
-            if self.many.mode == Mode::Serve {
-                let polls = self.in_vain.saturating_sub(1).min(LONGEST_BACKOFF);
-                self.beside_endings(sleep(self.many.setup.config.poll_interval * polls))
-                    .await;
-            }
-            is_busy.store(false, Relaxed);
-        }
-        while self.ending.join_next().await.is_some() {}
-        self.disconnect().await;
+    async fn run(mut self, woken: mpsc::UnboundedReceiver<()>, is_busy: Arc<AtomicBool>) {
+        let stop = self.stop.clone();
+        stop.run_until_cancelled(self.serve(woken, &is_busy)).await;
+        self.join().await;
         self.forget();
         self.many
             .note(Operation::SurveyingOutbox(self.name), Ok(()));
     }
 
-    /// Waits for something, and meanwhile gives up what the outbox does not need any more. `None` after a stop.
-    async fn beside_endings<T>(&mut self, wait: impl Future<Output = T>) -> Option<T> {
-        tokio::pin!(wait);
+    async fn serve(&mut self, mut woken: mpsc::UnboundedReceiver<()>, is_busy: &AtomicBool) {
         loop {
-            tokio::select! {
-                biased;
-                () = self.stop.cancelled() => return None,
-                Some(_) = self.ending.join_next() => self.disconnect().await,
-                done = &mut wait => return Some(done),
-                () = sleep(FORGET_AFTER), if self.setup.is_some() && self.ending.is_empty() => self.forget(),
+            // Its handlers subscribe before another service hands out a message.
+            let has_to_subscribe = !self.is_checked && self.many.setup.subscribed.has_names();
+            if !has_to_subscribe {
+                match timeout(FORGET_AFTER, woken.recv()).await {
+                    Ok(Some(())) => {}
+                    Ok(None) => return,
+                    Err(_) => {
+                        self.forget();
+                        continue;
+                    }
+                }
             }
-        }
-    }
-
-    /// Takes turns until one has come to its end.
-    async fn serve(&mut self) {
-        let database = Arc::clone(&self.database);
-        self.in_vain = self.in_vain.saturating_add(1);
-        while let Some(_turn) = self.beside_endings(database.turns.acquire()).await {
+            self.in_vain = self.in_vain.saturating_add(1);
             // Boxed, since most outboxes are idle.
-            let ended = Box::pin(self.turn()).await;
-            let ended = self.report(ended);
-            self.disconnect().await;
-            if ended.has_started {
-                self.in_vain = 0;
+            if let Err(error) = Box::pin(self.take_turns()).await {
+                Operation::Claiming.count_failure();
+                self.many
+                    .note(Operation::ServingOutbox(self.name), Err(error));
             }
-            if !ended.is_cut_short {
+            if self.many.mode == Mode::Drain {
                 return;
             }
+            let polls = self.in_vain.saturating_sub(1).min(LONGEST_BACKOFF);
+            sleep(self.many.setup.config.poll_interval * polls).await;
+            is_busy.store(false, Relaxed);
         }
     }
 
-    async fn turn(&mut self) -> Result<Ended, Error> {
-        let setup = self.checked_setup().await?;
-        let common = Common {
-            stop: self.stop.child_token(),
-            ..self.many.common.clone()
-        };
-        let (run, drain) = Run::begin(&setup, Mode::Drain, common);
-        let (mut drain, began) = (Box::pin(drain), Instant::now());
-        let has_started = || run.started.get().is_some();
-        let is_cut_short = loop {
-            if let Ok(drained) = timeout(TURN, &mut drain).await {
-                drained?;
-                break false;
+    /// Takes turns until the outbox is idle. A drain takes one, however long.
+    async fn take_turns(&mut self) -> Result<(), Error> {
+        let database = Arc::clone(&self.database);
+        loop {
+            let _turn = self.beside_handlers(database.turn()).await;
+            let run = self.begin().await?;
+            if self.many.mode == Mode::Drain {
+                self.join().await;
+            } else if let Ended::OthersWait = self.turn(&run).await {
+                continue;
             }
-            if self.many.mode == Mode::Serve
-                && (has_started() || began.elapsed() > setup.config.store_timeout)
-            {
-                run.stop.cancel();
-                // The next turn meets the same error, if there is one.
-                self.ending.spawn(async { drop(drain.await) });
-                break true;
-            }
-        };
-        self.purge(&run);
-        Ok(Ended {
-            has_started: has_started(),
-            is_cut_short,
-        })
+            self.end(&run).await;
+            return Ok(());
+        }
     }
 
-    fn purge(&mut self, run: &Arc<Run<S>>) {
-        let config = &run.setup.config;
-        let interval = purge::interval(config.retention, config.poll_interval);
-        let is_due = self.purged_at.is_none_or(|at| at.elapsed() >= interval);
-        if self.many.mode == Mode::Drain || !config.retention.purges() || !is_due {
-            return;
+    /// Waits for something, and ends the run meanwhile once its last outcome is recorded.
+    async fn beside_handlers<T>(&mut self, wait: impl Future<Output = T>) -> T {
+        let mut wait = pin!(wait);
+        while let Some(Running { run, .. }) = &self.running {
+            let run = Arc::clone(run);
+            if let Ok(done) = timeout(TICK, &mut wait).await {
+                return done;
+            }
+            match run.in_flight.is_empty() {
+                true => self.end(&run).await,
+                false => self.report(&run),
+            }
         }
-        self.purged_at = Some(Instant::now());
-        let (run, stop) = (Arc::clone(run), self.stop.clone());
-        self.ending.spawn(async move {
-            if let Some(purged) = stop.run_until_cancelled(purge::once(&run)).await {
-                run.setup
-                    .health_state
-                    .note(Operation::Purging, purged.map(drop));
+        wait.await
+    }
+
+    /// The run that there is, or a new one; it may claim.
+    async fn begin(&mut self) -> Result<Arc<Run<S>>, Error> {
+        let setup = match &self.running {
+            Some(running) => Arc::clone(&running.run.setup),
+            None => self.checked_setup().await?,
+        };
+        allow_claims(&setup, true).await;
+        let running = self.running.get_or_insert_with(|| {
+            let common = Common {
+                stop: self.stop.child_token(),
+                ..self.many.common.clone()
+            };
+            let (run, work) = Run::begin(&setup, self.many.mode, common);
+            Running {
+                run,
+                task: tokio::spawn(work),
             }
         });
+        Ok(Arc::clone(&running.run))
+    }
+
+    async fn turn(&self, run: &Run<S>) -> Ended {
+        let (began, mut was_idle) = (Instant::now(), false);
+        let is_idle = || run.activity.is_idle() && run.in_flight.is_empty();
+        loop {
+            sleep(TICK).await;
+            self.report(run);
+            // Twice in a row, since one task may just have woken another.
+            let stays_idle = std::mem::replace(&mut was_idle, is_idle()) && was_idle;
+            let is_over =
+                began.elapsed() >= TURN && run.activity.has_looked() && self.database.others_wait();
+            allow_claims(&run.setup, !stays_idle && !is_over).await;
+            if stays_idle && is_idle() {
+                return Ended::Idle;
+            }
+            if is_over
+                && !run
+                    .setup
+                    .served
+                    .iter()
+                    .any(|served| served.limiter.has_waiting())
+            {
+                return Ended::OthersWait;
+            }
+        }
+    }
+
+    /// Ends a run that has nothing in flight, and closes its connection.
+    async fn end(&mut self, run: &Run<S>) {
+        run.stop.cancel();
+        self.join().await;
+        self.report(run);
+        if run.activity.has_claimed() {
+            self.in_vain = 0;
+        }
+        run.setup
+            .connection(run.setup.config.store_timeout)
+            .close_shared()
+            .await;
+    }
+
+    /// Waits for the end of the run, if there is one. Safe to cancel.
+    async fn join(&mut self) {
+        let Some(running) = &mut self.running else {
+            return;
+        };
+        let ended = unwrapped((&mut running.task).await).await;
+        self.running = None;
+        if let Err(error) = ended {
+            self.many
+                .note(Operation::ServingOutbox(self.name), Err(error));
+        }
     }
 
     async fn checked_setup(&mut self) -> Result<Arc<Setup<S>>, Error> {
@@ -258,53 +330,45 @@ impl<S: Send + Sync + 'static> Turns<S> {
             served.limiter =
                 Arc::clone(limiter.or_insert_with(|| Arc::new(of_relay.limiter.sibling())));
         }
-        // The end of a turn ends no handler; the stop of the relay does.
-        setup.config.grace = LONGEST;
         setup.config.outboxes = None;
         setup.health_state = Arc::new(of_relay.health_state.of_outbox());
         setup.checked = AtomicBool::new(self.is_checked);
         setup.one_of_many = Some(OneOfMany {
             origin: self.origin.clone(),
+            has_turn: watch::Sender::new(false),
             session: SharedSession::new(settle::limits(setup.config.store_timeout)),
         });
         Ok(setup)
     }
 
-    /// Tells the relay's health of the turn's error, or else of the outbox's first trouble.
-    fn report(&mut self, ended: Result<Ended, Error>) -> Ended {
-        let operation = Operation::ServingOutbox(self.name);
-        let ended = match ended {
-            Ok(ended) => ended,
-            Err(error) => {
-                Operation::Claiming.count_failure();
-                self.many.note(operation, Err(error));
-                return Ended::default();
-            }
-        };
-        let trouble = match self.setup.as_ref().map(|setup| setup.health_state.health()) {
-            Some(Health::Degraded(troubles)) => troubles.into_iter().next(),
+    /// Tells the relay's health of the outbox's first trouble.
+    fn report(&self, run: &Run<S>) {
+        let trouble = match run.setup.health_state.health() {
+            Health::Degraded(troubles) => troubles.into_iter().next(),
             _ => None,
         };
+        let operation = Operation::ServingOutbox(self.name);
         self.many
             .setup
             .health_state
             .note(operation, trouble.map_or(Ok(()), Err));
-        ended
-    }
-
-    /// Closes the connection, unless an earlier turn still needs it.
-    async fn disconnect(&self) {
-        if let Some(setup) = self.setup.as_ref().filter(|_| self.ending.is_empty()) {
-            setup
-                .connection(setup.config.store_timeout)
-                .close_shared()
-                .await;
-        }
     }
 
     /// With nothing to deliver, it has no trouble either.
     fn forget(&mut self) {
         self.setup = None;
         self.many.note(Operation::ServingOutbox(self.name), Ok(()));
+    }
+}
+
+/// Lets the run claim; or keeps it from that, and waits for a claim that is under way.
+async fn allow_claims<S>(setup: &Setup<S>, may_claim: bool) {
+    if let Some(OneOfMany {
+        has_turn, session, ..
+    }) = &setup.one_of_many
+        && has_turn.send_replace(may_claim)
+        && !may_claim
+    {
+        session.flush().await;
     }
 }

@@ -11,6 +11,7 @@ use crate::{
     Error, Retention,
     relay::{
         Run,
+        activity::Task,
         connection::{Connection, with_session},
         health::Operation,
     },
@@ -33,6 +34,7 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
     let mut connection = run.setup.connection(config.store_timeout);
     // What nobody has asked for, a relay may lack the rights to.
     if !config.retention.purges() {
+        run.activity.idle(Task::Purging);
         let found = inbox(&*run.setup.store, &mut connection);
         let found = done.run_until_cancelled(found).await;
         if found.is_none() {
@@ -57,6 +59,7 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
             rows => tracing::debug!(rows, "purged what had settled long ago"),
         });
         run.setup.health_state.note(Operation::Purging, result);
+        run.activity.idle(Task::Purging);
         connection.close().await;
     }
     if mine {
@@ -66,15 +69,6 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
         });
         connection.close().await;
     }
-}
-
-/// One purge after a drain, unless another relay has made one lately.
-pub(crate) async fn once<S>(run: &Run<S>) -> Result<u64, Error> {
-    let config = &run.setup.config;
-    let mut connection = run.setup.connection(config.store_timeout);
-    // The lock lasts for three of these, and the next drain has another id.
-    let interval = interval(config.retention, config.poll_interval) / 4;
-    purge(run, &mut connection, interval, &mut false).await
 }
 
 /// Waits until there is an inbox that this relay may purge, with the rights that a purge takes.

@@ -374,6 +374,9 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let rows = with_session!(self.connection, "claiming messages", |session| session
             .claim_in_order(&claim))?;
         add(&self.run.counters.claimed, rows.len());
+        if !rows.is_empty() {
+            self.run.activity.claimed();
+        }
         let mut claimed = [Claimed::default(); LANES];
         let mut last = [None; LANES];
         for row in &rows {

@@ -27,7 +27,8 @@ use crate::{
     lane::{LANES, LaneKey},
     relay::{
         Mode, Run,
-        backoff::Backoff,
+        activity::Task,
+        backoff::{Backoff, random},
         connection::{Connection, with_session},
         deliver::{
             in_order::{Ending, Hand, OfKey},
@@ -74,7 +75,11 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
         due: Vec::new(),
         probed_at: Instant::now(),
         is_paused: false,
-        first: 0,
+        first: match run.setup.one_of_many {
+            // A short run may not get to all lanes.
+            Some(_) => (random() * LANES as f64) as usize,
+            None => 0,
+        },
     });
     let hold = config.lease.min(LONGEST_HOLD);
     let mut holder = Holder {
@@ -90,6 +95,7 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
         are_lanes_left: false,
         waits: false,
         is_held_back: false,
+        had_turn: true,
     };
     let result = tokio::select! {
         result = holder.serve() => result,
@@ -122,6 +128,8 @@ struct Holder<'r, S: 'static> {
     waits: bool,
     /// The limits of a handler let no more rows start now.
     is_held_back: bool,
+    /// The last round was allowed to claim.
+    had_turn: bool,
 }
 
 /// What the relay knows of an ordered topic.
@@ -200,6 +208,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 Err(error) if self.run.mode == Mode::Drain => return Err(error),
                 Err(error) => {
                     self.note(Err(&error));
+                    self.run.activity.busy(Task::HoldingLanes);
                     // The answer that was lost may have taken a lane or rows.
                     for hand in &self.run.hands {
                         hand.end(Ending::Lost);
@@ -264,6 +273,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             self.cutoff = Some(now?);
         }
         self.keep().await?;
+        self.had_turn = self.run.setup.has_turn();
         self.is_held_back = false;
         let mut round = Round::Idle(None);
         let are_lanes_left = std::mem::take(&mut self.are_lanes_left);
@@ -296,7 +306,10 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 }
             }
             let restored = self.restore(topic).await?;
-            let claimed = self.claim_due(topic).await?;
+            let claimed = match self.had_turn {
+                true => self.claim_due(topic).await?,
+                false => Round::Idle(None),
+            };
             round = round.and(restored).and(claimed);
         }
         Ok(round)
@@ -315,13 +328,19 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 false => std::future::pending().await,
             }
         };
+        match self.had_turn && !waits && !self.is_held_back {
+            true => run.activity.idle(Task::HoldingLanes),
+            false => run.activity.busy(Task::HoldingLanes),
+        }
         tokio::select! {
             () = run.stop.cancelled() => {}
+            () = run.setup.next_turn(), if !self.had_turn => {}
             () = tokio::time::sleep(wait) => {}
             are_left = run.wake.lanes() => self.are_lanes_left = are_left,
             () = left => {}
             () = committed(run, &mut self.connection) => {}
         }
+        run.activity.busy(Task::HoldingLanes);
     }
 }
 

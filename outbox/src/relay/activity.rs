@@ -1,0 +1,53 @@
+//! Whether the tasks of a run have anything to do. A relay with many outboxes ends the run of one that has not.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// A task that looks for work in the table.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Task {
+    Claiming,
+    HoldingLanes,
+    HandingOut,
+    Purging,
+}
+
+/// All tasks begin as busy.
+#[derive(Debug, Default)]
+pub(super) struct Activity {
+    idle: [AtomicBool; 4],
+    /// Those that have come to the end of a look, or have failed.
+    looked: [AtomicBool; 4],
+    has_claimed: AtomicBool,
+}
+
+impl Activity {
+    /// The task has found nothing, and waits for new messages.
+    pub(super) fn idle(&self, task: Task) {
+        self.idle[task as usize].store(true, Relaxed);
+        self.looked[task as usize].store(true, Relaxed);
+    }
+
+    /// The task looks again, or waits for a handler's limits or for the database.
+    pub(super) fn busy(&self, task: Task) {
+        self.idle[task as usize].store(false, Relaxed);
+        self.looked[task as usize].store(true, Relaxed);
+    }
+
+    pub(super) fn claimed(&self) {
+        self.has_claimed.store(true, Relaxed);
+    }
+
+    pub(super) fn has_claimed(&self) -> bool {
+        self.has_claimed.load(Relaxed)
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.idle.iter().all(|idle| idle.load(Relaxed))
+    }
+
+    /// Whether the run has had the time to claim, however slow its database is.
+    pub(super) fn has_looked(&self) -> bool {
+        let looked = |task: Task| self.looked[task as usize].load(Relaxed);
+        self.has_claimed() || (looked(Task::Claiming) && looked(Task::HoldingLanes))
+    }
+}
