@@ -18,6 +18,7 @@ on_every_database! {
         an_asynchronous_replica_loses_orders_with_their_messages,
         an_old_primary_delivers_until_it_is_fenced_off,
         a_relay_at_a_replica_waits_and_says_so,
+        a_relay_that_all_hosts_refuse_does_not_start,
     ],
 }
 
@@ -198,4 +199,22 @@ async fn a_relay_at_a_replica_waits_and_says_so(_: Db) {
         relay.shutdown().await.expect("stops");
     }
     assert_eq!(names(&recorder), ["waits"]);
+}
+
+async fn a_relay_that_all_hosts_refuse_does_not_start(db: Db) {
+    let (host, port) = db.server();
+    let servers = outbox::connect(&format!(
+        "postgres://mistyped@{host}:{port},{host}:{port}/shop"
+    ))
+    .expect("a URL");
+    let built = Relay::builder(&servers, &TASKS)
+        .state(Recorder::succeeding())
+        .build()
+        .await;
+    assert!(
+        built
+            .expect_err("no such role")
+            .to_string()
+            .contains("mistyped")
+    );
 }

@@ -13,7 +13,7 @@ use sqlx::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::super::sql::block;
+use super::super::{is_down, sql::block};
 
 /// How long a server may take to say what it is.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -28,9 +28,9 @@ pub(in crate::store) struct Servers {
     primary: Mutex<Option<Primary>>,
 }
 
-/// Of two primaries the greater one was promoted later.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy)]
 struct Primary {
+    /// Greater after each promotion.
     timeline: i64,
     server: usize,
 }
@@ -129,18 +129,30 @@ impl Servers {
             asked.push(async move { (server, timeline(pool).await) });
         }
         let mut said = vec!["no answer".to_owned(); self.pools.len()];
-        let (mut best, mut deadline) = (None, Instant::now() + PATIENCE);
+        let (mut primaries, mut refusals) = (Vec::new(), Vec::new());
+        let mut deadline = Instant::now() + PATIENCE;
         while let Ok(Some((server, answer))) = timeout_at(deadline, asked.next()).await {
             match answer.map(|timeline| timeline.map(|timeline| Primary { timeline, server })) {
                 Ok(Some(found)) if found.may_follow(*self.primary()) => {
-                    best = best.max(Some(found));
+                    primaries.push(found);
                     deadline = deadline.min(Instant::now() + AFTER_A_PRIMARY);
                 }
                 Ok(Some(_)) => said[server] = "a former primary".to_owned(),
                 Ok(None) => said[server] = "a read-only replica".to_owned(),
-                Err(error) => said[server] = error.to_string(),
+                Err(error) => {
+                    said[server] = error.to_string();
+                    refusals.extend((!is_down(&error)).then_some(error));
+                }
             }
         }
+        if refusals.len() == self.pools.len() {
+            // Such as a wrong password, for which no relay should wait.
+            return Err(refusals.swap_remove(0));
+        }
+        let current = self.current();
+        let best = primaries
+            .into_iter()
+            .max_by_key(|found| (found.timeline, Some(found.server) == current));
         let best = best.ok_or_else(|| self.no_primary(&said))?;
         let mut primary = self.primary();
         // Another connection may have found a later one meanwhile.
