@@ -1,9 +1,9 @@
-//! A relay with many outboxes: [`list`] names them, [`survey`] finds those of a database that have work, and [`turn`] serves each
+//! A relay with many outboxes: [`list`] names them, [`survey`] finds those of a database that have work, and [`member`] serves each
 //! for as long as it has some. An outbox without work has no connection and sends no statement of its own.
 
 mod list;
+mod member;
 mod survey;
-mod turn;
 
 use std::{
     collections::BTreeMap,

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::{
     Many,
     list::{OtherDatabase, Tables},
-    turn::{Database, Member},
+    member::{Database, Member},
 };
 use crate::{
     Error, Origin,
