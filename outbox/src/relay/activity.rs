@@ -15,7 +15,7 @@ pub(super) enum Task {
 #[derive(Debug, Default)]
 pub(super) struct Activity {
     idle: [AtomicBool; 4],
-    /// Those that have come to the end of a look, or have failed.
+    /// Those that have come to the end of a step, or have failed.
     looked: [AtomicBool; 4],
     has_claimed: AtomicBool,
 }
@@ -27,13 +27,14 @@ impl Activity {
         self.looked[task as usize].store(true, Relaxed);
     }
 
-    /// The task looks again, or waits for a handler's limits or for the database.
+    /// The task has made a step and goes on, or waits for a handler's limits or for the database.
     pub(super) fn busy(&self, task: Task) {
         self.idle[task as usize].store(false, Relaxed);
         self.looked[task as usize].store(true, Relaxed);
     }
 
-    pub(super) fn claimed(&self) {
+    pub(super) fn claimed(&self, task: Task) {
+        self.busy(task);
         self.has_claimed.store(true, Relaxed);
     }
 
@@ -45,9 +46,8 @@ impl Activity {
         self.idle.iter().all(|idle| idle.load(Relaxed))
     }
 
-    /// Whether the run has had the time to claim, however slow its database is.
+    /// Whether each task has made a step, however slow the database is.
     pub(super) fn has_looked(&self) -> bool {
-        let looked = |task: Task| self.looked[task as usize].load(Relaxed);
-        self.has_claimed() || (looked(Task::Claiming) && looked(Task::HoldingLanes))
+        self.looked.iter().all(|looked| looked.load(Relaxed))
     }
 }

@@ -45,11 +45,6 @@ impl SharedSession {
         let kept = Arc::default();
         Self { kept, limits }
     }
-
-    /// Waits for the operations that are under way.
-    pub(super) async fn flush(&self) {
-        drop(self.kept.lock().await);
-    }
 }
 
 /// A session that was of no use for longer than this is asked whether it lives: the server may have ended it, or a network
@@ -99,7 +94,7 @@ impl Connection {
         }
     }
 
-    /// Closes the shared session, which [`close`](Self::close) leaves to the other tasks.
+    /// Closes the session even if it is shared; [`close`](Self::close) leaves that one to the other tasks.
     pub(super) async fn close_shared(&mut self) {
         let _locked = self.lock_shared().await;
         self.close().await;

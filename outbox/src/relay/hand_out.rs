@@ -35,6 +35,7 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
         if done.run_until_cancelled(changes.changed()).await.is_none() {
             return;
         }
+        run.activity.busy(Task::HandingOut);
     }
     let mut handing_out = HandingOut::new(&run);
     let _ = done.run_until_cancelled(handing_out.serve(changes)).await;
@@ -113,7 +114,6 @@ impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
         let mut backoff = Backoff::default();
         let mut may = None;
         loop {
-            run.activity.busy(Task::HandingOut);
             if may.is_none() {
                 may = may_hand_out(run).await.ok();
             }
@@ -127,7 +127,10 @@ impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
                     run.activity.idle(Task::HandingOut);
                     run.setup.config.poll_interval
                 }
-                Err(_) => backoff.next(),
+                Err(_) => {
+                    run.activity.busy(Task::HandingOut);
+                    backoff.next()
+                }
             };
             let has_failed = result.is_err();
             let refused = self.refused.first().map(|(_, error)| error);
@@ -140,6 +143,7 @@ impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
                 () = run.wake.published_anew(), if !has_failed => {}
                 () = committed(run, &mut self.connection), if !has_failed => {}
             }
+            run.activity.busy(Task::HandingOut);
             self.watermarks.request_reset();
         }
     }
@@ -182,6 +186,7 @@ impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
             if handed_out == 0 {
                 return failed.into_values().next().map_or(Ok(()), Err);
             }
+            run.activity.busy(Task::HandingOut);
             run.wake.handed_out();
         }
     }

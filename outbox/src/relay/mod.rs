@@ -42,7 +42,7 @@ use std::{
 };
 
 use tokio::{
-    sync::{Semaphore, mpsc},
+    sync::{RwLockReadGuard, Semaphore, mpsc},
     task::{JoinError, JoinHandle},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -126,6 +126,11 @@ impl<S> Setup<S> {
         self.one_of_many
             .as_ref()
             .is_none_or(|one| *one.has_turn.borrow())
+    }
+
+    /// To be held from the look at [`has_turn`](Self::has_turn) until the claimed rows are in flight.
+    async fn claiming(&self) -> Option<RwLockReadGuard<'_, ()>> {
+        Some(self.one_of_many.as_ref()?.claiming.read().await)
     }
 
     async fn next_turn(&self) {

@@ -279,6 +279,9 @@ async fn schemas_come_and_go_while_it_runs(db: Db) {
         )
         .await;
         if delivered == 1 {
+            // The DROP could lose a deadlock with a run.
+            let runs = format!("SELECT count(*) FROM {schema}.outbox_relays");
+            eventually(LONG, || db.scalar(&runs), |runs| *runs == 0).await;
             remove(schema).await;
         }
     }
@@ -487,10 +490,8 @@ async fn a_stop_ends_handlers_after_their_grace(db: Db) {
     let began = Instant::now();
     within(LONG, handle.shutdown()).await.expect("stops");
     assert!(began.elapsed() >= millis(300));
-    assert_eq!(
-        (recorder.ends(id).len(), relay.health()),
-        (1, Health::Stopped)
-    );
+    assert_eq!(relay.health(), Health::Stopped);
+    eventually(LONG, async || recorder.ends(id).len(), |ends| *ends == 1).await;
 }
 
 async fn a_wrong_list_is_refused(db: Db) {

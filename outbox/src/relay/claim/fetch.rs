@@ -10,6 +10,7 @@ use crate::{
     Error,
     relay::{
         Mode,
+        activity::Task,
         connection::{Connection, with_session},
         counts::add,
         deliver::dispatch,
@@ -183,7 +184,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
     ) -> usize {
         let claimed = rows.len();
         if claimed > 0 {
-            self.run.activity.claimed();
+            self.run.activity.claimed(Task::Claiming);
             add(&self.run.counters.claimed, claimed);
             self.cooldown.claimed(Instant::now());
             let before = &self.handlings[route];

@@ -205,6 +205,10 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
 
     /// One probe or one claim. A claim that was sent is never cancelled.
     async fn step(&mut self) -> Result<Step, Error> {
+        let _claiming = self.run.setup.claiming().await;
+        if !self.run.setup.has_turn() {
+            return Ok(Step::Again);
+        }
         let connected = self.connection.connect();
         match self.run.stop.run_until_cancelled(connected).await {
             Some(connected) => connected?,
@@ -271,7 +275,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             let _ = with_session!(self.connection, "ending a refused claim", |session| session
                 .ping());
             // One of its rows may be to blame, or the session: a new session looks for it at once.
-            self.connection.close().await;
+            self.connection.close_shared().await;
             self.watermarks.reset();
             self.round.at_once(found);
         } else if (is_refused || fault == Fault::Locked) && self.run.mode == Mode::Serve {

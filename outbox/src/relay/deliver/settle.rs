@@ -245,7 +245,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
         }
         if !refused.is_empty() {
             // The session itself may have been to blame.
-            self.connection.close().await;
+            self.connection.close_shared().await;
             self.settle_refused(refused).await;
         }
     }

@@ -14,7 +14,7 @@ use std::{
 };
 
 use tokio::{
-    sync::{Semaphore, SemaphorePermit, mpsc, watch},
+    sync::{RwLock, Semaphore, SemaphorePermit, mpsc, watch},
     task::JoinHandle,
     time::{sleep, timeout},
 };
@@ -76,10 +76,16 @@ impl Database {
     }
 }
 
+/// Why an outbox is woken.
+pub(super) enum Reason {
+    Work,
+    Purge,
+}
+
 /// An outbox as the survey holds it. Dropped, it gets no more turns, but for that of a drain.
 pub(super) struct Member {
     pub(super) name: &'static str,
-    wake: mpsc::UnboundedSender<()>,
+    wake: mpsc::UnboundedSender<Reason>,
     is_busy: Arc<AtomicBool>,
     _stop: Option<DropGuard>,
 }
@@ -109,8 +115,7 @@ impl Member {
             in_vain: 0,
             running: None,
         };
-        many.tasks
-            .spawn(turns.run(woken, Arc::clone(&member.is_busy)));
+        many.spawn(turns.run(woken, Arc::clone(&member.is_busy)));
         member
     }
 
@@ -119,10 +124,10 @@ impl Member {
         self.is_busy.load(Relaxed)
     }
 
-    pub(super) fn wake(&self) {
+    pub(super) fn wake(&self, reason: Reason) {
         if !self.is_busy.swap(true, Relaxed) {
             // Its task is gone only after a stop.
-            let _ = self.wake.send(());
+            let _ = self.wake.send(reason);
         }
     }
 }
@@ -148,12 +153,13 @@ struct Running<S: 'static> {
 
 /// Why a turn has ended.
 enum Ended {
+    /// It has nothing to do, or can do nothing.
     Idle,
     OthersWait,
 }
 
 impl<S: Send + Sync + 'static> Turns<S> {
-    async fn run(mut self, woken: mpsc::UnboundedReceiver<()>, is_busy: Arc<AtomicBool>) {
+    async fn run(mut self, woken: mpsc::UnboundedReceiver<Reason>, is_busy: Arc<AtomicBool>) {
         let stop = self.stop.clone();
         stop.run_until_cancelled(self.serve(woken, &is_busy)).await;
         self.join().await;
@@ -162,13 +168,14 @@ impl<S: Send + Sync + 'static> Turns<S> {
             .note(Operation::SurveyingOutbox(self.name), Ok(()));
     }
 
-    async fn serve(&mut self, mut woken: mpsc::UnboundedReceiver<()>, is_busy: &AtomicBool) {
+    async fn serve(&mut self, mut woken: mpsc::UnboundedReceiver<Reason>, is_busy: &AtomicBool) {
         loop {
             // Its handlers subscribe before another service hands out a message.
             let has_to_subscribe = !self.is_checked && self.many.setup.subscribed.has_names();
             if !has_to_subscribe {
                 match timeout(FORGET_AFTER, woken.recv()).await {
-                    Ok(Some(())) => {}
+                    Ok(Some(Reason::Work)) => {}
+                    Ok(Some(Reason::Purge)) => self.in_vain = 0,
                     Ok(None) => return,
                     Err(_) => {
                         self.forget();
@@ -247,16 +254,22 @@ impl<S: Send + Sync + 'static> Turns<S> {
 
     async fn turn(&self, run: &Run<S>) -> Ended {
         let (began, mut was_idle) = (Instant::now(), false);
+        let is_stuck = || !run.setup.health_state.is_well() && !run.activity.has_claimed();
         let is_idle = || run.activity.is_idle() && run.in_flight.is_empty();
         loop {
             sleep(TICK).await;
             self.report(run);
             // Twice in a row, since one task may just have woken another.
             let stays_idle = std::mem::replace(&mut was_idle, is_idle()) && was_idle;
-            let is_over =
-                began.elapsed() >= TURN && run.activity.has_looked() && self.database.others_wait();
+            let is_over = (began.elapsed() >= TURN || is_stuck())
+                && run.activity.has_looked()
+                && self.database.others_wait();
             allow_claims(&run.setup, !stays_idle && !is_over).await;
-            if stays_idle && is_idle() {
+            let has_panicked = self
+                .running
+                .as_ref()
+                .is_none_or(|running| running.task.is_finished());
+            if has_panicked || (stays_idle && is_idle()) || (is_over && is_stuck()) {
                 return Ended::Idle;
             }
             if is_over
@@ -336,6 +349,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
         setup.one_of_many = Some(OneOfMany {
             origin: self.origin.clone(),
             has_turn: watch::Sender::new(false),
+            claiming: RwLock::default(),
             session: SharedSession::new(settle::limits(setup.config.store_timeout)),
         });
         Ok(setup)
@@ -364,11 +378,11 @@ impl<S: Send + Sync + 'static> Turns<S> {
 /// Lets the run claim; or keeps it from that, and waits for a claim that is under way.
 async fn allow_claims<S>(setup: &Setup<S>, may_claim: bool) {
     if let Some(OneOfMany {
-        has_turn, session, ..
+        has_turn, claiming, ..
     }) = &setup.one_of_many
         && has_turn.send_replace(may_claim)
         && !may_claim
     {
-        session.flush().await;
+        drop(claiming.write().await);
     }
 }

@@ -6,18 +6,22 @@ mod member;
 mod survey;
 
 use std::{
+    any::Any,
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    panic::{AssertUnwindSafe, resume_unwind},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use tokio::sync::watch;
+use futures_util::FutureExt as _;
+use tokio::sync::{RwLock, watch};
 use tokio_util::task::TaskTracker;
 
 pub(super) use self::list::List;
 pub use self::list::Outboxes;
 use super::{
-    Common, Counts, Mode, RelayBuilder, Setup, connection::SharedSession, health::Operation,
+    Common, Counts, Mode, RelayBuilder, Setup, connection::SharedSession,
+    deliver::in_flight::locked, health::Operation,
 };
 use crate::{
     Error, Origin,
@@ -30,6 +34,8 @@ pub(super) struct OneOfMany {
     pub(super) session: SharedSession,
     /// Whether its run may claim.
     pub(super) has_turn: watch::Sender<bool>,
+    /// Read by each task while it claims, so that the end of a turn can wait for them.
+    pub(super) claiming: RwLock<()>,
 }
 
 /// One run of such a relay.
@@ -43,6 +49,7 @@ struct Many<S: 'static> {
     tasks: TaskTracker,
     /// The first error of a drain.
     error: Mutex<Option<Error>>,
+    panic: Mutex<Option<Box<dyn Any + Send>>>,
 }
 
 /// Serves until it is told to stop. A drain looks once, and goes on with the other outboxes after an error.
@@ -61,6 +68,7 @@ pub(super) fn run<S: Send + Sync + 'static>(
         wanted: wanted(setup, builder),
         tasks: TaskTracker::new(),
         error: Mutex::default(),
+        panic: Mutex::default(),
     });
     async move {
         let _until_the_end = running;
@@ -70,7 +78,10 @@ pub(super) fn run<S: Send + Sync + 'static>(
             .await;
         many.tasks.close();
         many.tasks.wait().await;
-        let mut error = many.error.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(panic) = locked(&many.panic).take() {
+            resume_unwind(panic);
+        }
+        let mut error = locked(&many.error);
         error
             .take()
             .map_or_else(|| Ok(many.common.counters.read()), Err)
@@ -118,8 +129,7 @@ impl<S: Send + Sync + 'static> Many<S> {
             for (database, tables) in all {
                 let survey = surveys.entry(database.clone()).or_insert_with(|| {
                     let (sender, tables) = watch::channel(tables.clone());
-                    self.tasks
-                        .spawn(survey::run(Arc::clone(self), database, tables));
+                    self.spawn(survey::run(Arc::clone(self), database, tables));
                     sender
                 });
                 survey.send_replace(tables);
@@ -136,16 +146,24 @@ impl<S: Send + Sync + 'static> Many<S> {
         self.setup.config.poll_interval * 10
     }
 
+    /// A panic of the task stops the relay, and reaches its caller.
+    fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
+        let many = Arc::clone(self);
+        self.tasks.spawn(async move {
+            if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
+                locked(&many.panic).get_or_insert(panic);
+                many.common.stop.cancel();
+            }
+        });
+    }
+
     /// Reports to the relay's health, and to the caller of a drain.
     fn note(&self, operation: Operation, result: Result<(), Error>) {
         self.setup
             .health_state
             .note(operation, result.as_ref().copied());
         if let (Err(error), Mode::Drain) = (result, self.mode) {
-            self.error
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .get_or_insert(error);
+            locked(&self.error).get_or_insert(error);
         }
     }
 }

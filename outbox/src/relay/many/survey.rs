@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::{
     Many,
     list::{OtherDatabase, Tables},
-    member::{Database, Member},
+    member::{Database, Member, Reason},
 };
 use crate::{
     Error, Origin,
@@ -38,13 +38,16 @@ pub(super) async fn run<S: Send + Sync + 'static>(
     let operation = Operation::Surveying(other.as_ref().map(|other| kept(&other.name)));
     let mut removed = tables.clone();
     let surveying = async {
-        match Survey::new(&many, other) {
-            Ok(survey) => survey.serve(operation, tables).await,
-            Err(error) => many.note(operation, Err(error)),
-        }
-        if many.mode == Mode::Serve {
-            // The error stands until the list has another URL.
-            std::future::pending().await
+        loop {
+            match Survey::new(&many, other.clone()) {
+                Ok(survey) => return survey.serve(operation, tables).await,
+                Err(error) => many.note(operation, Err(error)),
+            }
+            if many.mode == Mode::Drain {
+                return;
+            }
+            // The survey of this database's former URL may clear the error as it ends.
+            tokio::time::sleep(many.setup.config.poll_interval).await;
         }
     };
     let removed = async { while removed.changed().await.is_ok() {} };
@@ -129,7 +132,7 @@ impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
         }
         with_work
             .iter()
-            .for_each(|table| self.members[table].wake());
+            .for_each(|table| self.members[table].wake(Reason::Work));
         result?;
         self.misnamed
             .clone()
@@ -221,7 +224,7 @@ impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
         let each = all / u32::try_from(self.members.len()).unwrap_or(u32::MAX);
         if self.visited_at.elapsed() >= each.max(Duration::from_secs(1)) {
             let next = self.members.values().nth(self.visits % self.members.len());
-            next.inspect(|member| member.wake());
+            next.inspect(|member| member.wake(Reason::Purge));
             (self.visited_at, self.visits) = (Instant::now(), self.visits + 1);
         }
     }

@@ -48,6 +48,7 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
         let ours = done.run_until_cancelled(run.setup.check_environment());
         if !matches!(ours.await, Some(Ok(()))) {
             // Who claims says so.
+            run.activity.idle(Task::Purging);
             continue;
         }
         let purge = purge(&run, &mut connection, tick.period(), &mut mine);
@@ -139,6 +140,7 @@ async fn purge<S>(
         if step.over {
             return Ok(purged);
         }
+        run.activity.busy(Task::Purging);
         tokio::time::sleep(rest(began.elapsed())).await;
     }
 }

@@ -79,7 +79,11 @@ async fn noticed<S: Send + Sync + 'static>(
             Ok(true) | Err(_) => break,
         }
         let wait = (Instant::now() + interval).min(until);
-        tokio::time::sleep_until(wait.into()).await;
+        tokio::select! {
+            () = tokio::time::sleep_until(wait.into()) => {}
+            // The store does not notice what another task has committed on the same connection.
+            woken = run.wake.woken(), if run.setup.one_of_many.is_some() => return Some(woken),
+        }
     }
     None
 }

@@ -15,6 +15,7 @@ use crate::{
     lease::Lease,
     relay::{
         Mode,
+        activity::Task,
         connection::{Connection, with_session},
         counts::add,
         deliver::{
@@ -375,7 +376,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             .claim_in_order(&claim))?;
         add(&self.run.counters.claimed, rows.len());
         if !rows.is_empty() {
-            self.run.activity.claimed();
+            self.run.activity.claimed(Task::HoldingLanes);
         }
         let mut claimed = [Claimed::default(); LANES];
         let mut last = [None; LANES];

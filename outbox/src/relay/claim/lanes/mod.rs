@@ -198,7 +198,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         while !self.run.stop.is_cancelled() {
             self.room().await;
             match self.round().await {
-                Ok(Round::Again) => {}
+                Ok(Round::Again) => self.run.activity.busy(Task::HoldingLanes),
                 Ok(Round::Idle(_)) if self.is_drained() => return Ok(()),
                 Ok(Round::Idle(next)) => {
                     self.note(Ok(()));
@@ -273,6 +273,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             self.cutoff = Some(now?);
         }
         self.keep().await?;
+        let _claiming = self.run.setup.claiming().await;
         self.had_turn = self.run.setup.has_turn();
         self.is_held_back = false;
         let mut round = Round::Idle(None);
