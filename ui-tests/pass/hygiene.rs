@@ -34,7 +34,7 @@ macro_rules! concat {
 
 #[::outbox::message(topic = "hygiene", validate = check)]
 pub struct Message {
-    #[outbox(key)]
+    #[outbox(key, tenant)]
     pub id: ::core::primitive::u64,
     pub text: ::std::string::String,
 }

@@ -14,7 +14,7 @@ use outbox::Router;
 #[deprecated]
 #[derive(Debug)]
 struct Old {
-    #[outbox(key)]
+    #[outbox(key, tenant)]
     id: u64,
 }
 
