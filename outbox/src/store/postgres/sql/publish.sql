@@ -43,8 +43,9 @@ ORDER BY n;
 
 -- name: many_alike
 -- Fresh rows of one topic and version that are due at once and have the same headers: three arrays in place of nine.
-INSERT INTO "public"."outbox" (id, topic, version, key, payload, headers, state, settled_at)
-SELECT id, $2, $3, key, payload::json, $6::json, 'pending', NULL
+-- The default of `available_at` would be read after a captured row's `settled_at`.
+INSERT INTO "public"."outbox" (id, topic, version, key, payload, headers, available_at, state, settled_at)
+SELECT id, $2, $3, key, payload::json, $6::json, clock_timestamp(), 'pending', NULL
 FROM unnest($1::uuid[], $4::text[], $5::text[]) WITH ORDINALITY AS row (id, key, payload, n)
 ORDER BY n;
 
