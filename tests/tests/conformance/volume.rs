@@ -135,9 +135,10 @@ async fn what_a_snapshot_keeps_is_walked_over_once(db: Db) {
         assert_eq!(drained.expect("drains").delivered, messages as u64);
         db.scalar(&probes).await - before
     };
-    drain(10_000, secs(20)).await;
+    // So many that some more probes, one for each settle, weigh little beside a walk. None of their leases ends during the test.
+    drain(30_000, secs(300)).await;
     // By the ends of their leases, those were claimed long ago.
-    let one_look = drain(0, secs(60)).await;
+    let one_look = drain(0, secs(600)).await;
     let due = format!(
         "SELECT available_at FROM outbox WHERE topic = '{TASK}' AND version = 1 AND state = 'pending' \
          AND unsettled = 0 ORDER BY available_at LIMIT 1"
@@ -147,7 +148,7 @@ async fn what_a_snapshot_keeps_is_walked_over_once(db: Db) {
         .scalar(&blocks_of("query LIKE 'SELECT available_at%'"))
         .await;
     assert!(
-        due_alone > 200,
+        due_alone > 600,
         "{due_alone} blocks: the rows are still there"
     );
     assert!(
@@ -155,7 +156,7 @@ async fn what_a_snapshot_keeps_is_walked_over_once(db: Db) {
         "{due_alone} blocks for what was due, {one_look} for a look, which asks for leases, too"
     );
     // The claim that follows that of a whole window finds nothing.
-    let two_looks = drain(256, secs(60)).await;
+    let two_looks = drain(256, secs(600)).await;
     assert!(
         two_looks < one_look * 5 / 4,
         "{one_look} blocks for one look, {two_looks} for one before 256 messages and one after"
@@ -172,7 +173,7 @@ async fn what_a_snapshot_keeps_is_walked_over_once(db: Db) {
     }
     let before = db.scalar(&probes).await;
     let relay =
-        relay!(db, TASKS, Recorder::succeeding(); poll_interval(secs(600)), lease(secs(60)))
+        relay!(db, TASKS, Recorder::succeeding(); poll_interval(secs(600)), lease(secs(600)))
             .spawn();
     for id in delayed {
         delivered(&db, id).await;
