@@ -225,10 +225,13 @@ async fn the_order_is_not_taken_from_what_a_killed_relay_has(db: Db) {
     change(&db, &["a"], 1..=3).await;
     let other = db.reopened().await;
     let killed = tokio::task::spawn_blocking(move || {
-        let runtime = Runtime::new().expect("a runtime");
+        // On one thread no task sees the end of another, as in a process that is killed.
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().build().expect("a runtime");
         runtime.block_on(async {
             let judge = Judge::new(secs(60), |_, _, _| Ok(()));
-            let relay = relay!(other, ACCOUNTS, judge; lease(secs(2))).spawn();
+            // The lease has to outlast the first try, on a busy machine too.
+            let relay = relay!(other, ACCOUNTS, judge; lease(secs(12))).spawn();
             eventually(LONG, || in_hand(&other), |changes| *changes == 3).await;
             std::mem::forget(relay);
         });
