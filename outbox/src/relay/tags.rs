@@ -6,6 +6,7 @@ use crate::{Error, router::Entry, store::Tag};
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// Serves the [tenants](crate::docs::tenants) of a topic although the router has no `#[outbox(tenant)]` for it: the topic is
     /// forwarded by its name, or the attribute was removed while messages wait. May be called for several topics. Default: none.
+    /// `build` fails for a topic that the relay does not serve.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {

@@ -73,7 +73,9 @@ impl Outboxes {
 
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// Serves [many outboxes](crate::docs::many_outboxes) in place of one, each in its turn. They have the settings of the relay's
-    /// [outbox](Self::outbox), all but its table. May be called several times. Such a relay takes no listener and no schedule.
+    /// [outbox](Self::outbox), all but its table. May be called several times. Default: that one outbox.
+    ///
+    /// `build` fails if the list is empty and no function finds more, for a wrong name or URL, and with a listener or a schedule.
     ///
     /// ```no_run
     /// use outbox::{Outboxes, Relay};
