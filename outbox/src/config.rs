@@ -170,7 +170,8 @@ impl OutboxBuilder {
     }
 
     /// Asks the server at each publish whether a transaction is open, for code that ends
-    /// transactions by plain SQL behind sqlx's back. It costs a round trip. SQLite has no such question.
+    /// transactions by plain SQL behind sqlx's back. It costs a round trip, but for most single messages on MariaDB.
+    /// SQLite has no such question.
     /// Default: false on Postgres; true on MySQL and MariaDB, where each `CREATE`, `ALTER` or `TRUNCATE` ends the
     /// transaction that it stands in.
     ///

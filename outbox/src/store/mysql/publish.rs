@@ -1,6 +1,13 @@
 //! The INSERT that joins the caller's transaction.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{
+    collections::HashSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use serde_json::json;
@@ -9,7 +16,7 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Envelope, Prepared, Published,
+        Due, Envelope, Prepared, Published,
         publish::{CHUNK_BYTES, Existing, Writer, write},
         row::Columns as _,
         sql::block,
@@ -27,6 +34,9 @@ pub(super) struct Statements {
     one: Arc<str>,
     many: Arc<str>,
     one_fresh: Arc<str>,
+    one_in_transaction: Arc<str>,
+    /// That one has written nothing inside a transaction, and is not worth another try.
+    cannot_tell: AtomicBool,
     many_fresh: Arc<str>,
     written: Arc<str>,
     untoken: Arc<str>,
@@ -56,6 +66,8 @@ impl Statements {
             one: one(block!("sql/publish.sql", one)),
             many: many(block!("sql/publish.sql", many)),
             one_fresh: one(block!("sql/publish.sql", one_fresh)),
+            one_in_transaction: one(block!("sql/publish.sql", one_in_transaction)),
+            cannot_tell: AtomicBool::new(false),
             many_fresh: many(block!("sql/publish.sql", many_fresh)),
             written: render(block!("sql/publish.sql", written)),
             untoken: render(block!("sql/publish.sql", untoken)),
@@ -91,18 +103,15 @@ pub(crate) async fn insert(
     connection: &mut MySqlConnection,
     envelopes: &[Envelope],
 ) -> Result<Vec<Published>, Error> {
-    if outbox.settings().strict.unwrap_or(true)
-        && let Err(error) = sqlx::raw_sql(VERIFY_TRANSACTION)
-            .execute(&mut *connection)
-            .await
-    {
-        return match super::code(&error) {
-            // ER_SP_DOES_NOT_EXIST
-            Some(1305) => Err(Error::new(Kind::NotInTransaction)),
-            _ => Err(error).context("asking for the open transaction"),
-        };
+    let mut inserts = Inserts {
+        outbox,
+        connection,
+        has_to_verify: outbox.settings().strict.unwrap_or(true),
+    };
+    if !matches!(envelopes, [row] if inserts.may_verify_itself(row)) {
+        inserts.verify_transaction().await?;
     }
-    let published = write(&mut Inserts { outbox, connection }, envelopes).await?;
+    let published = write(&mut inserts, envelopes).await?;
     outbox.published().send_replace(());
     Ok(published)
 }
@@ -110,6 +119,8 @@ pub(crate) async fn insert(
 struct Inserts<'a> {
     outbox: &'a Prepared,
     connection: &'a mut MySqlConnection,
+    /// The server has yet to say that a transaction is open.
+    has_to_verify: bool,
 }
 
 /// Below this no server's `max_allowed_packet` is worth a question.
@@ -121,6 +132,50 @@ const OVERHEAD: usize = 4 * 1024;
 const PUBLISHING: &str = "publishing";
 
 impl Inserts<'_> {
+    async fn verify_transaction(&mut self) -> Result<(), Error> {
+        if !std::mem::take(&mut self.has_to_verify) {
+            return Ok(());
+        }
+        match sqlx::raw_sql(VERIFY_TRANSACTION)
+            .execute(&mut *self.connection)
+            .await
+        {
+            // ER_SP_DOES_NOT_EXIST
+            Err(error) if super::code(&error) == Some(1305) => {
+                Err(Error::new(Kind::NotInTransaction))
+            }
+            answer => answer.map(drop).context("asking for the open transaction"),
+        }
+    }
+
+    /// Whether the INSERT of this row may ask for the transaction, which saves a round trip.
+    fn may_verify_itself(&self, row: &Envelope) -> bool {
+        let cannot_tell = &self.outbox.mysql().publish.cannot_tell;
+        row.fresh
+            && row.due == Due::In(Duration::ZERO)
+            && row.bytes() < SMALL
+            && !cannot_tell.load(Ordering::Relaxed)
+    }
+
+    /// Writes such a row; false if the server can't tell that a transaction is open, although one is.
+    async fn write_in_transaction(&mut self, row: &Envelope) -> Result<bool, Error> {
+        let statements = &self.outbox.mysql().publish;
+        let query = super::query(&statements.one_in_transaction)
+            .bind(row.id)
+            .bind(&*row.place)
+            .bind(row.version.column())
+            .bind(row.key.as_deref())
+            .bind(row.payload.as_str())
+            .bind(row.headers.as_deref());
+        let done = query.execute(&mut *self.connection).await;
+        if done.context(PUBLISHING)?.rows_affected() > 0 {
+            return Ok(true);
+        }
+        self.verify_transaction().await?;
+        statements.cannot_tell.store(true, Ordering::Relaxed);
+        Ok(false)
+    }
+
     /// How many bytes the server takes in one packet. What is larger it does not refuse: it ends the connection.
     async fn packet(&mut self) -> Result<usize, Error> {
         let row = sqlx::query("SELECT CAST(@@max_allowed_packet AS SIGNED)")
@@ -248,6 +303,12 @@ impl Writer for Inserts<'_> {
     }
 
     async fn insert_fresh(&mut self, chunk: &[&Envelope]) -> Result<usize, Error> {
+        if let [row] = chunk
+            && self.has_to_verify
+            && self.write_in_transaction(row).await?
+        {
+            return Ok(1);
+        }
         let statements = &self.outbox.mysql().publish;
         let (one, many) = (&statements.one_fresh, &statements.many_fresh);
         let written = self.write(chunk, one, many, None).await?;

@@ -39,6 +39,11 @@ VALUES (?, ?, ?, ?, ?, ?,
         GREATEST(UTC_TIMESTAMP(6), (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND))), ?, ?,
             'pending', NULL);
 
+-- name: one_in_transaction
+-- A fresh row that is due at once, if the server knows that a transaction is open. MySQL can't tell, and writes nothing.
+INSERT INTO `outbox` (id, topic, version, `key`, payload, headers, state, settled_at)
+SELECT ?, ?, ?, ?, ?, ?, 'pending', NULL FROM DUAL WHERE /*M! @@in_transaction OR */ FALSE;
+
 -- name: many_fresh
 INSERT INTO `outbox`
     (id, topic, version, `key`, payload, headers, created_at, available_at, dedup_key, token, state,
