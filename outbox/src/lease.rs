@@ -1,6 +1,7 @@
 //! A lease: until when a delivery of a message is the only one.
 
 use std::{
+    fmt,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -11,8 +12,12 @@ use std::{
 use tokio::sync::Notify;
 
 /// One lease, as its relay and its handler see it. Cheap to clone.
-#[derive(Debug, Clone)]
-pub(crate) struct Lease(Arc<Held>);
+#[derive(Clone)]
+pub(crate) struct Lease {
+    /// Those of one claim share an allocation.
+    of_claim: Arc<[Held]>,
+    number: usize,
+}
 
 #[derive(Debug)]
 struct Held {
@@ -28,15 +33,37 @@ struct Held {
     told: Notify,
 }
 
-impl Lease {
-    pub(crate) fn new(deadline: Instant) -> Self {
-        Self(Arc::new(Held {
+impl Held {
+    fn until(deadline: Instant) -> Self {
+        Self {
             deadline: Mutex::new(deadline),
             taken: AtomicBool::new(false),
             in_tx: AtomicBool::new(false),
             settling: AtomicBool::new(false),
             told: Notify::new(),
-        }))
+        }
+    }
+}
+
+impl Lease {
+    pub(crate) fn new(deadline: Instant) -> Self {
+        Self {
+            of_claim: Arc::new([Held::until(deadline)]),
+            number: 0,
+        }
+    }
+
+    /// One for each row of a claim.
+    pub(crate) fn of_claim(rows: usize, deadline: Instant) -> impl Iterator<Item = Self> {
+        let all: Arc<[_]> = (0..rows).map(|_| Held::until(deadline)).collect();
+        (0..rows).map(move |number| Self {
+            of_claim: Arc::clone(&all),
+            number,
+        })
+    }
+
+    fn held(&self) -> &Held {
+        &self.of_claim[self.number]
     }
 
     pub(crate) fn deadline(&self) -> Instant {
@@ -52,34 +79,38 @@ impl Lease {
     }
 
     pub(crate) fn take(&self) {
-        self.0.taken.store(true, Ordering::Release);
-        self.0.told.notify_waiters();
+        self.held().taken.store(true, Ordering::Release);
+        self.held().told.notify_waiters();
     }
 
     pub(crate) fn settled_in_tx(&self) {
-        self.0.in_tx.store(true, Ordering::Release);
+        self.held().in_tx.store(true, Ordering::Release);
     }
 
     pub(crate) fn is_in_tx(&self) -> bool {
-        self.0.in_tx.load(Ordering::Acquire)
+        self.held().in_tx.load(Ordering::Acquire)
     }
 
     pub(crate) fn settles(&self) {
-        self.0.settling.store(true, Ordering::Release);
+        self.held().settling.store(true, Ordering::Release);
     }
 
     pub(crate) fn is_settling(&self) -> bool {
-        self.0.settling.load(Ordering::Acquire)
+        self.held().settling.load(Ordering::Acquire)
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.0.taken.load(Ordering::Acquire) || self.deadline() <= Instant::now()
+        self.is_over_at(Instant::now())
+    }
+
+    pub(crate) fn is_over_at(&self, now: Instant) -> bool {
+        self.held().taken.load(Ordering::Acquire) || self.deadline() <= now
     }
 
     /// Waits until the lease is over: past its deadline as the last renewal left it, or taken.
     pub(crate) async fn over(&self) {
         loop {
-            let told = self.0.told.notified();
+            let told = self.held().told.notified();
             if self.is_over() {
                 return;
             }
@@ -92,9 +123,15 @@ impl Lease {
 
     /// No code panics while holding this lock.
     fn locked(&self) -> MutexGuard<'_, Instant> {
-        self.0
+        self.held()
             .deadline
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Lease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Lease").field(self.held()).finish()
     }
 }

@@ -16,9 +16,9 @@ pub(crate) fn published(topic: &'static str) {
 }
 
 /// How late a handler starts, from when its message was due.
-pub(crate) fn started(topic: &'static str, late: Duration) {
+pub(crate) fn started(topic: &'static str, late: impl FnOnce() -> Duration) {
     #[cfg(feature = "metrics")]
-    metrics::histogram!("outbox_due_to_start_seconds", "topic" => topic).record(late);
+    metrics::histogram!("outbox_due_to_start_seconds", "topic" => topic).record(late());
 }
 
 pub(crate) fn delivered(topic: &'static str) {

@@ -9,6 +9,7 @@ use uuid::Uuid;
 #[derive(Debug)]
 pub(super) struct Backoff {
     failures: u32,
+    base: Duration,
     cap: Duration,
 }
 
@@ -24,11 +25,24 @@ impl Default for Backoff {
 impl Backoff {
     /// One with another longest pause.
     pub(super) fn up_to(cap: Duration) -> Self {
-        Self { failures: 0, cap }
+        Self {
+            failures: 0,
+            base: BASE,
+            cap,
+        }
+    }
+
+    /// One with another first pause.
+    pub(super) fn starting_at(base: Duration) -> Self {
+        Self {
+            base,
+            ..Self::default()
+        }
     }
 
     pub(super) fn next(&mut self) -> Duration {
-        let full = BASE
+        let full = self
+            .base
             .saturating_mul(1 << self.failures.min(10))
             .min(self.cap);
         self.failures = self.failures.saturating_add(1);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{DbTime, MessageVersion, row::Columns};
+use super::{Address, DbTime, MessageVersion, row::Columns};
 use crate::lifecycle::Retry;
 
 /// What a relay asks on the connection by which it claims.
@@ -63,6 +63,8 @@ pub(crate) struct Claim {
     pub(crate) watermark: Watermark,
     /// See [`Claims::probe`].
     pub(crate) cutoff: Option<DbTime>,
+    /// It may come back empty while several other relays claim from the route.
+    pub(crate) gives_way: bool,
 }
 
 /// Where the index scans of a route begin; `None` is the very beginning.
@@ -115,6 +117,13 @@ impl Probe {
             }
         }
         Ok(probe)
+    }
+
+    /// Whether this route has pending rows that are due. Not for lanes, whose probes leave the order of their routes.
+    pub(crate) fn is_due(&self, route: usize) -> bool {
+        self.due
+            .binary_search_by_key(&route, |(due, _)| *due)
+            .is_ok()
     }
 
     /// For how long the handlers of this route wait for what they need.
@@ -197,33 +206,43 @@ pub(crate) struct Claimed {
     pub(crate) due_at: DbTime,
     /// The time of the claim.
     pub(crate) claimed_at: DbTime,
+    /// Where the claim has left it, if the database tells.
+    pub(crate) address: Option<Address>,
 }
 
 impl Claimed {
     /// Reads claimed rows into claim order, since RETURNING has an order of its own: id, key, payload,
     /// headers, attempts, when the message was created and was due, and the time.
     pub(super) fn read(rows: &[impl Columns]) -> Result<Vec<Self>, sqlx::Error> {
-        let claimed = rows.iter().map(Self::of);
-        let mut claimed = claimed.collect::<Result<Vec<_>, sqlx::Error>>()?;
-        claimed.sort_by_key(|row| (row.due_at, row.id));
+        let mut claimed = Vec::with_capacity(rows.len());
+        for row in rows {
+            claimed.push(Self::of(row, row.time(7)?)?);
+        }
+        claimed.sort_by_key(Self::place);
         Ok(claimed)
     }
 
-    pub(super) fn of(row: &impl Columns) -> Result<Self, sqlx::Error> {
-        let texts = [row.whole_text(1)?, row.whole_text(2)?, row.whole_text(3)?];
-        let unreadable = texts.iter().any(Result::is_err);
-        let [key, payload, headers] = texts.map(Result::unwrap_or_default);
+    /// Where it stands in claim order.
+    pub(super) fn place(&self) -> (DbTime, Uuid) {
+        (self.due_at, self.id)
+    }
+
+    /// Reads all of those columns but the time.
+    pub(super) fn of(row: &impl Columns, claimed_at: DbTime) -> Result<Self, sqlx::Error> {
+        let (key, payload, headers) = (row.whole_text(1)?, row.whole_text(2)?, row.whole_text(3)?);
+        let unreadable = key.is_err() || payload.is_err() || headers.is_err();
         Ok(Self {
             id: row.id(0)?,
-            key,
-            payload: payload.unwrap_or_default(),
-            headers,
+            key: key.unwrap_or_default(),
+            payload: payload.ok().flatten().unwrap_or_default(),
+            headers: headers.unwrap_or_default(),
             attempts: row.count(4)?,
             unsettled_before: 0,
             created_at: row.time(5)?,
             unreadable,
             due_at: row.time(6)?,
-            claimed_at: row.time(7)?,
+            claimed_at,
+            address: None,
         })
     }
 }

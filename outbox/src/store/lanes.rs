@@ -12,7 +12,7 @@ use std::{
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{Address, Claimed, DbTime, Entry, row::Columns};
+use super::{Claimed, DbTime, Entry, row::Columns};
 use crate::lane::LaneKey;
 
 /// What a relay asks on the connection by which it claims from lanes.
@@ -102,10 +102,12 @@ impl FirstInLine {
 /// Which transactions a statement could see the rows of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Snapshot {
+    /// When it began.
+    pub(crate) at: DbTime,
     /// All before this one had ended.
     pub(crate) oldest: i64,
-    /// No other had a number yet.
-    pub(crate) next: i64,
+    /// Its own. Those after it got their numbers after it began, which is not true of those from a snapshot's `xmax` on.
+    pub(crate) own: i64,
 }
 
 /// A lane that a relay wants to keep.
@@ -216,6 +218,8 @@ pub(crate) struct Hand {
     pub(crate) rows: Vec<Uuid>,
     /// Which of them belong to the lane of each place; to one of the places, if a lane has several.
     pub(crate) of_places: Vec<Range<usize>>,
+    /// Those that stand at the watermarks of their lanes, or after them.
+    pub(crate) from_watermarks: Vec<Uuid>,
 }
 
 impl OrderedClaim {
@@ -270,34 +274,30 @@ pub(crate) struct OrderedRow {
     pub(crate) place: i64,
     /// By which its outcome is recorded.
     pub(crate) token: Uuid,
-    /// Where the claim has found it, if that did not write it.
-    pub(crate) address: Option<Address>,
     /// What the claim could see, if it has read its lanes from their watermarks on.
     pub(crate) snapshot: Option<Snapshot>,
     pub(crate) row: Claimed,
 }
 
 impl OrderedRow {
-    /// Reads rows as [`Claimed::read`] does, with the version and the last failed attempt after its columns. `hold` tells the token
-    /// and the address of each.
+    /// Reads rows as [`Claimed::read`] does, with the version and the last failed attempt after its columns. `token` tells that
+    /// of each.
     pub(super) fn read(
         rows: &[impl Columns],
-        hold: impl Fn(usize) -> Result<(Uuid, Option<Address>), sqlx::Error>,
+        token: impl Fn(usize) -> Result<Uuid, sqlx::Error>,
     ) -> Result<Vec<Self>, sqlx::Error> {
         let rows = rows.iter().enumerate().map(|(n, row)| {
-            let (token, address) = hold(n)?;
             Ok(Self {
                 version: row.version(8)?.number(),
                 failed: row.count(9)?,
                 place: 0,
-                token,
-                address,
+                token: token(n)?,
                 snapshot: None,
-                row: Claimed::of(row)?,
+                row: Claimed::of(row, row.time(7)?)?,
             })
         });
         let mut rows = rows.collect::<Result<Vec<_>, sqlx::Error>>()?;
-        rows.sort_by_key(|row| (row.row.due_at, row.row.id));
+        rows.sort_by_cached_key(|row| row.row.place());
         Ok(rows)
     }
 

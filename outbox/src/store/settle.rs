@@ -33,10 +33,7 @@ pub(crate) struct LeaseId {
 
 /// Where the table has a row until somebody writes it or moves it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Address {
-    pub(crate) block: u32,
-    pub(crate) row: u16,
-}
+pub(crate) struct Address(pub(super) [u8; 6]);
 
 /// What became of the leases of one renewal; those in no list are lost.
 #[derive(Debug, Default)]
@@ -53,10 +50,12 @@ pub(crate) struct Renewed {
 #[derive(Debug, Clone)]
 pub(crate) struct Settlement {
     pub(crate) lease: LeaseId,
-    /// Where its claim has found it, if that did not write it.
+    /// Where its relay has it among the rows in flight.
+    pub(crate) index: usize,
+    /// Where its claim has left it.
     #[cfg_attr(
         not(feature = "postgres"),
-        expect(dead_code, reason = "elsewhere each claim writes its rows")
+        expect(dead_code, reason = "elsewhere rows are found by their ids")
     )]
     pub(crate) address: Option<Address>,
     pub(crate) topic: &'static str,

@@ -43,6 +43,12 @@ impl Signals {
         format!("{LEADER}, {}", self.hash.cast_signed())
     }
 
+    /// The second half of the keys by which claims from a route take turns; see `sql/claim.sql`.
+    #[cfg(feature = "postgres")]
+    pub(crate) fn claiming(self, route: super::Route) -> i32 {
+        (self.hash ^ hash_32(route.topic)).cast_signed() ^ route.version.column()
+    }
+
     /// An expression that notifies once the transaction commits, if a relay waits.
     pub(crate) fn notify(self) -> String {
         let (channel, enabled) = (self.channel(), self.enabled());

@@ -31,6 +31,7 @@ on_every_database! {
     a_expired_lease_behind_many_live_ones_is_found,
     a_expired_lease_is_found_under_load,
     rows_leased_elsewhere_are_left_alone,
+    unlike_messages_of_one_claim_arrive_as_they_were_published,
     one_message_among_twenty_relays_runs_once,
     ],
     servers: [a_message_of_a_long_transaction_is_not_overlooked_under_load],
@@ -549,4 +550,39 @@ async fn settled(db: &Db, sql: &str) -> i64 {
         }
     }
     last
+}
+
+/// Small and large ones, with and without keys: statements have a shorter way for some of them.
+async fn unlike_messages_of_one_claim_arrive_as_they_were_published(db: Db) {
+    let large = "x".repeat(5_000);
+    for last in ["small", &large] {
+        let published = [("a", None), ("b \"\\\n ü", Some("\"\\\n ü")), (last, None)];
+        let tasks = published.map(|(name, key)| {
+            (
+                OtherTask {
+                    name: name.to_owned(),
+                    number: 0,
+                },
+                key,
+            )
+        });
+        let publications = tasks.iter().map(|(task, key)| match key {
+            Some(key) => task.publication().key(*key),
+            None => task.publication(),
+        });
+        let mut tx = db.begin().await;
+        let written = db.outbox().publish_all(publications, &mut tx);
+        written.await.expect("publishes");
+        tx.commit().await;
+        let recorder = Recorder::succeeding();
+        let relay = relay!(db, OTHER_TASKS, recorder);
+        within(LONG, relay.drain()).await.expect("drains");
+        let calls = recorder.calls();
+        let mut arrived: Vec<_> = calls
+            .iter()
+            .map(|call| (&*call.name, call.delivery.key()))
+            .collect();
+        arrived.sort_unstable();
+        assert_eq!(arrived, published);
+    }
 }

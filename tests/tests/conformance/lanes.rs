@@ -7,7 +7,7 @@ use std::{
 
 use outbox::HandlerError;
 use outbox_tests::{
-    Db,
+    Db, Server,
     accounts::{ACCOUNTS, ACCOUNTS_10, AccountChanged, Judge, change},
     each, eventually, on_every_database, relay,
     wait::{LONG, millis, secs},
@@ -21,6 +21,7 @@ on_every_database! {
     ],
     servers: [a_lane_in_which_a_lease_is_renewed_is_not_restored],
     postgres: [lanes_of_a_relay_that_stops_are_taken_at_once, what_is_committed_late_keeps_its_place],
+    direct: [the_youngest_transaction_keeps_its_place],
 }
 
 const HARDLY_EVER: Duration = secs(600);
@@ -138,6 +139,46 @@ async fn what_is_committed_late_keeps_its_place(db: Db) {
     eventually(LONG, async || judge.count(), |count| *count == 402).await;
     relay.shutdown().await.expect("stops");
     assert_eq!(judge.done()["late"], [1, 2]);
+}
+
+/// A snapshot does not list an open transaction that is younger than all which have ended. On a server of its own no other test ends one.
+async fn the_youngest_transaction_keeps_its_place(_: Db) {
+    let server = Server::started_with(&["autovacuum=off"]);
+    let db = Db::on(&server).await;
+    let judge = Judge::content();
+    let relay = relay!(db, ACCOUNTS, judge; poll_interval(HARDLY_EVER), listener(db.url())).spawn();
+    let first = |account: &str| AccountChanged {
+        account: account.to_owned(),
+        number: 1,
+    };
+    let handled = async || eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
+    // A lane is read from its beginning every few seconds, which would hide a fault in one round.
+    for round in 0..5 {
+        let late = format!("late {round}");
+        // Some share its lane.
+        let others: Vec<_> = (0..64).map(|n| format!("other {round} {n}")).collect();
+        let others: Vec<_> = others.iter().map(String::as_str).collect();
+        let (mut older, mut youngest) = (db.begin().await, db.begin().await);
+        older.execute("SELECT pg_current_xact_id()").await;
+        first(&late)
+            .publish(&mut youngest)
+            .await
+            .expect("is published");
+        let theirs = others.iter().copied().map(first);
+        db.outbox()
+            .publish_all(theirs, &mut older)
+            .await
+            .expect("are published");
+        older.commit().await;
+        handled().await;
+        change(&db, &others, 2..=2).await;
+        handled().await;
+        youngest.commit().await;
+        change(&db, &[&late], 2..=2).await;
+        handled().await;
+        assert_eq!(judge.done()[&late], [1, 2]);
+    }
+    relay.shutdown().await.expect("stops");
 }
 
 /// Or a relay that is late would still settle its last messages, and the first ones would be handled again after them.

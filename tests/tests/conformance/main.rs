@@ -1,6 +1,7 @@
 //! The conformance suite: what the outbox promises, held against every database.
 
 mod against_reference;
+mod backlogs;
 mod batch_effects;
 mod batches;
 mod bursts;

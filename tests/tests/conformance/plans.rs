@@ -135,7 +135,7 @@ impl Cost {
         let changed = plan["Plans"].as_array().and_then(|plans| plans.last());
         self.results += match (plan["Node Type"].as_str(), changed) {
             (Some("ModifyTable"), Some(rows)) => number(rows, "Actual Rows"),
-            _ => number(plan, "Actual Rows"),
+            _ => number(plan, "Actual Rows").max(deleted(plan)),
         };
         self.look(plan);
     }
@@ -152,6 +152,13 @@ impl Cost {
             self.look(node);
         }
     }
+}
+
+/// How many rows the parts of a statement have deleted, which need not return them.
+fn deleted(plan: &Value) -> f64 {
+    let parts = plan["Plans"].as_array().into_iter().flatten();
+    let deletes = parts.filter(|part| part["Operation"] == "Delete");
+    deletes.map(|part| number(part, "Actual Rows")).sum()
 }
 
 fn number(node: &Value, name: &str) -> f64 {

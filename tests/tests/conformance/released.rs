@@ -8,8 +8,12 @@ use std::{
 
 use outbox::{Delivery, Fate, HandlerError, MessageState, Relay, State};
 use outbox_tests::{
-    Db, each, eventually, on_every_database,
-    wait::{LONG, secs, within},
+    Db, Recorder,
+    accounts::{ACCOUNTS, ACCOUNTS_10, Judge, change},
+    each, eventually, on_every_database,
+    recorder::{TASKS as TASK_ROUTER, Task},
+    relay,
+    wait::{LONG, millis, secs, within},
     worker::{Settings, Workers},
 };
 
@@ -17,7 +21,9 @@ use crate::{plain_sql::run, support::all_delivered};
 
 on_every_database! {
     all: [released_programs_work_beside_those_of_today],
-    unpooled: [released_tables_open_whole]
+    unpooled: [released_tables_open_whole],
+    // A pooler has one role for all.
+    direct: [the_released_rights_are_enough_after_the_upgrade]
 }
 
 #[outbox::message(topic = "orders.placed")]
@@ -172,6 +178,45 @@ async fn released_tables_open_whole(db: Db) {
         panic!("one is due in 2046: {left:?}");
     };
     assert_eq!(later.state, "pending");
+    db.remove().await;
+}
+
+/// The GRANTs of the released manual for publishers and relays, given before the tables have their new columns.
+async fn the_released_rights_are_enough_after_the_upgrade(db: Db) {
+    let db = released(&db).await;
+    let [app, relay] =
+        ["app", "relay"].map(|role| format!("{role}_{}", uuid::Uuid::new_v4().simple()));
+    db.execute(&format!(
+        "DELETE FROM outbox; CREATE ROLE {app} LOGIN; CREATE ROLE {relay} LOGIN;
+        GRANT SELECT, INSERT ON public.outbox TO {app};
+        GRANT SELECT, UPDATE, DELETE ON public.outbox TO {relay};
+        GRANT SELECT ON public.outbox_history, public.outbox_paused TO {relay};
+        GRANT SELECT, INSERT, UPDATE, DELETE ON public.outbox_relays TO {relay};
+        GRANT SELECT, INSERT, UPDATE ON public.outbox_duties TO {relay};
+        GRANT SELECT, DELETE ON public.outbox_discarded TO {relay}"
+    ))
+    .await;
+    each!(db, pool => outbox::migrate(pool).await).expect("migrates");
+    let (as_app, as_relay) = (db.as_role(&app), db.as_role(&relay));
+    as_app.publish(&Task::named("one")).await;
+    as_app.publish_all(&Task::numbered(1_000)).await;
+    change(&as_app, &ACCOUNTS_10, 1..=3).await;
+    let judge = Judge::new(millis(0), |_, number, attempt| match (number, attempt) {
+        (2, 1) => Err(HandlerError::retry("once more")),
+        _ => Ok(()),
+    });
+    let tasks = relay!(as_relay, TASK_ROUTER, Recorder::succeeding()).spawn();
+    let accounts = relay!(as_relay, ACCOUNTS, judge).spawn();
+    all_delivered(&db).await;
+    assert_eq!(tasks.shutdown().await.expect("stops").delivered, 1_001);
+    accounts.shutdown().await.expect("stops");
+    for account in ACCOUNTS_10 {
+        assert_eq!(judge.done()[account], [1, 2, 3]);
+    }
+    db.execute(&format!(
+        "DROP OWNED BY {app}, {relay}; DROP ROLE {app}, {relay}"
+    ))
+    .await;
     db.remove().await;
 }
 

@@ -55,6 +55,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             return Ok(Step::Again);
         }
         self.forget_refused(&probe);
+        self.backlogs.probed(&probe);
         if self.run.mode == Mode::Serve {
             let due = probe.due.len();
             probe.linger(|route| self.run.setup.served[route].linger);
@@ -96,6 +97,10 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             .claim(&claim))?;
         let full = rows.len() >= claim.limit as usize;
         self.watermarks.claimed(route, &rows, full);
+        if self.run.mode == Mode::Serve {
+            // A drain ends with a claim that brings nothing.
+            self.backlogs.claimed(route, &claim, rows.len());
+        }
         let probe_is_fresh = self.probed_at.elapsed() < self.run.setup.config.poll_interval
             && !self.full_scan_in().is_zero();
         if full && self.run.claims_unasked() && probe_is_fresh {
@@ -140,6 +145,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             lease: self.run.setup.config.lease,
             watermark: self.watermarks.of(route),
             cutoff: self.cutoff,
+            gives_way: self.backlogs.gives_way(route, self.run.setup.config.lease),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The claiming task: which routes have rows to claim, and whose turn it is.
 
+mod backlogs;
 mod capacity;
 mod cooldown;
 mod fetch;
@@ -17,6 +18,7 @@ use std::{
 };
 
 use self::{
+    backlogs::Backlogs,
     cooldown::Cooldown,
     isolation::Isolation,
     one_by_one::Refused,
@@ -82,6 +84,7 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(
         isolation: Isolation::new(config.lease),
         backoff: Backoff::default(),
         cooldown: Cooldown::default(),
+        backlogs: Backlogs::default(),
         unprobed: false,
         paused: PausedRoutes::default(),
         held_back: Vec::new(),
@@ -110,6 +113,7 @@ struct Claimer<'a, S: 'static> {
     isolation: Isolation,
     backoff: Backoff,
     cooldown: Cooldown,
+    backlogs: Backlogs,
     /// The round began without a probe: if it brings nothing, a probe has to tell when the next row
     /// is due.
     unprobed: bool,
@@ -257,7 +261,12 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
                 }
                 self.backoff.reset();
                 self.max_rows = (self.max_rows * 2).min(CLAIM_BATCH);
-                self.round.served(found, claimed);
+                match found {
+                    Found::Due(route) if self.backlogs.gave_way(route, claimed) => {
+                        self.round.give_way(found)
+                    }
+                    _ => self.round.served(found, claimed),
+                }
                 Ok(self.turn_ends())
             }
             Err(error) => self.claim_refused(found, error).await,

@@ -226,7 +226,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             return;
         }
         let is_there = |found: Found| match found {
-            Found::Due(route) => probe.due.iter().any(|(due, _)| *due == route),
+            Found::Due(route) => probe.is_due(route),
             Found::Expired(route) => probe.expired().any(|expired| expired == route),
         };
         let found: Vec<_> = self.refused.of.keys().copied().collect();

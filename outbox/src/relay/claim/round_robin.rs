@@ -10,6 +10,9 @@ use crate::{
     store::Probe,
 };
 
+/// About as long as a large claim takes.
+const GIVE_WAY: Duration = Duration::from_millis(20);
+
 /// A route, by its position, with rows to claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Found {
@@ -37,7 +40,7 @@ pub(super) struct Round {
     shuffles: bool,
     /// Rows that this round has brought.
     claimed: usize,
-    /// Routes whose claims the database refuses, each with the time of its next try. The others must
+    /// Routes whose claims the database refuses or that gave way, each with the time of its next try. The others must
     /// not suffer for them.
     backed_off: HashMap<usize, (Instant, Backoff)>,
 }
@@ -54,6 +57,10 @@ impl Round {
     /// others' turn. The rest goes in rotation.
     pub(super) fn begin(&mut self, probe: &Probe, others_first: bool) {
         let now = Instant::now();
+        // Without rows no claim would end the back-off, and an idle relay would look again and again.
+        self.backed_off.retain(|route, _| {
+            probe.is_due(*route) || probe.expired().any(|expired| expired == *route)
+        });
         let is_eligible = |route: &usize| {
             self.backed_off
                 .get(route)
@@ -148,10 +155,19 @@ impl Round {
 
     /// The database refused a claim from this route: it is skipped for a while.
     pub(super) fn back_off(&mut self, found: Found) {
+        self.skip(found, Backoff::default());
+    }
+
+    /// Other relays claim from this route: it is skipped for a moment, and for longer each time.
+    pub(super) fn give_way(&mut self, found: Found) {
+        self.skip(found, Backoff::starting_at(GIVE_WAY));
+    }
+
+    fn skip(&mut self, found: Found, first: Backoff) {
         let (until, backoff) = self
             .backed_off
             .entry(found.route())
-            .or_insert_with(|| (Instant::now(), Backoff::default()));
+            .or_insert_with(|| (Instant::now(), first));
         *until = Instant::now() + backoff.next();
     }
 

@@ -6,7 +6,10 @@
 //! transaction was open for long, that another relay gave back, or that it leased for less time than this one
 //! does) is found by the next look at the whole.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::HashSet,
+    time::{Duration, Instant},
+};
 
 use crate::store::{Claimed, DbTime, Probe, Watermark};
 
@@ -79,11 +82,11 @@ impl Watermarks {
         }
         let behind_now = Some(behind(probe.now));
         let all_ended = Some(behind(probe.now.plus(self.lease)));
-        let is_due = |route: &usize| probe.due.iter().any(|(due, _)| due == route);
+        let due: HashSet<_> = probe.due.iter().map(|(route, _)| *route).collect();
         for (route, mark) in self.of.iter_mut().enumerate() {
             mark.due = behind_now;
             // Where a row is due, it was asked for ended leases alone, too.
-            let asked = if cutoff || is_due(&route) {
+            let asked = if cutoff || due.contains(&route) {
                 behind_now
             } else {
                 all_ended

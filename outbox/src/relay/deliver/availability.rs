@@ -80,9 +80,8 @@ impl Drop for Admitted {
 }
 
 impl Availability {
-    /// Whether the handler may be called now.
-    pub(crate) fn admit(self: &Arc<Self>) -> Option<Admitted> {
-        let at = Instant::now();
+    /// Whether the handler may be called at this time, which is now.
+    pub(crate) fn admit(self: &Arc<Self>, at: Instant) -> Option<Admitted> {
         if !self.is_unavailable() {
             return Some(Admitted { at, trial_of: None });
         }
@@ -238,7 +237,7 @@ mod tests {
     use super::*;
 
     fn admitted(availability: &Arc<Availability>) -> Admitted {
-        availability.admit().expect("admitted")
+        availability.admit(Instant::now()).expect("admitted")
     }
 
     /// Lets the wait that is under way end.
@@ -253,10 +252,13 @@ mod tests {
         let availability = Arc::new(Availability::default());
         let first = admitted(&availability);
         assert_eq!(availability.missing(&first, Duration::ZERO), FIRST_WAIT);
-        assert!(availability.admit().is_none() && availability.waits().is_some());
+        assert!(availability.admit(Instant::now()).is_none() && availability.waits().is_some());
         waited(&availability);
         let trial = admitted(&availability);
-        assert!(availability.admit().is_none(), "one is on trial");
+        assert!(
+            availability.admit(Instant::now()).is_none(),
+            "one is on trial"
+        );
         assert!(availability.answered(&trial), "it is back");
         let others = [admitted(&availability), admitted(&availability)];
         assert!(!availability.answered(&others[0]), "that is known");
@@ -268,7 +270,7 @@ mod tests {
         availability.missing(&admitted(&availability), Duration::ZERO);
         waited(&availability);
         drop(admitted(&availability));
-        assert!(availability.admit().is_some());
+        assert!(availability.admit(Instant::now()).is_some());
     }
 
     #[test]

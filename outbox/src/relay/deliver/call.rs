@@ -1,6 +1,11 @@
 //! Calls a sink, or a handler that takes many, with messages of one topic: one call, and an outcome for each of them.
 
-use std::{any::Any, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{
+    any::Any,
+    panic::AssertUnwindSafe,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::sync::mpsc;
@@ -83,7 +88,7 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
     let Some(first) = rows.all.iter().position(Option::is_some) else {
         return;
     };
-    let Some(admitted) = served.availability.admit() else {
+    let Some(admitted) = served.availability.admit(Instant::now()) else {
         return rows.settle_all(Leased::release);
     };
     if admitted.is_trial() {

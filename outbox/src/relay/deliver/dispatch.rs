@@ -20,7 +20,7 @@ use crate::{
 
 /// A row that is to be handed to its handler.
 pub(crate) struct Handling<S: 'static> {
-    row: Leased<S>,
+    row: Box<Leased<S>>,
     start: Start<S>,
     claimed_at: Instant,
 }
@@ -42,10 +42,11 @@ pub(crate) fn spawn<S: Send + Sync + 'static>(
     token: Uuid,
     claimed_at: Instant,
 ) {
-    let rows = rows.into_iter().map(|row| {
-        let lease = Lease::new(claimed_at + run.setup.config.lease);
-        Leased::new(run, route, row, lease, token, filling, None)
-    });
+    let leases = Lease::of_claim(rows.len(), claimed_at + run.setup.config.lease);
+    let rows = rows
+        .into_iter()
+        .zip(leases)
+        .map(|(row, lease)| Leased::new(run, route, row, lease, token, filling, None));
     match run.setup.served[route].work {
         Work::One(start) => {
             let rows = rows.map(|row| Handling {

@@ -31,10 +31,10 @@ impl<S: 'static> Gathered<S> {
 pub(super) async fn joined<S: Send + Sync + 'static>(
     run: &Arc<Run<S>>,
     topic: usize,
-    leased: Leased<S>,
+    leased: Box<Leased<S>>,
     callee: Callee<S>,
     claimed_at: Instant,
-) -> Option<(Leased<S>, Verdict)> {
+) -> Option<(Box<Leased<S>>, Verdict)> {
     let (judged, verdict) = oneshot::channel();
     let is_first = {
         let mut gathered = run.hands[topic].gathered.all();

@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, future::BoxFuture};
+use tokio::task::coop::consume_budget;
 use tracing::{Instrument as _, Span, field::Empty};
 
 use super::{
@@ -35,7 +36,7 @@ pub(super) enum End {
 
 /// Delivers a row to its handler.
 pub(super) async fn handle<S: Send + Sync + 'static>(
-    mut leased: Leased<S>,
+    mut leased: Box<Leased<S>>,
     start: Start<S>,
     claimed_at: Instant,
 ) {
@@ -46,7 +47,7 @@ pub(super) async fn handle<S: Send + Sync + 'static>(
     }
 }
 
-/// Waits until the handler may start, then runs it.
+/// Waits until the handler may start, then runs it. What only a wait needs is boxed: this future is moved for each message.
 pub(super) async fn attempt<S: Send + Sync + 'static>(
     leased: &mut Leased<S>,
     start: Start<S>,
@@ -54,22 +55,33 @@ pub(super) async fn attempt<S: Send + Sync + 'static>(
 ) -> End {
     let run = Arc::clone(&leased.run);
     let served = &run.setup.served[leased.route];
-    let lease = leased.lease.clone();
     // What is too late uses up nothing of the handler's rate. It may become so while it waits.
     if let Some(verdict) = leased.expired() {
         return End::Verdict(verdict);
     }
-    let slots = tokio::select! {
-        biased;
-        slots = served.limiter.start(&run.slots, 1) => Some(slots),
-        () = run.stop.cancelled() => None,
-        () = lease.over() => return End::LeaseLost,
-    };
+    // A key with many messages must not keep its thread.
+    consume_budget().await;
+    let mut slots = served.limiter.start_now(&run.slots);
+    if slots.is_none() {
+        let waited = Box::pin(async {
+            tokio::select! {
+                biased;
+                slots = served.limiter.start(&run.slots, 1) => Ok(Some(slots)),
+                () = run.stop.cancelled() => Ok(None),
+                () = leased.lease.over() => Err(End::LeaseLost),
+            }
+        });
+        slots = match waited.await {
+            Ok(slots) => slots,
+            Err(end) => return end,
+        };
+    }
     let Some(_slots) = slots.filter(|_| !run.stop.is_cancelled()) else {
         return End::Verdict(leased.release());
     };
     leased.starts();
-    if lease.is_over() {
+    let now = Instant::now();
+    if leased.lease.is_over_at(now) {
         return End::LeaseLost;
     }
     if let Some(verdict) = leased.expired() {
@@ -79,7 +91,7 @@ pub(super) async fn attempt<S: Send + Sync + 'static>(
         Ok(headers) => headers,
         Err(text) => return End::Verdict(Verdict::Dead { text }),
     };
-    let Some(admitted) = served.availability.admit() else {
+    let Some(admitted) = served.availability.admit(now) else {
         return End::Verdict(leased.release());
     };
     if let Err(verdict) = leased.open_payload(served, &admitted) {
@@ -94,8 +106,14 @@ pub(super) async fn attempt<S: Send + Sync + 'static>(
         error = Empty, otel.status_code = Empty
     );
     trace_context::adopt(&span, &headers);
+    // One that nobody records would still ask the crate `log` each time it is entered and left.
+    let entered = if span.is_disabled() {
+        Span::none()
+    } else {
+        span.clone()
+    };
     let delivery = leased.begins(claimed_at, headers, true);
-    let cancelled = delivery.clone();
+    let (cancelled, lease) = (delivery.clone(), &leased.lease);
 
     // Decoding runs the user's code, too: `Deserialize`, the rules, `FromRef`.
     let started = std::panic::catch_unwind(AssertUnwindSafe(|| {
@@ -103,37 +121,35 @@ pub(super) async fn attempt<S: Send + Sync + 'static>(
             version: served.version,
             payload: &leased.row.payload,
         };
-        span.in_scope(|| start(raw, delivery, &run.setup.state))
+        entered.in_scope(|| start(raw, delivery, &run.setup.state))
     }));
     let ended = match started {
         Err(panic) => Ended::Panicked(panic),
         Ok(Err(undecodable)) => {
             let text = run.setup.error_texts.of(&undecodable.to_string());
-            return judged(&span, &lease, Verdict::Dead { text });
+            return judged(&span, lease, Verdict::Dead { text });
         }
         Ok(Ok(handler)) => {
             let _handling = meter::Handling::begin(served.told_as);
-            called(&run, handler, &lease, served.timeout, &cancelled)
-                .instrument(span.clone())
+            called(&run, handler, lease, served.timeout, &cancelled)
+                .instrument(entered)
                 .await
         }
     };
     let failed = match ended {
         Ended::Finished(outcome) => {
             let verdict = run.judge(served, leased, &admitted, outcome, random);
-            run.tell_others(served).await;
-            return judged(&span, &lease, verdict);
+            if served.availability.is_unavailable() {
+                Box::pin(run.tell_others(served)).await;
+            }
+            return judged(&span, lease, verdict);
         }
         Ended::Panicked(panic) => run.panicked(served.told_as, panic),
         Ended::TimedOut(after) => Failed::timed_out(after),
         Ended::LeaseLost => return End::LeaseLost,
         Ended::Killed => return End::Abandoned,
     };
-    judged(
-        &span,
-        &lease,
-        run.failed(served, attempt, &failed, random()),
-    )
+    judged(&span, lease, run.failed(served, attempt, &failed, random()))
 }
 
 /// Ends a delivery with this verdict, whose error its span gets.
@@ -169,13 +185,22 @@ async fn called<S>(
             Ok(outcome) => Ended::Finished(outcome),
             Err(panic) => Ended::Panicked(panic),
         },
-        () = lease.over() => Ended::LeaseLost,
-        after = out_of_time(timeout) => Ended::TimedOut(after),
-        () = run.kill.cancelled() => Ended::Killed,
+        // Made only if the handler has to wait.
+        ended = async { Box::pin(interrupted(run, lease, timeout)).await } => ended,
     };
     if !matches!(ended, Ended::Finished(_)) {
         delivery.cancellation().cancel();
     }
     dropped(handler);
     ended
+}
+
+/// Waits until a handler may not run any longer.
+async fn interrupted<S>(run: &Run<S>, lease: &Lease, timeout: Option<Duration>) -> Ended {
+    tokio::select! {
+        biased;
+        () = lease.over() => Ended::LeaseLost,
+        after = out_of_time(timeout) => Ended::TimedOut(after),
+        () = run.kill.cancelled() => Ended::Killed,
+    }
 }

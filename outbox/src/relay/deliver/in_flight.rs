@@ -1,7 +1,6 @@
 //! The rows that this relay has claimed and not yet settled, with their leases.
 
 use std::{
-    collections::HashMap,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -9,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use foldhash::fast::RandomState;
+use slab::Slab;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
@@ -27,13 +26,37 @@ pub(crate) struct InFlight {
     size: usize,
     /// How much of it is filled, in parts of a row.
     filled: AtomicU64,
-    leases: Mutex<HashMap<LeaseId, Held, RandomState>>,
+    leases: Mutex<Leases>,
     /// Told whenever a row leaves.
     left: Notify,
 }
 
+/// Finds a row in flight. Once that has left, its index is another one's.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ticket {
+    pub(crate) lease: LeaseId,
+    pub(crate) index: usize,
+}
+
+/// The rows of a claim stand side by side, where a hash table would miss the processor's cache for each.
+#[derive(Debug, Default)]
+struct Leases(Slab<Held>);
+
+impl Leases {
+    fn get(&mut self, ticket: Ticket) -> Option<&mut Held> {
+        let held = self.0.get_mut(ticket.index);
+        held.filter(|held| held.id == ticket.lease)
+    }
+
+    fn remove(&mut self, ticket: Ticket) -> Option<Held> {
+        self.get(ticket)?;
+        self.0.try_remove(ticket.index)
+    }
+}
+
 #[derive(Debug)]
 struct Held {
+    id: LeaseId,
     lease: Lease,
     /// The deadline that stands in the table, or an earlier one.
     written: Instant,
@@ -64,39 +87,35 @@ impl InFlight {
         lease: Lease,
         filling: usize,
         place: (Place, Option<InHand>),
-    ) {
+    ) -> Ticket {
         let parts = self.parts(filling);
         self.filled.fetch_add(parts, Ordering::Relaxed);
-        locked(&self.leases).insert(
+        let index = locked(&self.leases).0.insert(Held {
             id,
-            Held {
-                written: lease.deadline(),
-                attempt,
-                lease,
-                parts,
-                place,
-            },
-        );
+            written: lease.deadline(),
+            attempt,
+            lease,
+            parts,
+            place,
+        });
+        Ticket { lease: id, index }
     }
 
     /// Takes a row out; returns its attempt, or `None` if it was out already.
-    pub(crate) fn remove(&self, id: LeaseId) -> Option<u32> {
+    pub(crate) fn remove(&self, id: Ticket) -> Option<u32> {
         self.remove_all([id])[0]
     }
 
     /// Takes rows out; returns the attempt of each, or `None` if it was out already.
-    pub(crate) fn remove_all(&self, ids: impl IntoIterator<Item = LeaseId>) -> Vec<Option<u32>> {
-        let removed: Vec<_> = {
-            let mut leases = locked(&self.leases);
-            ids.into_iter().map(|id| leases.remove(&id)).collect()
-        };
-        let attempts = removed
-            .iter()
-            .map(|held| held.as_ref().map(|held| held.attempt));
+    pub(crate) fn remove_all(&self, ids: impl IntoIterator<Item = Ticket>) -> Vec<Option<u32>> {
+        let (mut leases, mut parts) = (locked(&self.leases), 0);
+        let attempts = ids.into_iter().map(|id| {
+            let held = leases.remove(id)?;
+            parts += held.parts;
+            Some(held.attempt)
+        });
         let attempts = attempts.collect();
-        let parts = removed.iter().flatten().map(|held| held.parts).sum();
-        // Free their places before notifying waiters.
-        drop(removed);
+        drop(leases);
         if parts > 0 {
             self.filled.fetch_sub(parts, Ordering::Relaxed);
             self.left.notify_waiters();
@@ -106,25 +125,30 @@ impl InFlight {
 
     /// Goes through the rows of an ordered topic.
     pub(super) fn each_of(&self, topic: &Arc<Counts>, mut tell: impl FnMut(Uuid, &InHand)) {
-        for (id, held) in &*locked(&self.leases) {
+        for (_, held) in &locked(&self.leases).0 {
             if let Some(in_hand) = &held.place.1
                 && in_hand.is_of(topic)
             {
-                tell(id.message, in_hand);
+                tell(held.id.message, in_hand);
             }
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        locked(&self.leases).is_empty()
+        self.len() == 0
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        locked(&self.leases).0.len()
     }
 
     /// Waits until no outcome is on its way any more.
     pub(crate) async fn settled(&self) {
         let settling = || {
             locked(&self.leases)
-                .values()
-                .any(|held| held.lease.is_settling())
+                .0
+                .iter()
+                .any(|(_, held)| held.lease.is_settling())
         };
         while settling() {
             self.left(settling).await;
@@ -162,29 +186,33 @@ impl InFlight {
     }
 
     /// The leases whose deadline comes before `until`.
-    pub(crate) fn ending_before(&self, until: Instant) -> Vec<LeaseId> {
+    pub(crate) fn ending_before(&self, until: Instant) -> Vec<Ticket> {
         let leases = locked(&self.leases);
         leases
+            .0
             .iter()
             .filter(|(_, held)| held.lease.deadline() < until)
-            .map(|(id, _)| *id)
+            .map(|(index, held)| Ticket {
+                lease: held.id,
+                index,
+            })
             .collect()
     }
 
     /// Whether the leases of these rows are still good at `now`.
-    pub(crate) fn hold(&self, ids: impl Iterator<Item = LeaseId>, now: Instant) -> Vec<bool> {
-        let leases = locked(&self.leases);
+    pub(crate) fn hold(&self, ids: impl Iterator<Item = Ticket>, now: Instant) -> Vec<bool> {
+        let mut leases = locked(&self.leases);
         let is_held = |id| {
             leases
-                .get(&id)
+                .get(id)
                 .is_some_and(|held| held.lease.deadline() > now)
         };
         ids.map(is_held).collect()
     }
 
     /// Moves a deadline on.
-    pub(crate) fn extend(&self, id: LeaseId, deadline: Instant) {
-        if let Some(held) = locked(&self.leases).get_mut(&id) {
+    pub(crate) fn extend(&self, id: Ticket, deadline: Instant) {
+        if let Some(held) = locked(&self.leases).get(id) {
             held.written = deadline;
             held.lease.extend(deadline);
         }
@@ -194,8 +222,8 @@ impl InFlight {
     /// no other relay can reclaim the row. It ends all the same, one lease after its deadline at the first attempt, two at
     /// the second, four at the third and so on. So a handler that hangs ends, and one whose own transaction holds the
     /// database has the time for it at last.
-    pub(crate) fn keep(&self, id: LeaseId, life: Duration) {
-        if let Some(held) = locked(&self.leases).get(&id) {
+    pub(crate) fn keep(&self, id: Ticket, life: Duration) {
+        if let Some(held) = locked(&self.leases).get(id) {
             let longer = life.saturating_mul(1 << held.attempt.saturating_sub(1).min(16));
             let end = held.written.checked_add(longer).unwrap_or(held.written);
             held.lease.extend(end.min(Instant::now() + life / 2));
@@ -205,9 +233,9 @@ impl InFlight {
     /// A renewal found the row locked. While its own settle is under way, or a transaction in which its handler has settled
     /// it, that is what holds the lock, which keeps others off better than a lease: it counts as renewed. The token still
     /// decides.
-    pub(crate) fn extend_settling(&self, id: LeaseId, deadline: Instant) {
+    pub(crate) fn extend_settling(&self, id: Ticket, deadline: Instant) {
         let settling = locked(&self.leases)
-            .get(&id)
+            .get(id)
             .is_some_and(|held| held.lease.is_settling() || held.lease.is_in_tx());
         if settling {
             self.extend(id, deadline);
@@ -216,11 +244,11 @@ impl InFlight {
 
     /// A renewal did not find the row under this token any more. While its own settle is under way, that is what took it. A
     /// handler that has settled it in its own transaction may have committed, and may go on until `deadline`.
-    pub(crate) fn taken(&self, id: LeaseId, deadline: Instant) {
+    pub(crate) fn taken(&self, id: Ticket, deadline: Instant) {
         if self.is_in_tx(id) {
             return self.extend(id, deadline);
         }
-        if let Some(held) = locked(&self.leases).get(&id)
+        if let Some(held) = locked(&self.leases).get(id)
             && !held.lease.is_settling()
         {
             held.lease.take();
@@ -228,9 +256,9 @@ impl InFlight {
     }
 
     /// Whether its handler has settled the row in a transaction of its own.
-    pub(crate) fn is_in_tx(&self, id: LeaseId) -> bool {
-        let leases = locked(&self.leases);
-        leases.get(&id).is_some_and(|held| held.lease.is_in_tx())
+    pub(crate) fn is_in_tx(&self, id: Ticket) -> bool {
+        let mut leases = locked(&self.leases);
+        leases.get(id).is_some_and(|held| held.lease.is_in_tx())
     }
 }
 

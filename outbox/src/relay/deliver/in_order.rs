@@ -39,7 +39,7 @@ pub(crate) struct Hand<S: 'static> {
 
 /// A claimed row of an ordered topic.
 pub(crate) struct InOrder<S: 'static> {
-    pub(crate) leased: Leased<S>,
+    pub(crate) leased: Box<Leased<S>>,
     pub(crate) claimed_at: Instant,
 }
 
@@ -161,7 +161,16 @@ impl<S: 'static> Hand<S> {
     /// The rows in flight of these lanes.
     pub(crate) fn rows_of(&self, in_flight: &InFlight, places: &[Place]) -> store::Hand {
         let mut of_lanes = [const { Vec::new() }; LANES];
-        in_flight.each_of(&self.counts, |id, row| of_lanes[row.key.lane()].push(id));
+        let (mut watermarks, mut from_watermarks) = ([None; LANES], Vec::new());
+        for place in places {
+            watermarks[place.number] = Some(place.watermark.unwrap_or_default());
+        }
+        in_flight.each_of(&self.counts, |id, row| {
+            of_lanes[row.key.lane()].push(id);
+            if watermarks[row.key.lane()].is_some_and(|watermark| row.due_at >= watermark) {
+                from_watermarks.push(id);
+            }
+        });
         let mut rows = Vec::new();
         let of_places = places.iter().map(|place| {
             let first = rows.len();
@@ -169,7 +178,11 @@ impl<S: 'static> Hand<S> {
             first..rows.len()
         });
         let of_places = of_places.collect();
-        store::Hand { rows, of_places }
+        store::Hand {
+            rows,
+            of_places,
+            from_watermarks,
+        }
     }
 
     /// When the last row in flight of each lane was due.
@@ -308,7 +321,7 @@ pub(crate) fn add<S: Send + Sync + 'static>(
     from_line: bool,
 ) {
     let (ordered, hand) = (&run.setup.ordered[topic], &run.hands[topic]);
-    let (mut new, mut behind) = (Vec::new(), Vec::new());
+    let (mut new, mut behind) = (Vec::with_capacity(rows.len()), Vec::new());
     let mut keys = hand.keys();
     if keys.ending.is_some() {
         drop(keys);

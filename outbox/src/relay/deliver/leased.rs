@@ -22,12 +22,12 @@ use crate::{
         deliver::{
             availability::Admitted,
             expiry::{self, Expiring},
+            in_flight::Ticket,
             in_order::{Ending, Hand, InHand},
-            limits::Waiting,
         },
     },
     seal,
-    store::{Address, Claimed, LeaseId, Settlement, Told, Verdict},
+    store::{Claimed, LeaseId, Settlement, Told, Verdict},
 };
 
 /// A row that this relay has claimed. It is settled once; dropped before that, its lease counts as lost, so that
@@ -41,21 +41,19 @@ pub(crate) struct Leased<S: 'static> {
     pub(crate) crashes: u32,
     /// Its place among those of an ordered topic that were due at the same time, where the id does not tell.
     pub(crate) place: i64,
-    /// Where its claim has found it, if that did not write it.
-    pub(crate) address: Option<Address>,
-    id: LeaseId,
+    ticket: Ticket,
     /// Of an ordered topic.
     key: Option<LaneKey>,
-    expiring: Option<Expiring>,
+    expiring: Option<Box<Expiring>>,
     /// It was not tried any more.
     has_expired: bool,
     /// Until its handler may start.
-    waiting: Option<Waiting>,
+    is_waiting: bool,
     is_open: bool,
 }
 
 impl<S: 'static> Leased<S> {
-    /// Counts the row as in flight; `filling` such rows fill the relay.
+    /// Counts the row as in flight; `filling` such rows fill the relay. In a box, since it is passed on a dozen times.
     pub(crate) fn new(
         run: &Arc<Run<S>>,
         route: usize,
@@ -64,48 +62,50 @@ impl<S: 'static> Leased<S> {
         token: Uuid,
         filling: usize,
         in_hand: Option<InHand>,
-    ) -> Self {
+    ) -> Box<Self> {
         let limiter = &run.setup.served[route].limiter;
         let id = LeaseId {
             message: row.id,
             token,
         };
         let key = in_hand.as_ref().map(|row| row.key);
-        run.in_flight.add(
+        let ticket = run.in_flight.add(
             id,
             row.attempts,
             lease.clone(),
             filling,
             (limiter.hold(filling), in_hand),
         );
-        Self {
+        limiter.waits();
+        Box::new(Self {
             run: Arc::clone(run),
             route,
-            expiring: Expiring::of(&row),
+            expiring: Expiring::of(&row).map(Box::new),
             has_expired: false,
             row,
             lease,
             crashes: 0,
             place: 0,
-            address: None,
-            id,
+            ticket,
             key,
-            waiting: Some(limiter.wait()),
+            is_waiting: true,
             is_open: true,
-        }
+        })
     }
 
     /// Its handler may start.
     pub(crate) fn starts(&mut self) {
-        self.waiting = None;
+        if std::mem::take(&mut self.is_waiting) {
+            self.run.setup.served[self.route].limiter.has_waited();
+        }
     }
 
     /// Has its outcome recorded.
-    pub(crate) fn settle(self, verdict: Verdict) {
+    pub(crate) fn settle(mut self: Box<Self>, verdict: Verdict) {
         self.settle_and(verdict, None);
     }
 
-    fn settle_and(mut self, verdict: Verdict, told: Option<Told>) {
+    fn settle_and(&mut self, verdict: Verdict, told: Option<Told>) {
         self.is_open = false;
         self.lease.settles();
         // The settling task outlives all deliveries; without it nothing can be recorded.
@@ -114,8 +114,9 @@ impl<S: 'static> Leased<S> {
             false => &self.run.in_order,
         };
         let _ = outcomes.send(Settlement {
-            lease: self.id,
-            address: self.address,
+            lease: self.ticket.lease,
+            index: self.ticket.index,
+            address: self.row.address,
             topic: self.run.setup.served[self.route].told_as,
             key: self.key,
             verdict,
@@ -129,7 +130,7 @@ impl<S: 'static> Leased<S> {
     /// Has the outcome recorded of a handler that has settled the message in a transaction of its own; returns whether that
     /// one was there first. Nothing if the lease was lost.
     pub(crate) fn settle_unless_committed(
-        self,
+        mut self: Box<Self>,
         verdict: Verdict,
     ) -> impl Future<Output = Option<bool>> {
         let (told, committed) = oneshot::channel();
@@ -140,7 +141,7 @@ impl<S: 'static> Leased<S> {
     /// Leaves the row to its lease: the relay has to stop.
     pub(crate) fn abandon(mut self) {
         self.is_open = false;
-        self.run.in_flight.remove(self.id);
+        self.run.in_flight.remove(self.ticket);
     }
 
     /// What gives the row back as if it had not been claimed.
@@ -153,7 +154,7 @@ impl<S: 'static> Leased<S> {
 
     /// What becomes of the message if it is too late for an attempt.
     pub(crate) fn expired(&mut self) -> Option<Verdict> {
-        let verdict = self.expiring.as_ref().and_then(Expiring::verdict);
+        let verdict = self.expiring.as_deref().and_then(Expiring::verdict);
         self.has_expired = verdict.is_some();
         verdict
     }
@@ -177,12 +178,12 @@ impl<S: 'static> Leased<S> {
                 "the row can't be read: its key, payload or headers are not UTF-8".to_owned(),
             );
         }
-        let headers = row.headers.as_deref().map(serde_json::from_str);
+        let Some(headers) = &row.headers else {
+            return Ok(BTreeMap::new());
+        };
         // serde's text would quote a value.
-        let headers = headers
-            .transpose()
+        let mut headers = serde_json::from_str(headers)
             .map_err(|_| "headers are not a JSON object of strings")?;
-        let mut headers = headers.unwrap_or_default();
         expiry::take(&mut headers, row)?;
         headers.remove(REPLACES);
         Ok(headers)
@@ -220,7 +221,7 @@ impl<S: 'static> Leased<S> {
     ) -> Delivery {
         let (setup, row) = (&self.run.setup, &mut self.row);
         let served = &setup.served[self.route];
-        let late = row.claimed_at.since(row.due_at) + claimed_at.elapsed();
+        let late = || row.claimed_at.since(row.due_at) + claimed_at.elapsed();
         meter::started(served.told_as, late);
         Delivery::new(DeliveryParts {
             id: row.id,
@@ -239,7 +240,7 @@ impl<S: 'static> Leased<S> {
             origin: setup.origin(),
             settles: is_handler.then(|| Settles {
                 outbox: setup.outbox.clone(),
-                token: self.id.token,
+                token: self.ticket.lease.token,
                 keep: setup.config.keeps_delivered(),
             }),
         })
@@ -248,9 +249,11 @@ impl<S: 'static> Leased<S> {
 
 impl<S: 'static> Drop for Leased<S> {
     fn drop(&mut self) {
+        // It waits no longer.
+        self.starts();
         if self.is_open {
             let topic = self.run.setup.served[self.route].told_as;
-            self.run.lost(self.id, topic);
+            self.run.lost(self.ticket, topic);
         }
     }
 }
@@ -269,15 +272,15 @@ impl<S> Run<S> {
     }
 
     /// Drops a row whose lease is over; counts and logs it once.
-    pub(crate) fn lost(&self, lease: LeaseId, topic: &'static str) {
-        if self.in_flight.remove(lease).is_some() {
+    pub(crate) fn lost(&self, ticket: Ticket, topic: &'static str) {
+        if self.in_flight.remove(ticket).is_some() {
             self.hands_of(topic).for_each(|hand| hand.end(Ending::Lost));
             add(&self.counters.lease_lost, 1);
             meter::lease_lost(topic);
             if !self.losses.allow("lost leases") {
                 return;
             }
-            tracing::warn!(id = %lease.message, topic, "lease lost: the outcome of this delivery is not recorded, another relay may run it again");
+            tracing::warn!(id = %ticket.lease.message, topic, "lease lost: the outcome of this delivery is not recorded, another relay may run it again");
         }
     }
 }

@@ -185,19 +185,27 @@ impl Limiter {
         Place(Arc::clone(self))
     }
 
-    /// Counts a row as waiting until this is dropped.
-    pub(crate) fn wait(self: &Arc<Self>) -> Waiting {
+    /// Counts a row as waiting.
+    pub(crate) fn waits(&self) {
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        Waiting(Arc::clone(self))
+    }
+
+    /// A row that was counted so has started, or is gone.
+    pub(crate) fn has_waited(&self) {
+        self.waiting.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Lets a handler without limits of its own start, if a slot is free that nobody waits for.
+    pub(crate) fn start_now<'a>(&self, slots: &'a Semaphore) -> Option<Permits<'a>> {
+        if self.most.is_some() || self.tokens.is_some() {
+            return None;
+        }
+        slots.try_acquire().ok().map(|slot| (None, Some(slot)))
     }
 
     /// Waits until a handler or a sink may start with so many messages: for its turn among its like, and one of the
     /// relay's slots. None of those is taken while it waits for something else.
-    pub(crate) async fn start<'a>(
-        &'a self,
-        slots: &'a Semaphore,
-        messages: u32,
-    ) -> (Option<SemaphorePermit<'a>>, Option<SemaphorePermit<'a>>) {
+    pub(crate) async fn start<'a>(&'a self, slots: &'a Semaphore, messages: u32) -> Permits<'a> {
         // Neither semaphore is ever closed.
         let turn = match self.most {
             Some(_) => self.slots.acquire().await.ok(),
@@ -217,6 +225,9 @@ impl Limiter {
     }
 }
 
+/// A turn among the calls of one handler, and one of the relay's slots.
+pub(crate) type Permits<'a> = (Option<SemaphorePermit<'a>>, Option<SemaphorePermit<'a>>);
+
 /// A row's place among those in flight.
 #[derive(Debug)]
 pub(crate) struct Place(Arc<Limiter>);
@@ -225,15 +236,6 @@ impl Drop for Place {
     fn drop(&mut self) {
         self.0.held.fetch_sub(1, Ordering::Relaxed);
         self.0.done.fetch_add(1, Ordering::Relaxed);
-    }
-}
-
-/// A row that has not started.
-pub(crate) struct Waiting(Arc<Limiter>);
-
-impl Drop for Waiting {
-    fn drop(&mut self) {
-        self.0.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

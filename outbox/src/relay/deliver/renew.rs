@@ -15,7 +15,7 @@ use crate::{
         health::Operation,
         upkeep::heartbeat::Heartbeat,
     },
-    store::{Fault, LeaseId},
+    store::Fault,
 };
 
 /// Leases renewed by one statement.
@@ -56,13 +56,14 @@ async fn renew<S>(run: &Run<S>, connection: &mut Connection, life: Duration) -> 
     if leases.is_empty() {
         run.renews_late.store(false, Ordering::Relaxed);
     }
-    let mut batches: Vec<&[LeaseId]> = leases.chunks(RENEW_BATCH).collect();
+    let mut batches: Vec<_> = leases.chunks(RENEW_BATCH).collect();
     let mut result = Ok(());
     while let Some(batch) = batches.pop() {
+        let ids: Vec<_> = batch.iter().map(|row| row.lease).collect();
         // Taken before the renewal is sent: never later than the deadline in the row.
         let deadline = Instant::now() + life;
         let renewed = match with_session!(*connection, "renewing leases", |session| session
-            .renew(batch, life))
+            .renew(&ids, life))
         {
             Ok(renewed) => renewed,
             Err(error)
@@ -84,15 +85,15 @@ async fn renew<S>(run: &Run<S>, connection: &mut Connection, life: Duration) -> 
         };
         run.renews_late
             .store(!renewed.kept.is_empty(), Ordering::Relaxed);
-        for lease in batch {
+        for (row, lease) in batch.iter().zip(&ids) {
             if renewed.kept.contains(lease) {
-                run.in_flight.keep(*lease, life);
+                run.in_flight.keep(*row, life);
             } else if renewed.moved.contains(lease) {
-                run.in_flight.extend(*lease, deadline);
+                run.in_flight.extend(*row, deadline);
             } else if renewed.locked.contains(lease) {
-                run.in_flight.extend_settling(*lease, deadline);
+                run.in_flight.extend_settling(*row, deadline);
             } else {
-                run.in_flight.taken(*lease, deadline);
+                run.in_flight.taken(*row, deadline);
             }
         }
     }

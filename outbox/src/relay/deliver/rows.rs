@@ -13,7 +13,7 @@ const LOOK: Duration = Duration::from_millis(500);
 
 /// A row on its way into a call with others.
 pub(super) struct Joining<S: 'static> {
-    pub(super) leased: Leased<S>,
+    pub(super) leased: Box<Leased<S>>,
     pub(super) claimed_at: Instant,
     /// Gets the verdict in place of the table: the task that keeps the order of the message's key.
     pub(super) judged: Option<Judged<S>>,
@@ -21,10 +21,14 @@ pub(super) struct Joining<S: 'static> {
     pub(super) delivery: Option<Delivery>,
 }
 
-pub(super) type Judged<S> = oneshot::Sender<(Leased<S>, Verdict)>;
+pub(super) type Judged<S> = oneshot::Sender<(Box<Leased<S>>, Verdict)>;
 
 impl<S: 'static> Joining<S> {
-    pub(super) fn new(leased: Leased<S>, claimed_at: Instant, judged: Option<Judged<S>>) -> Self {
+    pub(super) fn new(
+        leased: Box<Leased<S>>,
+        claimed_at: Instant,
+        judged: Option<Judged<S>>,
+    ) -> Self {
         Self {
             leased,
             claimed_at,

@@ -6,10 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::sync::mpsc;
+use foldhash::fast::RandomState;
+use futures_util::FutureExt as _;
+use tokio::{sync::mpsc, task::coop::unconstrained};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::in_flight::Ticket;
 use crate::{
     Error,
     lane::LaneKey,
@@ -24,8 +27,11 @@ use crate::{
     store::{Fault, Limits, Settlement, Verdict},
 };
 
-/// Measured: larger batches are not faster.
-const SETTLE_BATCH: usize = 500;
+/// As many as a claim brings. Measured: larger batches are not faster.
+const SETTLE_BATCH: usize = 1_000;
+
+/// While so many more rows are in flight, their outcomes are worth a wait.
+const WORTH_A_WAIT: usize = SETTLE_BATCH / 4;
 
 /// Settles that follow each other begin so far apart, since each costs the database a transaction; unless a
 /// batch is full, or the claims wait for room.
@@ -144,15 +150,18 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
     async fn rest(&mut self) {
         self.gather();
         if self.queue.len() < SETTLE_BATCH && self.run.in_flight.half_free() {
+            if self.run.in_flight.len() >= self.queue.len() + WORTH_A_WAIT {
+                self.next_at = Instant::now() + SETTLE_INTERVAL;
+            }
             tokio::time::sleep_until(self.next_at.into()).await;
         }
         self.next_at = Instant::now() + SETTLE_INTERVAL;
     }
 
     fn gather(&mut self) {
-        while let Ok(settlement) = self.outcomes.try_recv() {
-            self.queue.push_back(settlement);
-        }
+        let mut queue = Vec::from(std::mem::take(&mut self.queue));
+        unconstrained(self.outcomes.recv_many(&mut queue, usize::MAX)).now_or_never();
+        self.queue = queue.into();
     }
 
     fn due(&mut self, now: Instant) -> Vec<Settlement> {
@@ -169,37 +178,43 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
 
     /// Takes a batch off the queue, in which no row stands twice.
     fn batch(&mut self) -> Vec<Settlement> {
-        let (mut batch, mut ids) = (Vec::new(), HashSet::new());
-        while batch.len() < SETTLE_BATCH
-            && let Some(next) = self.queue.front()
-            && ids.insert(next.lease.message)
-        {
-            batch.extend(self.queue.pop_front());
+        let most = self.queue.len().min(SETTLE_BATCH);
+        let ids = self.queue.iter().take(most).map(|next| next.lease.message);
+        // Most often they rise.
+        let rows = match ids.clone().is_sorted_by(|one, next| one < next) {
+            true => most,
+            false => {
+                let mut seen = HashSet::with_capacity_and_hasher(most, RandomState::default());
+                ids.take_while(|id| seen.insert(*id)).count()
+            }
+        };
+        match rows == self.queue.len() {
+            true => std::mem::replace(&mut self.queue, VecDeque::with_capacity(rows)).into(),
+            false => self.queue.drain(..rows).collect(),
         }
-        batch
     }
 
     /// A settle that could not reach the database in time is over, like its lease. So are those of the next messages of
     /// its key, if there is an order: without them it would be handled again after them.
-    fn still_held(&mut self, batch: Vec<Settlement>, now: Instant) -> Vec<Settlement> {
+    fn still_held(&mut self, mut batch: Vec<Settlement>, now: Instant) -> Vec<Settlement> {
         let run = self.run;
         self.lost.retain(|(topic, _)| run.begins_anew(topic));
-        let mut held = Vec::with_capacity(batch.len());
-        let leases = batch.iter().map(|settlement| settlement.lease);
-        let are_held = run.in_flight.hold(leases, now);
-        for (settlement, is_held) in batch.into_iter().zip(are_held) {
+        let tickets = batch.iter().map(Settlement::ticket);
+        let mut are_held = run.in_flight.hold(tickets, now).into_iter();
+        batch.retain(|settlement| {
             let follows = settlement.place().is_some_and(|at| self.lost.contains(&at));
-            match !follows && is_held {
-                true => held.push(settlement),
-                false => self.lose(&settlement),
+            let is_held = are_held.next() == Some(true) && !follows;
+            if !is_held {
+                self.lose(settlement);
             }
-        }
-        held
+            is_held
+        });
+        batch
     }
 
     fn lose(&mut self, settlement: &Settlement) {
         self.lost.extend(settlement.place());
-        self.run.lost(settlement.lease, settlement.topic);
+        self.run.lost(settlement.ticket(), settlement.topic);
     }
 
     /// Settles a batch; one that is refused is halved until the row that is to blame stands alone.
@@ -340,7 +355,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
                 .push((Instant::now() + RETRY_INTERVAL, settlement));
         } else {
             // Held any longer, it would take up room for ever.
-            self.run.lost(settlement.lease, settlement.topic);
+            self.run.lost(settlement.ticket(), settlement.topic);
         }
     }
 
@@ -352,7 +367,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
             some.as_ref().is_none_or(|some| some.contains(message))
         };
         let (settled, missing) = batch.iter().partition::<Vec<_>, _>(was_settled);
-        let leases = settled.iter().map(|settlement| settlement.lease);
+        let leases = settled.iter().map(|settlement| settlement.ticket());
         let attempts = self.run.in_flight.remove_all(leases);
         for (settlement, attempt) in settled.into_iter().zip(attempts) {
             if let Some(told) = &settlement.told {
@@ -426,14 +441,14 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
             told,
             ..
         } = settlement;
-        if *is_resent || !self.run.in_flight.is_in_tx(*lease) {
-            return self.run.lost(*lease, topic);
+        if *is_resent || !self.run.in_flight.is_in_tx(settlement.ticket()) {
+            return self.run.lost(settlement.ticket(), topic);
         }
         // The transaction of its own handler has taken the row along.
         if let Some(told) = told {
             told.tell(true);
         }
-        if self.run.in_flight.remove(*lease).is_some() {
+        if self.run.in_flight.remove(settlement.ticket()).is_some() {
             self.run.delivered(lease.message, topic);
             add(&self.run.counters.delivered, 1);
         }
@@ -441,6 +456,13 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
 }
 
 impl Settlement {
+    fn ticket(&self) -> Ticket {
+        Ticket {
+            lease: self.lease,
+            index: self.index,
+        }
+    }
+
     /// Its topic and key, if there is an order.
     fn place(&self) -> Option<(&'static str, LaneKey)> {
         self.key.map(|key| (self.topic, key))

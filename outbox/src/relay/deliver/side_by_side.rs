@@ -44,6 +44,21 @@ struct Left<J> {
     /// How many jobs were begun since the last look.
     begun: usize,
     is_watched: bool,
+    /// The last turn was over before its time. A second task would spend more on sharing such jobs than on doing them.
+    are_tiny: bool,
+}
+
+impl<J> Left<J> {
+    /// How many tasks are missing, which count as at work from now on.
+    fn more_tasks(&mut self) -> usize {
+        let tasks = match self.are_tiny {
+            true => 1,
+            false => Handle::current().metrics().num_workers(),
+        };
+        let more = tasks.saturating_sub(self.at_work).min(self.jobs.len());
+        self.at_work += more;
+        more
+    }
 }
 
 impl<J: Job> SideBySide<J> {
@@ -55,26 +70,26 @@ impl<J: Job> SideBySide<J> {
                 at_work: 0,
                 begun: 0,
                 is_watched: false,
+                are_tiny: false,
             }),
         })
     }
 
     pub(crate) fn add(self: &Arc<Self>, jobs: Vec<J>) {
         let runtime = Handle::current();
-        let threads = runtime.metrics().num_workers();
         let may_block = runtime.runtime_flavor() != RuntimeFlavor::CurrentThread;
         let mut left = locked(&self.left);
         left.jobs.extend(jobs);
-        let more = threads.saturating_sub(left.at_work).min(left.jobs.len());
-        left.at_work += more;
+        let more = left.more_tasks();
         let needs_watch = may_block && !left.is_watched && left.jobs.len() > more;
         left.is_watched |= needs_watch;
         drop(left);
-        self.spawn(more);
         if needs_watch {
             // Not among the relay's tasks: a relay that ends does not wait for it.
             tokio::spawn(watch(Arc::downgrade(self)));
         }
+        // Last, so that one of them runs on this thread, whose cache has the jobs.
+        self.spawn(more);
     }
 
     fn spawn(self: &Arc<Self>, tasks: usize) {
@@ -95,11 +110,23 @@ impl<J: Job> SideBySide<J> {
                 return job.await;
             }
             done += 1;
-            if done == MOST || turn.elapsed() >= TURN {
+            // The clock is not asked after each: beside a tiny job, that counts.
+            let is_over = (done <= 4 || done % 4 == 0) && turn.elapsed() >= TURN;
+            if done == MOST || is_over {
+                self.turn_ended(!is_over);
                 tokio::task::yield_now().await;
                 (turn, done) = (Instant::now(), 0);
             }
         }
+    }
+
+    fn turn_ended(self: &Arc<Self>, in_time: bool) {
+        let mut left = locked(&self.left);
+        // One turn may have lost its processor.
+        let was_tiny = std::mem::replace(&mut left.are_tiny, in_time);
+        let more = if was_tiny { 0 } else { left.more_tasks() };
+        drop(left);
+        self.spawn(more);
     }
 
     /// The next job; without one, the task is done.
@@ -116,6 +143,7 @@ impl<J: Job> SideBySide<J> {
     /// Another task takes the place of one that has to wait.
     fn leave(self: &Arc<Self>) {
         let mut left = locked(&self.left);
+        left.are_tiny = false;
         if left.jobs.is_empty() {
             left.at_work -= 1;
             return;

@@ -357,7 +357,7 @@ async fn due(
                 waits.push(row.id(0)?);
             }
         }
-        rows.extend(OrderedRow::read(&due, |_| Ok((claim.token, None)))?);
+        rows.extend(OrderedRow::read(&due, |_| Ok(claim.token))?);
     }
     rows.sort_by_key(|found| (found.row.due_at, found.row.id));
     rows.truncate(place.limit as usize);

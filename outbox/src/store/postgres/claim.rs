@@ -13,6 +13,7 @@ use super::{
     },
     Query,
     session::Connected,
+    signals::Signals,
 };
 use crate::lifecycle::Retry;
 
@@ -52,6 +53,7 @@ impl Claims for Connected {
     }
 
     async fn claim(&mut self, claim: &Claim) -> Result<Vec<Claimed>, sqlx::Error> {
+        let locks = || Signals::of(&self.outbox.settings().table).claiming(claim.route);
         let query = super::query(&self.outbox, &self.outbox.postgres().claim.claim)
             .bind(claim.route.topic)
             .bind(claim.route.version.column())
@@ -59,8 +61,24 @@ impl Claims for Connected {
             .bind(claim.token)
             .bind(micros(claim.lease))
             .bind(claim.cutoff.map(DbTime::micros))
-            .bind(claim.watermark.due.map(DbTime::micros));
-        Claimed::read(&self.run(query).await?)
+            .bind(claim.watermark.due.map(DbTime::micros))
+            .bind(claim.gives_way.then(locks));
+        let mut rows = Vec::<Claimed>::with_capacity(claim.limit as usize);
+        self.run_for_each(query, |row| {
+            let claimed_at = rows
+                .first()
+                .map_or_else(|| row.time(7), |first| Ok(first.claimed_at))?;
+            rows.push(Claimed {
+                address: Some(row.try_get_unchecked(8)?),
+                ..Claimed::of(row, claimed_at)?
+            });
+            Ok(())
+        })
+        .await?;
+        if !rows.is_sorted_by_key(Claimed::place) {
+            rows.sort_by_cached_key(Claimed::place);
+        }
+        Ok(rows)
     }
 
     async fn reclaim(

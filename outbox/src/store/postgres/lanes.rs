@@ -3,19 +3,19 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use sqlx::postgres::PgRow;
+use sqlx::{Row as _, postgres::PgRow};
 use uuid::Uuid;
 
 use super::{
     super::{
-        COUNTED, DbTime, Entry, FirstInLine, Hand, KeptLane, Lanes, Line, OrderedClaim, OrderedRow,
-        Place, Prepared, Restored, Restorer, Snapshot, micros, row::Columns as _, sql::statements,
+        COUNTED, Claimed, DbTime, Entry, FirstInLine, Hand, KeptLane, Lanes, Line, OrderedClaim,
+        OrderedRow, Place, Prepared, Restored, Restorer, Snapshot, micros, row::Columns as _,
+        sql::statements,
     },
     Query,
     journal::note,
     session::Connected,
     signals,
-    values::address,
 };
 use crate::lane::{LaneKey, lane};
 
@@ -53,7 +53,9 @@ pub(super) fn next(outbox: &Prepared, sql: &Arc<str>, claim: &OrderedClaim) -> Q
     let watermarks = claim.places.iter().map(|place| place.watermark);
     let watermarks = watermarks.map(|at| at.unwrap_or_default().micros());
     let number = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
-    let Hand { rows, of_places } = &claim.hand;
+    let Hand {
+        rows, of_places, ..
+    } = &claim.hand;
     // Arrays begin at 1, and a slice has its last one.
     let (firsts, lasts): (Vec<_>, Vec<_>) = of_places
         .iter()
@@ -70,7 +72,7 @@ pub(super) fn next(outbox: &Prepared, sql: &Arc<str>, claim: &OrderedClaim) -> Q
         .bind(*claim.versions.start())
         .bind(*claim.versions.end())
         .bind(i64::from(claim.limit))
-        .bind(rows.clone())
+        .bind(rows)
         .bind(firsts)
         .bind(lasts)
         .bind(micros(claim.lease))
@@ -146,25 +148,12 @@ impl Lanes for Connected {
         &mut self,
         claim: &OrderedClaim,
     ) -> Result<Vec<OrderedRow>, sqlx::Error> {
-        let statements = &self.outbox.postgres().lanes;
-        let sql = match claim.is_simple() {
-            true => &statements.read,
-            false => &statements.claim,
-        };
-        let found = self.run(next(&self.outbox, sql, claim)).await?;
-        let mut rows = OrderedRow::read(&found, |row| {
-            let address = claim.is_simple().then(|| address(&found[row], 13));
-            Ok((found[row].id(10)?, address.transpose()?))
-        })?;
-        if let Some(first) = found.first().filter(|_| claim.is_simple()) {
-            let number =
-                |column| Ok::<_, sqlx::Error>(first.maybe_big(column)?.unwrap_or_default());
-            let (oldest, next) = (number(11)?, number(12)?);
-            for row in &mut rows {
-                row.snapshot = Some(Snapshot { oldest, next });
-            }
+        if claim.is_simple() {
+            return self.read_in_order(claim).await;
         }
-        Ok(rows)
+        let query = next(&self.outbox, &self.outbox.postgres().lanes.claim, claim);
+        let found = self.run(query).await?;
+        OrderedRow::read(&found, |row| found[row].id(10))
     }
 
     async fn spread(&mut self, topic: &'static str, limit: u32) -> Result<u64, sqlx::Error> {
@@ -221,6 +210,42 @@ impl Lanes for Connected {
 }
 
 impl Connected {
+    /// A claim that writes none of its rows.
+    async fn read_in_order(
+        &mut self,
+        claim: &OrderedClaim,
+    ) -> Result<Vec<OrderedRow>, sqlx::Error> {
+        let query = next(&self.outbox, &self.outbox.postgres().lanes.read, claim)
+            .bind(&claim.hand.from_watermarks);
+        let (mut rows, mut snapshot) = (Vec::with_capacity(claim.limit as usize), None);
+        self.run_for_each(query, |row| {
+            if row.maybe_id(0)?.is_none() {
+                let (at, oldest, own) = (row.time(6)?, row.try_get(8)?, row.try_get(9)?);
+                snapshot = Some(Snapshot { at, oldest, own });
+                return Ok(());
+            }
+            rows.push(OrderedRow {
+                version: claim.versions.start().unsigned_abs(),
+                failed: u32::try_from(row.rows(8)?).unwrap_or(u32::MAX),
+                place: 0,
+                token: Uuid::nil(),
+                snapshot: None,
+                row: Claimed {
+                    address: Some(row.try_get_unchecked(7)?),
+                    ..Claimed::of(row, DbTime::default())?
+                },
+            });
+            Ok(())
+        })
+        .await?;
+        for row in &mut rows {
+            row.row.claimed_at = snapshot.ok_or(sqlx::Error::RowNotFound)?.at;
+            row.snapshot = snapshot;
+        }
+        rows.sort_by_cached_key(|row| row.row.place());
+        Ok(rows)
+    }
+
     /// An operator's change, with its entry in the journal; how many rows it were.
     async fn change(&mut self, query: Query, entry: &Entry) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();

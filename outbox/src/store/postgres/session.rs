@@ -6,8 +6,10 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use futures_util::StreamExt as _;
 use sqlx::{
-    AssertSqlSafe, ConnectOptions as _, Connection as _, PgConnection, Transaction,
+    AssertSqlSafe, ConnectOptions as _, Connection as _, Either, Executor as _, PgConnection,
+    Transaction,
     postgres::{PgConnectOptions, PgRow},
 };
 use uuid::Uuid;
@@ -120,6 +122,27 @@ impl Connected {
         }
         self.server.check()?;
         statement.fetch_all(&mut self.connection).await
+    }
+
+    /// The same for many rows: each is read as it arrives, and its memory serves the next ones. They count only if this succeeds.
+    pub(super) async fn run_for_each(
+        &mut self,
+        statement: Query,
+        mut read: impl FnMut(&PgRow) -> Result<(), sqlx::Error>,
+    ) -> Result<(), sqlx::Error> {
+        if self.outbox.settings().transaction_pooling {
+            return self.run(statement).await?.iter().try_for_each(read);
+        }
+        self.server.check()?;
+        let mut answers = self.connection.fetch_many(statement);
+        let mut result = Ok(());
+        // To the end in any case: a server whose answer is not read keeps the rows locked.
+        while let Some(answer) = answers.next().await {
+            if let Either::Right(row) = answer? {
+                result = result.and_then(|()| read(&row));
+            }
+        }
+        result
     }
 
     /// Runs a statement that returns one row.

@@ -1,6 +1,6 @@
 //! Renewal and settle.
 
-use std::{fmt::Write as _, time::Duration};
+use std::{collections::HashSet, time::Duration};
 
 use async_trait::async_trait;
 use sqlx::Row as _;
@@ -16,7 +16,7 @@ use super::{
     session::Connected,
 };
 
-statements!("sql/settle.sql": renew, renew_lanes, delete, delete_read, keep, retry, dead, postpone, release, put_back,
+statements!("sql/settle.sql": renew, renew_lanes, delete, keep, retry, dead, postpone, release, put_back,
     held_up, dead_in_line, behind);
 
 #[async_trait]
@@ -65,9 +65,18 @@ impl Settles for Connected {
         for settlement in batch {
             sorted.add(settlement);
         }
-        let statements = sorted.statements(&self.outbox);
-        let rows = self.run_all(statements).await?;
-        rows.iter().map(|row| row.id(0)).collect()
+        let mut settled = sorted.delivered.0.clone();
+        let rows = self.run_all(sorted.statements(&self.outbox)).await?;
+        if !rows.is_empty() {
+            // `delete` names the rows that it has missed, the others those that they have settled.
+            let mut named = rows
+                .iter()
+                .map(|row| row.id(0))
+                .collect::<Result<HashSet<_>, _>>()?;
+            settled.retain(|id| !named.remove(id));
+            settled.extend(named);
+        }
+        Ok(settled)
     }
 }
 
@@ -75,8 +84,8 @@ impl Settles for Connected {
 #[derive(Default)]
 struct Sorted<'a> {
     delivered: (Vec<Uuid>, Vec<Uuid>),
-    /// With their addresses, as the text of an array.
-    only_read: (Vec<Uuid>, String),
+    /// Of those of them that have one.
+    addresses: Vec<Address>,
     kept: (Vec<Uuid>, Vec<Uuid>),
     retry: (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>, Vec<i64>),
     dead: (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>),
@@ -95,14 +104,10 @@ impl<'a> Sorted<'a> {
     fn add(&mut self, settlement: &'a Settlement) {
         let LeaseId { message, token } = settlement.lease;
         match &settlement.verdict {
-            Verdict::Delivered if let Some(Address { block, row }) = settlement.address => {
-                let (ids, addresses) = &mut self.only_read;
-                let separator = if ids.is_empty() { '{' } else { ',' };
-                ids.push(message);
-                // A string takes all that is written to it.
-                let _ = write!(addresses, "{separator}\"({block},{row})\"");
+            Verdict::Delivered => {
+                self.delivered.extend([(message, token)]);
+                self.addresses.extend(settlement.address);
             }
-            Verdict::Delivered => self.delivered.extend([(message, token)]),
             Verdict::Kept => self.kept.extend([(message, token)]),
             Verdict::Retry { delay, text } => {
                 let row = (message, token, text.as_str(), micros(*delay));
@@ -136,19 +141,16 @@ impl<'a> Sorted<'a> {
     fn statements(self, outbox: &Prepared) -> Vec<Query> {
         let sql = &outbox.postgres().settle;
         let mut statements = Vec::new();
-        for (sql, (ids, tokens)) in [(&sql.delete, self.delivered), (&sql.keep, self.kept)] {
-            if let Some(first) = tokens.first() {
-                let shared = tokens.iter().all(|token| token == first);
-                let shared = shared.then_some(*first);
-                let settle = super::query(outbox, sql);
-                statements.push(settle.bind(ids).bind(tokens).bind(shared));
-            }
-        }
-        let (ids, mut addresses) = self.only_read;
+        let (ids, tokens) = self.delivered;
         if !ids.is_empty() {
-            addresses.push('}');
-            let settle = super::query(outbox, &sql.delete_read);
-            statements.push(settle.bind(ids).bind(addresses));
+            let delete = super::query(outbox, &sql.delete);
+            statements.push(delete.bind(ids).bind(tokens).bind(self.addresses));
+        }
+        let (ids, tokens) = self.kept;
+        if let Some(first) = tokens.first() {
+            let shared = tokens.iter().all(|token| token == first).then_some(*first);
+            let keep = super::query(outbox, &sql.keep);
+            statements.push(keep.bind(ids).bind(tokens).bind(shared));
         }
         let (ids, tokens, texts, delays) = self.retry;
         if !ids.is_empty() {

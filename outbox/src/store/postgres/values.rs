@@ -1,7 +1,12 @@
 //! Columns as the wire carries them: what a claim reads of each row costs neither the server a conversion nor
 //! the relay a crate for dates.
 
-use sqlx::{Row as _, ValueRef as _, error::BoxDynError, postgres::PgRow};
+use sqlx::{
+    Decode, Encode, Postgres, Row as _, Type, ValueRef as _,
+    encode::IsNull,
+    error::BoxDynError,
+    postgres::{PgArgumentBuffer, PgHasArrayType, PgRow, PgTypeInfo, PgValueRef, types::Oid},
+};
 use uuid::Uuid;
 
 use super::super::{Address, DbTime, row::Columns};
@@ -10,15 +15,17 @@ use super::super::{Address, DbTime, row::Columns};
 const MICROS_TO_2000: i64 = 946_684_800_000_000;
 
 impl Columns for PgRow {
+    #[inline]
     fn id(&self, column: usize) -> Result<Uuid, sqlx::Error> {
-        self.try_get(column)
+        self.try_get_unchecked(column)
     }
 
     fn maybe_id(&self, column: usize) -> Result<Option<Uuid>, sqlx::Error> {
-        self.try_get(column)
+        self.try_get_unchecked(column)
     }
 
     /// Of type `json` as well, which travels as it was written.
+    #[inline]
     fn maybe_text(&self, column: usize) -> Result<Option<String>, sqlx::Error> {
         let value = self.try_get_raw(column)?;
         if value.is_null() {
@@ -28,8 +35,9 @@ impl Columns for PgRow {
         text.map_err(|error| undecodable(column, error))
     }
 
+    #[inline]
     fn int(&self, column: usize) -> Result<i32, sqlx::Error> {
-        self.try_get(column)
+        self.try_get_unchecked(column)
     }
 
     fn maybe_big(&self, column: usize) -> Result<Option<i64>, sqlx::Error> {
@@ -37,6 +45,7 @@ impl Columns for PgRow {
     }
 
     /// Of type `timestamptz`.
+    #[inline]
     fn maybe_time(&self, column: usize) -> Result<Option<DbTime>, sqlx::Error> {
         let value = self.try_get_raw(column)?;
         if value.is_null() {
@@ -51,14 +60,57 @@ impl Columns for PgRow {
     }
 }
 
-/// What `tidsend` has made of a `ctid`.
-pub(super) fn address(row: &PgRow, column: usize) -> Result<Address, sqlx::Error> {
-    let bytes: &[u8] = row.try_get(column)?;
-    let address = <[u8; 6]>::try_from(bytes).map(|[a, b, c, d, row @ ..]| Address {
-        block: u32::from_be_bytes([a, b, c, d]),
-        row: u16::from_be_bytes(row),
-    });
-    address.map_err(|error| undecodable(column, error.into()))
+/// The numbers of types and of their arrays, which are the same in every Postgres.
+const JSON: Oid = Oid(114);
+const JSONS: Oid = Oid(199);
+const TID: Oid = Oid(27);
+const TIDS: Oid = Oid(1010);
+
+/// A text that is sent as `json`, so that the server has nothing to convert.
+pub(super) struct Json<'a>(pub(super) &'a str);
+
+impl Type<Postgres> for Json<'_> {
+    fn type_info() -> PgTypeInfo {
+        PgTypeInfo::with_oid(JSON)
+    }
+}
+
+impl PgHasArrayType for Json<'_> {
+    fn array_type_info() -> PgTypeInfo {
+        PgTypeInfo::with_oid(JSONS)
+    }
+}
+
+impl Encode<'_, Postgres> for Json<'_> {
+    fn encode_by_ref(&self, buffer: &mut PgArgumentBuffer) -> Result<IsNull, BoxDynError> {
+        buffer.extend_from_slice(self.0.as_bytes());
+        Ok(IsNull::No)
+    }
+}
+
+impl Type<Postgres> for Address {
+    fn type_info() -> PgTypeInfo {
+        PgTypeInfo::with_oid(TID)
+    }
+}
+
+impl PgHasArrayType for Address {
+    fn array_type_info() -> PgTypeInfo {
+        PgTypeInfo::with_oid(TIDS)
+    }
+}
+
+impl Encode<'_, Postgres> for Address {
+    fn encode_by_ref(&self, buffer: &mut PgArgumentBuffer) -> Result<IsNull, BoxDynError> {
+        buffer.extend_from_slice(&self.0);
+        Ok(IsNull::No)
+    }
+}
+
+impl Decode<'_, Postgres> for Address {
+    fn decode(value: PgValueRef<'_>) -> Result<Self, BoxDynError> {
+        Ok(Self(value.as_bytes()?.try_into()?))
+    }
 }
 
 fn undecodable(column: usize, source: BoxDynError) -> sqlx::Error {

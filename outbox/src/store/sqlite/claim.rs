@@ -19,7 +19,7 @@ use super::{
 };
 use crate::lifecycle::Retry;
 
-statements!("sql/claim.sql": now, probe, claim, expired, reclaim, dead_letter);
+statements!("sql/claim.sql": now, probe, claim, claimed, claimed_at_once, expired, reclaim, dead_letter);
 
 /// The clock's question, for the pool's connections as well.
 pub(super) fn now(outbox: &Prepared) -> Query {
@@ -56,19 +56,43 @@ impl Claims for Connected {
     }
 
     async fn claim(&mut self, claim: &Claim) -> Result<Vec<Claimed>, sqlx::Error> {
-        let query = super::query(&self.outbox.sqlite().claim.claim)
-            .bind(claim.route.topic)
-            .bind(claim.route.version.column())
-            .bind(claim.limit)
-            .bind(claim.token.to_string())
-            .bind(millis(claim.lease))
-            .bind(claim.cutoff.map(DbTime::floor_millis));
+        let outbox = self.outbox.clone();
+        let statements = &outbox.sqlite().claim;
         let write_lock = Arc::clone(&self.write_lock);
-        let _held = write_lock.acquire().await;
+        let held = write_lock.acquire().await;
         let mut tx = self.begin().await?;
-        let rows = query.fetch_all(&mut *tx).await?;
+        let now = now(&outbox).fetch_one(&mut *tx).await?.time(0)?;
+        let of_claim = |sql| {
+            super::query(sql)
+                .bind(claim.route.topic)
+                .bind(claim.route.version.column())
+                .bind(claim.token.to_string())
+                .bind(now.floor_millis() + millis(claim.lease))
+        };
+        let due = claim.cutoff.map_or(now, |cutoff| cutoff.min(now));
+        let query = of_claim(&statements.claim)
+            .bind(due.floor_millis())
+            .bind(claim.limit);
+        let claimed = query.execute(&mut *tx).await?.rows_affected();
+        let all = of_claim(&statements.claimed_at_once)
+            .fetch_one(&mut *tx)
+            .await?;
+        let (text, found) = match all.try_get_unchecked(0) {
+            Ok(text) if all.rows(1)? == claimed => (text, Vec::new()),
+            // One of them is large, or not UTF-8.
+            _ => (
+                "[]",
+                of_claim(&statements.claimed).fetch_all(&mut *tx).await?,
+            ),
+        };
         tx.commit().await?;
-        Claimed::read(&rows)
+        drop(held);
+        let mut rows = unpacked(text, now)?;
+        for row in &found {
+            rows.push(Claimed::of(row, now)?);
+        }
+        rows.sort_by_key(Claimed::place);
+        Ok(rows)
     }
 
     async fn reclaim(
@@ -91,6 +115,28 @@ impl Claims for Connected {
         tx.commit().await?;
         Ok(reclaimed)
     }
+}
+
+/// Reads the text of `claimed_at_once`.
+fn unpacked(text: &str, claimed_at: DbTime) -> Result<Vec<Claimed>, sqlx::Error> {
+    // serde's text would quote a value.
+    let damaged =
+        |_| sqlx::Error::Decode("a claimed row has a value that its column does not take".into());
+    let rows: Vec<_> = serde_json::from_str(text).map_err(damaged)?;
+    let claimed = |(id, key, payload, headers, attempts, created_at, due_at)| Claimed {
+        id,
+        key,
+        payload,
+        headers,
+        attempts,
+        unsettled_before: 0,
+        created_at: DbTime::from_millis(created_at),
+        unreadable: false,
+        due_at: DbTime::from_millis(due_at),
+        claimed_at,
+        address: None,
+    };
+    Ok(rows.into_iter().map(claimed).collect())
 }
 
 /// Expired rows, found by a query.

@@ -98,7 +98,7 @@ impl Lanes for Connected {
             .bind(millis(claim.lease));
         let rows = query.fetch_all(&mut *tx).await?;
         tx.commit().await?;
-        let mut rows = OrderedRow::read(&rows, |_| Ok((claim.token, None)))?;
+        let mut rows = OrderedRow::read(&rows, |_| Ok(claim.token))?;
         // Many rows share a millisecond.
         let places = first.iter().enumerate();
         let places: HashMap<_, _> = places

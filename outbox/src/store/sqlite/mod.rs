@@ -213,6 +213,8 @@ impl Store for Sqlite {
             .create_if_missing(false)
             // The rows of a whole claim: SQLite's thread need not wait for the relay's.
             .row_buffer_size(1_024)
+            // Or each large claim makes a temporary file, for the pages that it would need to undo its statement.
+            .pragma("temp_store", "MEMORY")
             // What is left is for another way; see `settle::renew`.
             .busy_timeout(limits.statement / 2);
         let connection = options.connect().await.context("connecting the relay")?;

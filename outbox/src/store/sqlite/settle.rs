@@ -78,7 +78,7 @@ impl Connected {
         let mut tx = self.begin().await?;
         for (token, OfClaim { delivered, .. }) in claims {
             let query = super::query(&outbox.sqlite().settle.delete_all)
-                .bind(json!(delivered).to_string())
+                .bind(serde_json::to_string(delivered).unwrap_or_default())
                 .bind(token.to_string());
             if query.execute(&mut *tx).await?.rows_affected() != delivered.len() as u64 {
                 return tx.rollback().await.map(|()| false);

@@ -416,22 +416,21 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
         self.topics[topic].careful = is_careful;
         let mut in_order = Vec::with_capacity(rows.len());
-        for row in rows {
+        let leases = Lease::of_claim(rows.len(), sent + claim.lease);
+        for (row, lease) in rows.into_iter().zip(leases) {
             let crashes = row.crashes();
             let OrderedRow {
                 version,
                 place,
                 token,
-                address,
                 row,
                 ..
             } = row;
             let key = LaneKey::of(row.key.as_deref());
             let route = ordered.first + (version - ordered.versions.start()) as usize;
-            let lease = Lease::new(sent + claim.lease);
             let in_hand = Some(hand.take(key, &row));
             let mut leased = Leased::new(self.run, route, row, lease, token, filling, in_hand);
-            (leased.crashes, leased.place, leased.address) = (crashes, place, address);
+            (leased.crashes, leased.place) = (crashes, place);
             let row = InOrder {
                 leased,
                 claimed_at: sent,

@@ -35,6 +35,9 @@ ORDER BY route.n;
 --
 -- `unsettled + 0` is in no index: the outer UPDATE can only go to the rows that the array names. By `unsettled = 0`
 -- the planner may read all that waits, where its statistics say that nothing does.
+--
+-- Claims that run at once walk over each other's rows. So one that gives way needs one of the four locks of its route, $8. The first
+-- halves of their keys are "outd" to "outg".
 UPDATE "public"."outbox" AS o
 SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, token = $4,
     leased_until = statement_timestamp() + $5 * interval '1 microsecond'
@@ -45,11 +48,14 @@ WHERE o.ctid = ANY(ARRAY(
                 timestamptz 'epoch' + $6 * interval '1 microsecond')
             AND available_at >= GREATEST(timestamptz 'epoch',
                 timestamptz 'epoch' + $7 * interval '1 microsecond')
+            AND (SELECT $8::int IS NULL
+                OR pg_try_advisory_xact_lock(1869968484, $8) OR pg_try_advisory_xact_lock(1869968485, $8)
+                OR pg_try_advisory_xact_lock(1869968486, $8) OR pg_try_advisory_xact_lock(1869968487, $8))
         ORDER BY available_at, id
         LIMIT $3
         FOR UPDATE SKIP LOCKED))
     AND o.state = 'pending' AND o.unsettled + 0 = 0
-RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, statement_timestamp();
+RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, statement_timestamp(), o.ctid;
 
 -- name: expired
 SELECT id, attempts, unsettled FROM "public"."outbox"

@@ -133,16 +133,17 @@ WITH held AS MATERIALIZED (
 
 -- name: unwritten
 -- Of one version, and of lanes alone, what has not been written since its publish. Most claims find nothing else. A lane with other
--- rows that are due is left to `next`.
+-- rows that are due is left to `next`. $16 is what is in hand from the watermarks on.
 , first AS MATERIALIZED (
     SELECT places.lane, row.*
     FROM places, LATERAL (
-        SELECT o.id, o.ctid AS row, o.key, o.payload, o.headers, o.attempts, o.created_at, o.leased_until, o.errors
+        SELECT o.id, o.ctid AS row, o.key, o.payload, o.headers, o.attempts, o.created_at, o.leased_until,
+            CASE WHEN o.attempts > 0 THEN (o.errors->-1->'attempt')::bigint END AS failed
         FROM "public"."outbox" AS o
         WHERE o.topic = places.lane COLLATE "C" AND o.version = $8 AND o.unsettled > 0
             AND o.token = '00000000-0000-0000-0000-000000000000'
             AND o.leased_until >= places.watermark AND o.leased_until < places.unread AND o.leased_until <= places.now
-            AND o.id NOT IN (SELECT unnest($11::uuid[]))
+            AND o.id NOT IN (SELECT unnest($16::uuid[]))
         ORDER BY o.leased_until, o.id
         LIMIT places.most) AS row
     WHERE (SELECT o.id FROM "public"."outbox" AS o
@@ -200,12 +201,13 @@ WITH held AS MATERIALIZED (
 );
 
 -- name: read
-SELECT id, key, payload, headers, LEAST(attempts + 1, 2000000000), created_at, leased_until, statement_timestamp(), $8::int,
-    CASE WHEN attempts > 0 THEN coalesce((errors->-1->'attempt')::int, 0) ELSE 0 END, uuid '00000000-0000-0000-0000-000000000000',
-    (SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint),
-    (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint),
-    tidsend(row)
-FROM first;
+-- What all rows have in common comes once, in a row without an id.
+SELECT id, key, payload, headers, LEAST(attempts + 1, 2000000000), created_at, leased_until, row, failed, NULL::bigint
+FROM first
+UNION ALL
+SELECT NULL, NULL, NULL, NULL, NULL, NULL, statement_timestamp(), NULL,
+    pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint
+WHERE EXISTS (SELECT FROM first);
 
 -- name: claim
 -- A row that was written is waited for if it is locked: to skip it would let the next one of its key pass.

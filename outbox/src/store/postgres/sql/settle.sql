@@ -39,32 +39,29 @@ WITH held AS MATERIALIZED (
 SELECT held.id FROM held WHERE held.topic IN (SELECT name FROM lanes);
 
 -- name: delete
--- $1 and $2 are the ids and tokens of the leases. $3 is the token if they all have the same one, as the rows of one
--- claim do: then no pair is compared. One scan of the primary key finds the ids; OR keeps the planner from turning the
--- pairs into a join, for which it may compare each with each.
-DELETE FROM "public"."outbox" AS o
-WHERE o.id = ANY($1::uuid[])
-    AND (o.token = $3 OR (o.id, o.token) IN (SELECT * FROM unnest($1::uuid[], $2::uuid[])))
-    AND o.state = 'processing'
-RETURNING o.id;
-
--- name: delete_read
--- Rows that their claim has only read stand where they stood, $2. Only if the table was written anew since, they are looked up.
+-- $1 and $2 are the ids and tokens of the leases. Most rows stand where their claims have left them, $3. The others are looked up:
+-- their leases were renewed, or the table was written anew. `IS TRUE` keeps the planner from turning the pairs into a join, for
+-- which it may compare each with each.
+--
+-- Returns the ids that it has not deleted, which hardly ever happens.
 WITH there AS (
     DELETE FROM "public"."outbox" AS o
-    WHERE o.ctid = ANY($2::text::tid[]) AND (o.id IN (SELECT unnest($1::uuid[]))) IS TRUE
-        AND o.token = '00000000-0000-0000-0000-000000000000' AND o.state = 'processing'
+    WHERE o.ctid = ANY($3::tid[]) AND o.state = 'processing'
+        AND ((o.id, o.token) IN (SELECT unnest($1::uuid[]), unnest($2::uuid[]))) IS TRUE
     RETURNING o.id
+), elsewhere AS MATERIALIZED (
+    SELECT unnest(CASE WHEN (SELECT count(*) FROM there) < cardinality($1::uuid[])
+        THEN ARRAY(SELECT unnest($1::uuid[]) EXCEPT SELECT id FROM there) END) AS id
 ), moved AS (
     DELETE FROM "public"."outbox" AS o
-    WHERE o.id = ANY(CASE WHEN (SELECT count(*) FROM there) < cardinality($1::uuid[])
-            THEN ARRAY(SELECT unnest($1::uuid[]) EXCEPT SELECT id FROM there) END)
-        AND o.token = '00000000-0000-0000-0000-000000000000' AND o.state = 'processing'
+    WHERE o.id = ANY(ARRAY(SELECT id FROM elsewhere)) AND o.state = 'processing'
+        AND ((o.id, o.token) IN (SELECT unnest($1::uuid[]), unnest($2::uuid[]))) IS TRUE
     RETURNING o.id
 )
-SELECT id FROM there UNION ALL SELECT id FROM moved;
+SELECT id FROM elsewhere WHERE id NOT IN (SELECT id FROM moved);
 
 -- name: keep
+-- $3 is the token if all have the same one, as the rows of one claim do: then no pair is compared.
 UPDATE "public"."outbox" AS o
 SET state = 'delivered', attempts = LEAST(o.attempts + (o.token = '00000000-0000-0000-0000-000000000000')::int, 2000000000),
     unsettled = 0, token = NULL, leased_until = NULL, settled_at = statement_timestamp()

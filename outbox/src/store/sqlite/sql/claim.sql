@@ -19,18 +19,25 @@ ORDER BY route.key;
 
 -- name: claim
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, token = ?4,
-    leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?5
+SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, token = ?3, leased_until = ?4
 WHERE id IN (
         SELECT id FROM "main"."outbox" INDEXED BY "outbox_claim"
-        WHERE topic = ?1 AND version = ?2 AND state = 'pending' AND unsettled = 0
-            AND available_at <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER),
-                ifnull(?6, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)))
+        WHERE topic = ?1 AND version = ?2 AND state = 'pending' AND unsettled = 0 AND available_at <= ?5
         ORDER BY available_at, id
-        LIMIT ?3)
-    AND state = 'pending' AND unsettled = 0
-RETURNING id, key, payload, headers, attempts, created_at, available_at,
-    CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
+        LIMIT ?6)
+    AND state = 'pending' AND unsettled = 0;
+
+-- name: claimed
+SELECT id, key, payload, headers, attempts, created_at, available_at
+FROM "main"."outbox" INDEXED BY "outbox_lease"
+WHERE topic = ?1 AND version = ?2 AND unsettled > 0 AND token = ?3 AND leased_until = ?4;
+
+-- name: claimed_at_once
+-- The small ones of them as one text. Rows pass from SQLite's thread to the relay's value by value, which costs as much as their claim.
+SELECT json_group_array(json_array(id, key, payload, headers, attempts, created_at, available_at)), count(*)
+FROM "main"."outbox" INDEXED BY "outbox_lease"
+WHERE topic = ?1 AND version = ?2 AND unsettled > 0 AND token = ?3 AND leased_until = ?4
+    AND length(payload) + ifnull(length(headers), 0) + ifnull(length(key), 0) <= 2000;
 
 -- name: expired
 SELECT id, attempts, unsettled FROM "main"."outbox" INDEXED BY "outbox_lease"

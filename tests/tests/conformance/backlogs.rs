@@ -1,0 +1,99 @@
+//! Many relays at one backlog: on Postgres only a few of them claim from it at a time.
+
+use std::time::Instant;
+
+use outbox_tests::{
+    Db, Recorder, Tx, eventually, on_every_database,
+    recorder::{ALL, OtherTask, TASKS, Task},
+    relay,
+    wait::{LONG, millis, secs, within},
+};
+
+use crate::support::{all_delivered, delivered};
+
+on_every_database! {
+    postgres: [
+        a_relay_gives_way_and_serves_its_other_topics,
+        claims_that_hang_hold_up_nobody_for_longer_than_a_lease,
+        a_drain_does_not_give_way,
+        a_relay_that_gave_way_is_idle_once_others_have_all,
+    ]
+}
+
+const BACKLOG: i64 = 600;
+
+/// So many rows a relay holds, and asks for at first.
+const WINDOW: usize = 200;
+
+/// A backlog, and a transaction that has the locks of as many claims from it as may run at once.
+async fn crowded(db: &Db) -> Tx {
+    db.publish_all(&Task::numbered(BACKLOG as usize)).await;
+    let mut others = db.begin().await;
+    // Builds that work side by side have to agree on these keys.
+    others.execute("SELECT pg_advisory_xact_lock(n, -859005591) FROM generate_series(1869968484, 1869968487) AS n").await;
+    others
+}
+
+/// Waits until the rows of the first claim are delivered, which does not know of the backlog yet; how many are left.
+async fn after_first_claim(db: &Db) -> i64 {
+    let left = BACKLOG - WINDOW as i64;
+    eventually(LONG, || db.count("1 = 1"), |rows| *rows <= left).await;
+    left
+}
+
+async fn a_relay_gives_way_and_serves_its_other_topics(db: Db) {
+    let others = crowded(&db).await;
+    let relay = relay!(db, ALL, Recorder::succeeding(); window(WINDOW), lease(secs(600))).spawn();
+    let left = after_first_claim(&db).await;
+    for _ in 0..3 {
+        let errand = OtherTask {
+            name: "errand".to_owned(),
+            number: 0,
+        };
+        delivered(&db, db.publish(&errand).await.id).await;
+    }
+    assert_eq!(db.count("state = 'pending'").await, left);
+    others.rollback().await;
+    all_delivered(&db).await;
+    relay.shutdown().await.expect("stops");
+}
+
+async fn claims_that_hang_hold_up_nobody_for_longer_than_a_lease(db: Db) {
+    let others = crowded(&db).await;
+    let relay = relay!(db, TASKS, Recorder::succeeding(); window(WINDOW), lease(secs(2))).spawn();
+    all_delivered(&db).await;
+    relay.shutdown().await.expect("stops");
+    others.rollback().await;
+}
+
+async fn a_drain_does_not_give_way(db: Db) {
+    let others = crowded(&db).await;
+    let relay = relay!(db, TASKS, Recorder::succeeding(); window(WINDOW), lease(secs(600)));
+    within(LONG, relay.drain()).await.expect("drains");
+    assert_eq!(db.count("1 = 1").await, 0);
+    others.rollback().await;
+}
+
+async fn a_relay_that_gave_way_is_idle_once_others_have_all(db: Db) {
+    const PROBES: &str = "SELECT coalesce(sum(calls), 0)::bigint FROM pg_stat_statements JOIN pg_database AS d ON d.oid = dbid \
+        WHERE d.datname = current_database() AND query LIKE 'WITH clock%'";
+    db.execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
+        .await;
+    let others = crowded(&db).await;
+    let recorder = Recorder::succeeding();
+    let relay =
+        relay!(db, TASKS, recorder; window(WINDOW), lease(secs(600)), poll_interval(millis(200)))
+            .spawn();
+    after_first_claim(&db).await;
+    let more_probes = async |more| {
+        let before = db.scalar(PROBES).await;
+        eventually(LONG, || db.scalar(PROBES), |all| *all >= before + more).await;
+    };
+    more_probes(2).await;
+    db.execute("DELETE FROM outbox").await;
+    let began = Instant::now();
+    more_probes(20).await;
+    assert!(began.elapsed() > secs(2), "it looks without a pause");
+    relay.shutdown().await.expect("stops");
+    others.rollback().await;
+}
