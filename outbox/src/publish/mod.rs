@@ -12,8 +12,13 @@ mod finite;
 mod json;
 mod publication;
 mod replace;
+mod timeout;
 
-use std::{future::Future, pin::Pin, sync::Arc};
+use std::{
+    future::Future,
+    pin::{Pin, pin},
+    sync::Arc,
+};
 
 use tokio::runtime::Handle;
 
@@ -286,7 +291,7 @@ pub(crate) async fn answered<T>(
         return answer.await;
     }
     let after = outbox.settings().publish_timeout;
-    tokio::time::timeout(after, answer)
+    timeout::within(after, pin!(answer))
         .await
-        .unwrap_or_else(|_| Err(Error::new(Kind::PublishTimeout { doing, after })))
+        .unwrap_or_else(|| Err(Error::new(Kind::PublishTimeout { doing, after })))
 }

@@ -15,6 +15,7 @@ use super::{
     },
     Query,
     signals::{Notifying, Signals},
+    values::Json,
 };
 use crate::{
     Error,
@@ -26,6 +27,7 @@ use crate::{
 pub(super) struct Statements {
     plain: Inserting,
     in_lanes: Inserting,
+    one_now: Notifying,
     many_alike: Notifying,
     existing: Arc<str>,
     verify_transaction: Arc<str>,
@@ -66,11 +68,13 @@ VALUES ('orders.placed', '{"order": 42}', 'pending', NULL);
 
 impl Statements {
     pub(super) fn new(render: impl Fn(&str) -> Arc<str>, signals: Signals, captured: bool) -> Self {
+        let one_now = render(&written(block!("sql/publish.sql", one_now), captured));
         let many_alike = render(&written(block!("sql/publish.sql", many_alike), captured));
         Self {
             plain: Inserting::new(|sql| render(&written(sql, captured)), signals),
             in_lanes: Inserting::new(|sql| render(&in_lanes(sql)), signals),
-            many_alike: Notifying::all_rows(many_alike, signals),
+            one_now: Notifying::in_version(one_now, signals, false),
+            many_alike: Notifying::in_version(many_alike, signals, true),
             existing: render(block!("sql/publish.sql", existing)),
             verify_transaction: render(block!("sql/publish.sql", verify_transaction)),
         }
@@ -131,23 +135,35 @@ impl Inserts<'_> {
         }
     }
 
-    /// The cheaper statement for fresh rows, if they differ only in id, key and payload.
+    /// The cheaper statement for fresh rows, if they are due at once and differ only in id, key and payload.
     fn alike(&self, rows: &[&Envelope]) -> Option<Query> {
-        let [first, _, ..] = rows else { return None };
+        let first = rows.first()?;
         let is_alike = |row: &&Envelope| {
             (&row.place, row.version, &row.headers) == (&first.place, first.version, &first.headers)
                 && row.due == Due::In(Duration::ZERO)
         };
-        let sql = self.outbox.postgres().publish.many_alike.of(self.outbox);
-        (!is_in_order(&first.place) && rows.iter().all(is_alike)).then(|| {
-            super::query(self.outbox, sql)
+        if is_in_order(&first.place) || !rows.iter().all(is_alike) {
+            return None;
+        }
+        let statements = &self.outbox.postgres().publish;
+        // An array that ends before the others goes on with NULL.
+        let last_key = rows.iter().rposition(|row| row.key.is_some());
+        let with_keys = &rows[..last_key.map_or(0, |last| last + 1)];
+        let query = match rows {
+            [row] => super::query(self.outbox, statements.one_now.of(self.outbox))
+                .bind(row.id)
+                .bind(row.topic)
+                .bind(row.version.column())
+                .bind(row.key.as_deref())
+                .bind(Json(&row.payload)),
+            _ => super::query(self.outbox, statements.many_alike.of(self.outbox))
                 .bind(column(rows, |row| row.id))
                 .bind(first.topic)
                 .bind(first.version.column())
-                .bind(column(rows, |row| row.key.as_deref()))
-                .bind(column(rows, |row| row.payload.as_str()))
-                .bind(first.headers.as_deref())
-        })
+                .bind(column(with_keys, |row| row.key.as_deref()))
+                .bind(column(rows, |row| Json(&row.payload))),
+        };
+        Some(query.bind(first.headers.as_deref().map(Json)))
     }
 
     fn bound(&self, chunk: &[&Envelope], one: &Notifying, many: &Notifying) -> Query {

@@ -48,6 +48,21 @@ impl Notifying {
         }
     }
 
+    /// An INSERT whose rows all have the version `$3`, and that returns nothing. A clause of its own for the notification costs the
+    /// server more than the lock: so it is a condition of the version, which is the same either way.
+    pub(super) fn in_version(silent: Arc<str>, signals: Signals, is_many: bool) -> Self {
+        // A subselect runs once for all rows.
+        let once = if is_many { "SELECT " } else { "" };
+        let version = format!(
+            ", $2, ({once}CASE WHEN {} IS NULL THEN $3 ELSE $3 END),",
+            signals.notify()
+        );
+        Self {
+            notifying: silent.replace(", $2, $3,", &version).into(),
+            silent,
+        }
+    }
+
     pub(super) fn of(&self, outbox: &Prepared) -> &Arc<str> {
         match outbox.settings().wake {
             true => &self.notifying,

@@ -41,13 +41,17 @@ FROM unnest($1::uuid[], $2::text[], $3::int[], $4::text[], $5::text[], $6::text[
     WITH ORDINALITY AS row (id, topic, version, key, payload, headers, delay, at, dedup_key, n)
 ORDER BY n;
 
+-- name: one_now
+-- What most publishes are: a fresh row that is due at once.
+INSERT INTO "public"."outbox" (id, topic, version, key, payload, headers, available_at, state, settled_at)
+VALUES ($1, $2, $3, $4, $5::json, $6::json, clock_timestamp(), 'pending', NULL);
+
 -- name: many_alike
 -- Fresh rows of one topic and version that are due at once and have the same headers: three arrays in place of nine.
--- The default of `available_at` would be read after a captured row's `settled_at`.
+-- The default of `available_at` would be read after a captured row's `settled_at`. In a FROM, `unnest` would copy each array first.
 INSERT INTO "public"."outbox" (id, topic, version, key, payload, headers, available_at, state, settled_at)
-SELECT id, $2, $3, key, payload::json, $6::json, clock_timestamp(), 'pending', NULL
-FROM unnest($1::uuid[], $4::text[], $5::text[]) WITH ORDINALITY AS row (id, key, payload, n)
-ORDER BY n;
+SELECT id, $2, $3, key, payload, $6::json, clock_timestamp(), 'pending', NULL
+FROM (SELECT unnest($1::uuid[]), unnest($4::text[]), unnest($5::json[])) AS row (id, key, payload);
 
 -- name: existing
 -- The LIMIT makes the planner look up key by key. What waits in a lane is `processing` there.
