@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::processors::cpu_time;
+use crate::processors::own_cpu_time;
 
 /// What a candidate does in one process, on a database of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,7 +86,7 @@ impl Stopwatch {
     pub fn start() -> Self {
         Self {
             began: Instant::now(),
-            cpu: cpu_time("self"),
+            cpu: own_cpu_time(),
             #[cfg(feature = "count-allocations")]
             _allocations: dhat::Profiler::builder().testing().build(),
         }
@@ -98,7 +98,7 @@ impl Stopwatch {
         let done = json!({
             "messages": messages,
             "seconds": self.began.elapsed().as_secs_f64(),
-            "cpu_seconds": (cpu_time("self") - self.cpu).as_secs_f64(),
+            "cpu_seconds": own_cpu_time().saturating_sub(self.cpu).as_secs_f64(),
             "peak_memory_mib": peak_memory(),
         });
         #[cfg(feature = "count-allocations")]

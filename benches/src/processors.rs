@@ -76,7 +76,21 @@ pub fn cpu_time(process: &str) -> Duration {
     Duration::from_millis(ticks * 10)
 }
 
-/// The same with its children that still run, such as the sessions of a Postgres.
+/// The same for the threads that this process has now, to the nanosecond: a short drain takes only a few ticks.
+#[must_use]
+pub fn own_cpu_time() -> Duration {
+    let threads = fs::read_dir("/proc/self/task")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let nanos = threads.filter_map(|thread| {
+        let stat = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+        stat.split_whitespace().next()?.parse::<u64>().ok()
+    });
+    Duration::from_nanos(nanos.sum())
+}
+
+/// That of a process with its children that still run, such as the sessions of a Postgres.
 #[must_use]
 pub fn cpu_time_of_all(process: &str) -> Duration {
     let children = format!("/proc/{process}/task/{process}/children");

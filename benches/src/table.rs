@@ -38,6 +38,15 @@ impl Figures {
         }
     }
 
+    /// The least and the most.
+    #[must_use]
+    pub fn range(&self, decimals: usize) -> String {
+        let figures = self.sorted();
+        let [least, most] = [figures.first(), figures.last()]
+            .map(|figure| number(figure.copied().unwrap_or(f64::NAN), decimals));
+        format!("{least} to {most}")
+    }
+
     /// The median, and from where to where the middle half of them reaches: of up to three, all.
     #[must_use]
     pub fn spread(&self, decimals: usize) -> String {

@@ -79,36 +79,45 @@ async fn main() -> Result<()> {
             continue;
         }
         let mut speeds = [(); 2].map(|()| Figures::default());
-        let mut memories = speeds.clone();
+        let (mut with_start, mut memories) = (speeds.clone(), speeds.clone());
         for round in 0..rounds {
             for turn in 0..2 {
                 let side = (round + turn) % 2;
-                let (speed, memory) = measure(size, [1, 10][side]).await?;
+                let [speed, whole, memory] = measure(size, [1, 10][side]).await?;
                 speeds[side].insert(round, speed);
+                with_start[side].insert(round, whole);
                 memories[side].insert(round, memory);
             }
         }
-        let rows = [1, 10].iter().zip(&speeds).zip(&memories);
-        let rows = rows.map(|((times, speed), memory)| {
+        let rows = [0, 1].map(|side| {
             vec![
-                (size.usual * times).to_string(),
-                speed.spread(0),
-                speed.over(&speeds[0]).spread(2),
-                memory.spread(0),
+                (size.usual * [1, 10][side]).to_string(),
+                speeds[side].spread(0),
+                speeds[side].over(&speeds[0]).spread(2),
+                with_start[side].over(&with_start[0]).spread(2),
+                memories[side].spread(0),
             ]
         });
-        let columns = [size.name, "messages/s", "× usual", "most memory, MB"];
-        print("Postgres", &columns, &rows.collect::<Vec<_>>());
+        let columns = [
+            size.name,
+            "messages/s",
+            "× usual",
+            "with the start",
+            "most memory, MB",
+        ];
+        print("Postgres", &columns, &rows);
     }
     Ok(())
 }
 
-async fn measure(size: Size, times: usize) -> Result<(f64, f64)> {
+/// Messages a second after the first quarter, and from the start; and the most memory.
+async fn measure(size: Size, times: usize) -> Result<[f64; 3]> {
     let [rows, topics, relays, bytes] = (size.of)(size.usual * times);
     let db = Db::postgres().await;
+    // Ids rise, as those of publishers do.
     db.execute(&format!(
-        "INSERT INTO outbox (topic, payload)
-        SELECT 'bench.t' || n % {topics}, json_build_object('n', n, 'text', repeat('x', {bytes} - 25))
+        "INSERT INTO outbox (id, topic, payload)
+        SELECT lpad(to_hex(n), 32, '0')::uuid, 'bench.t' || n % {topics}, json_build_object('n', n, 'text', repeat('x', {bytes} - 25))
         FROM generate_series(1, {rows}) AS n"
     ))
     .await;
@@ -125,16 +134,21 @@ async fn measure(size: Size, times: usize) -> Result<(f64, f64)> {
         let counts = running.iter().map(|relay| relay.counts().delivered);
         counts.sum::<u64>()
     };
-    while delivered() < expected {
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-    let speed = delivered() as f64 / began.elapsed().as_secs_f64();
+    let reached = async |messages| {
+        while delivered() < messages {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        (delivered() as f64, began.elapsed().as_secs_f64())
+    };
+    // By then the relays are built and connected, which no later message pays for.
+    let (first, started) = reached(expected / 4).await;
+    let (all, ended) = reached(expected).await;
     let memory = most_memory()?;
     for relay in running {
         relay.shutdown().await?;
     }
     db.remove().await;
-    Ok((speed, memory))
+    Ok([(all - first) / (ended - started), all / ended, memory])
 }
 
 async fn relay(db: &Db, topics: usize) -> Result<RelayHandle> {

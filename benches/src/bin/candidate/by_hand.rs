@@ -86,13 +86,7 @@ pub(crate) async fn run(job: &Job, message: Message) -> Result<Value, Box<dyn Er
                             .await?;
                     }
                 }
-                sqlx::query("INSERT INTO outbox (id, topic, payload) VALUES ($1, $2, $3::json)")
-                    .bind(Uuid::now_v7())
-                    .bind(TOPIC)
-                    .bind(orders::payload(order))
-                    .execute(&mut **tx)
-                    .await?;
-                Ok(())
+                Ok(insert(tx, order).await?)
             })
             .await
         }
@@ -107,7 +101,17 @@ pub(crate) async fn run(job: &Job, message: Message) -> Result<Value, Box<dyn Er
     }
 }
 
-async fn bulk(pool: &PgPool, table: &str, messages: u64) -> Result<(), Box<dyn Error>> {
+pub(crate) async fn insert(tx: &mut PgConnection, order: i64) -> Result<(), sqlx::Error> {
+    sqlx::query("INSERT INTO outbox (id, topic, payload) VALUES ($1, $2, $3::json)")
+        .bind(Uuid::now_v7())
+        .bind(TOPIC)
+        .bind(orders::payload(order))
+        .execute(tx)
+        .await
+        .map(drop)
+}
+
+pub(crate) async fn bulk(pool: &PgPool, table: &str, messages: u64) -> Result<(), Box<dyn Error>> {
     let insert = format!(
         "INSERT INTO {table} (id, topic, payload) \
          SELECT id, $1, payload::json FROM unnest($2::uuid[], $3::text[]) AS message (id, payload)"

@@ -3,6 +3,7 @@
 
 mod by_hand;
 mod in_order;
+mod in_turn;
 mod orders;
 mod outbox;
 mod tenant;
@@ -22,6 +23,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         "orders-only" => by_hand::run(&job, Message::None).await?,
         "by-hand" => by_hand::run(&job, Message::Silent).await?,
         "by-hand-notifying" => by_hand::run(&job, Message::Notifying).await?,
+        "in-turn" => in_turn::run(&job).await?,
         "outbox" => outbox::run(&job, outbox::Settings::BEST).await?,
         "outbox-ordered" => in_order::run(&job, Accounts::Many).await?,
         "outbox-ordered-one-key" => in_order::run(&job, Accounts::One).await?,

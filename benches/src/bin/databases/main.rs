@@ -68,7 +68,9 @@ async fn main() -> Result<(), Failure> {
     for database in databases {
         let mut figures: [[Figures; 2]; 2] = Default::default();
         for round in 0..rounds {
-            for (by_hand, figures) in [true, false].into_iter().zip(&mut figures) {
+            // Who comes first changes with each round.
+            for side in [round % 2, (round + 1) % 2] {
+                let (by_hand, figures) = (side == 0, &mut figures[side]);
                 let rates = match database.as_str() {
                     "mariadb" => mariadb::round(by_hand).await?,
                     "sqlite" => sqlite::round(by_hand).await?,
@@ -98,12 +100,13 @@ fn table(database: &str, [by_hand, outbox]: &[[Figures; 2]; 2]) {
                 by_hand[n].spread(0),
                 outbox[n].spread(0),
                 outbox[n].over(&by_hand[n]).spread(2),
+                outbox[n].over(&by_hand[n]).range(2),
             ]
         })
         .collect();
     print(
         &format!("{database}, a second"),
-        &["", "by hand", "outbox", "× by hand"],
+        &["", "by hand", "outbox", "× by hand", "range"],
         &rows,
     );
 }

@@ -14,6 +14,7 @@ pub(crate) enum Benchmark {
     Drain,
     Backlog,
     Order,
+    Costs,
     Tenants,
     Earlier,
     Pressure,
@@ -26,10 +27,11 @@ pub(crate) enum Benchmark {
 }
 
 impl Benchmark {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Drain,
         Self::Backlog,
         Self::Order,
+        Self::Costs,
         Self::Tenants,
         Self::Earlier,
         Self::Pressure,
@@ -46,6 +48,7 @@ impl Benchmark {
             Self::Drain => "drain",
             Self::Backlog => "backlog",
             Self::Order => "order",
+            Self::Costs => "costs",
             Self::Tenants => "tenants",
             Self::Earlier => "earlier",
             Self::Pressure => "pressure",
@@ -81,6 +84,7 @@ impl Benchmark {
             Self::Drain => play.drain().await,
             Self::Backlog => play.backlog().await,
             Self::Order => play.order().await,
+            Self::Costs => play.costs().await,
             Self::Tenants => play.tenants().await,
             Self::Earlier => play.earlier().await,
             Self::Pressure => play.pressure().await,
@@ -128,7 +132,7 @@ impl Play<'_> {
             .into_iter()
             .partition(|name| self.candidates.has(name));
         for name in absent {
-            println!("NOT RUN: {name}, since there is no Node.js");
+            println!("NOT RUN: {name}, since the peers are left out, or there is no Node.js");
         }
         present
     }

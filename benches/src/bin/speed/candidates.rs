@@ -20,9 +20,10 @@ pub(crate) struct Candidates {
 const EARLIER: &str = "earlier ";
 
 /// Ours and the hand-written ones.
-const OURS: [&str; 10] = [
+const OURS: [&str; 11] = [
     "by-hand",
     "by-hand-notifying",
+    "in-turn",
     "orders-only",
     "outbox",
     "outbox-default",

@@ -30,7 +30,7 @@ const DRAINS: [(&str, u64); 11] = [
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Drained {
     pub(crate) rate: f64,
-    worker_micros: f64,
+    pub(crate) worker_micros: f64,
     server_micros: f64,
     statements: f64,
     transactions: f64,

@@ -5,6 +5,7 @@
 mod allocations;
 mod benchmarks;
 mod candidates;
+mod costs;
 mod drain;
 mod order;
 mod pairs;

@@ -36,6 +36,10 @@ impl Play<'_> {
         for (round, (name, ..), drained) in turns.await? {
             drains.entry(name).or_default().insert(round, drained);
         }
+        let earlier = drains
+            .get("earlier outbox-ordered")
+            .cloned()
+            .unwrap_or_default();
         let rows = names.iter().map(|(name, _, free)| {
             let drained = &drains[name];
             vec![
@@ -45,6 +49,7 @@ impl Play<'_> {
                 drained.rate.over(&drains["by-hand"].rate).spread(2),
                 number(drained.worker_micros.median(), 1),
                 drained.server_micros.spread(1),
+                drained.server_micros.over(&earlier.server_micros).spread(2),
                 number(drained.wal_bytes.median(), 0),
             ]
         });
@@ -56,6 +61,7 @@ impl Play<'_> {
             "× by hand",
             "worker µs",
             "Postgres µs",
+            "× earlier",
             "WAL bytes",
         ];
         print("Order", &columns, &rows);

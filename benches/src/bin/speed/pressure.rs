@@ -21,10 +21,11 @@ impl Play<'_> {
         const NAMES: [&str; 4] = ["by-hand", "outbox", "pgmq", "graphile"];
         const MESSAGES: u64 = 20_000;
         const LONG: u64 = 100_000;
+        let names = self.present(NAMES);
         // In a worn database, and in a fresh one right after it.
         let mut figures: BTreeMap<(&str, &str), [Figures; 2]> = BTreeMap::new();
         for first in (0..self.rounds).step_by(SELDOM) {
-            for name in NAMES {
+            for name in names.iter().copied() {
                 for case in [VACUUM, SNAPSHOT] {
                     let mut scene = self.worn(name, case, MESSAGES).await?;
                     let rounds = first..self.rounds.min(first + SELDOM);
@@ -49,7 +50,7 @@ impl Play<'_> {
                 }
             }
         }
-        let rows: Vec<_> = NAMES
+        let rows: Vec<_> = names
             .iter()
             .map(|name| {
                 let cases = [VACUUM, SNAPSHOT, LOAD].into_iter().flat_map(|case| {
