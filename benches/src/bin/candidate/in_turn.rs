@@ -45,7 +45,7 @@ async fn singly(job: &Job, seconds: u64, producers: usize) -> Result<[f64; 2], B
         let turn = began.get_or_init(Instant::now).elapsed().as_millis() / TURN.as_millis();
         let is_ours = turn % 2 == 1;
         match is_ours {
-            true => drop(outbox.publish(&OrderPlaced::new(order), tx).await?),
+            true => _ = outbox.publish(&OrderPlaced::new(order), tx).await?,
             false => by_hand::insert(tx, order).await?,
         }
         if counted.contains(&turn) {
