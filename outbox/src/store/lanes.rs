@@ -244,10 +244,6 @@ pub(crate) struct Place {
     )]
     pub(crate) was_written: bool,
     /// Nothing else waits before this place.
-    #[cfg_attr(
-        not(feature = "postgres"),
-        expect(dead_code, reason = "elsewhere each claim writes its rows")
-    )]
     pub(crate) watermark: Option<DbTime>,
     /// The number of the lane.
     pub(crate) number: usize,

@@ -27,7 +27,7 @@ use crate::{
     store::{Fault, Limits, Settlement, Verdict},
 };
 
-/// As many as a claim brings. Measured: larger batches are not faster.
+/// As many as a claim brings.
 const SETTLE_BATCH: usize = 1_000;
 
 /// While so many more rows are in flight, their outcomes are worth a wait.
