@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use outbox::{Forwards, Outgoing, Relay, RelayHandle, Sink};
+use outbox::{Forwards, Outgoing, Relay, Sink};
 use outbox_benches::table::{Figures, print};
 use outbox_tests::{Db, each};
 
@@ -58,7 +58,7 @@ const SIZES: [Size; 4] = [
     Size {
         name: "relays",
         usual: 5,
-        of: |relays| [200_000, 1, relays, 100],
+        of: |relays| [1_000_000, 1, relays, 100],
         most: usize::MAX,
     },
     Size {
@@ -79,13 +79,12 @@ async fn main() -> Result<()> {
             continue;
         }
         let mut speeds = [(); 2].map(|()| Figures::default());
-        let (mut with_start, mut memories) = (speeds.clone(), speeds.clone());
+        let mut memories = speeds.clone();
         for round in 0..rounds {
             for turn in 0..2 {
                 let side = (round + turn) % 2;
-                let [speed, whole, memory] = measure(size, [1, 10][side]).await?;
+                let [speed, memory] = measure(size, [1, 10][side]).await?;
                 speeds[side].insert(round, speed);
-                with_start[side].insert(round, whole);
                 memories[side].insert(round, memory);
             }
         }
@@ -94,24 +93,17 @@ async fn main() -> Result<()> {
                 (size.usual * [1, 10][side]).to_string(),
                 speeds[side].spread(0),
                 speeds[side].over(&speeds[0]).spread(2),
-                with_start[side].over(&with_start[0]).spread(2),
                 memories[side].spread(0),
             ]
         });
-        let columns = [
-            size.name,
-            "messages/s",
-            "× usual",
-            "with the start",
-            "most memory, MB",
-        ];
+        let columns = [size.name, "messages/s", "× usual", "most memory, MB"];
         print("Postgres", &columns, &rows);
     }
     Ok(())
 }
 
-/// Messages a second after the first quarter, and from the start; and the most memory.
-async fn measure(size: Size, times: usize) -> Result<[f64; 3]> {
+/// Messages a second from the start of the relays, and the most memory.
+async fn measure(size: Size, times: usize) -> Result<[f64; 2]> {
     let [rows, topics, relays, bytes] = (size.of)(size.usual * times);
     let db = Db::postgres().await;
     // Ids rise, as those of publishers do.
@@ -124,40 +116,37 @@ async fn measure(size: Size, times: usize) -> Result<[f64; 3]> {
     // As it is once autovacuum has been there.
     db.execute("VACUUM ANALYZE outbox").await;
     fs::write("/proc/self/clear_refs", "5")?;
-    let began = Instant::now();
-    let mut running = Vec::new();
+    let mut built = Vec::new();
     for _ in 0..relays {
-        running.push(relay(&db, topics).await?);
+        built.push(relay(&db, topics).await?);
     }
+    // All at once: else the first ones would do the work.
+    let began = Instant::now();
+    let running: Vec<_> = built.iter().map(Relay::spawn).collect();
     let expected = rows.min(size.most) as u64;
     let delivered = || {
         let counts = running.iter().map(|relay| relay.counts().delivered);
         counts.sum::<u64>()
     };
-    let reached = async |messages| {
-        while delivered() < messages {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-        (delivered() as f64, began.elapsed().as_secs_f64())
-    };
-    // By then the relays are built and connected, which no later message pays for.
-    let (first, started) = reached(expected / 4).await;
-    let (all, ended) = reached(expected).await;
+    while delivered() < expected {
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    let speed = delivered() as f64 / began.elapsed().as_secs_f64();
     let memory = most_memory()?;
     for relay in running {
         relay.shutdown().await?;
     }
     db.remove().await;
-    Ok([(all - first) / (ended - started), all / ended, memory])
+    Ok([speed, memory])
 }
 
-async fn relay(db: &Db, topics: usize) -> Result<RelayHandle> {
+async fn relay(db: &Db, topics: usize) -> Result<Relay<Forwards<Nowhere>>> {
     let mut forwards = Forwards::new();
     for n in 0..topics {
         forwards = forwards.topic(&format!("bench.t{n}"), [1], Nowhere)?;
     }
     let relay = each!(db, pool => Relay::forwarding(pool, forwards).build().await)?;
-    Ok(relay.spawn())
+    Ok(relay)
 }
 
 /// The most memory that this process has had since it was last asked to forget, in megabytes.
