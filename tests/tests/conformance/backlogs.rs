@@ -3,7 +3,9 @@
 use std::time::Instant;
 
 use outbox_tests::{
-    Db, Recorder, Tx, eventually, on_every_database,
+    Db, Recorder, Tx,
+    broker::{Broker, FORWARDS},
+    eventually, on_every_database,
     recorder::{ALL, OtherTask, TASKS, Task},
     relay,
     wait::{LONG, millis, secs, within},
@@ -15,6 +17,7 @@ on_every_database! {
     postgres: [
         a_relay_gives_way_and_serves_its_other_topics,
         claims_that_hang_hold_up_nobody_for_longer_than_a_lease,
+        a_small_claim_tells_of_a_backlog,
         a_drain_does_not_give_way,
         a_relay_that_gave_way_is_idle_once_others_have_all,
     ]
@@ -41,17 +44,18 @@ async fn after_first_claim(db: &Db) -> i64 {
     left
 }
 
+async fn other_topic_goes_on(db: &Db) {
+    for number in 0..3 {
+        let name = "errand".to_owned();
+        delivered(db, db.publish(&OtherTask { name, number }).await.id).await;
+    }
+}
+
 async fn a_relay_gives_way_and_serves_its_other_topics(db: Db) {
     let others = crowded(&db).await;
     let relay = relay!(db, ALL, Recorder::succeeding(); window(WINDOW), lease(secs(600))).spawn();
     let left = after_first_claim(&db).await;
-    for _ in 0..3 {
-        let errand = OtherTask {
-            name: "errand".to_owned(),
-            number: 0,
-        };
-        delivered(&db, db.publish(&errand).await.id).await;
-    }
+    other_topic_goes_on(&db).await;
     assert_eq!(db.count("state = 'pending'").await, left);
     others.rollback().await;
     all_delivered(&db).await;
@@ -64,6 +68,18 @@ async fn claims_that_hang_hold_up_nobody_for_longer_than_a_lease(db: Db) {
     all_delivered(&db).await;
     relay.shutdown().await.expect("stops");
     others.rollback().await;
+}
+
+async fn a_small_claim_tells_of_a_backlog(db: Db) {
+    let others = crowded(&db).await;
+    // A sink's first claim is small, and its second one would take all.
+    let relay = relay!(db, FORWARDS, Broker::willing(500).state(); lease(secs(600))).spawn();
+    other_topic_goes_on(&db).await;
+    let claimed = BACKLOG - db.count("state = 'pending'").await;
+    assert!((1..100).contains(&claimed), "{claimed}");
+    others.rollback().await;
+    all_delivered(&db).await;
+    relay.shutdown().await.expect("stops");
 }
 
 async fn a_drain_does_not_give_way(db: Db) {

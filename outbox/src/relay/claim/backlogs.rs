@@ -11,16 +11,16 @@ use std::{
 use crate::store::{Claim, Probe};
 
 /// Smaller claims are soon walked over, and spend their time waiting for their commit: many of them have to run at once.
-const LARGE: u32 = 100;
+const LARGE: usize = 100;
 
-/// When a large claim from each route last got all that it asked for.
+/// When a claim from each route last got all that it asked for.
 #[derive(Debug, Default)]
 pub(super) struct Backlogs(HashMap<usize, Instant>);
 
 impl Backlogs {
-    /// Whether the next claim gives way. Not for longer than `patience`: the others may hang.
-    pub(super) fn gives_way(&self, route: usize, patience: Duration) -> bool {
-        self.0.get(&route).is_some_and(|at| at.elapsed() < patience)
+    /// Whether a claim of so many rows gives way. Not for longer than `patience`: the others may hang.
+    pub(super) fn gives_way(&self, route: usize, rows: usize, patience: Duration) -> bool {
+        rows >= LARGE && self.0.get(&route).is_some_and(|at| at.elapsed() < patience)
     }
 
     /// Whether a claim that has brought so many rows may have given way.
@@ -30,7 +30,7 @@ impl Backlogs {
 
     /// A claim has brought so many rows.
     pub(super) fn claimed(&mut self, route: usize, claim: &Claim, rows: usize) {
-        if claim.limit >= LARGE && rows >= claim.limit as usize {
+        if rows >= claim.limit as usize {
             self.0.insert(route, Instant::now());
         } else if rows > 0 || !claim.gives_way {
             self.0.remove(&route);

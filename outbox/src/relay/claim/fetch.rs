@@ -23,7 +23,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
     pub(super) async fn probe(&mut self) -> Result<Step, Error> {
         let (routes, cutoff) = (self.run.setup.routes(), self.cutoff);
         if self.full_scan_in().is_zero() {
-            self.watermarks.reset();
+            self.watermarks.rewind();
         }
         let began = Instant::now();
         let probe = with_session!(self.connection, "looking for due messages", |session| {
@@ -145,7 +145,9 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             lease: self.run.setup.config.lease,
             watermark: self.watermarks.of(route),
             cutoff: self.cutoff,
-            gives_way: self.backlogs.gives_way(route, self.run.setup.config.lease),
+            gives_way: self
+                .backlogs
+                .gives_way(route, limit, self.run.setup.config.lease),
         }
     }
 

@@ -30,7 +30,7 @@ use self::{
 use super::{
     Mode, Run,
     activity::Task,
-    backoff::Backoff,
+    backoff::{Backoff, random},
     connection::{Connection, with_session},
     deliver::{dispatch::Handling, side_by_side::SideBySide},
     health::Operation,
@@ -38,6 +38,7 @@ use super::{
 };
 use crate::{
     Error,
+    router::{Callee, Work},
     store::{DbTime, Fault},
 };
 
@@ -70,7 +71,12 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(
                 .iter()
                 .map(|served| {
                     let least = served.least_prefetch(config.prefetch());
-                    AdaptivePrefetch::new(least, served.limiter.done(), Instant::now())
+                    let prefetch =
+                        AdaptivePrefetch::new(least, served.limiter.done(), Instant::now());
+                    match served.work {
+                        Work::Many(Callee::Sink(_)) => prefetch.for_sink(),
+                        _ => prefetch,
+                    }
                 })
                 .collect(),
         },
@@ -263,7 +269,8 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
                 self.max_rows = (self.max_rows * 2).min(CLAIM_BATCH);
                 match found {
                     Found::Due(route) if self.backlogs.gave_way(route, claimed) => {
-                        self.round.give_way(found)
+                        self.watermarks.leave_to_others(route, random());
+                        self.round.give_way(found);
                     }
                     _ => self.round.served(found, claimed),
                 }

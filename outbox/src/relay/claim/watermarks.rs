@@ -7,7 +7,7 @@
 //! does) is found by the next look at the whole.
 
 use std::{
-    collections::HashSet,
+    collections::{HashMap, HashSet},
     time::{Duration, Instant},
 };
 
@@ -20,6 +20,9 @@ const MARGIN: Duration = Duration::from_secs(1);
 /// A look at the whole that takes long, since it walks over so much, may take this part of the time.
 const TIME_SHARE: u32 = 10;
 
+/// For so long at most a relay leaves it to the others to look at the whole of a crowded route.
+const LEFT_TO_OTHERS: Duration = Duration::from_secs(20);
+
 /// One mark per route.
 #[derive(Debug)]
 pub(in crate::relay) struct Watermarks {
@@ -30,6 +33,10 @@ pub(in crate::relay) struct Watermarks {
     full_scan_took: Duration,
     /// There was reason to look at the whole since then.
     reset_requested: bool,
+    /// Routes that keep their marks until that time, or until their backlog is over.
+    crowded: HashMap<usize, Instant>,
+    /// The next look is at the whole of all other routes.
+    is_rewound: bool,
 }
 
 impl Watermarks {
@@ -40,6 +47,8 @@ impl Watermarks {
             full_scan_at: Instant::now(),
             full_scan_took: Duration::ZERO,
             reset_requested: false,
+            crowded: HashMap::new(),
+            is_rewound: false,
         }
     }
 
@@ -57,11 +66,30 @@ impl Watermarks {
         self.reset_requested = false;
     }
 
+    /// Several other relays work off a backlog of this route. If each of fifty looked at its whole every second, the database would do
+    /// little else. `chance`, from 0 to 1, spreads their looks.
+    pub(super) fn leave_to_others(&mut self, route: usize, chance: f64) {
+        let until = Instant::now() + LEFT_TO_OTHERS.mul_f64(chance);
+        self.crowded.entry(route).or_insert(until);
+    }
+
+    /// The next look is at the whole, but for crowded routes.
+    pub(super) fn rewind(&mut self) {
+        self.crowded.retain(|_, until| *until > Instant::now());
+        for (route, mark) in self.of.iter_mut().enumerate() {
+            if !self.crowded.contains_key(&route) {
+                *mark = Watermark::default();
+            }
+        }
+        self.is_rewound = !self.crowded.is_empty();
+        self.reset_requested = false;
+    }
+
     /// The same, but if looks at the whole have just taken their part of the time, not yet.
     pub(in crate::relay) fn request_reset(&mut self) {
         self.reset_requested = true;
         if self.full_scan_in(Duration::ZERO).is_zero() {
-            self.reset();
+            self.rewind();
         }
     }
 
@@ -77,12 +105,17 @@ impl Watermarks {
 
     /// What a probe that began at the marks has found; where there is a cutoff, it was asked no further.
     pub(in crate::relay) fn probed(&mut self, probe: &Probe, took: Duration, cutoff: bool) {
-        if self.of.iter().all(|mark| *mark == Watermark::default()) {
+        if std::mem::take(&mut self.is_rewound)
+            || self.of.iter().all(|mark| *mark == Watermark::default())
+        {
             (self.full_scan_at, self.full_scan_took) = (Instant::now(), took);
         }
         let behind_now = Some(behind(probe.now));
         let all_ended = Some(behind(probe.now.plus(self.lease)));
         let due: HashSet<_> = probe.due.iter().map(|(route, _)| *route).collect();
+        let crowded = self.crowded.len();
+        self.crowded.retain(|route, _| due.contains(route));
+        self.reset_requested |= self.crowded.len() < crowded;
         for (route, mark) in self.of.iter_mut().enumerate() {
             mark.due = behind_now;
             // Where a row is due, it was asked for ended leases alone, too.
@@ -119,4 +152,33 @@ impl Watermarks {
 
 fn behind(now: DbTime) -> DbTime {
     now.minus(MARGIN)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Which of two routes keep their marks after a probe in which these were due.
+    fn kept(marks: &mut Watermarks, due: &[usize]) -> [bool; 2] {
+        let mut probe = Probe::default();
+        probe.due = due.iter().map(|route| (*route, probe.now)).collect();
+        marks.probed(&probe, Duration::ZERO, false);
+        marks.rewind();
+        [0, 1].map(|route| marks.of(route) != Watermark::default())
+    }
+
+    #[test]
+    fn a_crowded_route_keeps_its_mark_for_a_time_of_its_backlog() {
+        let mut marks = Watermarks::new(2, Duration::from_secs(30));
+        marks.leave_to_others(0, 1.0);
+        assert_eq!(kept(&mut marks, &[0, 1]), [true, false]);
+        assert_eq!(kept(&mut marks, &[1]), [false, false], "no backlog");
+        marks.leave_to_others(0, 0.0);
+        marks.leave_to_others(0, 1.0);
+        assert_eq!(
+            kept(&mut marks, &[0, 1]),
+            [false, false],
+            "its time is over"
+        );
+    }
 }
