@@ -169,6 +169,9 @@ pub struct Found {
 const PATIENCE: Duration = Duration::from_millis(800);
 const ENOUGH: usize = 100;
 
+/// So many are looked at however long it takes.
+const AT_LEAST: u64 = 1_000;
+
 /// What is in hand or dead is what people ask for.
 const NEWS_FIRST: [Phase; 4] = [Phase::Leased, Phase::Dead, Phase::Waiting, Phase::Delivered];
 
@@ -212,7 +215,7 @@ impl Outbox {
     }
 
     /// The messages of a topic that have this key, in whatever state. No index has the keys, so that it looks at one message
-    /// after the other, for about a second at most, and says how far it came.
+    /// after the other: at a thousand, or as many more as it can in about a second. It says how far it came.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -266,7 +269,8 @@ impl Outbox {
         let mut search = Search::new(store.admin(), topic, key, &NEWS_FIRST).await?;
         let until = Instant::now() + PATIENCE;
         let mut ids = Vec::new();
-        while ids.len() < ENOUGH && Instant::now() < until {
+        // The limit is for large topics. A slow database must not hide the messages of a small one.
+        while ids.len() < ENOUGH && (search.looked_at < AT_LEAST || Instant::now() < until) {
             match search.next().await? {
                 Some((_, found)) => ids.extend(found),
                 None => break,

@@ -9,22 +9,25 @@ use outbox_tests::{
     each, eventually, on_every_database,
     recorder::{ALL, OTHER_TASKS, TASK, TASKS, Task},
     relay,
-    wait::{LONG, secs, within},
+    wait::{LONG, millis, secs, within},
 };
 use uuid::Uuid;
 
 use crate::support::{in_state, insert, insert_expired};
 
-on_every_database![
-    a_message_tells_where_it_stands,
-    a_running_message_names_its_relay,
-    a_held_up_message_names_the_one_that_failed,
-    a_failing_handler_is_seen_in_the_stats,
-    what_fails_in_order_is_not_taken_for_delayed,
-    what_a_handler_lacks_is_seen_from_outside,
-    messages_are_found_by_their_key,
-    a_key_is_looked_for_in_a_bounded_time,
-];
+on_every_database! {
+    all: [
+        a_message_tells_where_it_stands,
+        a_running_message_names_its_relay,
+        a_held_up_message_names_the_one_that_failed,
+        a_failing_handler_is_seen_in_the_stats,
+        what_fails_in_order_is_not_taken_for_delayed,
+        what_a_handler_lacks_is_seen_from_outside,
+        messages_are_found_by_their_key,
+        a_key_is_looked_for_in_a_bounded_time,
+    ],
+    postgres: [a_far_database_hides_no_message]
+}
 
 async fn story(db: &Db, message: impl Into<MessageRef>) -> Option<Story> {
     let message = message.into();
@@ -357,4 +360,14 @@ async fn a_key_is_looked_for_in_a_bounded_time(db: Db) {
     // A look that is not over says so; its last statement may be late on a busy machine.
     assert!(!found.complete || found.looked_at == 2 * rows as u64 + 1);
     assert!(began.elapsed() < Duration::from_secs(10));
+}
+
+async fn a_far_database_hides_no_message(db: Db) {
+    // Those that were delivered are looked for last.
+    let id = insert(&db, "kept", &[("state", "'delivered'")]).await;
+    let (far, proxy) = db.behind_a_proxy().await;
+    proxy.delay(millis(10));
+    let found = each!(far, pool => db.outbox().some_messages(pool, TASK).await).expect("looks");
+    let ids: Vec<_> = found.messages.iter().map(|story| story.id).collect();
+    assert_eq!(ids, [id]);
 }
