@@ -19,7 +19,10 @@ on_every_database! {
         two_relays_share_the_lanes,
         lanes_are_taken_and_lines_looked_at_between_rare_polls,
     ],
-    servers: [a_lane_in_which_a_lease_is_renewed_is_not_restored],
+    servers: [
+        a_new_holder_waits_for_the_leases_of_the_last,
+        a_lane_in_which_a_lease_is_renewed_is_not_restored,
+    ],
     postgres: [lanes_of_a_relay_that_stops_are_taken_at_once, what_is_committed_late_keeps_its_place],
     direct: [the_youngest_transaction_keeps_its_place],
 }
@@ -182,33 +185,66 @@ async fn the_youngest_transaction_keeps_its_place(_: Db) {
 }
 
 /// Or a relay that is late would still settle its last messages, and the first ones would be handled again after them.
-async fn a_lane_in_which_a_lease_is_renewed_is_not_restored(db: Db) {
-    change(&db, &["a"], 1..=2).await;
-    let (over, ahead) = (db.ago(secs(1)), db.ahead(secs(60)));
+/// Two messages that a relay has in hand until that time, whose lane it holds no more; their token.
+async fn left_in_hand(db: &Db, until: &str) -> String {
+    change(db, &["a"], 1..=2).await;
+    let over = db.ago(secs(1));
     // On Postgres the lane has the lease of all that is in hand.
     let by_lane = matches!(db, Db::Postgres(_));
     let token = db.uuid(Uuid::from_u128(if by_lane { 0 } else { 1 }));
     let claimed = match by_lane {
         true => format!(
             "INSERT INTO outbox_duties (name, holder, held_until, token, in_hand, leased_until) \
-             SELECT topic, gen_random_uuid(), {over}, gen_random_uuid(), array_agg(id), {over} FROM outbox GROUP BY topic"
+             SELECT topic, gen_random_uuid(), {over}, gen_random_uuid(), array_agg(id), {until} FROM outbox GROUP BY topic"
         ),
         false => format!(
-            "UPDATE outbox SET state = 'processing', attempts = 1, unsettled = 1, token = {token}, leased_until = {over}"
+            "UPDATE outbox SET state = 'processing', attempts = 1, unsettled = 1, token = {token}, leased_until = {until}"
         ),
     };
     db.execute(&claimed).await;
+    token
+}
+
+async fn a_new_holder_waits_for_the_leases_of_the_last(db: Db) {
+    let began = Instant::now();
+    left_in_hand(&db, &db.ahead(secs(5))).await;
+    let judge = Judge::content();
+    let relay = relay!(db, ACCOUNTS, judge).spawn();
+    eventually(LONG, async || judge.count(), |count| *count > 0).await;
+    assert!(began.elapsed() > secs(4), "{:?}", began.elapsed());
+    relay.shutdown().await.expect("stops");
+}
+
+async fn a_lane_in_which_a_lease_is_renewed_is_not_restored(db: Db) {
+    let token = left_in_hand(&db, &db.ago(secs(1))).await;
+    let (ahead, by_lane) = (db.ahead(secs(60)), matches!(db, Db::Postgres(_)));
     let mut renewal = db.begin().await;
-    let renewed = match by_lane {
-        true => format!("UPDATE outbox_duties SET leased_until = {ahead}"),
-        false => format!(
+    let relay = relay!(db, ACCOUNTS, Judge::content(); lease(secs(60)));
+    let relay = if by_lane {
+        // The renewal comes when the lane is taken, which would wait for it, and not yet restored.
+        let mut barrier = db.begin().await;
+        barrier.execute("LOCK outbox IN SHARE MODE").await;
+        let relay = relay.spawn();
+        let taken =
+            "SELECT count(*) FROM outbox_duties WHERE in_hand IS NOT NULL AND held_until > now()";
+        eventually(LONG, || db.scalar(taken), |lanes| *lanes == 1).await;
+        let renewed =
+            format!("UPDATE outbox_duties SET leased_until = {ahead} WHERE in_hand IS NOT NULL");
+        assert_eq!(renewal.execute(&renewed).await, 1);
+        barrier.rollback().await;
+        let waits = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'transactionid'";
+        eventually(LONG, || db.scalar(waits), |waits| *waits > 0).await;
+        relay
+    } else {
+        let renewed = format!(
             "UPDATE outbox SET leased_until = {ahead} \
              WHERE available_at = (SELECT at FROM (SELECT max(available_at) AS at FROM outbox) AS last)"
-        ),
+        );
+        assert_eq!(renewal.execute(&renewed).await, 1);
+        let relay = relay.spawn();
+        eventually(LONG, || db.scalar(db.lock_waits()), |waits| *waits > 0).await;
+        relay
     };
-    assert_eq!(renewal.execute(&renewed).await, 1);
-    let relay = relay!(db, ACCOUNTS, Judge::content()).spawn();
-    eventually(LONG, || db.scalar(db.lock_waits()), |waits| *waits > 0).await;
     renewal.commit().await;
     let settled = format!("DELETE FROM outbox WHERE token = {token}");
     assert_eq!(db.execute(&settled).await, 2);

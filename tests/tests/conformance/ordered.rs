@@ -55,7 +55,8 @@ fn in_order(accounts: &[&str], last: u32) -> BTreeMap<String, Vec<u32>> {
 
 async fn the_messages_of_a_key_are_handled_in_their_order(db: Db) {
     change(&db, &ACCOUNTS_10, 1..=30).await;
-    let judge = Judge::content();
+    // Handlers that never wait would run one after the other anyway.
+    let judge = Judge::new(millis(2), |_, _, _| Ok(()));
     let relay = relay!(db, ACCOUNTS, judge);
     assert_eq!(relay.drain().await.expect("drains").delivered, 300);
     assert_eq!(judge.done(), in_order(&ACCOUNTS_10, 30));

@@ -99,7 +99,12 @@ async fn no_statement_goes_by_the_statistics(_: Db) {
                 || cost.seen >= cost.calls * f64::max(ROWS as f64, 1.5 * least.seen / least.calls);
             let more_rows = cost.rows() > 3.0 * least.rows() + 5.0 && !small;
             let more_blocks = cost.blocks() > 3.0 * least.blocks() + 20.0;
-            if all && (more_rows || more_blocks) || changes && cost.rows() > 15.0 {
+            let is_dear = match statement.contains("SET leased_until = ") {
+                // A renewal looks up all of the ten rows in hand a few times, though it may return none: lanes have leases of their own.
+                true => cost.seen > 100.0 * cost.calls,
+                false => all && (more_rows || more_blocks) || changes && cost.rows() > 15.0,
+            };
+            if is_dear {
                 dear.push(format!(
                     "{statistics:?}: {cost:?}, not {least:?}, for {statement}"
                 ));
