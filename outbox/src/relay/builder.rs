@@ -282,7 +282,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
 
     /// How many rows the relay holds at most, running or waiting: not fewer than `concurrency`, and at
     /// most 400,000. Default: 4 × concurrency, or 256 if that is more; of handlers that are done with more rows than
-    /// that in 50 ms (sinks: in 100 ms), so many, up to 4,000.
+    /// that in 50 ms, so many, up to 4,000.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {

@@ -38,7 +38,6 @@ use super::{
 };
 use crate::{
     Error,
-    router::{Callee, Work},
     store::{DbTime, Fault},
 };
 
@@ -71,12 +70,7 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(
                 .iter()
                 .map(|served| {
                     let least = served.least_prefetch(config.prefetch());
-                    let prefetch =
-                        AdaptivePrefetch::new(least, served.limiter.done(), Instant::now());
-                    match served.work {
-                        Work::Many(Callee::Sink(_)) => prefetch.for_sink(),
-                        _ => prefetch,
-                    }
+                    AdaptivePrefetch::new(least, served.limiter.done(), Instant::now())
                 })
                 .collect(),
         },

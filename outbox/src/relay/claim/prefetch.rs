@@ -20,7 +20,6 @@ const MAX_ROWS: usize = 4_000;
 #[derive(Debug)]
 pub(super) struct AdaptivePrefetch {
     least: usize,
-    buffer: Duration,
     /// How many rows were done at that time.
     done: u64,
     at: Instant,
@@ -32,18 +31,9 @@ impl AdaptivePrefetch {
     pub(super) fn new(least: usize, done: u64, now: Instant) -> Self {
         Self {
             least,
-            buffer: TARGET_BUFFER,
             done,
             at: now,
             rows: least,
-        }
-    }
-
-    /// Twice as many, since rows wait for a broker as well as for the database.
-    pub(super) fn for_sink(self) -> Self {
-        Self {
-            buffer: 2 * TARGET_BUFFER,
-            ..self
         }
     }
 
@@ -52,9 +42,9 @@ impl AdaptivePrefetch {
         let took = now.duration_since(self.at);
         if took >= MIN_SAMPLE {
             let in_a_moment =
-                u128::from(done - self.done) * self.buffer.as_micros() / took.as_micros();
+                u128::from(done - self.done) * TARGET_BUFFER.as_micros() / took.as_micros();
             let in_a_moment = usize::try_from(in_a_moment).unwrap_or(usize::MAX);
-            let rows = match took < self.buffer {
+            let rows = match took < TARGET_BUFFER {
                 // One claim of a few tells little.
                 true => in_a_moment.clamp(self.rows / 2, self.rows * 2),
                 false => in_a_moment,
@@ -90,8 +80,6 @@ mod tests {
         assert_eq!(claims(200, Duration::from_millis(10), 9), 1_000);
         assert_eq!(claims(200, Duration::from_secs(9), 1), 256);
         assert_eq!(AdaptivePrefetch::new(9_000, 0, start).rows(1, now), 9_000);
-        let mut of_sink = AdaptivePrefetch::new(256, 0, start).for_sink();
-        assert_eq!(of_sink.rows(20_000, start + Duration::from_secs(1)), 2_000);
         // What an earlier run has done says nothing of this one.
         assert_eq!(
             AdaptivePrefetch::new(256, 90_000, start).rows(90_001, now),
