@@ -184,7 +184,6 @@ async fn the_youngest_transaction_keeps_its_place(_: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-/// Or a relay that is late would still settle its last messages, and the first ones would be handled again after them.
 /// Two messages that a relay has in hand until that time, whose lane it holds no more; their token.
 async fn left_in_hand(db: &Db, until: &str) -> String {
     change(db, &["a"], 1..=2).await;
@@ -215,6 +214,7 @@ async fn a_new_holder_waits_for_the_leases_of_the_last(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
+/// Or a relay that is late would still settle its last messages, and the first ones would be handled again after them.
 async fn a_lane_in_which_a_lease_is_renewed_is_not_restored(db: Db) {
     let token = left_in_hand(&db, &db.ago(secs(1))).await;
     let (ahead, by_lane) = (db.ahead(secs(60)), matches!(db, Db::Postgres(_)));

@@ -330,7 +330,7 @@ async fn operate(db: &Db, name: &str) {
 async fn handled(db: &Db) {
     let left = "(topic IN ('lab.task', 'lab.errand') OR topic LIKE 'lab.shared%' OR topic LIKE 'lab.account%' AND key <> 'a1') \
                 AND state IN ('pending', 'processing')";
-    // To write down each plan takes a busy machine minutes. So it is a standstill that fails.
+    // To write down each plan takes a busy machine minutes. So the time limit is for each half of what is left.
     let mut rows = db.count(left).await;
     while rows > 0 {
         rows = eventually(LONG * 2, || db.count(left), |now| *now <= rows / 2).await;
