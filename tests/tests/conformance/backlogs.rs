@@ -8,7 +8,7 @@ use outbox_tests::{
     eventually, on_every_database,
     recorder::{ALL, OtherTask, TASKS, Task},
     relay,
-    wait::{LONG, millis, secs, within},
+    wait::{Gate, LONG, millis, secs, within},
 };
 
 use crate::support::{all_delivered, delivered};
@@ -16,6 +16,7 @@ use crate::support::{all_delivered, delivered};
 on_every_database! {
     postgres: [
         a_relay_gives_way_and_serves_its_other_topics,
+        a_relay_with_little_room_gives_way_as_well,
         claims_that_hang_hold_up_nobody_for_longer_than_a_lease,
         a_small_claim_tells_of_a_backlog,
         a_drain_does_not_give_way,
@@ -57,6 +58,35 @@ async fn a_relay_gives_way_and_serves_its_other_topics(db: Db) {
     let left = after_first_claim(&db).await;
     other_topic_goes_on(&db).await;
     assert_eq!(db.count("state = 'pending'").await, left);
+    others.rollback().await;
+    all_delivered(&db).await;
+    relay.shutdown().await.expect("stops");
+}
+
+async fn a_relay_with_little_room_gives_way_as_well(db: Db) {
+    // The rest of its room is too little for a large claim.
+    const HELD: i64 = 150;
+    const RUNNING: i64 = 60;
+    let others = crowded(&db).await;
+    let gate = Gate::closed();
+    let recorder = Recorder::new({
+        let gate = gate.clone();
+        move |call| {
+            let gate = gate.clone();
+            async move {
+                if call.name == "task" && call.number <= RUNNING {
+                    gate.pass().await;
+                }
+                Ok(())
+            }
+        }
+    });
+    let relay = relay!(db, ALL, recorder; window(HELD as usize), lease(secs(600))).spawn();
+    let left = BACKLOG - HELD;
+    eventually(LONG, || db.count("1 = 1"), |rows| *rows <= left + RUNNING).await;
+    other_topic_goes_on(&db).await;
+    assert_eq!(db.count("state = 'pending'").await, left);
+    gate.open();
     others.rollback().await;
     all_delivered(&db).await;
     relay.shutdown().await.expect("stops");

@@ -13,14 +13,25 @@ use crate::store::{Claim, Probe};
 /// Smaller claims are soon walked over, and spend their time waiting for their commit: many of them have to run at once.
 const LARGE: usize = 100;
 
-/// When a claim from each route last got all that it asked for.
+/// The backlog of each route that has one.
 #[derive(Debug, Default)]
-pub(super) struct Backlogs(HashMap<usize, Instant>);
+pub(super) struct Backlogs(HashMap<usize, Backlog>);
+
+#[derive(Debug)]
+struct Backlog {
+    /// When a claim last got all that it asked for.
+    seen_at: Instant,
+    /// The most rows that one claim has brought.
+    largest: usize,
+}
 
 impl Backlogs {
-    /// Whether a claim of so many rows gives way. Not for longer than `patience`: the others may hang.
+    /// Whether a claim of so many rows gives way. After a large claim all do, or the relay would take the backlog by the small claims
+    /// that fill the rest of its room. Not for longer than `patience`: the others may hang.
     pub(super) fn gives_way(&self, route: usize, rows: usize, patience: Duration) -> bool {
-        rows >= LARGE && self.0.get(&route).is_some_and(|at| at.elapsed() < patience)
+        self.0.get(&route).is_some_and(|backlog| {
+            rows.max(backlog.largest) >= LARGE && backlog.seen_at.elapsed() < patience
+        })
     }
 
     /// Whether a claim that has brought so many rows may have given way.
@@ -31,7 +42,12 @@ impl Backlogs {
     /// A claim has brought so many rows.
     pub(super) fn claimed(&mut self, route: usize, claim: &Claim, rows: usize) {
         if rows >= claim.limit as usize {
-            self.0.insert(route, Instant::now());
+            let before = self.0.get(&route).map_or(0, |backlog| backlog.largest);
+            let backlog = Backlog {
+                seen_at: Instant::now(),
+                largest: rows.max(before),
+            };
+            self.0.insert(route, backlog);
         } else if rows > 0 || !claim.gives_way {
             self.0.remove(&route);
         }
