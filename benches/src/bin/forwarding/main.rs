@@ -95,7 +95,11 @@ const CANDIDATES: [(Candidate, &str); 4] = [
     (Candidate::Outbox, "**outbox**"),
 ];
 
+/// A forwarder does the work of the first two candidates, and shares the processors with both servers.
+const LIMIT: &str = "the processors' limit for the first two together";
+
 /// What a turn took.
+#[derive(Default)]
 struct Cost {
     time: Duration,
     /// Processor time of this process, Postgres and the broker.
@@ -104,11 +108,33 @@ struct Cost {
     disturbance: f64,
 }
 
+impl Cost {
+    /// What the work of both would take if it kept all processors busy all the time.
+    fn of_both([one, other]: [&Self; 2], processors: u32) -> Self {
+        let cpu = std::array::from_fn(|n| one.cpu[n] + other.cpu[n]);
+        Self {
+            time: cpu.iter().sum::<Duration>() / processors,
+            cpu,
+            disturbance: one.disturbance.max(other.disturbance),
+        }
+    }
+}
+
 /// Messages a second, and the processor time of each in microseconds.
 #[derive(Default)]
 struct Measured {
     rate: Figures,
     cpu: [Figures; 3],
+}
+
+impl Measured {
+    fn insert(&mut self, round: usize, cost: &Cost) {
+        self.rate
+            .insert(round, MESSAGES as f64 / cost.time.as_secs_f64());
+        for (figures, cpu) in self.cpu.iter_mut().zip(cost.cpu) {
+            figures.insert(round, cpu.as_secs_f64() * 1e6 / MESSAGES as f64);
+        }
+    }
 }
 
 /// A turn is repeated if others take more of the processors' time; of this many, the quietest counts.
@@ -133,18 +159,21 @@ async fn main() -> Result<(), Failure> {
     Ok(())
 }
 
-async fn measured<B: Broker>(rounds: usize) -> Result<[Measured; 4], Failure> {
-    let mut measured: [Measured; 4] = Default::default();
+/// The figures of each candidate, and then those of the [`LIMIT`].
+async fn measured<B: Broker>(rounds: usize) -> Result<[Measured; 5], Failure> {
+    let processors = std::thread::available_parallelism()?.get().try_into()?;
+    let mut measured: [Measured; 5] = Default::default();
     for round in 0..rounds {
+        let mut costs: [Cost; 4] = Default::default();
         for place in 0..CANDIDATES.len() {
             // Who comes first changes with each round.
             let which = (round + place) % CANDIDATES.len();
-            let cost = quiet::<B>(CANDIDATES[which].0).await?;
-            let rate = MESSAGES as f64 / cost.time.as_secs_f64();
-            measured[which].rate.insert(round, rate);
-            for (figures, cpu) in measured[which].cpu.iter_mut().zip(cost.cpu) {
-                figures.insert(round, cpu.as_secs_f64() * 1e6 / MESSAGES as f64);
-            }
+            costs[which] = quiet::<B>(CANDIDATES[which].0).await?;
+        }
+        let [client, handler, ..] = &costs;
+        let limit = Cost::of_both([client, handler], processors);
+        for (measured, cost) in measured.iter_mut().zip(costs.iter().chain([&limit])) {
+            measured.insert(round, cost);
         }
     }
     Ok(measured)
@@ -221,24 +250,22 @@ async fn turn<B: Broker>(candidate: Candidate) -> Result<Cost, Failure> {
     cost.ok_or_else(|| "nothing was measured".into())
 }
 
-fn table(broker: &str, measured: &[Measured; 4]) {
+fn table(broker: &str, measured: &[Measured; 5]) {
     let [client, handler, ..] = measured.each_ref().map(|measured| &measured.rate);
     let slower = match client.median() < handler.median() {
         true => client,
         false => handler,
     };
-    let rows = CANDIDATES
-        .iter()
-        .zip(measured)
-        .map(|((_, name), measured)| {
-            let cpu = measured.cpu.iter().map(|cpu| number(cpu.median(), 1));
-            vec![
-                (*name).to_owned(),
-                measured.rate.spread(0),
-                measured.rate.over(slower).spread(2),
-                cpu.collect::<Vec<_>>().join(" + "),
-            ]
-        });
+    let names = CANDIDATES.iter().map(|(_, name)| *name).chain([LIMIT]);
+    let rows = names.zip(measured).map(|(name, measured)| {
+        let cpu = measured.cpu.iter().map(|cpu| number(cpu.median(), 1));
+        vec![
+            name.to_owned(),
+            measured.rate.spread(0),
+            measured.rate.over(slower).spread(2),
+            cpu.collect::<Vec<_>>().join(" + "),
+        ]
+    });
     print(
         &format!("{broker}: forwarding {MESSAGES} messages"),
         &[
