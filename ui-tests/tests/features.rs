@@ -1,6 +1,6 @@
 //! Each feature of the library by itself, in a crate that uses it; and what drivers it brings along.
 
-use std::{collections::BTreeSet, fs, path::PathBuf, process::Command};
+use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use serde_json::Value;
 
@@ -46,7 +46,7 @@ fn root() -> PathBuf {
 
 /// Runs cargo in a folder; what it prints.
 fn cargo(folder: &PathBuf, arguments: &[&str]) -> String {
-    let ran = Command::new(std::env::var_os("CARGO").expect("run by cargo"))
+    let ran = outbox_ui_cases::cargo()
         .args(arguments)
         .current_dir(folder)
         .output()
@@ -90,7 +90,7 @@ fn compiles(features: &str) {
         "outbox-consumer",
         &features,
     ];
-    let ran = Command::new(std::env::var_os("CARGO").expect("run by cargo"))
+    let ran = outbox_ui_cases::cargo()
         .args(lint)
         .args(["--", "-D", "warnings"])
         .current_dir(root())

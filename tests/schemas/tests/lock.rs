@@ -3,7 +3,6 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 /// A package with messages.
@@ -81,7 +80,7 @@ outbox = {{ path = {library:?}, features = ["schema"] }}
     /// Runs its tests with this code. `accept` is the value of `OUTBOX_SCHEMA`.
     fn test(&self, code: &str, accept: &str) -> Ran {
         fs::write(self.path("src/lib.rs"), code).expect("a file");
-        let ran = Command::new(std::env::var_os("CARGO").expect("run by cargo"))
+        let ran = outbox_ui_cases::cargo()
             .args(["test", "--offline", "--quiet", "--lib"])
             .current_dir(&self.folder)
             .env("CARGO_TARGET_DIR", &self.target)

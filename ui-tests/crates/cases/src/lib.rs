@@ -4,6 +4,7 @@
 //! its own. The files, the filter `trybuild=NAME` and the variable `TRYBUILD=overwrite` are those of the crate
 //! `trybuild`, which builds all dependencies anew for each package with cases.
 
+mod cargo;
 mod normalize;
 
 use std::{
@@ -19,6 +20,7 @@ pub use outbox_rustc_arguments::rustc_arguments;
 use serde_json::Value;
 use tempfile::TempDir;
 
+pub use crate::cargo::cargo;
 use crate::normalize::Places;
 
 /// The [`Cases`] of the package in whose tests this stands, compiled with the dependencies of that test.
@@ -88,8 +90,7 @@ impl Cases {
     /// If cargo can't build them.
     #[must_use]
     pub fn by_itself(mut self) -> Self {
-        let cargo = env::var_os("CARGO").expect("run by cargo");
-        let checked = Command::new(cargo)
+        let checked = cargo()
             .args(["check", "--offline", "--tests", "--message-format=json"])
             .current_dir(&self.package)
             .output()
