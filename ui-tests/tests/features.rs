@@ -1,4 +1,4 @@
-//! Each feature of the library by itself, in a crate that uses it; and what drivers it brings along.
+//! Sets of the library's features, in a crate that uses them; and what drivers each feature brings along.
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
@@ -25,6 +25,9 @@ const DRIVERS: [(&str, &[&str]); 9] = [
         &["deadpool-postgres-0_15", "tokio-postgres-0_7"],
     ),
 ];
+
+/// The features on which most of the library's code depends.
+const DATABASES: [&str; 3] = ["mysql", "postgres", "sqlite"];
 
 /// Needs the system's OpenSSL, which not every machine has.
 const NOT_HERE: &str = "tls-native-tls";
@@ -145,12 +148,24 @@ fn the_consumer_has_each_feature_of_the_library() {
 }
 
 #[test]
-fn each_feature_stands_alone_and_brings_no_other_driver() {
-    compiles("");
+fn no_feature_brings_another_driver() {
     for feature in features("outbox") {
         brings_only(&[&feature]);
-        compiles(&feature);
     }
+}
+
+/// Each build takes half a minute. So only `scripts/test --full` has one for each feature beside the databases.
+#[test]
+fn no_feature_needs_a_database_that_it_does_not_name() {
+    compiles("");
+    DATABASES.into_iter().for_each(compiles);
+    let mut others = features("outbox");
+    others.retain(|name| !DATABASES.contains(&name.as_str()));
+    if std::env::var_os("OUTBOX_TEST_FULL").is_some() {
+        others.iter().for_each(|feature| compiles(feature));
+    }
+    others.retain(|name| !DATABASES.iter().any(|database| name.starts_with(database)));
+    compiles(&others.join(","));
 }
 
 #[test]
