@@ -23,6 +23,10 @@ pub const fn secs(n: u64) -> Duration {
 /// Longer than anything takes that works, even on a loaded machine.
 pub const LONG: Duration = secs(30);
 
+/// The lease of a test that requires it to be kept. A renewal may have only three eighths of a lease and waits a quarter for its
+/// answer; with this one it is in time though the relay or its server does not get to run for a second.
+pub const SAFE_LEASE: Duration = secs(4);
+
 /// Waits until `probe` finds what `condition` asks for, and returns it.
 ///
 /// # Panics

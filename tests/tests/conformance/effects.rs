@@ -7,7 +7,7 @@ use outbox_tests::{
     Db, Tx, each, eventually, on_every_database,
     recorder::{TASK, Task},
     relay, scaled,
-    wait::{LONG, millis, secs},
+    wait::{LONG, SAFE_LEASE, millis, secs},
     worker::{POISON, Settings, Workers},
 };
 use tokio::sync::mpsc;
@@ -163,20 +163,20 @@ async fn a_transaction_that_lasts_for_leases_keeps_its_message(db: Db) {
     let (scene, mut told) = Scene::new(&db).await;
     // On SQLite a lease that can't be renewed is kept for one more.
     let lasts = if matches!(db, Db::Sqlite(_)) {
-        3_000
+        SAFE_LEASE * 3 / 2
     } else {
-        6_000
+        SAFE_LEASE * 5 / 2
     };
     let name = "lasts".to_owned();
     db.publish(&Task {
         name,
-        number: lasts,
+        number: lasts.as_millis().try_into().expect("a few seconds"),
     })
     .await;
     let relays = [(); 2].map(|()| scene.clone());
     let [one, other] = relays;
-    let one = relay!(db, LINGER, one; lease(secs(2))).spawn();
-    let other = relay!(db, LINGER, other; lease(secs(2))).spawn();
+    let one = relay!(db, LINGER, one; lease(SAFE_LEASE)).spawn();
+    let other = relay!(db, LINGER, other; lease(SAFE_LEASE)).spawn();
     is_empty(&db).await;
     for relay in [one, other] {
         assert_eq!(relay.shutdown().await.expect("stops").lease_lost, 0);

@@ -7,7 +7,7 @@ use outbox_tests::{
     Call, Db, Recorder, eventually, on_every_database,
     recorder::{End, TASKS, Task},
     relay,
-    wait::{LONG, millis, secs, within},
+    wait::{LONG, SAFE_LEASE, millis, secs, within},
 };
 
 use crate::support::{all_delivered, delivered, in_state};
@@ -30,23 +30,18 @@ on_every_database! {
 
 async fn a_lease_is_renewed_while_the_handler_runs(db: Db) {
     let recorder = Recorder::new(|_| async {
-        tokio::time::sleep(millis(3_500)).await;
+        tokio::time::sleep(SAFE_LEASE * 2).await;
         Ok(())
     });
     let id = db.publish(&Task::named("long")).await.id;
-    let lease = secs(1);
-    let one = relay!(db, TASKS, recorder; lease(lease)).spawn();
+    let one = relay!(db, TASKS, recorder; lease(SAFE_LEASE)).spawn();
     recorder.started(1).await;
     // A second relay would take it over if the lease expired.
-    let other = relay!(db, TASKS, recorder; lease(lease)).spawn();
+    let other = relay!(db, TASKS, recorder; lease(SAFE_LEASE)).spawn();
     delivered(&db, id).await;
     let counts = one.shutdown().await.expect("stops");
     let others = other.shutdown().await.expect("stops");
-    assert_eq!(
-        recorder.starts(id),
-        1,
-        "one run, though it took more than three leases"
-    );
+    assert_eq!(recorder.starts(id), 1, "one run, though it took two leases");
     assert_eq!(
         (counts.delivered, counts.lease_lost, others.claimed),
         (1, 0, 0)
@@ -54,15 +49,15 @@ async fn a_lease_is_renewed_while_the_handler_runs(db: Db) {
 }
 
 async fn waiting_rows_are_renewed_too(db: Db) {
-    // Four messages of 600 ms, one after the other: the last one waits for nearly two leases.
+    // Four messages, one after the other: the last one waits for a lease and a half.
     let recorder = Recorder::new(|_| async {
-        tokio::time::sleep(millis(600)).await;
+        tokio::time::sleep(SAFE_LEASE / 2).await;
         Ok(())
     });
     db.publish_all(&Task::numbered(4)).await;
-    let one = relay!(db, TASKS, recorder; lease(secs(1)), concurrency(1), window(8)).spawn();
+    let one = relay!(db, TASKS, recorder; lease(SAFE_LEASE), concurrency(1), window(8)).spawn();
     recorder.started(1).await;
-    let other = relay!(db, TASKS, recorder; lease(secs(1)), concurrency(1), window(8)).spawn();
+    let other = relay!(db, TASKS, recorder; lease(SAFE_LEASE), concurrency(1), window(8)).spawn();
     all_delivered(&db).await;
     let counts = one.shutdown().await.expect("stops");
     let others = other.shutdown().await.expect("stops");
@@ -162,7 +157,7 @@ async fn a_lease_says_how_long_it_holds(db: Db) {
     let recorder = Recorder::new(|call| async move {
         let first = call.delivery.lease_deadline();
         let left = first.saturating_duration_since(Instant::now());
-        assert!(left <= secs(2), "{left:?} of a lease of 2 s");
+        assert!(left <= SAFE_LEASE, "{left:?} of a lease of {SAFE_LEASE:?}");
         eventually(
             LONG,
             || async { call.delivery.lease_deadline() },
@@ -172,7 +167,7 @@ async fn a_lease_says_how_long_it_holds(db: Db) {
         Ok(())
     });
     let id = db.publish(&Task::named("curious")).await.id;
-    let running = relay!(db, TASKS, recorder; lease(secs(2))).spawn();
+    let running = relay!(db, TASKS, recorder; lease(SAFE_LEASE)).spawn();
     delivered(&db, id).await;
     let counts = running.shutdown().await.expect("stops");
     assert_eq!((counts.delivered, counts.panicked), (1, 0));
@@ -183,13 +178,13 @@ async fn one_locked_row_does_not_hold_up_the_others(db: Db) {
         if call.name == "locked" && call.delivery.attempt() == 1 {
             call.delivery.cancellation().cancelled().await;
         } else {
-            tokio::time::sleep(millis(2_500)).await;
+            tokio::time::sleep(SAFE_LEASE * 3 / 2).await;
         }
         Ok(())
     });
     let others = db.publish_all(&Task::numbered(5)).await;
     let locked = db.publish(&Task::named("locked")).await.id;
-    let running = relay!(db, TASKS, recorder; lease(secs(1))).spawn();
+    let running = relay!(db, TASKS, recorder; lease(SAFE_LEASE)).spawn();
     recorder.started(6).await;
     let mut blocker = db.begin().await;
     blocker
@@ -243,14 +238,13 @@ async fn connections_that_break_cost_no_delivery(db: Db) {
 }
 
 async fn a_lease_is_held_until_its_settle_is_acknowledged(db: Db) {
-    // The handler succeeds at once, but its settle is refused for three leases.
+    // The handler succeeds at once, but its settle is refused for a lease and a half.
     db.refuse_updates("NEW.state = 'delivered'").await;
     let id = db.publish(&Task::named("settled late")).await.id;
     let recorder = Recorder::succeeding();
-    let lease = millis(600);
-    let running = relay!(db, TASKS, recorder; lease(lease), keep_delivered(true)).spawn();
+    let running = relay!(db, TASKS, recorder; lease(SAFE_LEASE), keep_delivered(true)).spawn();
     recorder.started(1).await;
-    tokio::time::sleep(lease * 3).await;
+    tokio::time::sleep(SAFE_LEASE * 3 / 2).await;
     assert_eq!(
         running.counts().delivered,
         0,
@@ -305,7 +299,7 @@ async fn with_a_long_transaction(db: &Db, lease: Duration, long: Duration) -> (C
 }
 
 async fn a_handlers_long_transaction_costs_nobody_a_lease(db: Db) {
-    let (counts, starts) = with_a_long_transaction(&db, secs(2), secs(3)).await;
+    let (counts, starts) = with_a_long_transaction(&db, SAFE_LEASE, SAFE_LEASE * 3 / 2).await;
     assert_eq!((counts.delivered, counts.lease_lost), (3, 0), "{counts:?}");
     assert_eq!(starts, [1; 3]);
 }

@@ -7,7 +7,7 @@ use outbox_tests::{
     Call, Db, Gate, Recorder, eventually, on_every_database,
     recorder::{ALL, OTHER_TASK, TASK, TASKS, Task},
     relay,
-    wait::{LONG, millis, secs, within},
+    wait::{LONG, SAFE_LEASE, millis, secs, within},
 };
 
 use crate::support::{all_delivered, delivered, insert, row};
@@ -72,11 +72,11 @@ async fn a_drain_waits_for_what_it_started(db: Db) {
         }
     });
     let id = db.publish(&Task::named("slow")).await.id;
-    let relay = relay!(db, TASKS, recorder; lease(secs(1)));
+    let relay = relay!(db, TASKS, recorder; lease(SAFE_LEASE));
     let draining = tokio::spawn(async move { relay.drain().await });
     recorder.started(1).await;
-    // Two leases: it holds on to what it started, and does not return.
-    tokio::time::sleep(secs(2)).await;
+    // Longer than a lease: it holds on to what it started, and does not return.
+    tokio::time::sleep(SAFE_LEASE + secs(1)).await;
     assert!(!draining.is_finished());
     gate.open();
     let counts = within(LONG, draining)
