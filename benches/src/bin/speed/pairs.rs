@@ -13,6 +13,8 @@ enum Measure {
     Publish,
     Bulk,
     Latency,
+    Wake,
+    Pressure,
 }
 
 impl Play<'_> {
@@ -36,6 +38,8 @@ impl Play<'_> {
             Measure::Publish,
             Measure::Bulk,
             Measure::Latency,
+            Measure::Wake,
+            Measure::Pressure,
         ];
         self.pair("Beside another commit", ["earlier outbox", "outbox"], &all)
             .await
@@ -61,6 +65,8 @@ impl Play<'_> {
                 Measure::Publish => "eight publishers, transactions/s",
                 Measure::Bulk => "bulk, messages/s",
                 Measure::Latency => "median latency from before COMMIT, µs",
+                Measure::Wake => "32 publishers that wake a relay, transactions/s",
+                Measure::Pressure => "the tenth drain with a snapshot held, messages/s",
             };
             let [one, other] = &figures;
             rows.push(vec![
@@ -68,9 +74,10 @@ impl Play<'_> {
                 one.spread(0),
                 other.spread(0),
                 other.over(one).spread(2),
+                other.over(one).range(2),
             ]);
         }
-        print(title, &["", names[0], names[1], "×"], &rows);
+        print(title, &["", names[0], names[1], "×", "range"], &rows);
         Ok(())
     }
 
@@ -82,6 +89,8 @@ impl Play<'_> {
                 "transactions",
             ),
             Measure::Bulk => rate(&self.job(name, &["bulk", "100"]).await?, "messages"),
+            Measure::Wake => self.waking(name).await?,
+            Measure::Pressure => self.pressed(name).await?,
             Measure::Latency => {
                 let mut done = self.job(name, &["latency", "200"]).await?;
                 let mut latencies: Vec<f64> =

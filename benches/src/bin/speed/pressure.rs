@@ -10,6 +10,9 @@ use crate::{
     turns::{SELDOM, rate},
 };
 
+/// Of one drain.
+const MESSAGES: u64 = 20_000;
+
 /// What goes on while drains follow each other: nothing is vacuumed; and a snapshot is held open since before the first.
 const VACUUM: &str = "without vacuum";
 const SNAPSHOT: &str = "with a snapshot held";
@@ -19,7 +22,6 @@ const LOAD: &str = "drains of 100,000 with it";
 impl Play<'_> {
     pub(crate) async fn pressure(&mut self) -> Result<(), Box<dyn Error>> {
         const NAMES: [&str; 4] = ["by-hand", "outbox", "pgmq", "graphile"];
-        const MESSAGES: u64 = 20_000;
         const LONG: u64 = 100_000;
         let names = self.present(NAMES);
         // In a worn database, and in a fresh one right after it.
@@ -66,6 +68,13 @@ impl Play<'_> {
             &rows,
         );
         Ok(())
+    }
+
+    /// The speed of the tenth drain under a snapshot that is held.
+    pub(crate) async fn pressed(&mut self, name: &str) -> Result<f64, Box<dyn Error>> {
+        let mut scene = self.worn(name, SNAPSHOT, MESSAGES).await?;
+        self.quiet(async |play| play.more(&mut scene, name, MESSAGES).await)
+            .await
     }
 
     /// A database in which nine drains have followed each other, and nothing was cleared up.

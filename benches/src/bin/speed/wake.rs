@@ -44,8 +44,13 @@ impl Case {
 
 impl Play<'_> {
     /// 32 publishers, while so many relays listen.
-    async fn woken(&mut self, publisher: &str, case: Case) -> Result<Value, Box<dyn Error>> {
-        let mut scene = self.scene("outbox").await?;
+    async fn woken(
+        &mut self,
+        publisher: &str,
+        relay: &str,
+        case: Case,
+    ) -> Result<Value, Box<dyn Error>> {
+        let mut scene = self.scene(relay).await?;
         if case.slow_disk {
             for setting in ["commit_delay = 4000", "commit_siblings = 0"] {
                 scene
@@ -56,7 +61,7 @@ impl Play<'_> {
         self.stage.settle(&mut scene).await?;
         let serving = (0..case.relays).map(|n| {
             let job = if n == 0 { "serve" } else { "idle" };
-            self.candidates.start("outbox", &[job, &scene.url, "4"])
+            self.candidates.start(relay, &[job, &scene.url, "4"])
         });
         let serving: Vec<_> = serving.collect::<Result<_, _>>()?;
         tokio::time::sleep(Duration::from_millis(1_500)).await;
@@ -66,6 +71,12 @@ impl Play<'_> {
             answer(relay).await?;
         }
         Ok(done)
+    }
+
+    /// The commit rate of 32 publishers that wake a relay of their own build.
+    pub(crate) async fn waking(&mut self, name: &str) -> Result<f64, Box<dyn Error>> {
+        let done = self.quiet(async |play| play.woken(name, name, Case::new("one", 1)).await);
+        Ok(rate(&done.await?, "transactions"))
     }
 
     /// The commit rate of 32 publishers while relays deliver, woken or not.
@@ -91,7 +102,7 @@ impl Play<'_> {
             _ => 1,
         };
         let turns = self.rounds(&players, every, async |play, (case, name)| {
-            let done = play.quiet(async |play| play.woken(name, case).await);
+            let done = play.quiet(async |play| play.woken(name, "outbox", case).await);
             Ok(rate(&done.await?, "transactions"))
         });
         for (round, (case, name), rate) in turns.await? {
