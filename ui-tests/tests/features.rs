@@ -180,13 +180,13 @@ fn features_go_together() {
 /// Not the library's features but those of its dependencies: each set of them costs a build.
 #[test]
 fn each_dependency_is_built_once() {
-    let shared = dependencies(&["--workspace", "--exclude=outbox-schema-tests"]);
+    let shared = dependencies(&[
+        "--workspace",
+        "--exclude=outbox-schema-tests",
+        "--features=outbox-cli/brokers",
+    ]);
     let is_shared = |package: &str| shared.iter().any(|(shared, _)| shared == package);
-    let library = [
-        "-poutbox",
-        "-poutbox-workspace-hack",
-        "--features=outbox/schema,outbox/sqlite",
-    ];
+    let library = ["-poutbox", "-poutbox-schema-tests"];
     for build in [
         &["-poutbox-schema-tests"][..],
         &["-poutbox-featureless"],

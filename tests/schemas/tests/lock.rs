@@ -43,6 +43,8 @@ impl Project {
         fs::create_dir_all(folder.join("src")).expect("a folder");
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let library = root.join("outbox").canonicalize().expect("the library");
+        let shared = root.join("tests/workspace-hack").canonicalize();
+        let shared = shared.expect("what shares the dependencies");
         let manifest = format!(
             r#"
 [package]
@@ -58,6 +60,7 @@ outbox = {{ path = {library:?}, features = ["garde", "sqlite"] }}
 
 [dev-dependencies]
 outbox = {{ path = {library:?}, features = ["schema"] }}
+outbox-workspace-hack = {{ path = {shared:?} }}
 "#
         );
         let project = Self {
