@@ -175,10 +175,12 @@ async fn a_transaction_that_lasts_for_leases_keeps_its_message(db: Db) {
     .await;
     let relays = [(); 2].map(|()| scene.clone());
     let [one, other] = relays;
-    let one = relay!(db, LINGER, one; lease(SAFE_LEASE)).spawn();
-    let other = relay!(db, LINGER, other; lease(SAFE_LEASE)).spawn();
+    // Both are built before the handler holds SQLite's file.
+    let one = relay!(db, LINGER, one; lease(SAFE_LEASE));
+    let other = relay!(db, LINGER, other; lease(SAFE_LEASE));
+    let relays = [one.spawn(), other.spawn()];
     is_empty(&db).await;
-    for relay in [one, other] {
+    for relay in relays {
         assert_eq!(relay.shutdown().await.expect("stops").lease_lost, 0);
     }
     assert_eq!(effects(&db, "lasts").await, 1);
