@@ -47,22 +47,7 @@ impl Browser {
     ///
     /// Without the programs: `scripts/setup` installs them.
     pub(crate) async fn start(setup: Setup) -> Self {
-        let mut driver = Command::new("chromedriver")
-            .arg("--port=0")
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            // The browser's processes end with the group.
-            .process_group(0)
-            .spawn()
-            .expect("chromedriver starts; `scripts/setup` installs it");
-        let lines = BufReader::new(driver.stdout.take().expect("its output")).lines();
-        let port = lines
-            .map_while(Result::ok)
-            .find_map(|line| {
-                let (_, port) = line.split_once("started successfully on port ")?;
-                port.trim_end_matches('.').parse::<u16>().ok()
-            })
-            .expect("chromedriver names its port");
+        let (driver, port) = start_driver();
         let profile = tempfile::tempdir().expect("a folder");
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = reqwest::Client::builder().no_proxy().timeout(LONG).build();
@@ -223,6 +208,33 @@ impl Browser {
         let closed = answer(self.client.delete(&self.session)).await;
         closed.expect("the browser ends");
     }
+}
+
+/// A ChromeDriver and its port. It ends if the port that it has picked for IPv6 is taken for IPv4, hence several tries.
+fn start_driver() -> (Child, u16) {
+    let mut said = Vec::new();
+    for _ in 0..5 {
+        let mut driver = Command::new("chromedriver")
+            .arg("--port=0")
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            // The browser's processes end with the group.
+            .process_group(0)
+            .spawn()
+            .expect("chromedriver starts; `scripts/setup` installs it");
+        let lines = BufReader::new(driver.stdout.take().expect("its output")).lines();
+        let port = lines.map_while(Result::ok).find_map(|line| {
+            said.push(line.clone());
+            let (_, port) = line.split_once("started successfully on port ")?;
+            port.trim_end_matches('.').parse::<u16>().ok()
+        });
+        if let Some(port) = port {
+            return (driver, port);
+        }
+        let ended = driver.wait();
+        said.push(format!("{ended:?}"));
+    }
+    panic!("chromedriver names no port: {said:#?}");
 }
 
 async fn answer(request: reqwest::RequestBuilder) -> Result<Value, String> {
