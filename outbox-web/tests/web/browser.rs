@@ -210,7 +210,7 @@ impl Browser {
     }
 }
 
-/// A ChromeDriver and its port. It ends if the port that it has picked for IPv6 is taken for IPv4, hence several tries.
+/// A ChromeDriver and its port. Now and then one ends without a port, hence several tries.
 fn start_driver() -> (Child, u16) {
     let mut said = Vec::new();
     for _ in 0..5 {
