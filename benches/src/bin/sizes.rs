@@ -79,12 +79,13 @@ async fn main() -> Result<()> {
             continue;
         }
         let mut speeds = [(); 2].map(|()| Figures::default());
-        let mut memories = speeds.clone();
+        let (mut middles, mut memories) = (speeds.clone(), speeds.clone());
         for round in 0..rounds {
             for turn in 0..2 {
                 let side = (round + turn) % 2;
-                let [speed, memory] = measure(size, [1, 10][side]).await?;
+                let [speed, middle, memory] = measure(size, [1, 10][side]).await?;
                 speeds[side].insert(round, speed);
+                middles[side].insert(round, middle);
                 memories[side].insert(round, memory);
             }
         }
@@ -93,17 +94,27 @@ async fn main() -> Result<()> {
                 (size.usual * [1, 10][side]).to_string(),
                 speeds[side].spread(0),
                 speeds[side].over(&speeds[0]).spread(2),
+                middles[side].spread(0),
+                middles[side].over(&middles[0]).spread(2),
                 memories[side].spread(0),
             ]
         });
-        let columns = [size.name, "messages/s", "× usual", "most memory, MB"];
+        let columns = [
+            size.name,
+            "messages/s",
+            "× usual",
+            "without the first and last tenth",
+            "× usual",
+            "most memory, MB",
+        ];
         print("Postgres", &columns, &rows);
     }
     Ok(())
 }
 
-/// Messages a second from the start of the relays, and the most memory.
-async fn measure(size: Size, times: usize) -> Result<[f64; 2]> {
+/// Messages a second from the start of the relays; the same without what it costs a relay to begin and to find the end; and the most
+/// memory.
+async fn measure(size: Size, times: usize) -> Result<[f64; 3]> {
     let [rows, topics, relays, bytes] = (size.of)(size.usual * times);
     let db = Db::postgres().await;
     // Ids rise, as those of publishers do.
@@ -128,16 +139,21 @@ async fn measure(size: Size, times: usize) -> Result<[f64; 2]> {
         let counts = running.iter().map(|relay| relay.counts().delivered);
         counts.sum::<u64>()
     };
-    while delivered() < expected {
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-    let speed = delivered() as f64 / began.elapsed().as_secs_f64();
+    let reached = async |tenths: u64| {
+        while delivered() < expected * tenths / 10 {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        (delivered() as f64, began.elapsed().as_secs_f64())
+    };
+    let (first, last, all) = (reached(1).await, reached(9).await, reached(10).await);
+    let speed = all.0 / all.1;
+    let middle = (last.0 - first.0) / (last.1 - first.1);
     let memory = most_memory()?;
     for relay in running {
         relay.shutdown().await?;
     }
     db.remove().await;
-    Ok([speed, memory])
+    Ok([speed, middle, memory])
 }
 
 async fn relay(db: &Db, topics: usize) -> Result<Relay<Forwards<Nowhere>>> {
