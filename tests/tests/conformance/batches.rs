@@ -317,8 +317,9 @@ async fn a_slow_handler_gets_large_batches(db: Db) {
 async fn a_failed_call_comes_back_together(db: Db) {
     db.publish_all(&Task::numbered(100)).await;
     let crew = Crew::judging(|_| Err(HandlerError::retry("not now")));
-    let drained = relay!(db, TOGETHER, crew).drain().await;
-    assert_eq!(drained.expect("drains").failed, 100);
+    // A long pause: SQLite counts in milliseconds, so that a short one has few times to choose from.
+    let relay = relay!(db, TOGETHER, crew; backoff(secs(600), secs(600)));
+    assert_eq!(relay.drain().await.expect("drains").failed, 100);
     // They were settled in few statements.
     let times = "SELECT COUNT(DISTINCT available_at) FROM outbox";
     let times = db.scalar(times).await;

@@ -296,17 +296,22 @@ async fn a_suspect_behind_a_limit_runs_alone(db: Db) {
     // A backlog that keeps the handler at its limit for as long as the test waits.
     db.publish_all(&Task::numbered(2_000)).await;
     let running = Arc::new(AtomicUsize::new(0));
-    let recorder = Recorder::new({
-        let running = Arc::clone(&running);
-        move |call: Call| {
-            let running = Arc::clone(&running);
-            async move {
-                let others = running.fetch_add(1, Ordering::SeqCst);
-                tokio::time::sleep(millis(50)).await;
-                running.fetch_sub(1, Ordering::SeqCst);
-                assert!(call.name != "suspect" || others == 0, "it has company");
-                Ok(())
+    let latest = tokio::sync::watch::Sender::new(None);
+    let recorder = Recorder::new(move |call: Call| {
+        let (running, latest) = (Arc::clone(&running), latest.clone());
+        async move {
+            let others = running.fetch_add(1, Ordering::SeqCst);
+            latest.send_replace(Some(call.delivery.id()));
+            tokio::time::sleep(millis(50)).await;
+            if call.name != "suspect" {
+                // Each stays until the next has begun: the relay does not become empty by chance, but only if it ceases to claim.
+                let mut latest = latest.subscribe();
+                let next = latest.wait_for(|id| *id != Some(call.delivery.id()));
+                let _ = tokio::time::timeout(millis(300), next).await;
             }
+            running.fetch_sub(1, Ordering::SeqCst);
+            assert!(call.name != "suspect" || others == 0, "it has company");
+            Ok(())
         }
     });
     let relay = relay!(db, TWO_AT_ONCE, recorder; lease(secs(1))).spawn();

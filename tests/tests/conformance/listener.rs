@@ -31,7 +31,7 @@ on_every_database! {
     ]
 }
 
-/// Longer than any test waits.
+/// Longer than any test waits. As a lease, too: a relay looks when one ends that it has seen.
 const HARDLY_EVER: std::time::Duration = secs(600);
 
 fn address(db: &Db) -> ListenerAddress {
@@ -58,16 +58,22 @@ async fn arrives(db: &Db, name: &str) {
 async fn listens(db: &Db) {
     eventually(LONG, || listeners(db), |pids| pids.len() == 1).await;
     arrives(db, "heard").await;
-    // It looks once more after what it has claimed.
-    tokio::time::sleep(millis(200)).await;
+    last_look().await;
+}
+
+/// Up to a second after it was woken, a relay looks once more for what has committed late. That look finds what nobody told it of.
+async fn last_look() {
+    tokio::time::sleep(millis(1_500)).await;
 }
 
 async fn a_commit_wakes_an_idle_relay(db: Db) {
     let recorder = Recorder::succeeding();
     let relay =
-        relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(address(&db))).spawn();
-    for name in ["first", "second", "third"] {
+        relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), lease(HARDLY_EVER), listener(address(&db))).spawn();
+    listens(&db).await;
+    for name in ["first", "second"] {
         arrives(&db, name).await;
+        last_look().await;
     }
     relay.shutdown().await.expect("stops");
 }
@@ -75,11 +81,12 @@ async fn a_commit_wakes_an_idle_relay(db: Db) {
 async fn a_batch_and_a_delayed_message_wake_as_well(db: Db) {
     let recorder = Recorder::succeeding();
     let relay =
-        relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(address(&db))).spawn();
-    arrives(&db, "awake").await;
+        relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), lease(HARDLY_EVER), listener(address(&db))).spawn();
+    listens(&db).await;
     for id in db.publish_all(&Task::numbered(10)).await {
         delivered(&db, id).await;
     }
+    last_look().await;
     let task = Task::named("delayed");
     let mut tx = db.begin().await;
     let delayed = task
@@ -96,15 +103,16 @@ async fn a_batch_and_a_delayed_message_wake_as_well(db: Db) {
 async fn a_redriven_message_wakes_as_well(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         match call.name.as_str() {
-            "awake" => Ok(()),
+            "heard" => Ok(()),
             _ => Err(HandlerError::cancel("refused")),
         }
     });
     let relay =
-        relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(address(&db))).spawn();
-    arrives(&db, "awake").await;
+        relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), lease(HARDLY_EVER), listener(address(&db))).spawn();
+    listens(&db).await;
     let id = db.publish(&Task::named("refused")).await.id;
     in_state(&db, id, "dead").await;
+    last_look().await;
     let redriven = each!(db, pool => db.outbox().dead_letters(pool).redrive(id).await);
     assert!(redriven.expect("redrives"));
     until(&db, id, |row| row.state == "dead" && row.redrives == 1).await;
@@ -163,7 +171,7 @@ async fn a_message_committed_while_the_listener_is_away_is_found_when_it_is_back
         relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(db.url())).spawn();
     listens(&db).await;
     let relay =
-        relay!(db, OTHER_TASKS, recorder; poll_interval(HARDLY_EVER), listener(db.through(&proxy)))
+        relay!(db, OTHER_TASKS, recorder; poll_interval(HARDLY_EVER), lease(HARDLY_EVER), listener(db.through(&proxy)))
             .spawn();
     let errand = |name: &str| OtherTask {
         name: name.to_owned(),
@@ -180,6 +188,7 @@ async fn a_message_committed_while_the_listener_is_away_is_found_when_it_is_back
         |accepted| *accepted > before,
     )
     .await;
+    last_look().await;
     let id = db.publish(&errand("unheard")).await.id;
     // By then the notify leader has told all that listen.
     tokio::time::sleep(millis(500)).await;

@@ -33,6 +33,7 @@ on_every_database! {
         each_subscriber_has_every_message,
         one_fails_and_the_others_go_on,
         who_was_there_first_without_a_name_goes_on,
+        who_has_no_name_misses_nothing_while_away,
         a_handler_without_a_name_is_told_by_its_topic,
         who_comes_while_messages_are_published_gets_them,
         what_can_not_be_handed_out_waits_alone,
@@ -149,6 +150,17 @@ async fn who_was_there_first_without_a_name_goes_on(db: Db) {
         once(&["after", "again", "and again", "drained"])
     );
     assert_eq!(db.count("1 = 1").await, 0);
+}
+
+async fn who_has_no_name_misses_nothing_while_away(db: Db) {
+    let (first, second) = (Team::succeeding(), Team::succeeding());
+    // Its relay does not run, so it can't put itself on the list.
+    let other = relay!(db, MAILER, second);
+    drained(&other).await;
+    db.publish(&Task::named("meanwhile")).await;
+    assert_eq!(drained(&other).await.delivered, 1);
+    drained(&relay!(db, PLAIN, first)).await;
+    assert_eq!(first.starts()[2], once(&["meanwhile"]));
 }
 
 async fn a_handler_without_a_name_is_told_by_its_topic(db: Db) {

@@ -108,16 +108,18 @@ async fn a_burst_carries_few_wakes(db: Db) {
 
 /// The relay tells publishers to be silent, for which it has to get to run: one of five bursts is enough.
 async fn few_wakes_of_a_burst(db: &Db, overheard: &mut Overheard) {
+    const COMMITS: usize = 300;
     let mut bursts = Vec::new();
     for _ in 0..5 {
         let began = Instant::now();
-        for n in 0..300 {
+        for n in 0..COMMITS {
             db.publish(&Task::named(&format!("one of many {n}"))).await;
         }
         let wakes = overheard.wakes().await;
         // A wake is followed by 10 ms of silence; until publishers are told of that, some may follow it.
         let most = began.elapsed().as_millis() as usize / 10 * 3 + 3;
-        if wakes <= most {
+        // On a busy machine that allows for more wakes than there are commits.
+        if wakes <= most && wakes < COMMITS {
             return;
         }
         bursts.push((wakes, began.elapsed()));
