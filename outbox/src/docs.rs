@@ -120,9 +120,6 @@ pub mod delivery_guarantees {}
 
 #[cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
 #[cfg_attr(any(not(doctest), feature = "postgres"), doc = include_str!("../docs/migrations.md"))]
-#[doc = "\n## The script for Postgres\n\n```sql"]
-#[doc = include_str!("../migrations/postgres/take_over.sql")]
-#[doc = "```"]
 pub mod migrations {}
 
 // These two are also the first page of the module that they are about, where their programs are tested.

@@ -1,5 +1,8 @@
 //! Which versions of the tables there are, and which of them this build can work with.
 
+pub(crate) use outbox_migrations::LATEST;
+use outbox_migrations::{Migration, Scripts};
+
 use super::Table;
 use crate::Error;
 
@@ -9,12 +12,6 @@ pub(crate) struct Version {
     pub(crate) version: i32,
     /// The oldest build that can work with it, as the newest version that build knows.
     pub(crate) min_reader: i32,
-}
-
-/// One numbered migration of a database.
-pub(super) struct Migration {
-    pub(super) version: Version,
-    pub(super) sql: &'static str,
 }
 
 /// What migrates a database from one version to the next; made by
@@ -34,22 +31,25 @@ pub struct MigrationScript {
 pub(super) struct Migrations {
     /// Puts the table's names into the SQL's text.
     pub(super) render: fn(&Table, &str) -> String,
-    /// The first of all.
-    pub(super) history: &'static str,
-    pub(super) steps: [Migration; LATEST as usize],
+    pub(super) scripts: Scripts,
     /// Notes that a step was taken; ends before its numbers.
     pub(super) note: &'static str,
 }
 
 impl Migrations {
     /// The scripts of all versions for this table, oldest first.
-    pub(super) fn scripts(&self, table: &Table) -> Vec<MigrationScript> {
-        let scripts = self.steps.iter().map(|Migration { version, sql }| {
-            let Version {
+    pub(super) fn rendered(&self, table: &Table) -> Vec<MigrationScript> {
+        let scripts = self.scripts.migrations.iter().map(|migration| {
+            let Migration {
                 version,
                 min_reader,
-            } = *version;
-            let history = if version == 1 { self.history } else { "" };
+                sql,
+            } = *migration;
+            let history = if version == 1 {
+                self.scripts.history
+            } else {
+                ""
+            };
             let note = format!("{} ({version}, {min_reader});\n", self.note);
             MigrationScript {
                 version: version.unsigned_abs(),
@@ -62,9 +62,6 @@ impl Migrations {
         scripts.collect()
     }
 }
-
-/// The newest version that this build knows.
-pub(crate) const LATEST: i32 = 6;
 
 /// Whether this build can work with tables of this history.
 pub(crate) fn compatible(history: &[Version]) -> Result<(), Error> {

@@ -21,6 +21,7 @@ const COPIES: [(&str, &[&str]); 6] = [
     (
         "LICENSE-APACHE",
         &[
+            "migrations/LICENSE-APACHE",
             "outbox/LICENSE-APACHE",
             "outbox-cli/LICENSE-APACHE",
             "outbox-macros/LICENSE-APACHE",
@@ -29,6 +30,7 @@ const COPIES: [(&str, &[&str]); 6] = [
     (
         "LICENSE-MIT",
         &[
+            "migrations/LICENSE-MIT",
             "outbox/LICENSE-MIT",
             "outbox-cli/LICENSE-MIT",
             "outbox-macros/LICENSE-MIT",

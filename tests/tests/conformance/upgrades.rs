@@ -225,9 +225,9 @@ async fn a_migration_that_is_killed_can_be_run_again(db: Db) {
 
 async fn a_hand_written_outbox_can_be_taken_over(db: Db) {
     let script = match db {
-        Db::Postgres(_) => include_str!("../../../outbox/migrations/postgres/take_over.sql"),
-        Db::Mysql(_) => include_str!("../../../outbox/migrations/mysql/take_over.sql"),
-        Db::Sqlite(_) => include_str!("../../../outbox/migrations/sqlite/take_over.sql"),
+        Db::Postgres(_) => outbox_migrations::POSTGRES.take_over,
+        Db::Mysql(_) => outbox_migrations::MYSQL.take_over,
+        Db::Sqlite(_) => outbox_migrations::SQLITE.take_over,
     };
     let ids: Vec<_> = (0..4).map(|_| uuid::Uuid::now_v7()).collect();
     let (uuid, time, json) = match db {

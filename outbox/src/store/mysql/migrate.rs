@@ -10,7 +10,7 @@ use sqlx::{
 use super::{
     super::{
         Table,
-        migrate::{LATEST, Migration, MigrationScript, Migrations, Version, compatible},
+        migrate::{LATEST, MigrationScript, Migrations, Version, compatible},
     },
     Mysql, rendered,
     version::Server,
@@ -22,51 +22,7 @@ use crate::{
 
 const MIGRATIONS: Migrations = Migrations {
     render: rendered,
-    history: include_str!("../../../migrations/mysql/0000_history.sql"),
-    steps: [
-        Migration {
-            version: Version {
-                version: 1,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/mysql/0001_outbox.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 2,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/mysql/0002_operator.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 3,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/mysql/0003_bytes.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 4,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/mysql/0004_journal.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 5,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/mysql/0005_subscribers.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 6,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/mysql/0006_lanes.sql"),
-        },
-    ],
+    scripts: outbox_migrations::MYSQL,
     note: "INSERT IGNORE INTO `outbox_history` (`version`, `min_reader`) VALUES",
 };
 
@@ -117,7 +73,7 @@ pub(super) async fn migrate(store: &Mysql) -> Result<(), Error> {
 }
 
 pub(super) fn inbox_script(table: &Table) -> String {
-    rendered(table, include_str!("../../../migrations/mysql/inbox.sql"))
+    rendered(table, MIGRATIONS.scripts.inbox)
 }
 
 pub(super) async fn migrate_inbox(store: &Mysql) -> Result<(), Error> {
@@ -131,7 +87,7 @@ pub(super) async fn migrate_inbox(store: &Mysql) -> Result<(), Error> {
 
 /// Makes the schema first, which is a database here.
 pub(super) fn scripts(table: &Table) -> Vec<MigrationScript> {
-    let mut scripts = MIGRATIONS.scripts(table);
+    let mut scripts = MIGRATIONS.rendered(table);
     if let (Some(schema), Some(first)) = (table.schema(), scripts.first_mut()) {
         first
             .sql

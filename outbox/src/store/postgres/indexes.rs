@@ -13,8 +13,8 @@ use sqlx::{
 use super::{DEFAULT_SCHEMA, Postgres};
 use crate::{Error, error::Context as _};
 
-/// Its comment has the statements for tables that are in use.
-const SCRIPT: &str = include_str!("../../../migrations/postgres/0003_bytes.sql");
+/// The migration to version 3. Its comment has the statements for tables that are in use.
+const SCRIPT: &str = outbox_migrations::POSTGRES.migrations[2].sql;
 
 /// What stands before those that come first, and those that come once no older build runs.
 const BEFORE: &str = "--> ";

@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, Executor as _, PgConnection, Row as _};
 use super::{
     super::{
         Table,
-        migrate::{LATEST, Migration, MigrationScript, Migrations, Version, compatible},
+        migrate::{LATEST, MigrationScript, Migrations, Version, compatible},
     },
     DEFAULT_SCHEMA, Postgres, indexes,
 };
@@ -15,51 +15,7 @@ use crate::{Error, error::Context as _};
 
 const MIGRATIONS: Migrations = Migrations {
     render: |table, sql| table.render(sql, DEFAULT_SCHEMA),
-    history: include_str!("../../../migrations/postgres/0000_history.sql"),
-    steps: [
-        Migration {
-            version: Version {
-                version: 1,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/postgres/0001_outbox.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 2,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/postgres/0002_operator.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 3,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/postgres/0003_bytes.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 4,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/postgres/0004_journal.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 5,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/postgres/0005_subscribers.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 6,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/postgres/0006_lanes.sql"),
-        },
-    ],
+    scripts: outbox_migrations::POSTGRES,
     note: r#"INSERT INTO "public"."outbox_history" ("version", "min_reader") VALUES"#,
 };
 
@@ -143,7 +99,7 @@ async fn attempt(store: &Postgres) -> Result<(), Error> {
         }
     }
     let newest = known.iter().map(|step| step.version).max().unwrap_or(0);
-    for script in MIGRATIONS.scripts(table) {
+    for script in MIGRATIONS.rendered(table) {
         if script.version > newest.unsigned_abs() {
             tx.execute(AssertSqlSafe(script.sql))
                 .await
@@ -154,7 +110,7 @@ async fn attempt(store: &Postgres) -> Result<(), Error> {
 }
 
 pub(super) fn inbox_script(table: &Table) -> String {
-    let script = include_str!("../../../migrations/postgres/inbox.sql");
+    let script = MIGRATIONS.scripts.inbox;
     table.render(script, DEFAULT_SCHEMA)
 }
 
@@ -178,7 +134,7 @@ fn create_schema(schema: &str) -> String {
 
 /// The scripts for people, who may have to make the schema first.
 pub(super) fn scripts(table: &Table) -> Vec<MigrationScript> {
-    let mut scripts = MIGRATIONS.scripts(table);
+    let mut scripts = MIGRATIONS.rendered(table);
     if let (Some(schema), Some(first)) = (table.schema(), scripts.first_mut()) {
         first.sql.insert_str(0, &create_schema(schema));
     }

@@ -6,7 +6,7 @@ use super::{
     super::{
         Table,
         lent::Lent,
-        migrate::{LATEST, Migration, MigrationScript, Migrations, Version, compatible},
+        migrate::{LATEST, MigrationScript, Migrations, Version, compatible},
     },
     DEFAULT_SCHEMA, Sqlite,
 };
@@ -14,58 +14,14 @@ use crate::{Error, error::Context as _};
 
 const MIGRATIONS: Migrations = Migrations {
     render: |table, sql| table.render(sql, DEFAULT_SCHEMA),
-    history: include_str!("../../../migrations/sqlite/0000_history.sql"),
-    steps: [
-        Migration {
-            version: Version {
-                version: 1,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/sqlite/0001_outbox.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 2,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/sqlite/0002_operator.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 3,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/sqlite/0003_any_reader.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 4,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/sqlite/0004_journal.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 5,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/sqlite/0005_subscribers.sql"),
-        },
-        Migration {
-            version: Version {
-                version: 6,
-                min_reader: 1,
-            },
-            sql: include_str!("../../../migrations/sqlite/0006_lanes.sql"),
-        },
-    ],
+    scripts: outbox_migrations::SQLITE,
     note: r#"INSERT INTO "main"."outbox_history" ("version", "min_reader") VALUES"#,
 };
 
 /// Version 3 has a guard, which looks at what the history is told.
 pub(super) fn scripts(table: &Table) -> Vec<MigrationScript> {
     const END: &str = "DROP TRIGGER temp.\"outbox_any_reader\";\n";
-    let mut scripts = MIGRATIONS.scripts(table);
+    let mut scripts = MIGRATIONS.rendered(table);
     for script in scripts.iter_mut().filter(|script| script.version == 3) {
         script.sql += &table.render(END, DEFAULT_SCHEMA);
     }
@@ -73,7 +29,7 @@ pub(super) fn scripts(table: &Table) -> Vec<MigrationScript> {
 }
 
 pub(super) fn inbox_script(table: &Table) -> String {
-    let script = include_str!("../../../migrations/sqlite/inbox.sql");
+    let script = MIGRATIONS.scripts.inbox;
     table.render(script, DEFAULT_SCHEMA)
 }
 

@@ -1,0 +1,85 @@
+//! The plain SQL that creates and upgrades the tables of the crate `outbox`, with one folder for each database.
+//!
+//! Applications do not need this crate. Call `outbox::migrate`, or get the scripts for your own migration tool from
+//! `outbox migrate --print`. Both insert the configured table name and record each version in the history table, which
+//! the files here do not.
+
+/// The newest version of the tables.
+pub const LATEST: i32 = 6;
+
+/// One numbered migration.
+#[derive(Debug, Clone, Copy)]
+pub struct Migration {
+    /// The version of the tables after this migration.
+    pub version: i32,
+    /// A build can use the migrated tables if it knows at least this version.
+    pub min_reader: i32,
+    /// The statements, written for the default table name.
+    pub sql: &'static str,
+}
+
+/// The SQL for one database.
+#[derive(Debug, Clone, Copy)]
+pub struct Scripts {
+    /// Creates the table that records which migrations have run.
+    pub history: &'static str,
+    /// The migrations, oldest first.
+    pub migrations: [Migration; LATEST as usize],
+    /// Creates the inbox table, which is optional.
+    pub inbox: &'static str,
+    /// A template that moves the messages of a hand-written outbox into these tables.
+    pub take_over: &'static str,
+}
+
+/// The SQL for Postgres.
+pub const POSTGRES: Scripts = Scripts {
+    history: include_str!("../postgres/0000_history.sql"),
+    migrations: [
+        migration(1, 1, include_str!("../postgres/0001_outbox.sql")),
+        migration(2, 1, include_str!("../postgres/0002_operator.sql")),
+        migration(3, 1, include_str!("../postgres/0003_bytes.sql")),
+        migration(4, 1, include_str!("../postgres/0004_journal.sql")),
+        migration(5, 1, include_str!("../postgres/0005_subscribers.sql")),
+        migration(6, 1, include_str!("../postgres/0006_lanes.sql")),
+    ],
+    inbox: include_str!("../postgres/inbox.sql"),
+    take_over: include_str!("../postgres/take_over.sql"),
+};
+
+/// The SQL for MySQL and MariaDB.
+pub const MYSQL: Scripts = Scripts {
+    history: include_str!("../mysql/0000_history.sql"),
+    migrations: [
+        migration(1, 1, include_str!("../mysql/0001_outbox.sql")),
+        migration(2, 1, include_str!("../mysql/0002_operator.sql")),
+        migration(3, 1, include_str!("../mysql/0003_bytes.sql")),
+        migration(4, 1, include_str!("../mysql/0004_journal.sql")),
+        migration(5, 1, include_str!("../mysql/0005_subscribers.sql")),
+        migration(6, 1, include_str!("../mysql/0006_lanes.sql")),
+    ],
+    inbox: include_str!("../mysql/inbox.sql"),
+    take_over: include_str!("../mysql/take_over.sql"),
+};
+
+/// The SQL for SQLite.
+pub const SQLITE: Scripts = Scripts {
+    history: include_str!("../sqlite/0000_history.sql"),
+    migrations: [
+        migration(1, 1, include_str!("../sqlite/0001_outbox.sql")),
+        migration(2, 1, include_str!("../sqlite/0002_operator.sql")),
+        migration(3, 1, include_str!("../sqlite/0003_any_reader.sql")),
+        migration(4, 1, include_str!("../sqlite/0004_journal.sql")),
+        migration(5, 1, include_str!("../sqlite/0005_subscribers.sql")),
+        migration(6, 1, include_str!("../sqlite/0006_lanes.sql")),
+    ],
+    inbox: include_str!("../sqlite/inbox.sql"),
+    take_over: include_str!("../sqlite/take_over.sql"),
+};
+
+const fn migration(version: i32, min_reader: i32, sql: &'static str) -> Migration {
+    Migration {
+        version,
+        min_reader,
+        sql,
+    }
+}
