@@ -24,7 +24,7 @@ use outbox_tests::{
 };
 
 use crate::{
-    seals::{IN_ORDER, Step},
+    publish::seals::{IN_ORDER, Step},
     support::{all_delivered, drained, names, rows_left, troubled},
 };
 

@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use crate::{
     support::{insert, insert_expired, row},
-    testing_published::{committed, errand, seen},
+    test_kit::testing_published::{committed, errand, seen},
 };
 
 on_every_database! {

@@ -19,7 +19,7 @@ use outbox_tests::{
     wait::{LONG, secs, within},
 };
 
-use crate::{support::row, testing_published::errand};
+use crate::{support::row, test_kit::testing_published::errand};
 
 on_every_database![
     all_that_handlers_publish_is_delivered,

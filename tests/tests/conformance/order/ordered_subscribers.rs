@@ -24,8 +24,8 @@ use outbox_tests::{
 use tokio::sync::Mutex;
 
 use crate::{
-    damaged::{curse, lift_the_curse},
-    subscriptions::{pause, resume, subscribers},
+    fan_out::subscriptions::{pause, resume, subscribers},
+    relay::damaged::{curse, lift_the_curse},
     support::{all_delivered, drained},
 };
 

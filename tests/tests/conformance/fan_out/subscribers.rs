@@ -23,8 +23,8 @@ use outbox_tests::{
 use uuid::Uuid;
 
 use crate::{
-    damaged::{curse, lift_the_curse},
-    subscriptions::{pause, resume, subscribers},
+    fan_out::subscriptions::{pause, resume, subscribers},
+    relay::damaged::{curse, lift_the_curse},
     support::{all_delivered, delivered, drained, insert, insert_expired, rows_at, rows_left},
 };
 

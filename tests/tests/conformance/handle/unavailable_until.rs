@@ -13,7 +13,7 @@ use outbox_tests::{
 };
 
 use crate::{
-    subscriptions::{pause, resume},
+    fan_out::subscriptions::{pause, resume},
     support::{all_delivered, delivered, drained},
 };
 

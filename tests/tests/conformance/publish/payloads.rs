@@ -15,7 +15,7 @@ use serde_json::{Value, value::RawValue};
 
 use crate::{
     support::{insert, row},
-    testing_published::committed,
+    test_kit::testing_published::committed,
 };
 
 mod depth;

@@ -17,7 +17,7 @@ use outbox_tests::{
     worker::{Settings, Workers},
 };
 
-use crate::{plain_sql::run, support::all_delivered};
+use crate::{publish::plain_sql::run, support::all_delivered};
 
 on_every_database! {
     all: [released_programs_work_beside_those_of_today],

@@ -25,7 +25,7 @@ on_every_database! {
 }
 
 /// The page that tells of them.
-const PAGE: &str = include_str!("../../../outbox/docs/plain-sql.md");
+const PAGE: &str = include_str!("../../../../outbox/docs/plain-sql.md");
 
 /// Runs SQL with the database's own program; what it says if it fails.
 pub(crate) fn run(db: &Db, sql: &str) -> Result<(), String> {

@@ -311,7 +311,7 @@ async fn a_schedule_that_can_not_work_is_refused(db: Db) {
         ),
         (
             schedule!["lab.yearly" at "0 0 * * *" in "UTC", "lab.yearly" at "0  0 * * *" in "UTC"],
-            "it is listed at tests/tests/conformance/recurring.rs:",
+            "it is listed at tests/tests/conformance/publish/recurring.rs:",
         ),
         (
             schedule!["lab.day" at "0 0 * * *" in "UTC"],

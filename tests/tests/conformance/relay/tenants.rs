@@ -209,14 +209,14 @@ async fn each_subscriber_gets_the_messages_of_tenants(db: Db) {
 async fn a_topic_with_tenants_can_become_ordered(db: Db) {
     flood(&db, 1).await;
     let recorder = Recorder::succeeding();
-    drained(&relay!(db, crate::seals::IN_ORDER, recorder; tenants(TASK))).await;
+    drained(&relay!(db, crate::publish::seals::IN_ORDER, recorder; tenants(TASK))).await;
     assert_eq!(names(&recorder), ["42", "a"]);
 }
 
 async fn the_released_relay_delivers_after_the_manuals_sql(db: Db) {
     flood(&db, 1).await;
     assert_eq!(released_relay_starts(&db).await, ["last"]);
-    let page = include_str!("../../../outbox/docs/tenants.md");
+    let page = include_str!("../../../../outbox/docs/tenants.md");
     let (_, rest) = page.split_once("```sql\n").expect("there is SQL");
     let (sql, _) = rest.split_once("```").expect("it ends");
     db.execute(&sql.replace("mails.requested", TASK)).await;

@@ -1,0 +1,13 @@
+//! Behaviour that depends on the database, its settings or its query planner.
+
+mod bursts;
+mod collations;
+mod deadlocks;
+mod isolation;
+mod mysql;
+mod names;
+mod old_sqlite;
+mod plans;
+mod poolers;
+mod row_security;
+mod sqlite_shared_file;

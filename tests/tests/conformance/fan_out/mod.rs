@@ -1,0 +1,4 @@
+//! Topics with several subscribers.
+
+mod subscribers;
+pub(crate) mod subscriptions;

@@ -1,0 +1,10 @@
+//! Killed processes, lost connections, stopped servers and heavy load.
+
+mod crashes;
+mod failover;
+mod galera;
+mod kills;
+mod load;
+mod lost_sessions;
+mod outages;
+mod volume;

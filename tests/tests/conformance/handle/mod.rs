@@ -1,0 +1,11 @@
+//! Handlers and sinks: batches, effects that happen once, and unavailable dependencies.
+
+mod batch_effects;
+mod batches;
+mod duplicate_deliveries;
+mod effects;
+mod error_texts;
+mod forwards;
+mod inbox;
+mod unavailable;
+mod unavailable_until;

@@ -1,0 +1,6 @@
+//! Metrics, traces and logs.
+
+mod failing;
+mod metrics;
+mod traces;
+mod tracing_spans;

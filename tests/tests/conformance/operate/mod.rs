@@ -1,0 +1,11 @@
+//! The operator's API: dead letters, pauses, purges and statistics.
+
+mod dead_letters;
+mod erasing;
+mod journal;
+mod pauses;
+mod pauses_of_all;
+mod purges;
+mod redrives;
+mod statistics;
+mod stories;

@@ -1,0 +1,7 @@
+//! Ordered topics.
+
+mod in_hand;
+mod lanes;
+mod ordered;
+mod ordered_faults;
+mod ordered_subscribers;

@@ -1,0 +1,18 @@
+//! Publishing: what is stored, what is refused, and when a message is due.
+
+mod cancels;
+mod capture;
+mod dedup_races;
+mod due_times;
+mod events;
+mod found_rows;
+mod options;
+mod payloads;
+pub(crate) mod plain_sql;
+mod publishing;
+mod raw_rows;
+mod recurring;
+mod replacements;
+pub(crate) mod seals;
+mod transactions;
+mod versions;

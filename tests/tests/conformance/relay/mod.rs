@@ -1,0 +1,24 @@
+//! The relay: claims, leases, retries, wake-ups and shutdown.
+
+mod against_reference;
+mod backlogs;
+mod claims;
+mod counters;
+pub(crate) mod damaged;
+mod environments;
+mod expiries;
+mod fences;
+mod found_topics;
+mod health;
+mod leases;
+mod limits;
+mod listener;
+mod many_outboxes;
+mod outcomes;
+mod relay_life;
+mod retries;
+mod settings;
+mod shutdown;
+mod stops;
+mod tenants;
+mod wakes;
