@@ -1,8 +1,18 @@
-//! The page of compile errors quotes what the compiler says.
+//! The README and the page of compile errors quote what the compiler says.
 
 use std::{collections::HashSet, fs};
 
 const PAGE: &str = include_str!("../../outbox/docs/compile-errors.md");
+
+/// The test `fail` checks that the compiler reports exactly this error for this program.
+#[test]
+fn the_readme_shows_a_real_error() {
+    let readme = include_str!("../../README.md");
+    let program = include_str!("../fail/readme.rs");
+    let error = include_str!("../fail/readme.stderr").replace("fail/readme.rs", "src/main.rs");
+    let shown = format!("```rust,compile_fail\n{program}```\n\n```text\n{error}```\n");
+    assert!(readme.contains(&shown), "the README must contain:\n{shown}");
+}
 
 #[test]
 fn every_quoted_line_is_one_of_the_compilers() {
