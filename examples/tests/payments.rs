@@ -28,17 +28,26 @@ fn without_a_database_it_says_what_to_do() {
 }
 
 mod postgres {
-    use outbox_tests::Db;
+    use sqlx::{AssertSqlSafe, ConnectOptions as _, PgPool};
 
     use super::{payments, text};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn the_books_balance_after_a_crash() {
-        let db = Db::postgres().await.empty().await;
+        let url = std::env::var("OUTBOX_TEST_POSTGRES")
+            .expect("OUTBOX_TEST_POSTGRES names no server; run ./scripts/test, which starts one");
+        let server = PgPool::connect(&url).await.expect("the server answers");
+        let run = async |sql: String| {
+            let done = sqlx::raw_sql(AssertSqlSafe(sql)).execute(&server).await;
+            done.expect("the statement runs");
+        };
+        let name = format!("outbox_test_{}", uuid::Uuid::now_v7().simple());
+        run(format!("CREATE DATABASE {name}")).await;
+        let database = (*server.connect_options()).clone().database(&name);
         // It makes its tables anew, so it can be run again.
         for _ in 0..2 {
             let mut command = payments();
-            command.env("DATABASE_URL", db.url());
+            command.env("DATABASE_URL", database.to_url_lossy().as_str());
             let output = tokio::task::spawn_blocking(move || command.output())
                 .await
                 .expect("the command is waited for")
@@ -65,6 +74,6 @@ mod postgres {
                 "the kill hit no handler:\n{printed}"
             );
         }
-        db.remove().await;
+        run(format!("DROP DATABASE {name} WITH (FORCE)")).await;
     }
 }

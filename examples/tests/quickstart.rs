@@ -1,4 +1,4 @@
-//! The quickstart does what it says: its whole output is a snapshot, and its figures are asserted.
+//! The quickstart does what it says: its whole output is compared with `quickstart.txt`, and its figures are asserted.
 
 use std::process::Command;
 
@@ -24,9 +24,10 @@ fn the_quickstart_tells_the_whole_story() {
             "`{figure}` is missing in:\n{printed}"
         );
     }
-    insta::with_settings!({ filters => vec![
-        (r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}", "<id>"),
-    ]}, {
-        insta::assert_snapshot!(printed);
-    });
+    // The id of the dead letter differs in each run.
+    let id = printed
+        .split([' ', ','])
+        .find(|word| word.parse::<uuid::Uuid>().is_ok());
+    let printed = printed.replace(id.expect("it prints an id"), "<id>");
+    assert_eq!(printed, include_str!("quickstart.txt"));
 }
