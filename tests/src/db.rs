@@ -36,7 +36,7 @@ const POOLED: &str = "pooled+";
 pub const POOL: u32 = 5;
 
 impl Db {
-    /// A fresh Postgres database, copied from one that this process has migrated.
+    /// A fresh Postgres database, copied from a migrated template.
     pub async fn postgres() -> Self {
         Self::Postgres(PostgresDb::fresh().await)
     }

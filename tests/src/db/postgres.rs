@@ -1,6 +1,9 @@
 //! A database of the test's own on the server that `OUTBOX_TEST_POSTGRES` names.
 
-use std::str::FromStr;
+use std::{
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    str::FromStr,
+};
 
 use sqlx::{
     AssertSqlSafe, Connection as _, PgConnection, PgPool,
@@ -27,17 +30,46 @@ pub struct PostgresDb {
 impl PostgresDb {
     pub(super) async fn fresh() -> Self {
         static TEMPLATE: OnceCell<String> = OnceCell::const_new();
-        let template = TEMPLATE
-            .get_or_init(|| async {
-                let db = Self::create(None).await;
-                outbox::migrate(&db.pool)
-                    .await
-                    .expect("the template is migrated");
-                db.pool.close().await;
-                db.name
-            })
-            .await;
-        Self::create(Some(template)).await
+        Self::create(Some(TEMPLATE.get_or_init(Self::template).await)).await
+    }
+
+    /// The name of a migrated database to copy. Each test runs in a process of its own, so the processes share the template
+    /// through the server. Its name depends on the build of the test program, because another build may migrate differently.
+    async fn template() -> String {
+        let program = std::env::current_exe().expect("a test knows its own path");
+        let built = program.metadata().and_then(|file| file.modified());
+        let mut hasher = DefaultHasher::new();
+        (program, built.expect("the program's time")).hash(&mut hasher);
+        let template = format!("outbox_template_{:x}", hasher.finish());
+
+        let mut admin = Self::admin(&Self::server()).await;
+        let mut finds = async |sql: String| {
+            let rows = sqlx::raw_sql(AssertSqlSafe(sql))
+                .fetch_all(&mut admin)
+                .await;
+            !rows.expect("the template is prepared").is_empty()
+        };
+        // The lock ends with the connection.
+        finds(format!("SELECT pg_advisory_lock(hashtext('{template}'))")).await;
+        if !finds(format!(
+            "SELECT 1 FROM pg_database WHERE datname = '{template}'"
+        ))
+        .await
+        {
+            let db = Self::create(None).await;
+            outbox::migrate(&db.pool)
+                .await
+                .expect("the template is migrated");
+            db.pool.close().await;
+            finds(format!("ALTER DATABASE {} RENAME TO {template}", db.name)).await;
+        }
+        admin.close().await.expect("the connection closes");
+        template
+    }
+
+    fn server() -> String {
+        std::env::var("OUTBOX_TEST_POSTGRES")
+            .expect("OUTBOX_TEST_POSTGRES names no server; run ./scripts/test, which starts one")
     }
 
     pub(super) fn url_of_the_pooler(&self) -> String {
@@ -59,9 +91,7 @@ impl PostgresDb {
     }
 
     pub(super) async fn create(template: Option<&str>) -> Self {
-        let server = std::env::var("OUTBOX_TEST_POSTGRES")
-            .expect("OUTBOX_TEST_POSTGRES names no server; run ./scripts/test, which starts one");
-        Self::create_on(server, template).await
+        Self::create_on(Self::server(), template).await
     }
 
     pub(super) async fn create_on(server: String, template: Option<&str>) -> Self {
