@@ -26,63 +26,37 @@ macro_rules! statements {
 #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
 pub(super) use statements;
 
-/// A block of a file, found while the crate compiles.
+/// A block of a file.
 #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
 macro_rules! block {
     ($file:literal, $name:ident) => {
-        const { $crate::store::sql::find(include_str!($file), stringify!($name)) }
+        $crate::store::sql::block_of!(include_str!($file), $name)
     };
 }
 #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
 pub(super) use block;
 
-const MARK: &str = "-- name: ";
+/// A block of a file's text, looked up on first use. Searching the files in a constant expression would double the time that the
+/// crate takes to compile. A wrong name cannot go unnoticed, because creating an outbox looks up nearly all blocks.
+macro_rules! block_of {
+    ($text:expr, $name:ident) => {{
+        static BLOCK: std::sync::LazyLock<&str> =
+            std::sync::LazyLock::new(|| $crate::store::sql::find($text, stringify!($name)));
+        *BLOCK
+    }};
+}
+pub(super) use block_of;
 
 /// The statement under this name, without its comments and its `;`.
-pub(super) const fn find(file: &'static str, name: &str) -> &'static str {
-    let mut at = 0;
-    while at < file.len() {
-        let end = next_line(file, at);
-        if starts_with(file, at, MARK)
-            && starts_with(file, at + MARK.len(), name)
-            && at + MARK.len() + name.len() + 1 == end
-        {
-            return statement(file, end);
-        }
-        at = end;
+pub(super) fn find(file: &'static str, name: &str) -> &'static str {
+    let Some((_, mut block)) = file.split_once(&format!("-- name: {name}\n")) else {
+        panic!("the file has no block of this name: {name}")
+    };
+    while block.starts_with("--") {
+        block = block.split_once('\n').map_or("", |(_, rest)| rest);
     }
-    panic!("the file has no block of this name")
-}
-
-/// The statement that begins in this line or after the comments in it.
-const fn statement(file: &'static str, mut at: usize) -> &'static str {
-    while starts_with(file, at, "--") {
-        at = next_line(file, at);
-    }
-    let mut end = at;
-    while !starts_with(file, end, ";\n") {
-        end += 1;
-    }
-    file.split_at(end).0.split_at(at).1
-}
-
-const fn next_line(file: &str, mut at: usize) -> usize {
-    while at < file.len() && file.as_bytes()[at] != b'\n' {
-        at += 1;
-    }
-    at + 1
-}
-
-const fn starts_with(file: &str, at: usize, text: &str) -> bool {
-    let (file, text) = (file.as_bytes(), text.as_bytes());
-    let mut n = 0;
-    while n < text.len() {
-        if at + n >= file.len() || file[at + n] != text[n] {
-            return false;
-        }
-        n += 1;
-    }
-    true
+    let (statement, _) = block.split_once(";\n").expect("a statement ends with `;`");
+    statement
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ pub(crate) use self::{
     settle::settle,
     subscribers::{change_subscribers, published_as},
 };
-use super::{Dialect, Due, Foreign, On, Prepared, Settings, Table, sql::find, wake::Signals};
+use super::{Dialect, Due, Foreign, On, Prepared, Settings, Table, sql::block_of, wake::Signals};
 use crate::{
     Error,
     error::{Context as _, Kind},
@@ -115,11 +115,11 @@ macro_rules! statements {
                 Self {
                     $($(#[$when])* $name: Worded::new(
                         table,
-                        const { find(MYSQL, stringify!($name)) },
-                        const { find(POSTGRES, stringify!($name)) },
-                        const { find(SQLITE, stringify!($name)) },
+                        block_of!(MYSQL, $name),
+                        block_of!(POSTGRES, $name),
+                        block_of!(SQLITE, $name),
                     ),)+
-                    $($(#[$own_when])* $own: table.render_in_backticks(const { find(MYSQL, stringify!($own)) }).into(),)+
+                    $($(#[$own_when])* $own: table.render_in_backticks(block_of!(MYSQL, $own)).into(),)+
                 }
                 .of(settings)
             }
