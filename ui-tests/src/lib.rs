@@ -1,1 +1,25 @@
-//! Nothing to depend on: the tests stand in `tests/ui.rs`, and what they compile in `fail/` and `pass/`.
+//! Runs the examples in the documentation of the macros. The compiler tests are in `tests/`, and their cases in `fail/` and `pass/`.
+
+#[cfg(doctest)]
+#[doc = include_str!("../../outbox-macros/docs/event.md")]
+mod event {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../outbox-macros/docs/from_ref.md")]
+mod from_ref {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../outbox-macros/docs/handler.md")]
+mod handler {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../outbox-macros/docs/message.md")]
+mod message {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../outbox-macros/docs/router.md")]
+mod router {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../outbox-macros/docs/schedule.md")]
+mod schedule {}
