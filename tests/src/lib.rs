@@ -86,14 +86,36 @@ macro_rules! on_every_database {
     };
     (@tests $database:ident [$($name:ident)*]) => {
         $(
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn $name() {
-                let db = $crate::Db::$database().await;
-                super::$name(db.clone()).await;
-                db.remove().await;
+            #[test]
+            fn $name() {
+                $crate::run_on(stringify!($database), |db| Box::pin(super::$name(db)));
             }
         )*
     };
+}
+
+/// Runs a behaviour on a fresh database, for [`on_every_database!`]. This function is not generic, so that the runtime's code is
+/// compiled once and not for each of several thousand tests.
+#[doc(hidden)]
+pub fn run_on(
+    database: &str,
+    behaviour: fn(Db) -> futures_util::future::LocalBoxFuture<'static, ()>,
+) {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build();
+    runtime.expect("the runtime starts").block_on(async {
+        let db = match database {
+            "postgres" => Db::postgres().await,
+            "pooler" => Db::pooler().await,
+            "mariadb" => Db::mariadb().await,
+            "sqlite" => Db::sqlite().await,
+            other => unreachable!("the macro names no database `{other}`"),
+        };
+        behaviour(db.clone()).await;
+        db.remove().await;
+    });
 }
 
 /// Evaluates an expression with the pool of whichever database it is.
