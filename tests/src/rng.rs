@@ -1,26 +1,34 @@
 //! Randomness that can be had again.
 
-use uuid::Uuid;
+/// The seed of every run that is not given another one.
+const DEFAULT_SEED: u64 = 1;
+
+/// The seed for a random search: `OUTBOX_TEST_SEED`, or a fixed default. It is printed, so a failing test shows it.
+///
+/// # Panics
+///
+/// If the variable is not a number.
+#[must_use]
+pub fn seed() -> u64 {
+    let seed = match std::env::var("OUTBOX_TEST_SEED") {
+        Ok(seed) => seed
+            .parse()
+            .expect("OUTBOX_TEST_SEED must be an unsigned 64-bit number"),
+        Err(_) => DEFAULT_SEED,
+    };
+    println!("OUTBOX_TEST_SEED={seed}");
+    seed
+}
 
 /// A stream of random numbers that its seed decides: splitmix64.
 #[derive(Debug)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// Of the seed in `OUTBOX_TEST_SEED`, or else of a fresh one. It is printed, which a test shows
-    /// when it fails.
-    ///
-    /// # Panics
-    ///
-    /// If the variable holds no number.
+    /// A stream that starts from [`seed`].
     #[must_use]
     pub fn from_env() -> Self {
-        let seed = match std::env::var("OUTBOX_TEST_SEED") {
-            Ok(seed) => seed.parse().expect("OUTBOX_TEST_SEED is a number"),
-            Err(_) => Uuid::new_v4().as_u64_pair().0,
-        };
-        println!("OUTBOX_TEST_SEED={seed}");
-        Self(seed)
+        Self(seed())
     }
 
     /// Dice of their own, for a task that throws beside the others.

@@ -17,7 +17,7 @@ use outbox_tests::{
 };
 use proptest::{
     prelude::*,
-    test_runner::{Config, TestRunner},
+    test_runner::{Config, RngSeed, TestRunner},
 };
 use uuid::Uuid;
 
@@ -78,11 +78,13 @@ fn step() -> impl Strategy<Value = Step> {
 async fn the_stores_do_what_the_reference_says(db: Db) {
     let runtime = tokio::runtime::Handle::current();
     let steps = (1..4_u32, prop::collection::vec(step(), 1..14));
+    let seed = outbox_tests::rng::seed();
     let search = move || {
         let mut runner = TestRunner::new(Config {
             cases: u32::try_from(scaled(150, 2_000)).expect("a small number"),
             failure_persistence: None,
             max_shrink_iters: 200,
+            rng_seed: RngSeed::Fixed(seed),
             ..Config::default()
         });
         runner.run(&steps, |(max_attempts, steps)| {
