@@ -73,7 +73,7 @@ impl Lease {
     /// Moves the deadline on, never back. A lease that is over stays over: its handler has been told already.
     pub(crate) fn extend(&self, deadline: Instant) {
         let mut current = self.locked();
-        if *current > Instant::now() {
+        if *current > now() {
             *current = deadline.max(*current);
         }
     }
@@ -100,7 +100,7 @@ impl Lease {
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.is_over_at(Instant::now())
+        self.is_over_at(now())
     }
 
     pub(crate) fn is_over_at(&self, now: Instant) -> bool {
@@ -133,5 +133,65 @@ impl Lease {
 impl fmt::Debug for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Lease").field(self.held()).finish()
+    }
+}
+
+/// The time by tokio's clock, which a test can pause.
+fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+
+    const LEASE: Duration = Duration::from_secs(30);
+
+    /// Runs `meanwhile` halfway through a lease, and returns how long the lease lasted.
+    async fn lasts(meanwhile: impl FnOnce(&Lease)) -> Duration {
+        let began = now();
+        let lease = Lease::new(began + LEASE);
+        let over = async {
+            timeout(LEASE * 10, lease.over())
+                .await
+                .expect("the lease ends");
+            now() - began
+        };
+        let halfway = async {
+            sleep(LEASE / 2).await;
+            meanwhile(&lease);
+        };
+        tokio::join!(over, halfway).0
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_ends_at_its_deadline() {
+        assert_eq!(lasts(|_| {}).await, LEASE);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_moves_the_deadline_forward_only() {
+        assert_eq!(
+            lasts(|lease| lease.extend(now() + LEASE)).await,
+            LEASE * 3 / 2
+        );
+        assert_eq!(lasts(|lease| lease.extend(now())).await, LEASE);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_that_another_relay_took_ends_at_once() {
+        assert_eq!(lasts(Lease::take).await, LEASE / 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_renewal_does_not_revive_a_lease() {
+        let lease = Lease::new(now() + LEASE);
+        sleep(LEASE).await;
+        lease.extend(now() + LEASE);
+        assert!(lease.is_over());
     }
 }

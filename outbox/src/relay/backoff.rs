@@ -60,3 +60,23 @@ pub(super) fn random() -> f64 {
     let bits = Uuid::new_v4().as_u64_pair().1 & ((1 << 53) - 1);
     bits as f64 / (1u64 << 53) as f64
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pause_doubles_up_to_two_seconds_until_it_is_reset() {
+        let mut backoff = Backoff::default();
+        for _ in 0..2 {
+            for most in [100, 200, 400, 800, 1_600].into_iter().chain([2_000; 40]) {
+                let (pause, most) = (backoff.next(), Duration::from_millis(most));
+                assert!(
+                    (most / 2..=most).contains(&pause),
+                    "{pause:?} of at most {most:?}"
+                );
+            }
+            backoff.reset();
+        }
+    }
+}

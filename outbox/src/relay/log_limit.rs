@@ -2,8 +2,10 @@
 
 use std::{
     sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
+    time::Duration,
 };
+
+use tokio::time::Instant;
 
 /// How many lines of one kind are logged in which time.
 const LINES: u32 = 10;
@@ -30,5 +32,23 @@ impl LogLimiter {
             tracing::warn!("suppressing further log lines about {kind} for up to {WHILE:?}");
         }
         said <= LINES
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn ten_lines_are_allowed_in_ten_seconds() {
+        let limiter = LogLimiter::default();
+        let allowed = || (0..100).filter(|_| limiter.allow("tests")).count();
+        assert_eq!(allowed(), 10);
+        advance(Duration::from_millis(9_999)).await;
+        assert_eq!(allowed(), 0);
+        advance(Duration::from_millis(1)).await;
+        assert_eq!(allowed(), 10);
     }
 }

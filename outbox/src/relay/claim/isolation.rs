@@ -1,6 +1,8 @@
 //! Isolated runs for suspected poison messages, and when claiming stops for them.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// The longest that claims cease at a time.
 const LONGEST_HOLD: Duration = Duration::from_secs(60 * 60);
@@ -122,5 +124,41 @@ impl Isolation {
         if !self.seen_in_round && !self.skips_round {
             self.since = None;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn claims_stop_for_as_long_as_a_suspect_has_waited_and_both_times_double() {
+        let mut isolation = Isolation::new(2 * SECOND);
+        let mut seconds = String::new();
+        for _ in 0..14 {
+            isolation.seen();
+            isolation.give_way();
+            seconds.push(if isolation.holds() { '#' } else { '.' });
+            advance(SECOND).await;
+        }
+        assert_eq!(seconds, "..##....####..");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_round_that_a_limit_skips_does_not_restart_the_wait() {
+        let mut isolation = Isolation::new(SECOND);
+        isolation.seen();
+        advance(SECOND).await;
+        isolation.round_begins();
+        isolation.skip_round();
+        isolation.round_ends();
+        assert!(!isolation.holds());
+        isolation.round_begins();
+        isolation.seen();
+        assert!(isolation.holds());
     }
 }

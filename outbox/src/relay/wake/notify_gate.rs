@@ -156,3 +156,87 @@ impl WakeCounter {
         self.count.swap(0, Ordering::Relaxed)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use async_trait::async_trait;
+    use tokio::time::{Instant, sleep, timeout};
+
+    use super::*;
+    use crate::store::Listener;
+
+    /// A gate that records when notifications are turned on.
+    #[derive(Clone, Default)]
+    struct Recording {
+        enabled: Arc<Mutex<Vec<Instant>>>,
+        is_enabled: Arc<Notify>,
+    }
+
+    #[async_trait]
+    impl ListenerFactory for Recording {
+        async fn open(&self, _: Duration) -> Result<Option<Box<dyn Listener>>, Error> {
+            Ok(None)
+        }
+
+        async fn notify_gate(&self, _: Duration) -> Result<Box<dyn NotifyGate>, Error> {
+            Ok(Box::new(self.clone()))
+        }
+    }
+
+    #[async_trait]
+    impl NotifyGate for Recording {
+        async fn enable(&mut self) -> Result<bool, Error> {
+            self.enabled
+                .lock()
+                .expect("not poisoned")
+                .push(Instant::now());
+            self.is_enabled.notify_one();
+            Ok(true)
+        }
+
+        async fn enable_within(&mut self, _: Duration) -> Result<bool, Error> {
+            self.enable().await
+        }
+
+        async fn notify_all(&mut self) -> Result<(), Error> {
+            Ok(())
+        }
+
+        async fn disable(&mut self) -> Result<(), Error> {
+            Ok(())
+        }
+
+        async fn ping(&mut self) -> Result<(), Error> {
+            Ok(())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_notification_adds_ten_milliseconds_of_cooldown_up_to_a_hundred() {
+        const ANSWER: Duration = Duration::from_millis(1);
+        const MINUTE: Duration = Duration::from_secs(60);
+        let (gate, wake, received) = (
+            Recording::default(),
+            Wake::default(),
+            WakeCounter::default(),
+        );
+        let publishers = async {
+            for notifications in [1, 3, 50, 1, 0] {
+                gate.is_enabled.notified().await;
+                sleep(ANSWER).await;
+                (0..notifications).for_each(|_| received.add());
+            }
+        };
+        tokio::select! {
+            error = run(&gate, MINUTE, MINUTE, &wake, &received) => panic!("{error}"),
+            done = timeout(MINUTE, publishers) => done.expect("notifications are turned on again"),
+        }
+        let enabled = gate.enabled.lock().expect("not poisoned");
+        let cooldowns = enabled
+            .windows(2)
+            .map(|at| (at[1] - at[0] - ANSWER).as_millis());
+        assert_eq!(Vec::from_iter(cooldowns), [10, 30, 100, 10]);
+    }
+}
