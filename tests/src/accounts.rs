@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use outbox::{Batch, Delivery, HandlerError, Item, Message as _, Standing, State};
 
 use crate::{
-    Db,
+    Db, Gate,
     broker::{Broker, Forwarding},
     each,
 };
@@ -50,6 +50,7 @@ pub struct Judge(Arc<Inner>);
 struct Inner {
     behaviour: Box<Behaviour>,
     pause: Duration,
+    gate: Option<Gate>,
     seen: Mutex<Seen>,
 }
 
@@ -74,6 +75,18 @@ impl Judge {
         Self(Arc::new(Inner {
             behaviour: Box::new(behaviour),
             pause,
+            gate: None,
+            seen: Mutex::default(),
+        }))
+    }
+
+    /// Holds each call until the gate is open, and lets it succeed after a pause.
+    #[must_use]
+    pub fn gated(gate: &Gate, pause: Duration) -> Self {
+        Self(Arc::new(Inner {
+            behaviour: Box::new(|_, _, _| Ok(())),
+            pause,
+            gate: Some(gate.clone()),
             seen: Mutex::default(),
         }))
     }
@@ -135,6 +148,9 @@ impl Judge {
             judge: self,
             account,
         };
+        if let Some(gate) = &self.0.gate {
+            gate.pass().await;
+        }
         if !self.0.pause.is_zero() {
             tokio::time::sleep(self.0.pause).await;
         }

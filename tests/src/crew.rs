@@ -141,7 +141,7 @@ async fn run_all(tasks: Batch<Task>, State(crew): State<Crew>) -> Result<(), Han
 }
 
 /// Waits for others, for longer than a lease may last.
-#[outbox::handler(batch = 100, linger = "1200ms")]
+#[outbox::handler(batch = 100, linger = "5s")]
 async fn run_late(tasks: Batch<Task>, State(crew): State<Crew>) -> Outcomes {
     crew.run(tasks).await
 }
@@ -164,7 +164,7 @@ pub static EACH: outbox::Router<Crew> = outbox::router![run_each];
 /// A hundred tasks a call, with one outcome.
 pub static TOGETHER: outbox::Router<Crew> = outbox::router![run_all];
 
-/// A hundred tasks a call, after 1.2 s.
+/// A hundred tasks a call, after 5 s.
 pub static LATE: outbox::Router<Crew> = outbox::router![run_late];
 
 /// A thousand bytes a call.

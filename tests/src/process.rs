@@ -1,7 +1,7 @@
 //! Servers of other kinds that a test starts for itself.
 
 use std::{
-    net::TcpListener,
+    net::{TcpListener, UdpSocket},
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicU32, Ordering::Relaxed},
 };
@@ -30,8 +30,15 @@ pub fn free_port() -> u16 {
         let next = std::process::id().wrapping_mul(61).wrapping_add(asked);
         u16::try_from(PORTS.start + next % PORTS.len() as u32).expect("small")
     });
-    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
-    ports.find(is_free).expect("a free port")
+    // Tests in other processes may try the same port before its server listens. The UDP port of that number serves as a lock,
+    // which the system releases when this process ends.
+    let reserve = |port: u16| {
+        let lock = UdpSocket::bind(("127.0.0.1", port)).ok()?;
+        TcpListener::bind(("127.0.0.1", port)).ok()?;
+        std::mem::forget(lock);
+        Some(port)
+    };
+    ports.find_map(reserve).expect("a free port")
 }
 
 impl Process {

@@ -152,10 +152,15 @@ impl Proxy {
 
     /// Closes the connections there are, and each new one, until [`admit`](Self::admit).
     pub fn refuse(&self) {
+        self.refuse_new();
+        self.cut();
+    }
+
+    /// Closes each new connection until [`admit`](Self::admit), and leaves the existing ones open.
+    pub fn refuse_new(&self) {
         self.state
             .faults
             .send_modify(|faults| faults.refusing = true);
-        self.cut();
     }
 
     /// Closes the connections there are, and leads new ones to the server at this port.

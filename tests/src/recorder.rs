@@ -258,7 +258,8 @@ impl Recorder {
     /// How often handlers of this message were started.
     #[must_use]
     pub fn starts(&self, id: Uuid) -> usize {
-        self.calls()
+        let log = self.0.log.lock().expect("the log is not poisoned");
+        log.calls
             .iter()
             .filter(|call| call.delivery.id() == id)
             .count()
@@ -279,14 +280,23 @@ impl Recorder {
     #[track_caller]
     pub fn started(&self, n: usize) -> impl Future<Output = Vec<Call>> + use<> {
         let recorder = self.clone();
-        eventually(
-            LONG,
-            move || {
-                let recorder = recorder.clone();
-                async move { recorder.calls() }
-            },
-            move |calls: &Vec<Call>| calls.len() >= n,
-        )
+        let inner = Arc::clone(&self.0);
+        // Copying thousands of calls at each look would slow the handlers down.
+        let count = move || {
+            std::future::ready(
+                inner
+                    .log
+                    .lock()
+                    .expect("the log is not poisoned")
+                    .calls
+                    .len(),
+            )
+        };
+        let started = eventually(LONG, count, move |calls| *calls >= n);
+        async move {
+            started.await;
+            recorder.calls()
+        }
     }
 }
 

@@ -27,6 +27,13 @@ pub const LONG: Duration = secs(30);
 /// answer; with this one it is in time though the relay or its server does not get to run for a second.
 pub const SAFE_LEASE: Duration = secs(4);
 
+/// A timeout that a test needs to fire for an operation that hangs, but not for one that is merely slow.
+pub const SAFE_TIMEOUT: Duration = secs(3);
+
+/// Far longer than any test waits. Give it to whatever must not be the cause of an outcome, such as the next poll or the end
+/// of a lease, and wait for that outcome with [`LONG`].
+pub const HARDLY_EVER: Duration = secs(600);
+
 /// Waits until `probe` finds what `condition` asks for, and returns it.
 ///
 /// # Panics
@@ -55,9 +62,25 @@ where
                 start.elapsed() < timeout,
                 "still {found:?} after {timeout:?}, waited for at {caller}"
             );
-            tokio::time::sleep(millis(10)).await;
+            // Long waits poll less often, which leaves the processor to the work that they wait for.
+            tokio::time::sleep((start.elapsed() / 20).clamp(millis(10), millis(100))).await;
         }
     }
+}
+
+/// Repeats a measurement until it is below `limit`. A busy machine slows some runs, but a fault slows all of them.
+///
+/// Use it only for a bound that the library fixes, where the slow alternative can't be set to [`HARDLY_EVER`].
+///
+/// # Panics
+///
+/// If no run is quick enough within [`LONG`].
+#[track_caller]
+pub fn quick_at_least_once<F: Future<Output = Duration>>(
+    limit: Duration,
+    measure: impl FnMut() -> F,
+) -> impl Future<Output = Duration> {
+    eventually(LONG, measure, move |took| *took < limit)
 }
 
 /// Fails the test if `future` takes longer than `timeout`.

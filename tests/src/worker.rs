@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Db,
     log::{self, Entry},
-    wait::{millis, secs},
+    wait::{SAFE_LEASE, millis, secs},
 };
 
 /// How to start child processes on one database. They share one log file.
@@ -49,7 +49,7 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         Self {
-            lease: secs(1),
+            lease: SAFE_LEASE,
             max_attempts: 10,
             concurrency: 64,
             window: 256,

@@ -141,21 +141,14 @@ async fn a_busy_hour_raises_no_alert(db: Db) {
     });
     let relay = relay!(db, TASKS, recorder; backoff(millis(200), secs(1))).spawn();
     at_work(&db).await;
-    let done = Gate::closed();
-    let publisher = async {
-        while !done.is_open() {
-            db.publish_all(&Task::numbered(50)).await;
-            tokio::time::sleep(millis(5)).await;
-        }
-    };
-    let hour = async {
-        let hour = scraped(&db, 61).await;
-        done.open();
-        hour
-    };
-    let ((), hour) = tokio::join!(publisher, hour);
-    let counts = relay.shutdown().await.expect("stops");
-    assert!(counts.delivered > 500 && counts.failed > 50, "{counts:?}");
+    let mut hour = Vec::new();
+    for _ in 0..61 {
+        db.publish_all(&Task::numbered(50)).await;
+        hour.extend(scraped(&db, 1).await);
+    }
+    let is_busy = |counts: &outbox::Counts| counts.delivered > 500 && counts.failed > 50;
+    eventually(LONG, async || relay.counts(), is_busy).await;
+    relay.shutdown().await.expect("stops");
     let seen = |name: &str| {
         hour.iter().any(|text| {
             text.lines()

@@ -4,7 +4,7 @@ use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database,
     recorder::{TASKS, Task},
     relay,
-    wait::{LONG, secs},
+    wait::{LONG, secs, within},
 };
 
 use crate::{assert_shown, outbox, settled, waiting};
@@ -163,16 +163,22 @@ async fn statistics_are_shown_again_and_again(db: Db) {
     let args = ["stats", "--json", "--watch", "1"];
     let mut child = crate::command(&db, &args).spawn().expect("starts");
     let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
-    for n in 0..2 {
-        let line = outbox_tests::wait::within(LONG, lines.next_line()).await;
-        let line = line.expect("readable").expect("one more");
+    let mut routes = async || {
+        let line = lines
+            .next_line()
+            .await
+            .expect("readable")
+            .expect("one more");
         let json: serde_json::Value = serde_json::from_str(&line).expect("JSON");
-        assert_eq!(json["routes"].as_array().map(Vec::len), Some(n));
-        db.publish(&Task::named("meanwhile")).await;
-    }
+        json["routes"].as_array().expect("a list").len()
+    };
+    assert_eq!(within(LONG, routes()).await, 0);
+    db.publish(&Task::named("meanwhile")).await;
+    // Further lines may have been printed before the commit.
+    within(LONG, async { while routes().await != 1 {} }).await;
     // Whoever reads along has read enough: that is no error.
     drop(lines);
-    let output = outbox_tests::wait::within(LONG, child.wait_with_output()).await;
+    let output = within(LONG, child.wait_with_output()).await;
     let output = output.expect("it ends");
     assert_eq!((output.status.code(), &*output.stderr), (Some(0), &b""[..]));
 }

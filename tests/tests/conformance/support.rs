@@ -56,6 +56,15 @@ pub(crate) async fn row(db: &Db, id: Uuid) -> Row {
     db.row(id).await.expect("the row is there")
 }
 
+/// Expires all leases, so that a relay which starts now need not wait for them. Not for ordered topics.
+pub(crate) async fn expire_leases(db: &Db) {
+    let past = db.ago(secs(1));
+    db.execute(&format!(
+        "UPDATE outbox SET leased_until = {past} WHERE state = 'processing'"
+    ))
+    .await;
+}
+
 /// Inserts a task whose last two claims ended without a word.
 pub(crate) async fn insert_expired(db: &Db, name: &str) -> Uuid {
     let (token, expired) = (db.uuid(Uuid::new_v4()), db.ago(secs(1)));

@@ -131,7 +131,9 @@ async fn run(db: Db, length: Duration, published: Arc<AtomicU64>, surfaced: Arc<
         })
         .collect();
     let began = Instant::now();
-    while began.elapsed() < length {
+    // A slow machine gets more time to publish enough.
+    let is_too_few = || published.load(Ordering::Relaxed) <= 100 && began.elapsed() < length + LONG;
+    while began.elapsed() < length || is_too_few() {
         each!(db, pool => db.outbox().purge(pool).delivered(Duration::from_millis(200)).run().await)
             .expect("purges");
         tokio::time::sleep(millis(20)).await;

@@ -1,12 +1,10 @@
 //! Defaults of a role or a database that a relay must not depend on, and connections of its own.
 
-use std::time::Duration;
-
 use outbox_tests::{
     Call, Db, Gate, Recorder, each, eventually, on_every_database,
     recorder::{TASKS, Task},
     relay, try_relay,
-    wait::{LONG, secs, within},
+    wait::{LONG, SAFE_LEASE, secs, within},
 };
 
 use crate::{
@@ -80,9 +78,6 @@ async fn set_defaults(db: &Db, settings: &[(&str, &str)]) {
     }
 }
 
-/// Renewing them may take long where each change of a row lingers.
-const LEASE: Duration = secs(3);
-
 /// Delivers, retries, gives up, and reclaims on a database whose sessions have these defaults.
 async fn all_steps_work(db: &Db) {
     let recorder = Recorder::new(|call: Call| async move {
@@ -90,7 +85,7 @@ async fn all_steps_work(db: &Db) {
             ("retried", 1) => Err(outbox::HandlerError::retry("again")),
             ("dead", _) => Err(outbox::HandlerError::cancel("no")),
             ("long", _) => {
-                tokio::time::sleep(LEASE * 5 / 2).await;
+                tokio::time::sleep(SAFE_LEASE * 3 / 2).await;
                 Ok(())
             }
             _ => Ok(()),
@@ -108,7 +103,8 @@ async fn all_steps_work(db: &Db) {
         ("leased_until", "now()"),
     ];
     let expired = insert(db, "expired", &columns).await;
-    let running = relay!(fresh, TASKS, recorder; lease(LEASE), store_timeout(secs(20))).spawn();
+    let running =
+        relay!(fresh, TASKS, recorder; lease(SAFE_LEASE), store_timeout(secs(20))).spawn();
     in_state(db, ids[2], "dead").await;
     for id in [ids[0], ids[1], ids[3], expired] {
         delivered(db, id).await;

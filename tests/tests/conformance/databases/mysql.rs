@@ -451,16 +451,17 @@ async fn a_relay_polls_once_and_reads_what_it_serves(_: Db) {
     // A first delivery, so that what happens once at the start is over.
     let id = db.publish(&Task::named("first")).await.id;
     delivered(&db, id).await;
-    let before = status(&db, "QUESTIONS").await;
     let start = Instant::now();
-    tokio::time::sleep(secs(3)).await;
-    let asked = status(&db, "QUESTIONS").await - before;
+    let before = status(&db, "QUESTIONS").await;
+    // The server counts this question too, so it is asked seldom.
+    let asked = async || {
+        tokio::time::sleep(secs(3)).await;
+        status(&db, "QUESTIONS").await - before
+    };
+    let asked = eventually(LONG, asked, |asked| *asked >= 20).await;
     let polls = i64::try_from(start.elapsed().as_millis() / 100).expect("a short time");
     running.shutdown().await.expect("stops");
-    assert!(
-        (10..=polls + 12).contains(&asked),
-        "{asked} statements in {polls} polls"
-    );
+    assert!(asked <= polls + 12, "{asked} statements in {polls} polls");
 
     // What is read for a hundred messages, alone, and among what is kept, dead, or of others' routes.
     let cost = async || {

@@ -3,7 +3,7 @@
 use outbox_tests::{
     Db, eventually, on_every_database,
     recorder::Task,
-    wait::{LONG, millis, secs, within},
+    wait::{HARDLY_EVER, LONG, millis, secs, within},
     worker::{Settings, Workers},
 };
 use sqlx::{
@@ -118,7 +118,7 @@ async fn a_relay_hears_of_commits_of_other_processes(db: Db) {
 }
 
 async fn a_transaction_that_has_read_before_others_wrote_can_be_run_again(db: Db) {
-    let mut reader = other(&db, secs(5)).await;
+    let mut reader = other(&db, HARDLY_EVER).await;
     let task = Task::named("late");
     let publish = async |connection: &mut SqliteConnection, read: bool| {
         let mut tx = connection.begin().await.expect("begins");
@@ -136,9 +136,9 @@ async fn a_transaction_that_has_read_before_others_wrote_can_be_run_again(db: Db
         }
         published
     };
-    let refused = within(secs(4), publish(&mut reader, true)).await;
+    let refused = within(LONG, publish(&mut reader, true)).await;
     let error = refused.expect_err("no patience helps");
-    assert!(error.is_retryable(), "{error}");
+    assert!(error.is_retryable() && !error.is_timeout(), "{error}");
     publish(&mut reader, false).await.expect("the second time");
     assert_eq!(db.count("1 = 1").await, 2);
 }
@@ -149,9 +149,9 @@ async fn a_file_that_is_busy_can_be_written_later(db: Db) {
     let task = Task::named("busy");
     {
         let mut tx = impatient.begin().await.expect("begins");
-        let refused = within(secs(4), task.publish(&mut tx)).await;
+        let refused = within(LONG, task.publish(&mut tx)).await;
         let error = refused.expect_err("the file is busy");
-        assert!(error.is_retryable(), "{error}");
+        assert!(error.is_retryable() && !error.is_timeout(), "{error}");
     }
     writer.commit().await;
     let mut tx = impatient.begin().await.expect("begins");

@@ -6,12 +6,14 @@ use outbox_tests::{
     Db, Recorder, eventually, on_every_database,
     recorder::{ALL, OtherTask, TASKS, Task},
     relay,
-    wait::{LONG, millis, secs, within},
+    wait::{HARDLY_EVER, LONG, SAFE_LEASE, millis, secs, within},
     worker::{HOLD, POISON, Settings, Workers},
 };
 use uuid::Uuid;
 
-use crate::support::{all_delivered, delivered, in_state, insert_expired, row, until};
+use crate::support::{
+    all_delivered, delivered, expire_leases, in_state, insert_expired, row, until,
+};
 
 on_every_database![
     a_killed_handler_is_delivered_again,
@@ -29,8 +31,13 @@ fn workers(db: &Db) -> Workers {
     Workers::new(env!("CARGO_BIN_EXE_worker"), db)
 }
 
-/// Starts relays, one after the other died, until `done`; how many there were.
-async fn supervise(workers: &Workers, settings: &Settings, done: impl AsyncFn() -> bool) -> usize {
+/// Runs one relay at a time until `done`, and returns how many it took. The leases of a relay that dies are expired at once.
+async fn supervise(
+    db: &Db,
+    workers: &Workers,
+    settings: &Settings,
+    done: impl AsyncFn() -> bool,
+) -> usize {
     let start = Instant::now();
     let mut relays = 0;
     loop {
@@ -47,12 +54,14 @@ async fn supervise(workers: &Workers, settings: &Settings, done: impl AsyncFn() 
             );
             tokio::time::sleep(millis(20)).await;
         }
+        expire_leases(db).await;
     }
 }
 
+/// The lease of the killed relay expires in real time.
 async fn a_killed_handler_is_delivered_again(db: Db) {
     let workers = workers(&db);
-    let lease = secs(2);
+    let lease = SAFE_LEASE;
     let first = workers.relay(&Settings {
         lease,
         ..Settings::default()
@@ -65,7 +74,6 @@ async fn a_killed_handler_is_delivered_again(db: Db) {
     )
     .await;
     first.kill();
-    let killed = Instant::now();
     let left = row(&db, id).await;
     assert_eq!(
         (left.state.as_str(), left.attempts, left.unsettled),
@@ -73,15 +81,18 @@ async fn a_killed_handler_is_delivered_again(db: Db) {
         "the attempt counts at the claim"
     );
 
+    let now = db
+        .scalar(&format!("SELECT {}", db.as_millis(db.now())))
+        .await;
+    let remaining = left.leased_until.expect("it is leased") - now;
+    assert!(
+        remaining <= lease.as_millis() as i64 + 1,
+        "{remaining} ms remain of a lease of {lease:?}"
+    );
     // Every other process is new as well: nothing hangs on a name.
     let recorder = Recorder::succeeding();
     let second = relay!(db, TASKS, recorder; lease(lease)).spawn();
     delivered(&db, id).await;
-    assert!(
-        killed.elapsed() < secs(10),
-        "redelivered {:?} after the crash, the lease was 2 s",
-        killed.elapsed()
-    );
     second.shutdown().await.expect("stops");
     assert_eq!(recorder.calls()[0].delivery.attempt(), 2);
 }
@@ -94,7 +105,7 @@ async fn a_poison_is_started_twice_and_then_dead(db: Db) {
     };
     let id = db.publish(&Task::named(POISON)).await.id;
     let is_dead = async || row(&db, id).await.state == "dead";
-    let relays = within(LONG * 2, supervise(&workers, &settings, is_dead)).await;
+    let relays = within(LONG * 2, supervise(&db, &workers, &settings, is_dead)).await;
 
     let attempts: Vec<_> = workers.starts().iter().map(|start| start.attempt).collect();
     assert_eq!(attempts, [1, 2], "exactly two starts");
@@ -116,7 +127,6 @@ async fn a_poison_message_does_not_dead_letter_others(db: Db) {
     let workers = workers(&db);
     let settings = Settings {
         max_attempts: 3,
-        lease: millis(1_000),
         ..Settings::default()
     };
     // The neighbours take long enough to be in flight when the poison strikes.
@@ -130,7 +140,7 @@ async fn a_poison_message_does_not_dead_letter_others(db: Db) {
     let ids = db.publish_all(&batch).await;
     let poison = ids[20];
     let done = async || db.count("state <> 'dead'").await == 0;
-    within(LONG * 3, supervise(&workers, &settings, done)).await;
+    within(LONG * 3, supervise(&db, &workers, &settings, done)).await;
 
     let dead: Vec<_> = db
         .rows("1 = 1")
@@ -184,15 +194,12 @@ async fn a_suspect_runs_alone(db: Db) {
 
 async fn a_paused_relay_undoes_nothing(db: Db) {
     let workers = workers(&db);
-    let paused = workers.relay(&Settings {
-        lease: secs(2),
-        ..Settings::default()
-    });
-    // It takes half a second, so the paused relay has something to settle when it wakes up.
+    let paused = workers.relay(&Settings::default());
+    // It takes three seconds, so the paused relay has something to settle when it wakes up.
     let id = db
         .publish(&Task {
             name: "contested".to_owned(),
-            number: 500,
+            number: 3_000,
         })
         .await
         .id;
@@ -203,7 +210,7 @@ async fn a_paused_relay_undoes_nothing(db: Db) {
     )
     .await;
     // Not in the middle of writing to the file, which nobody else could then do: its claim and its
-    // registration are written, and the first renewal is a second away.
+    // registration are written, and the first renewal is two seconds away.
     eventually(
         LONG,
         || db.scalar("SELECT count(*) FROM outbox_relays"),
@@ -241,16 +248,21 @@ async fn a_paused_relay_undoes_nothing(db: Db) {
 }
 
 async fn attempts_survive_a_restart(db: Db) {
-    let always = || Recorder::new(|_| async { Err(outbox::HandlerError::retry("always fails")) });
     let id = db.publish(&Task::named("hopeless")).await.id;
-    let first = always();
-    let running =
-        relay!(db, TASKS, first; max_attempts(5), backoff(millis(300), millis(300)), jitter(0.0))
-            .spawn();
+    // The first relay stops between the second attempt and the third.
+    let first = Recorder::new(|call| async move {
+        Err(match call.delivery.attempt() {
+            1 => outbox::HandlerError::retry("always fails"),
+            _ => outbox::HandlerError::retry_after(HARDLY_EVER, "always fails"),
+        })
+    });
+    let running = relay!(db, TASKS, first; max_attempts(5)).spawn();
     until(&db, id, |row| row.attempts == 2 && row.state == "pending").await;
     running.shutdown().await.expect("stops");
 
-    let second = always();
+    db.execute(&format!("UPDATE outbox SET available_at = {}", db.now()))
+        .await;
+    let second = Recorder::new(|_| async { Err(outbox::HandlerError::retry("always fails")) });
     let running = relay!(db, TASKS, second; max_attempts(5)).spawn();
     let dead = in_state(&db, id, "dead").await;
     running.shutdown().await.expect("stops");
@@ -278,11 +290,17 @@ async fn insert_suspects(db: &Db, n: usize) {
 
 async fn suspects_let_others_through(db: Db) {
     insert_suspects(&db, 12).await;
-    let recorder = Recorder::new(|call| async move {
-        if call.name == "suspect" {
-            tokio::time::sleep(millis(150)).await;
+    // The first suspect runs until the other message is published.
+    let gate = outbox_tests::Gate::closed();
+    let recorder = Recorder::new({
+        let gate = gate.clone();
+        move |_| {
+            let gate = gate.clone();
+            async move {
+                gate.pass().await;
+                Ok(())
+            }
         }
-        Ok(())
     });
     let running = relay!(db, ALL, recorder; lease(secs(60))).spawn();
     recorder.started(1).await;
@@ -290,14 +308,17 @@ async fn suspects_let_others_through(db: Db) {
         name: "fresh".to_owned(),
         number: 1,
     };
-    let fresh = db.publish(&errand).await.id;
-    delivered(&db, fresh).await;
-    let left = db.count("topic = 'lab.task'").await;
+    db.publish(&errand).await;
+    gate.open();
     all_delivered(&db).await;
     running.shutdown().await.expect("stops");
+    let before = recorder
+        .calls()
+        .iter()
+        .position(|call| call.name == "fresh");
     assert!(
-        left > 6,
-        "it came after at most a few of the twelve; {left} were left"
+        matches!(before, Some(..6)),
+        "{before:?} of the twelve suspects ran first"
     );
 }
 
@@ -316,11 +337,11 @@ async fn a_suspect_that_is_gone_stops_nobody(db: Db) {
         }
     });
     let long = db.publish(&Task::named("long")).await.id;
-    let running = relay!(db, ALL, recorder; lease(millis(500))).spawn();
+    let running = relay!(db, ALL, recorder; lease(SAFE_LEASE)).spawn();
     recorder.started(1).await;
     insert_suspects(&db, 1).await;
     // Claims cease for it after a lease; then somebody else takes care of it.
-    tokio::time::sleep(millis(900)).await;
+    tokio::time::sleep(SAFE_LEASE * 3 / 2).await;
     db.execute("DELETE FROM outbox WHERE unsettled = 2").await;
     let errand = OtherTask {
         name: "fresh".to_owned(),
@@ -351,7 +372,7 @@ async fn a_suspect_that_is_refused_stops_nobody(db: Db) {
         number: 1,
     };
     db.publish(&errand("long")).await;
-    let running = relay!(db, ALL, recorder; lease(millis(500))).spawn();
+    let running = relay!(db, ALL, recorder; lease(SAFE_LEASE)).spawn();
     recorder.started(1).await;
     insert_suspects(&db, 1).await;
     // It has been seen waiting when the database begins to refuse it.

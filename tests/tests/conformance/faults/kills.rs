@@ -7,7 +7,6 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
 };
 
 use outbox_tests::{
@@ -15,7 +14,7 @@ use outbox_tests::{
     log::{Entry, now},
     on_every_database,
     recorder::Task,
-    wait::{LONG, millis, secs},
+    wait::{LONG, SAFE_LEASE, millis},
     worker::{Settings, Worker, Workers},
 };
 use uuid::Uuid;
@@ -30,10 +29,6 @@ const BETWEEN_KILLS: (u64, u64) = (10, 250);
 
 /// The longest that a handler takes, in milliseconds.
 const LONGEST_TASK: u64 = 30;
-
-/// Long enough that no relay on a loaded machine loses a lease as long as it lives, since that would
-/// be a duplicate without a kill.
-const LEASE: Duration = secs(3);
 
 async fn twenty_kills_lose_nothing(db: Db) {
     let mut rng = Rng::from_env();
@@ -127,7 +122,8 @@ async fn publish(db: Db, mut rng: Rng, enough: Arc<AtomicBool>) -> Published {
 /// which process was killed.
 async fn kill_relays(workers: &Workers, rng: &mut Rng) -> (Vec<Worker>, HashMap<u32, u64>) {
     let settings = Settings {
-        lease: LEASE,
+        // A relay that lost a lease while it lives would cause a duplicate without a kill.
+        lease: SAFE_LEASE,
         // Kills take attempts from the innocent.
         max_attempts: 100,
         concurrency: 16,
@@ -137,9 +133,19 @@ async fn kill_relays(workers: &Workers, rng: &mut Rng) -> (Vec<Worker>, HashMap<
     };
     let mut relays = vec![workers.relay(&settings), workers.relay(&settings)];
     let mut killed = HashMap::new();
-    for _ in 0..KILLS {
+    for kill in 0..KILLS {
         tokio::time::sleep(millis(rng.between(BETWEEN_KILLS.0, BETWEEN_KILLS.1))).await;
         let victim = relays.swap_remove(rng.index(relays.len()));
+        if kill % 4 == 0 {
+            // On a slow machine every relay could otherwise be killed before its first claim.
+            let is_working = async || {
+                workers
+                    .starts()
+                    .iter()
+                    .any(|start| start.process == victim.process())
+            };
+            eventually(LONG, is_working, |is_working| *is_working).await;
+        }
         let before = killed.insert(victim.process(), now());
         assert_eq!(before, None, "no two relays have the same process id");
         victim.kill();

@@ -6,7 +6,7 @@ use outbox_tests::{
     Call, Db, Recorder, each, eventually, on_every_database,
     recorder::{TASK, TASKS, Task},
     relay, scaled, trace,
-    wait::{LONG, millis, secs},
+    wait::{LONG, SAFE_LEASE, millis, secs},
     worker::{Settings, Workers},
 };
 
@@ -18,11 +18,11 @@ on_every_database! {
 }
 
 async fn a_handler_that_blocks_the_only_thread_is_noticed(db: Db) {
-    let lease = secs(1);
+    let lease = SAFE_LEASE;
     let recorder = Recorder::new(move |call: Call| async move {
         if call.delivery.attempt() == 1 {
             // Nothing else runs on this thread meanwhile: no renewal, no deadline.
-            std::thread::sleep(lease * 4);
+            std::thread::sleep(lease * 3 / 2);
         }
         Ok(())
     });
@@ -143,6 +143,9 @@ async fn a_relay_has_five_connections_of_its_own(db: Db) {
         let pools = [&db, &app].map(|db| each!(*db, pool => pool.size()));
         all - pools.iter().map(|size| i64::from(*size)).sum::<i64>()
     };
+    // The connection that tests the listener at the start may take a while to close.
+    delivered(&db, db.publish(&Task::named("first")).await.id).await;
+    eventually(LONG, &own, |own| *own == 5).await;
     for id in db.publish_all(&Task::numbered(200)).await {
         delivered(&db, id).await;
         let own = own().await;

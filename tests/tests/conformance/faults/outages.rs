@@ -7,7 +7,7 @@ use outbox_tests::{
     Call, Db, Gate, Recorder, Server, each, eventually, on_every_database,
     recorder::{End, TASKS, Task},
     relay, scaled, trace,
-    wait::{LONG, millis, secs, within},
+    wait::{LONG, SAFE_LEASE, SAFE_TIMEOUT, millis, secs, within},
 };
 
 use crate::support::{all_delivered, delivered};
@@ -50,7 +50,7 @@ async fn outage(like: Db, length: std::time::Duration) {
     assert!(matches!(relay.health(), Health::Degraded(_)));
     server.start();
     eventually(
-        secs(5),
+        LONG,
         || async { recorder.starts(meanwhile) },
         |starts| *starts == 1,
     )
@@ -94,7 +94,7 @@ async fn a_server_that_is_down_at_the_start_is_waited_for(db: Db) {
     eventually(LONG, || async { relay.health() }, degraded).await;
     server.start();
     eventually(
-        secs(5),
+        LONG,
         || async { recorder.starts(id) },
         |starts| *starts == 1,
     )
@@ -121,17 +121,20 @@ fn held_once(name: &'static str) -> Recorder {
 async fn a_claim_that_gets_no_answer_is_given_up_and_its_rows_come_back(db: Db) {
     let (far, proxy) = db.behind_a_proxy().await;
     let recorder = Recorder::succeeding();
-    let relay = relay!(far, TASKS, recorder; lease(secs(2)), store_timeout(millis(500)));
+    let relay = relay!(far, TASKS, recorder; lease(SAFE_LEASE), store_timeout(SAFE_TIMEOUT));
     let handle = relay.spawn();
     let first = db.publish(&Task::named("first")).await.id;
     delivered(&db, first).await;
 
     // The server commits what it is asked to, and nobody hears of it.
-    let accepted = proxy.accepted();
     proxy.mute();
+    // Without this the relay could recover before the test has seen it degraded.
+    proxy.refuse_new();
     let id = db.publish(&Task::named("claimed unheard")).await.id;
     let degraded = |health: &Health| matches!(health, Health::Degraded(_));
     eventually(LONG, || async { relay.health() }, degraded).await;
+    let accepted = proxy.accepted();
+    proxy.admit();
     delivered(&db, id).await;
     assert!(proxy.accepted() > accepted, "on another connection");
     eventually(
@@ -176,7 +179,7 @@ async fn connections_that_are_reset_cost_no_delivery(db: Db) {
 async fn a_relay_that_is_cut_off_drops_its_handlers_in_time(db: Db) {
     let (far, proxy) = db.behind_a_proxy().await;
     let recorder = held_once("cut off");
-    let cut_off = relay!(far, TASKS, recorder; lease(secs(2)), store_timeout(millis(500))).spawn();
+    let cut_off = relay!(far, TASKS, recorder; lease(SAFE_LEASE)).spawn();
     let id = db.publish(&Task::named("cut off")).await.id;
     let call = recorder.started(1).await.remove(0);
     proxy.refuse();
@@ -196,7 +199,7 @@ async fn a_relay_that_is_cut_off_drops_its_handlers_in_time(db: Db) {
     .await;
 
     // Somebody else reclaims; the one that was cut off undoes nothing when it is back.
-    let other = relay!(db, TASKS, recorder; lease(secs(2))).spawn();
+    let other = relay!(db, TASKS, recorder).spawn();
     delivered(&db, id).await;
     proxy.admit();
     let later = db.publish(&Task::named("later")).await.id;
@@ -255,13 +258,16 @@ async fn a_publish_to_a_silent_server_times_out(db: Db) {
     let mut tx = far.begin().await;
     tx.execute("INSERT INTO business VALUES (1)").await;
     proxy.swallow();
-    let published = within(secs(10), outbox.publish(&Task::named("lost"), &mut tx)).await;
+    let published = within(LONG, outbox.publish(&Task::named("lost"), &mut tx)).await;
     let error = published.expect_err("nobody answers");
-    assert!(error.is_timeout(), "{error}");
+    assert!(
+        error.is_timeout() && error.to_string().contains("300ms"),
+        "{error}"
+    );
     // What waits on the connection is not waited for.
     drop(tx);
     let mut next = within(LONG, far.begin()).await;
-    outbox
+    db.outbox()
         .publish(&Task::named("arrives"), &mut next)
         .await
         .expect("on another connection");
@@ -278,7 +284,7 @@ async fn a_hundred_lost_leases_fill_no_log(db: Db) {
         let recorder = held_once("task");
         db.publish_all(&Task::numbered(100)).await;
         let relay =
-            relay!(db, TASKS, recorder; concurrency(100), lease(secs(2)), max_attempts(100))
+            relay!(db, TASKS, recorder; concurrency(100), lease(SAFE_LEASE), max_attempts(100))
                 .spawn();
         recorder.started(100).await;
         // Another relay, or so it seems, has them all now.

@@ -25,7 +25,6 @@ async fn share(db: &Db) {
         Db::Postgres(_) | Db::Mysql(_) => 8,
         Db::Sqlite(_) => 4,
     };
-    db.publish_all(&Task::numbered(n)).await;
     let workers = Workers::new(env!("CARGO_BIN_EXE_worker"), db);
     let settings = Settings {
         lease: secs(30),
@@ -34,6 +33,14 @@ async fn share(db: &Db) {
         ..Settings::default()
     };
     let running: Vec<_> = (0..processes).map(|_| workers.relay(&settings)).collect();
+    let relays = || db.scalar("SELECT count(*) FROM outbox_relays");
+    eventually(LONG * 2, relays, |relays| *relays == processes).await;
+    // A task's number is how many milliseconds its handler takes.
+    let mut tasks = Task::numbered(n);
+    for task in &mut tasks {
+        task.number %= 50;
+    }
+    db.publish_all(&tasks).await;
     eventually(LONG * 4, || db.count("1 = 1"), |left| *left == 0).await;
     drop(running);
 

@@ -10,7 +10,7 @@ use outbox_tests::{
     eventually, on_every_database,
     recorder::Task,
     relay, try_relay,
-    wait::{LONG, millis, secs, within},
+    wait::{LONG, SAFE_LEASE, millis, secs, within},
 };
 
 use crate::support::{all_delivered, insert, insert_expired, row};
@@ -96,7 +96,7 @@ async fn what_may_have_ended_its_process_runs_alone(db: Db) {
     ];
     db.publish_all(&Task::numbered(50)).await;
     let crew = Crew::judging(|_| Ok(()));
-    let relay = relay!(db, EACH, crew; lease(secs(1))).spawn();
+    let relay = relay!(db, EACH, crew; lease(SAFE_LEASE)).spawn();
     all_delivered(&db).await;
     relay.shutdown().await.expect("stops");
     let calls = crew.calls();
@@ -147,13 +147,14 @@ async fn what_can_not_be_decoded_dies_alone(db: Db) {
 }
 
 async fn no_lease_runs_while_messages_wait_for_others(db: Db) {
-    let linger = millis(1_200);
+    let linger = secs(5);
+    assert!(linger > SAFE_LEASE);
     // A drain takes what is due.
     db.publish(&Task::named("drained")).await;
     let drained = relay!(db, LATE, Crew::judging(|_| Ok(()))).drain().await;
     assert_eq!(drained.expect("drains").delivered, 1);
     let crew = Crew::judging(|_| Ok(()));
-    let relay = relay!(db, LATE, crew; lease(secs(1))).spawn();
+    let relay = relay!(db, LATE, crew; lease(SAFE_LEASE)).spawn();
     for task in Task::numbered(30) {
         db.publish(&task).await;
         tokio::time::sleep(millis(50)).await;

@@ -8,11 +8,11 @@ use outbox_tests::{
     Call, Db, Gate, Recorder, eventually, on_every_database,
     recorder::{End, TASKS, Task},
     relay,
-    wait::{LONG, millis, secs, within},
+    wait::{HARDLY_EVER, LONG, SAFE_LEASE, SAFE_TIMEOUT, millis, within},
 };
 use uuid::Uuid;
 
-use crate::support::{delivered, row};
+use crate::support::{delivered, expire_leases, row};
 
 on_every_database! {
     all: [an_error_after_the_effect_runs_it_again, a_drain_that_is_cut_short_leaves_its_message],
@@ -43,7 +43,7 @@ async fn an_error_after_the_effect_runs_it_again(db: Db) {
         }
     });
     let id = db.publish(&Task::named("effective")).await.id;
-    let relay = relay!(db, TASKS, recorder; handler_timeout(millis(500))).spawn();
+    let relay = relay!(db, TASKS, recorder; handler_timeout(SAFE_TIMEOUT)).spawn();
     delivered(&db, id).await;
     relay.shutdown().await.expect("stops");
     assert_eq!(db.scalar("SELECT count(*) FROM effects").await, 4);
@@ -57,9 +57,11 @@ async fn a_drain_that_is_cut_short_leaves_its_message(db: Db) {
         Ok(())
     });
     let id = db.publish(&Task::named("drained")).await.id;
-    let relay = relay!(db, TASKS, recorder; grace(Duration::ZERO), lease(secs(2)));
-    let cut_short = tokio::time::timeout(millis(500), relay.drain()).await;
-    cut_short.expect_err("its handler never returns");
+    let relay = relay!(db, TASKS, recorder; grace(Duration::ZERO), lease(HARDLY_EVER));
+    tokio::select! {
+        drained = relay.drain() => panic!("the drain ended although its handler never returns: {drained:?}"),
+        _ = recorder.started(1) => {}
+    }
     eventually(
         LONG,
         || async { recorder.ends(id) },
@@ -67,6 +69,7 @@ async fn a_drain_that_is_cut_short_leaves_its_message(db: Db) {
     )
     .await;
     assert_eq!(row(&db, id).await.state, "processing");
+    expire_leases(&db).await;
     let next = relay!(db, TASKS, recorder).spawn();
     delivered(&db, id).await;
     next.shutdown().await.expect("stops");
@@ -88,7 +91,7 @@ async fn a_settle_that_is_cut_off_leaves_its_message(db: Db) {
         }
     });
     let (far, proxy) = db.behind_a_proxy().await;
-    let cut_off = relay!(far, TASKS, recorder; lease(secs(2)), store_timeout(millis(500))).spawn();
+    let cut_off = relay!(far, TASKS, recorder; lease(SAFE_LEASE)).spawn();
     let id = db.publish(&Task::named("unheard")).await.id;
     recorder.started(1).await;
     proxy.refuse();

@@ -7,7 +7,7 @@ use outbox_tests::{
     Db, Tx, each, eventually, on_every_database,
     recorder::{TASK, Task},
     relay, scaled,
-    wait::{LONG, SAFE_LEASE, millis, secs},
+    wait::{HARDLY_EVER, LONG, SAFE_LEASE, SAFE_TIMEOUT, millis, secs},
     worker::{POISON, Settings, Workers},
 };
 use tokio::sync::mpsc;
@@ -125,7 +125,8 @@ async fn each_end_of_a_handler_leaves_one_effect(db: Db) {
         db.publish(&Task::named(name)).await;
     }
     // SQLite has one writer: who hangs there has the file.
-    let relay = relay!(db, ACT, scene; handler_timeout(secs(1)), concurrency(1), lease(secs(8)));
+    let relay =
+        relay!(db, ACT, scene; handler_timeout(SAFE_TIMEOUT), concurrency(1), lease(HARDLY_EVER));
     let relay = relay.spawn();
     is_empty(&db).await;
     let counts = relay.shutdown().await.expect("stops");
@@ -343,6 +344,8 @@ async fn messages_that_are_started_twice_have_one_effect(db: Db) {
     db.publish_all(&tasks).await;
     let workers = Workers::new(env!("CARGO_BIN_EXE_worker"), &db);
     let settings = Settings {
+        // Leases are meant to be lost here.
+        lease: secs(1),
         max_attempts: 100,
         concurrency: 4,
         window: 16,
@@ -396,8 +399,16 @@ async fn read_first(
     tx.scalar("SELECT COUNT(*) FROM effects").await;
     tx.execute(&effect(&task.name)).await;
     if delivery.attempt() == 1 {
-        // Its lease is renewed.
-        tokio::time::sleep(millis(1_500)).await;
+        // Its lease is renewed after the snapshot was taken.
+        let leased_until = async || {
+            crate::support::row(&scene.db, delivery.id())
+                .await
+                .leased_until
+        };
+        let before = leased_until().await;
+        while leased_until().await == before {
+            tokio::time::sleep(millis(50)).await;
+        }
         let refused = delivery.settle_in(&mut tx).await.expect_err("is refused");
         assert!(refused.is_retryable(), "{refused}");
         assert!(refused.to_string().contains("best done first"), "{refused}");
@@ -412,7 +423,7 @@ static READ_FIRST: outbox::Router<Scene> = outbox::router![read_first];
 async fn a_snapshot_from_before_a_renewal_can_be_retried(db: Db) {
     let (scene, _told) = Scene::new(&db).await;
     db.publish(&Task::named("read")).await;
-    let relay = relay!(db, READ_FIRST, scene; lease(secs(2))).spawn();
+    let relay = relay!(db, READ_FIRST, scene; lease(SAFE_LEASE)).spawn();
     is_empty(&db).await;
     relay.shutdown().await.expect("stops");
     assert_eq!(effects(&db, "read").await, 1);

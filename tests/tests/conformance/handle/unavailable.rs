@@ -120,7 +120,7 @@ async fn a_message_that_is_refused_ends_the_outage(db: Db) {
     });
     db.publish_all(&Task::numbered(MESSAGES)).await;
     let relay = relay!(db, TASKS, recorder; concurrency(1)).spawn();
-    eventually(secs(20), || db.count("state <> 'dead'"), |left| *left == 0).await;
+    eventually(LONG, || db.count("state <> 'dead'"), |left| *left == 0).await;
     let counts = relay.shutdown().await.expect("stops");
     assert_eq!((counts.dead, counts.retried), (1, 0), "{counts:?}");
 }

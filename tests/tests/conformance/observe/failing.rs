@@ -14,7 +14,7 @@ use outbox_tests::{
     recorder::{TASK, TASKS, Task},
     relay,
     trace::{Record, records, watch},
-    wait::{LONG, secs},
+    wait::{LONG, millis, secs},
 };
 use uuid::Uuid;
 
@@ -139,6 +139,7 @@ async fn one_bad_message_among_others_is_no_failing_handler(db: Db) {
     while began.elapsed() < secs(5) || bad.load(Ordering::SeqCst) < 5 {
         db.publish(&Task::named("good")).await;
         assert_eq!(relay.failing(), []);
+        tokio::time::sleep(millis(20)).await;
     }
     relay.shutdown().await.expect("stops");
     assert!(!events(id, "attempt failed").is_empty());

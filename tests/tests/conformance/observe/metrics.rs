@@ -5,7 +5,7 @@ use outbox_tests::{
     Call, Db, Proxy, Recorder, each, eventually, on_every_database,
     recorder::{ALL, OtherTask, TASKS, Task},
     relay,
-    wait::{LONG, secs, within},
+    wait::{LONG, SAFE_LEASE, secs, within},
 };
 
 use crate::{
@@ -139,7 +139,7 @@ async fn lost_leases_and_failed_claims_are_counted(db: Db) {
             Ok(())
         });
         let (far, proxy) = db.behind_a_proxy().await;
-        let relay = relay!(far, TASKS, recorder; lease(secs(1))).spawn();
+        let relay = relay!(far, TASKS, recorder; lease(SAFE_LEASE)).spawn();
         let id = db.publish(&Task::named("lost")).await.id;
         recorder.started(1).await;
         proxy.refuse();

@@ -253,7 +253,7 @@ async fn a_stop_does_not_wait_for_a_purge(db: Db) {
     let retention = Retention::new().delivered(secs(1));
     let relay = relay!(db, TASKS, Recorder::succeeding(); retention(retention)).spawn();
     eventually(LONG, || db.count("1 = 1"), |left| *left < 20_000).await;
-    within(secs(5), relay.shutdown()).await.expect("stops");
+    within(LONG, relay.shutdown()).await.expect("stops");
     let left = db.count("1 = 1").await;
     assert!(left > 0, "it was in the middle of it");
     assert_eq!(left % 200, 0, "each chunk whole, or not at all");

@@ -213,7 +213,12 @@ async fn an_outcome_deletes_nothing_else_in_its_place(db: Db) {
     let place = db.scalar(PLACES).await;
     each!(db, pool => db.outbox().pause(pool, "lab.account", None).await).expect("pauses");
     db.execute("DELETE FROM outbox").await;
-    db.execute("VACUUM outbox").await;
+    // A statement of the relay may keep the deleted row visible for a moment.
+    let vacuumed = async || {
+        db.execute("VACUUM outbox").await;
+        db.scalar("SELECT pg_relation_size('outbox')").await
+    };
+    eventually(LONG, vacuumed, |bytes| *bytes == 0).await;
     change(&db, &["b"], 1..=1).await;
     assert_eq!(db.scalar(PLACES).await, place);
     held.let_go();

@@ -2,7 +2,7 @@
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use outbox::HandlerError;
@@ -10,7 +10,7 @@ use outbox_tests::{
     Db, Server,
     accounts::{ACCOUNTS, ACCOUNTS_10, AccountChanged, Judge, change},
     each, eventually, on_every_database, relay,
-    wait::{LONG, millis, secs},
+    wait::{HARDLY_EVER, LONG, millis, secs},
 };
 use uuid::Uuid;
 
@@ -26,8 +26,6 @@ on_every_database! {
     postgres: [lanes_of_a_relay_that_stops_are_taken_at_once, what_is_committed_late_keeps_its_place],
     direct: [the_youngest_transaction_keeps_its_place],
 }
-
-const HARDLY_EVER: Duration = secs(600);
 
 async fn two_relays_share_the_lanes(db: Db) {
     let judge = Judge::new(millis(2), |_, _, _| Ok(()));

@@ -10,7 +10,7 @@ use std::{
 
 use outbox::{HandlerError, Health, State};
 use outbox_tests::{
-    Db,
+    Db, Gate,
     accounts::{
         ACCOUNTS, ACCOUNTS_10, ACCOUNTS_LEAVE, AccountChanged, Judge, Passing, change, in_hand,
     },
@@ -75,21 +75,33 @@ async fn the_messages_of_a_key_are_handled_in_their_order(db: Db) {
 
 async fn a_message_that_fails_holds_up_its_key_and_no_other(db: Db) {
     change(&db, &ACCOUNTS_10, 1..=20).await;
-    let judge = Judge::new(millis(0), |account, number, attempt| {
-        match (account, number, attempt) {
-            ("c", 3, 1..=4) | ("d", 20, 1) => Err(HandlerError::retry("not now")),
-            _ => Ok(()),
+    // The third change of `c` fails at least four times, and until the gate is open.
+    let (gate, failures) = (Gate::closed(), Arc::new(AtomicU32::new(0)));
+    let judge = Judge::new(millis(0), {
+        let (gate, failures) = (gate.clone(), Arc::clone(&failures));
+        move |account, number, attempt| {
+            let fails = match (account, number) {
+                ("c", 3) => attempt <= 4 || !gate.is_open(),
+                ("d", 20) => attempt == 1,
+                _ => false,
+            };
+            if fails {
+                failures.fetch_add(1, Relaxed);
+                return Err(HandlerError::retry("not now"));
+            }
+            Ok(())
         }
     });
-    let relay = relay!(db, ACCOUNTS, judge; backoff(millis(300), millis(300)), jitter(0.0)).spawn();
-    eventually(LONG, async || judge.count(), |count| *count >= 180).await;
-    assert!(judge.done()["c"].len() < 20, "{:?}", judge.done());
+    let relay = relay!(db, ACCOUNTS, judge; backoff(millis(300), millis(300)), jitter(0.0), max_attempts(1_000)).spawn();
+    eventually(LONG, async || judge.count(), |count| *count >= 182).await;
+    assert_eq!(judge.done()["c"], [1, 2]);
     change(&db, &ACCOUNTS_10, 21..=25).await;
+    gate.open();
     eventually(LONG, async || judge.count(), |count| *count == 250).await;
     let counts = relay.shutdown().await.expect("stops");
     assert_eq!(
         (counts.delivered, counts.retried, counts.dead),
-        (250, 5, 0),
+        (250, failures.load(Relaxed).into(), 0),
         "{counts:?}"
     );
     assert_eq!(judge.done(), in_order(&ACCOUNTS_10, 25));

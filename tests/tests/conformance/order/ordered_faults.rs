@@ -10,16 +10,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use outbox::{Delivery, HandlerError, Router, State};
+use outbox::{Delivery, HandlerError, Router, State, testing::Kit};
 use outbox_tests::{
-    Db, Proxy,
+    Db, Gate, Proxy,
     accounts::{ACCOUNTS, AccountChanged, Judge, attempts_in_hand, change, in_hand},
     each, eventually, on_every_database,
     readers::{ALL, Audit, Books, Readers},
     relay,
     rng::Rng,
     scaled, try_relay,
-    wait::{LONG, millis, secs},
+    wait::{HARDLY_EVER, LONG, SAFE_LEASE, millis, secs},
 };
 use tokio::{runtime::Runtime, sync::Mutex};
 
@@ -157,42 +157,50 @@ async fn under_faults<S: Clone + Send + Sync + 'static>(
     }
 }
 
+/// Moves the outbox's times, so that the leases and lanes of a killed relay have expired.
+async fn outlive_leases(db: &Db) {
+    let kit = Kit::new(relay!(db, ACCOUNTS, Judge::content()));
+    kit.advance(HARDLY_EVER * 2).await.expect("the clock moves");
+}
+
 async fn what_waits_in_killed_relays_keeps_its_attempts(db: Db) {
     change(&db, &["a"], 1..=3).await;
     for kill in 1..=2 {
-        let db = db.reopened().await;
+        let other = db.reopened().await;
         let killed = tokio::task::spawn_blocking(move || {
             let runtime = Runtime::new().expect("a runtime");
             runtime.block_on(async {
                 let judge = Judge::new(secs(60), |_, _, _| Ok(()));
-                let relay = relay!(db, ACCOUNTS, judge; max_attempts(2), lease(secs(1))).spawn();
-                let attempts = || attempts_in_hand(&db, "a");
+                let relay =
+                    relay!(other, ACCOUNTS, judge; max_attempts(2), lease(HARDLY_EVER)).spawn();
+                let attempts = || attempts_in_hand(&other, "a");
                 eventually(LONG, attempts, |attempts| *attempts == [kill; 3]).await;
                 std::mem::forget(relay);
             });
             runtime.shutdown_background();
         });
         killed.await.expect("ends");
+        outlive_leases(&db).await;
     }
     let judge = Judge::content();
-    let relay = relay!(db, ACCOUNTS, judge; max_attempts(2), lease(secs(1))).spawn();
+    let relay = relay!(db, ACCOUNTS, judge; max_attempts(2), lease(SAFE_LEASE)).spawn();
     eventually(LONG, async || judge.count(), |count| *count == 3).await;
     relay.shutdown().await.expect("stops");
     assert_eq!(judge.done()["a"], [1, 2, 3]);
 }
 
-/// The numbers of the changes as they came, and the way to the database.
-type Outage = (Arc<std::sync::Mutex<Vec<u32>>>, Arc<Proxy>);
+/// The numbers of the changes as they came, the way to the database, and the gate that starts the outage.
+type Outage = (Arc<std::sync::Mutex<Vec<u32>>>, Arc<Proxy>, Gate);
 
 #[outbox::handler]
 async fn until_the_outage(
     change: AccountChanged,
-    State((calls, proxy)): State<Outage>,
+    State((calls, proxy, gate)): State<Outage>,
     delivery: Delivery,
 ) {
     calls.lock().expect("not poisoned").push(change.number);
     if (change.number, delivery.attempt()) == (1, 1) {
-        tokio::time::sleep(secs(3)).await;
+        gate.pass().await;
         proxy.refuse();
     }
 }
@@ -202,8 +210,9 @@ static UNTIL_THE_OUTAGE: Router<Outage> = outbox::router![until_the_outage];
 async fn a_message_whose_outcome_is_lost_does_not_come_last(db: Db) {
     let (far, proxy) = db.behind_a_proxy().await;
     let (calls, proxy) = (Arc::default(), Arc::new(proxy));
-    let outage: Outage = (Arc::clone(&calls), Arc::clone(&proxy));
-    let relay = relay!(far, UNTIL_THE_OUTAGE, outage; lease(secs(6)), store_timeout(millis(500)));
+    let gate = Gate::closed();
+    let outage: Outage = (Arc::clone(&calls), Arc::clone(&proxy), gate.clone());
+    let relay = relay!(far, UNTIL_THE_OUTAGE, outage; lease(secs(6)));
     let relay = relay.spawn();
     let count = async || calls.lock().expect("not poisoned").len();
     change(&db, &["a"], 1..=1).await;
@@ -211,9 +220,11 @@ async fn a_message_whose_outcome_is_lost_does_not_come_last(db: Db) {
     // Its lease ends later than that of the first one.
     tokio::time::sleep(millis(2_600)).await;
     change(&db, &["a"], 2..=2).await;
+    eventually(LONG, || in_hand(&db), |changes| *changes == 2).await;
+    gate.open();
     eventually(LONG, count, |calls| *calls == 2).await;
     // The outage ends in between.
-    tokio::time::sleep(millis(3_400)).await;
+    tokio::time::sleep(millis(3_800)).await;
     proxy.admit();
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
     relay.shutdown().await.expect("stops");
@@ -230,8 +241,7 @@ async fn the_order_is_not_taken_from_what_a_killed_relay_has(db: Db) {
         let runtime = runtime.enable_all().build().expect("a runtime");
         runtime.block_on(async {
             let judge = Judge::new(secs(60), |_, _, _| Ok(()));
-            // The lease has to outlast the first try, on a busy machine too.
-            let relay = relay!(other, ACCOUNTS, judge; lease(secs(12))).spawn();
+            let relay = relay!(other, ACCOUNTS, judge; lease(HARDLY_EVER)).spawn();
             eventually(LONG, || in_hand(&other), |changes| *changes == 3).await;
             std::mem::forget(relay);
         });
@@ -241,6 +251,7 @@ async fn the_order_is_not_taken_from_what_a_killed_relay_has(db: Db) {
     let unorder = async || each!(db, pool => db.outbox().unorder(pool, "lab.account").await);
     let refused = unorder().await.expect_err("is refused").to_string();
     assert!(refused.contains("in hand"), "{refused}");
+    outlive_leases(&db).await;
     assert!(eventually(LONG, unorder, Result::is_ok).await.is_ok());
     assert_eq!(
         db.count("topic = 'lab.account' AND state = 'pending'")

@@ -10,7 +10,7 @@ use std::{
 
 use outbox::{HandlerError, Retention, State};
 use outbox_tests::{
-    Db,
+    Db, Gate,
     accounts::{ACCOUNTS_10, AccountChanged, Judge, change, in_hand},
     each, eventually,
     forwarding::unavailable,
@@ -19,7 +19,7 @@ use outbox_tests::{
     relay,
     rng::Rng,
     scaled,
-    wait::{LONG, millis, secs},
+    wait::{HARDLY_EVER, LONG, SAFE_LEASE, millis, secs},
 };
 use tokio::sync::Mutex;
 
@@ -130,8 +130,9 @@ async fn a_key_that_is_held_up_stays_so_when_others_come(db: Db) {
 }
 
 async fn what_the_only_handler_has_in_hand_comes_first(db: Db) {
+    let gate = Gate::closed();
     let readers = Readers {
-        plain: Judge::new(secs(1), |_, _, _| Ok(())),
+        plain: Judge::gated(&gate, secs(1)),
         ..Readers::content()
     };
     change(&db, &["a"], 1..=4).await;
@@ -139,6 +140,7 @@ async fn what_the_only_handler_has_in_hand_comes_first(db: Db) {
     eventually(LONG, || in_hand(&db), |changes| *changes == 4).await;
     let new = relay!(db, AUDIT, readers).spawn();
     change(&db, &["a"], 5..=5).await;
+    gate.open();
     all_delivered(&db).await;
     there.shutdown().await.expect("stops");
     new.shutdown().await.expect("stops");
@@ -157,7 +159,7 @@ async fn relays_that_come_and_go_keep_the_order(db: Db) {
         let is_over = Arc::clone(&is_over);
         tokio::spawn(async move {
             while !is_over.load(Relaxed) {
-                let relay = relay!(db, router, readers; lease(secs(2))).spawn();
+                let relay = relay!(db, router, readers; lease(SAFE_LEASE)).spawn();
                 tokio::time::sleep(millis(rng.between(50, 1_500))).await;
                 relay.shutdown().await.expect("stops");
             }
@@ -413,11 +415,12 @@ async fn one_that_can_not_be_handed_out_holds_up_its_lane(db: Db) {
 }
 
 async fn a_relay_that_stops_holds_up_no_other(db: Db) {
+    let gate = Gate::closed();
     let readers = Readers {
-        audit: Audit(Judge::new(secs(8), |_, _, _| Ok(()))),
+        audit: Audit(Judge::gated(&gate, millis(0))),
         ..Readers::content()
     };
-    let slow = relay!(db, AUDIT, readers; grace(secs(20))).spawn();
+    let slow = relay!(db, AUDIT, readers; grace(HARDLY_EVER)).spawn();
     change(&db, &["a"], 1..=1).await;
     eventually(LONG, || in_hand(&db), |changes| *changes == 1).await;
     let other = relay!(db, BOOKS, readers).spawn();
@@ -425,6 +428,7 @@ async fn a_relay_that_stops_holds_up_no_other(db: Db) {
     change(&db, &["a"], 2..=2).await;
     eventually(LONG, async || readers.books.0.count(), |count| *count == 1).await;
     assert_eq!(readers.audit.0.count(), 0, "it is still at work");
+    gate.open();
     stops.await.expect("ends").expect("stops");
     other.shutdown().await.expect("stops");
     assert_eq!(readers.books.0.done()["a"], [2]);

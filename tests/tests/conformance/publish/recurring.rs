@@ -189,7 +189,7 @@ async fn a_tick_is_published_once_though_it_was_delivered_meanwhile(db: Db) {
 }
 
 async fn a_tick_is_published_once_by_relays_that_meet(db: Db) {
-    // The relays of another database would meet these.
+    // Where tests share a process, as under `cargo test`, the relays of another database would meet these at `MEET`.
     static ALONE: Mutex<()> = Mutex::const_new(());
     let _alone = ALONE.lock().await;
     let schedule = || {

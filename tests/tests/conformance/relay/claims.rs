@@ -7,7 +7,7 @@ use std::{
 
 use outbox::{HandlerError, RelayHandle};
 use outbox_tests::{
-    Db, Gate, Recorder, eventually, on_every_database,
+    Db, Gate, Recorder, each, eventually, on_every_database,
     recorder::{ALL, OTHER_TASK, OTHER_TASKS, OtherTask, TASK, TASKS, Task},
     relay,
     wait::{LONG, millis, secs, within},
@@ -135,6 +135,12 @@ async fn a_relay_whose_handlers_take_long_leaves_rows_to_others(db: Db) {
     all_delivered(&db).await;
     db.insert_tasks(TASK, 1_000).await;
     recorder.started(3_064).await;
+    eventually(
+        LONG,
+        || db.count("state = 'processing'"),
+        |held| *held >= 256,
+    )
+    .await;
     // A few polls.
     tokio::time::sleep(millis(200)).await;
     assert_eq!(db.count("state = 'processing'").await, 256);
@@ -164,6 +170,12 @@ async fn an_earlier_run_earns_a_relay_no_room(db: Db) {
     db.insert_tasks(TASK, 1_000).await;
     let running = relay.spawn();
     recorder.started(quick + 64).await;
+    eventually(
+        LONG,
+        || db.count("state = 'processing'"),
+        |held| *held >= 256,
+    )
+    .await;
     // A few polls.
     tokio::time::sleep(millis(200)).await;
     assert_eq!(db.count("state = 'processing'").await, 256);
@@ -176,9 +188,18 @@ async fn the_window_limits_what_a_process_claims(db: Db) {
     db.insert_tasks(TASK, 100).await;
     db.insert_tasks(OTHER_TASK, 100).await;
     let most = AtomicUsize::new(0);
-    let recorder = Recorder::new(|_| async {
-        tokio::time::sleep(millis(1)).await;
-        Ok(())
+    // Handlers wait until the test has seen claimed rows at least once.
+    let seen = Gate::closed();
+    let recorder = Recorder::new({
+        let seen = seen.clone();
+        move |_| {
+            let seen = seen.clone();
+            async move {
+                seen.pass().await;
+                tokio::time::sleep(millis(1)).await;
+                Ok(())
+            }
+        }
     });
     let running = relay!(db, ALL, recorder; concurrency(4), window(16)).spawn();
     eventually(
@@ -190,6 +211,9 @@ async fn the_window_limits_what_a_process_claims(db: Db) {
                 .try_into()
                 .expect("a count");
             most.fetch_max(held, Ordering::Relaxed);
+            if held > 0 {
+                seen.open();
+            }
             db.count("1 = 1").await
         },
         |left| *left == 0,
@@ -526,11 +550,12 @@ async fn claims_go_by_the_index_whatever_the_planner_believes(db: Db) {
             db.insert_tasks(TASK, messages).await;
             // Other topics, which are older.
             db.insert_tasks("lab.unknown", messages).await;
-            let before = settled(&db, SCANS).await;
+            let before = db.scalar(SCANS).await;
             let relay = relay!(db, TASKS, Recorder::succeeding());
             let counts = relay.drain().await.expect("drains");
             assert_eq!(counts.delivered, messages as u64);
-            let scans = settled(&db, SCANS).await - before;
+            statistics_reported(&db).await;
+            let scans = db.scalar(SCANS).await - before;
             assert_eq!(
                 scans, 0,
                 "whole tables read by a drain of {messages}, {mode}"
@@ -539,17 +564,16 @@ async fn claims_go_by_the_index_whatever_the_planner_believes(db: Db) {
     }
 }
 
-/// What the statistics say once they stay the same: sessions report what they have done when they end.
-async fn settled(db: &Db, sql: &str) -> i64 {
-    let mut last = db.scalar(sql).await;
-    for _ in 0..20 {
-        tokio::time::sleep(millis(20)).await;
-        let now = db.scalar(sql).await;
-        if now != last {
-            last = now;
-        }
+/// Waits until the relay's sessions have ended, which is when they report their statistics.
+async fn statistics_reported(db: &Db) {
+    const SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity \
+        WHERE datname = current_database() AND backend_type = 'client backend'";
+    if db.pooled() {
+        // A pooler keeps its sessions open, so there is no event to wait for.
+        return tokio::time::sleep(millis(400)).await;
     }
-    last
+    let others = async || db.scalar(SESSIONS).await - i64::from(each!(db, pool => pool.size()));
+    eventually(LONG, others, |others| *others <= 0).await;
 }
 
 /// Small and large ones, with and without keys: statements have a shorter way for some of them.

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::{
     metrics_recorder::recorded,
-    support::{delivered, drained, in_state, insert, row},
+    support::{delivered, drained, in_state, insert, row, until},
 };
 
 on_every_database! {
@@ -226,7 +226,7 @@ async fn a_message_that_waits_for_its_turn_can_expire(db: Db) {
     let relay = relay!(db, TASKS, recorder; concurrency(1), prefetch(10)).spawn();
     recorder.started(1).await;
     let second = db.publish(&second).await.id;
-    in_state(&db, second, "processing").await;
+    until(&db, second, |row| row.state != "pending").await;
     tokio::time::sleep(millis(3_100)).await;
     gate.open();
     delivered(&db, first).await;

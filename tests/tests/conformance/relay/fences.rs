@@ -5,7 +5,7 @@ use outbox_tests::{
     Db, Gate, Recorder, Row, on_every_database,
     recorder::{TASKS, Task},
     relay,
-    wait::{LONG, millis, secs, within},
+    wait::{LONG, SAFE_LEASE, millis, secs, within},
 };
 use uuid::Uuid;
 
@@ -249,7 +249,7 @@ async fn a_renewal_after_a_take_over_ends_the_handler(db: Db) {
         std::future::pending().await
     });
     let id = db.publish(&Task::named("contested")).await.id;
-    let running = relay!(db, TASKS, recorder; lease(secs(2))).spawn();
+    let running = relay!(db, TASKS, recorder; lease(SAFE_LEASE)).spawn();
     let calls = recorder.started(1).await;
     db.execute(&format!(
         "UPDATE outbox SET {} WHERE id = {}",

@@ -8,7 +8,7 @@ use outbox_tests::{
     proxy::Proxy,
     recorder::{TASKS, Task},
     relay,
-    wait::{LONG, secs},
+    wait::{LONG, SAFE_LEASE, secs},
 };
 
 use crate::support::delivered;
@@ -81,11 +81,11 @@ async fn a_topic_that_cant_be_claimed_degrades_until_it_can(db: Db) {
 
 async fn a_relay_without_its_database_is_degraded_until_it_is_back(db: Db) {
     let (far, proxy) = db.behind_a_proxy().await;
-    let relay = relay!(far, TASKS, Recorder::succeeding(); lease(secs(1)));
+    let relay = relay!(far, TASKS, Recorder::succeeding(); lease(SAFE_LEASE));
     let handle = relay.spawn();
     let id = db.publish(&Task::named("before")).await.id;
     delivered(&db, id).await;
-    assert_eq!(relay.health(), Health::Live);
+    live(|| relay.health()).await;
 
     proxy.refuse();
     let claiming = async || {

@@ -13,7 +13,7 @@ use outbox_tests::{
     Call, Db, Gate, Recorder, eventually, on_every_database,
     recorder::{OtherTask, TASK, Task, run_errand},
     relay,
-    wait::{LONG, millis, secs, within},
+    wait::{HARDLY_EVER, LONG, SAFE_LEASE, millis, secs, within},
 };
 
 use crate::support::{all_delivered, delivered, insert_expired};
@@ -168,6 +168,7 @@ async fn what_is_beyond_the_limit_is_for_other_relays(db: Db) {
     db.publish_all(&Task::numbered(20)).await;
     let one = relay!(db, TWO_AT_ONCE, first.recorder()).spawn();
     eventually(LONG, || async { first.running() }, |running| *running == 2).await;
+    eventually(LONG, || db.count("state = 'processing'"), |held| *held >= 4).await;
     // It looks several times more, and takes no more than twice what it may run.
     tokio::time::sleep(millis(300)).await;
     let untouched = db.count("state = 'pending' AND attempts = 0").await;
@@ -203,12 +204,10 @@ async fn a_expired_message_keeps_to_the_limit(db: Db) {
         |running| *running == 2,
     )
     .await;
+    let held = format!("unsettled > 0 AND NOT ({expired})");
+    eventually(LONG, || db.count(&held), |held| *held >= 4).await;
     tokio::time::sleep(millis(300)).await;
-    assert_eq!(
-        db.count(&format!("unsettled > 0 AND NOT ({expired})"))
-            .await,
-        4
-    );
+    assert_eq!(db.count(&held).await, 4);
     assert_eq!(db.count(expired).await, 2);
     counting.gate.open();
     all_delivered(&db).await;
@@ -257,9 +256,11 @@ async fn no_more_start_than_the_rate_allows(db: Db) {
 async fn a_rate_is_not_waited_for_by_polling(db: Db) {
     let (recorder, began) = (Recorder::succeeding(), Instant::now());
     db.publish_all(&Task::numbered(15)).await;
-    // Were it to wait for its poll after each burst, this took minutes.
-    let relay = relay!(db, TWENTY_A_SECOND, recorder; poll_interval(secs(20))).spawn();
-    within(secs(15), all_delivered(&db)).await;
+    // Waiting for a poll or for the end of a lease after a burst would outlast the test.
+    let relay =
+        relay!(db, TWENTY_A_SECOND, recorder; poll_interval(HARDLY_EVER), lease(HARDLY_EVER))
+            .spawn();
+    all_delivered(&db).await;
     relay.shutdown().await.expect("stops");
     assert_spread(began, &recorder, 15);
 }
@@ -267,11 +268,9 @@ async fn a_rate_is_not_waited_for_by_polling(db: Db) {
 async fn a_stop_does_not_wait_for_the_rate(db: Db) {
     let recorder = Recorder::succeeding();
     db.publish_all(&Task::numbered(5)).await;
-    let relay = relay!(db, ONE_AN_HOUR, recorder).spawn();
+    let relay = relay!(db, ONE_AN_HOUR, recorder; grace(HARDLY_EVER)).spawn();
     eventually(LONG, || db.count("1 = 1"), |left| *left == 4).await;
-    let began = Instant::now();
     let counts = within(LONG, relay.shutdown()).await.expect("stops");
-    assert!(began.elapsed() < secs(5), "{:?}", began.elapsed());
     assert_eq!(counts.delivered, 1);
     assert_eq!(db.count("state = 'pending' AND attempts = 0").await, 4);
 }
@@ -314,7 +313,7 @@ async fn a_suspect_behind_a_limit_runs_alone(db: Db) {
             Ok(())
         }
     });
-    let relay = relay!(db, TWO_AT_ONCE, recorder; lease(secs(1))).spawn();
+    let relay = relay!(db, TWO_AT_ONCE, recorder; lease(SAFE_LEASE)).spawn();
     recorder.started(3).await;
     let suspect = insert_expired(&db, "suspect").await;
     delivered(&db, suspect).await;
@@ -344,12 +343,17 @@ async fn a_limit_is_not_waited_for_by_asking(db: Db) {
         |held| *held == 54,
     )
     .await;
+    let began = Instant::now();
     let before = db.scalar(statements).await;
     tokio::time::sleep(secs(3)).await;
     let asked = db.scalar(statements).await - before;
+    let polls = i64::try_from(began.elapsed().as_secs()).expect("a short time");
     counting.gate.open();
     all_delivered(&db).await;
     relay.shutdown().await.expect("stops");
     // A poll in each second, and perhaps a heartbeat; not one for each start that the rate would allow.
-    assert!(asked <= 20, "{asked} statements in three polls");
+    assert!(
+        asked <= 5 * polls + 5,
+        "{asked} statements in {polls} polls"
+    );
 }

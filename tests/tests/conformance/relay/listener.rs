@@ -1,5 +1,6 @@
 //! Hearing of commits before the next poll, and what may go wrong with it. The relays here poll so
-//! rarely that a message which is delivered in time was heard of.
+//! rarely that a message which is delivered in time was heard of. Some have a very long lease as well, because a relay
+//! also looks for messages when a lease ends that it has seen.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +10,10 @@ use outbox_tests::{
     proxy::Proxy,
     recorder::{OTHER_TASKS, OtherTask, TASKS, Task},
     relay, try_relay,
-    wait::{LONG, millis, secs, within},
+    wait::{HARDLY_EVER, LONG, SAFE_LEASE, SAFE_TIMEOUT, millis, secs, within},
 };
 
-use crate::support::{delivered, in_state, row, until};
+use crate::support::{delivered, in_state, until};
 
 on_every_database! {
     all: [an_address_that_is_none_is_refused_without_being_quoted],
@@ -30,9 +31,6 @@ on_every_database! {
         an_address_of_ipv6_is_heard_at,
     ]
 }
-
-/// Longer than any test waits. As a lease, too: a relay looks when one ends that it has seen.
-const HARDLY_EVER: std::time::Duration = secs(600);
 
 fn address(db: &Db) -> ListenerAddress {
     db.url().into()
@@ -154,6 +152,8 @@ async fn a_busy_listener_is_not_taken_for_a_silent_one(db: Db) {
     while begun.elapsed() < secs(6) {
         arrives(&db, &format!("busy {n}")).await;
         n += 1;
+        // Ten notifications for each heartbeat keep the listener busy.
+        tokio::time::sleep(millis(100)).await;
     }
     assert_eq!(
         listeners(&db).await,
@@ -188,11 +188,18 @@ async fn a_message_committed_while_the_listener_is_away_is_found_when_it_is_back
         |accepted| *accepted > before,
     )
     .await;
-    last_look().await;
-    let id = db.publish(&errand("unheard")).await.id;
-    // By then the notify leader has told all that listen.
-    tokio::time::sleep(millis(500)).await;
-    assert_eq!(row(&db, id).await.state, "pending");
+    // The relay's last look may come late and find a message, but it can't find each one.
+    let unheard = async || {
+        last_look().await;
+        let id = db.publish(&errand("unheard")).await.id;
+        // By then the notify leader has told all that listen.
+        tokio::time::sleep(millis(500)).await;
+        db.row(id).await.filter(|row| row.state == "pending")
+    };
+    let id = eventually(LONG, unheard, Option::is_some)
+        .await
+        .expect("it waits")
+        .id;
     proxy.admit();
     delivered(&db, id).await;
     relay.shutdown().await.expect("stops");
@@ -203,7 +210,7 @@ async fn a_listener_whose_connection_is_dead_is_replaced(db: Db) {
     let (recorder, server) = (Recorder::succeeding(), db.server());
     let proxy = Proxy::to(server.0, server.1).await;
     let relay = relay!(db, TASKS, recorder;
-        poll_interval(HARDLY_EVER), lease(secs(1)), store_timeout(millis(500)), listener(db.through(&proxy)))
+        poll_interval(HARDLY_EVER), lease(SAFE_LEASE), store_timeout(SAFE_TIMEOUT), listener(db.through(&proxy)))
     .spawn();
     listens(&db).await;
     let before = proxy.accepted();
@@ -221,7 +228,7 @@ async fn a_relay_polls_when_notifications_are_lost(db: Db) {
     let (recorder, elsewhere) = (Recorder::succeeding(), db.empty().await);
     // It listens in a database in which nobody notifies, as it would through a pooler.
     let relay = relay!(db, TASKS, recorder;
-        poll_interval(millis(50)), store_timeout(millis(500)), listener(address(&elsewhere)))
+        poll_interval(millis(50)), store_timeout(SAFE_TIMEOUT), listener(address(&elsewhere)))
     .spawn();
     eventually(LONG, || listeners(&elsewhere), |pids| pids.len() == 1).await;
     // That it is deaf is noticed, and it is given up.
@@ -258,11 +265,11 @@ async fn a_stop_does_not_wait_for_the_listener(db: Db) {
     let (recorder, server) = (Recorder::succeeding(), db.server());
     let proxy = Proxy::to(server.0, server.1).await;
     let relay =
-        relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(db.through(&proxy)))
+        relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), store_timeout(HARDLY_EVER), grace(HARDLY_EVER), listener(db.through(&proxy)))
             .spawn();
     listens(&db).await;
     proxy.swallow();
-    within(secs(5), relay.shutdown()).await.expect("stops");
+    within(LONG, relay.shutdown()).await.expect("stops");
 }
 
 async fn an_address_that_is_none_is_refused_without_being_quoted(db: Db) {

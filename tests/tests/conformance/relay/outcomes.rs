@@ -225,6 +225,7 @@ async fn a_value_that_panics_as_it_is_dropped_costs_one_attempt(db: Db) {
 async fn a_handler_that_never_returns_is_timed_out(db: Db) {
     let recorder = Recorder::new(|_| std::future::pending());
     let id = db.publish(&Task::named("endless")).await.id;
+    let began = std::time::Instant::now();
     let running =
         relay!(db, TASKS, recorder; handler_timeout(millis(300)), max_attempts(2)).spawn();
     let dead = in_state(&db, id, "dead").await;
@@ -252,7 +253,10 @@ async fn a_handler_that_never_returns_is_timed_out(db: Db) {
         "what the handler spawned is told"
     );
     assert_eq!(recorder.ends(id), [End::Dropped, End::Dropped]);
-    assert!(calls[1].at - calls[0].at >= millis(300), "it had its time");
+    assert!(
+        calls[1].at - began >= millis(300) && began.elapsed() >= millis(600),
+        "each attempt had its time"
+    );
 }
 
 async fn others_flow_while_one_handler_hangs(db: Db) {

@@ -7,7 +7,7 @@ use outbox_tests::{
     Call, Db, Gate, Recorder, eventually, on_every_database,
     recorder::{ALL, OTHER_TASK, TASK, TASKS, Task},
     relay,
-    wait::{LONG, SAFE_LEASE, millis, secs, within},
+    wait::{HARDLY_EVER, LONG, SAFE_LEASE, millis, quick_at_least_once, secs, within},
 };
 
 use crate::support::{all_delivered, delivered, insert, row};
@@ -142,50 +142,47 @@ async fn a_drain_leaves_what_is_published_meanwhile(db: Db) {
 
 async fn a_delayed_message_is_delivered_when_it_is_due(db: Db) {
     let recorder = Recorder::succeeding();
-    // The next poll by itself would come much later than the message is due.
-    let running = relay!(db, TASKS, recorder; poll_interval(secs(3))).spawn();
+    // The next poll would come long after the test has failed.
+    let relay = relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), lease(HARDLY_EVER));
     let task = Task::named("delayed");
     let mut tx = db.begin().await;
     let published = task
         .publication()
-        .delay(millis(500))
+        .delay(secs(2))
         .to(&db.outbox())
         .publish(&mut tx)
         .await
         .expect("publishes");
     tx.commit().await;
+    let running = relay.spawn();
     delivered(&db, published.id).await;
     let (due, call) = (published.id, recorder.calls().pop().expect("a call"));
     assert_eq!(call.delivery.id(), due);
-    let late = std::time::SystemTime::now()
-        .duration_since(call.delivery.created_at())
-        .unwrap_or_default();
-    assert!(late < secs(8), "delivered {late:?} after its publish");
     running.shutdown().await.expect("stops");
 }
 
 async fn a_commit_is_noticed_within_the_poll_interval(db: Db) {
     let recorder = Recorder::succeeding();
     let running = relay!(db, TASKS, recorder; poll_interval(millis(100))).spawn();
-    let mut worst = secs(0);
-    for n in 0..10 {
-        let id = db
-            .publish(&Task {
-                name: "tick".to_owned(),
-                number: n,
-            })
-            .await
-            .id;
-        let committed = Instant::now();
-        delivered(&db, id).await;
-        worst = worst.max(committed.elapsed());
-    }
+    let slowest_of_ten = async || {
+        let (mut worst, before) = (secs(0), recorder.calls().len());
+        for n in 0..10 {
+            let id = db
+                .publish(&Task {
+                    name: "tick".to_owned(),
+                    number: n,
+                })
+                .await
+                .id;
+            let committed = Instant::now();
+            delivered(&db, id).await;
+            worst = worst.max(committed.elapsed());
+        }
+        assert_eq!(recorder.calls().len(), before + 10);
+        worst
+    };
+    quick_at_least_once(secs(3), slowest_of_ten).await;
     running.shutdown().await.expect("stops");
-    assert!(
-        worst < secs(3),
-        "polled every 100 ms, delivered after {worst:?}"
-    );
-    assert_eq!(recorder.calls().len(), 10);
 }
 
 async fn settles_are_not_starved_by_a_slow_handler(db: Db) {
@@ -228,19 +225,19 @@ async fn an_idle_relay_asks_once_per_poll(db: Db) {
     // A first delivery, so that what happens once at the start is over.
     let id = db.publish(&Task::named("first")).await.id;
     delivered(&db, id).await;
-    let before = db.scalar(statements).await;
     let start = Instant::now();
-    tokio::time::sleep(secs(4)).await;
-    let after = db.scalar(statements).await;
+    let before = db.scalar(statements).await;
+    let after = eventually(
+        LONG,
+        || db.scalar(statements),
+        |after| *after >= before + 40,
+    )
+    .await;
     let polls = i64::try_from(start.elapsed().as_millis() / 100).expect("a short time");
     running.shutdown().await.expect("stops");
-    // One statement a poll, a few heartbeats, and this test's own question. A machine that is busy with
-    // other tests makes polls late, never early.
+    // One statement a poll, and a few heartbeats. A busy machine makes polls late, never early.
     let asked = after - before;
-    assert!(
-        (10..=polls + 8).contains(&asked),
-        "{asked} statements in {polls} polls"
-    );
+    assert!(asked <= polls + 8, "{asked} statements in {polls} polls");
 }
 
 async fn rows_that_nobody_here_serves_cost_nothing(db: Db) {

@@ -6,10 +6,10 @@ use outbox_tests::{
     Db, Gate, Recorder, eventually, on_every_database,
     recorder::{End, TASKS, Task},
     relay,
-    wait::{LONG, millis, secs, within},
+    wait::{HARDLY_EVER, LONG, millis, quick_at_least_once, secs, within},
 };
 
-use crate::support::{all_delivered, delivered, row};
+use crate::support::{all_delivered, delivered, expire_leases, row};
 
 on_every_database! {
     all: [
@@ -44,29 +44,25 @@ fn gated() -> (Gate, Recorder) {
 
 async fn an_idle_relay_stops_at_once(db: Db) {
     let recorder = Recorder::succeeding();
-    let mut quickest = LONG;
-    for _ in 0..5 {
+    let stop = async || {
         let id = db.publish(&Task::named("first")).await.id;
-        let running = relay!(db, TASKS, recorder; poll_interval(secs(60)), grace(secs(60))).spawn();
+        let running =
+            relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), grace(HARDLY_EVER)).spawn();
         // Its first poll finds this one; then it waits for the next poll.
         delivered(&db, id).await;
         let start = Instant::now();
-        within(secs(10), running.shutdown()).await.expect("stops");
-        quickest = quickest.min(start.elapsed());
-    }
-    // What others do on this machine may slow one stop down, but not five.
-    assert!(
-        quickest < millis(100),
-        "the quickest stop took {quickest:?}"
-    );
+        within(LONG, running.shutdown()).await.expect("stops");
+        start.elapsed()
+    };
+    quick_at_least_once(millis(100), stop).await;
 }
 
 async fn a_running_handler_may_end_within_the_grace(db: Db) {
     let (gate, recorder) = gated();
     let ids = db.publish_all(&Task::numbered(3)).await;
-    let running = relay!(db, TASKS, recorder; grace(secs(20))).spawn();
+    // A stop that waited for the whole grace would outlast the test.
+    let running = relay!(db, TASKS, recorder; grace(HARDLY_EVER)).spawn();
     recorder.started(3).await;
-    let start = Instant::now();
     let stopping = tokio::spawn(running.shutdown());
     // Long enough for a stop that drops them to have done so.
     tokio::time::sleep(millis(300)).await;
@@ -79,11 +75,6 @@ async fn a_running_handler_may_end_within_the_grace(db: Db) {
         (counts.delivered, counts.given_back, counts.lease_lost),
         (3, 0, 0),
         "{counts:?}"
-    );
-    assert!(
-        start.elapsed() < secs(10),
-        "it does not sit out the grace: {:?}",
-        start.elapsed()
     );
     for id in ids {
         assert!(
@@ -102,13 +93,13 @@ async fn a_handler_that_outlasts_the_grace_is_dropped_and_not_settled(db: Db) {
         Ok(())
     });
     let id = db.publish(&Task::named("endless")).await.id;
-    let running = relay!(db, TASKS, recorder; grace(millis(500)), lease(secs(3))).spawn();
+    let running = relay!(db, TASKS, recorder; grace(millis(500)), lease(HARDLY_EVER)).spawn();
     let calls = recorder.started(1).await;
     let start = Instant::now();
     let counts = within(LONG, running.shutdown()).await.expect("stops");
     let took = start.elapsed();
     assert!(
-        (millis(450)..secs(3)).contains(&took),
+        took >= millis(450),
         "stopping took {took:?}, the grace was 500 ms"
     );
     assert_eq!(
@@ -128,6 +119,7 @@ async fn a_handler_that_outlasts_the_grace_is_dropped_and_not_settled(db: Db) {
         "not settled"
     );
 
+    expire_leases(&db).await;
     let next = relay!(db, TASKS, recorder).spawn();
     delivered(&db, id).await;
     next.shutdown().await.expect("stops");
@@ -255,16 +247,14 @@ async fn a_claim_that_waits_for_a_lock_is_awaited_and_its_rows_go_back(db: Db) {
         .await
         .expect("publishes");
     // `now()` is the same for all five, so they are due together and claimed together.
-    tx.execute("UPDATE outbox SET available_at = now() + interval '700 milliseconds'")
-        .await;
+    tx.execute("UPDATE outbox SET available_at = now()").await;
     tx.commit().await;
-    let (ask, running) = stoppable(relay!(db, TASKS, recorder; grace(secs(60)), lease(secs(600))));
+    let relay = relay!(db, TASKS, recorder; grace(secs(60)), lease(secs(600)));
     // Reads go on, row locks and changes wait: the relay sees what is due, and its claim hangs.
     let mut blocker = db.begin().await;
     blocker.execute("LOCK TABLE outbox IN EXCLUSIVE MODE").await;
-    let waiting =
-        "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'public.outbox'::regclass";
-    eventually(LONG, || db.scalar(waiting), |waiting| *waiting > 0).await;
+    let (ask, running) = stoppable(relay);
+    eventually(LONG, || db.scalar(db.lock_waits()), |waiting| *waiting > 0).await;
     ask.stop().await;
     blocker.rollback().await;
 

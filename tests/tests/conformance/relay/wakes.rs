@@ -8,7 +8,7 @@ use outbox_tests::{
     Db, Recorder, Server, eventually, on_every_database,
     recorder::{OTHER_TASKS, OtherTask, TASKS, Task},
     relay,
-    wait::{LONG, millis, secs, within},
+    wait::{HARDLY_EVER, LONG, millis, secs, within},
     worker::{Settings, Workers, signal},
 };
 use sqlx::{
@@ -36,8 +36,6 @@ on_every_database! {
         a_transaction_can_be_prepared_where_nobody_is_woken,
     ]
 }
-
-const HARDLY_EVER: Duration = secs(600);
 
 /// The notify leaders that have asked to be woken.
 const ARMED: &str = "SELECT count(*) FROM pg_locks \

@@ -16,7 +16,7 @@ use outbox_tests::{
     Call, Db, Recorder, each, on_every_database,
     recorder::{ALL, Line, OTHER_TASKS, Order, TASKS, Task},
     relay,
-    wait::{LONG, secs, within},
+    wait::{HARDLY_EVER, LONG, secs, within},
 };
 use uuid::Uuid;
 
@@ -426,14 +426,12 @@ async fn a_running_handler_hears_that_its_lease_is_lost(db: Db) {
         }
         Ok(())
     });
-    // A lease of 30 s: without help it would take 15 s until anybody looks at it.
-    let kit = kit!(db, TASKS, recorder);
+    // Without the kit's help, the next renewal would notice the loss long after the test has failed.
+    let kit = Kit::new(relay!(db, TASKS, recorder; lease(HARDLY_EVER)));
     let id = db.publish(&Task::named("long")).await.id;
     kit.lose_next_lease(id);
     assert_eq!(
-        within(secs(10), kit.deliver_one(id))
-            .await
-            .expect("delivers"),
+        within(LONG, kit.deliver_one(id)).await.expect("delivers"),
         Outcome::LeaseLost
     );
     let calls = recorder.calls();
