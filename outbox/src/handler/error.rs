@@ -147,18 +147,17 @@ impl HandlerError {
         unavailable
     }
 
-    /// Like [`unavailable`](Self::unavailable), where it is known for how long, such as from a `Retry-After`. The topic
-    /// waits for this long, at most an hour.
+    /// Like [`unavailable`](Self::unavailable), with a known duration. This relay stops delivering the topic for that long, up
+    /// to an hour. Other relays are not informed, and [`Outbox::resume`](crate::Outbox::resume) does not end the wait. For a
+    /// `Retry-After`, which applies to all relays, use [`until`](Self::until).
     ///
     /// ```
     /// use std::time::Duration;
     ///
     /// use outbox::HandlerError;
     ///
-    /// fn overloaded(retry_after: u64) -> HandlerError {
-    ///     HandlerError::unavailable_for(Duration::from_secs(retry_after), "too many requests")
-    /// }
-    /// assert!(overloaded(30).is_unavailable());
+    /// let error = HandlerError::unavailable_for(Duration::from_secs(30), "the local proxy is restarting");
+    /// assert!(error.is_unavailable());
     /// ```
     pub fn unavailable_for(delay: Duration, error: impl Into<BoxError>) -> Self {
         let mut unavailable = Self::new(Decision::RetryAfter(delay), error);

@@ -47,6 +47,8 @@ pub(super) struct Untold {
 struct Wait {
     began: Instant,
     length: Duration,
+    /// The wait is meant for all relays, so an operator may end it early.
+    is_for_all: bool,
     /// Since when the table says so to all relays. It ends there.
     shared_at: Option<Instant>,
 }
@@ -102,16 +104,24 @@ impl Availability {
     pub(crate) fn missing(&self, admitted: &Admitted, asked: Duration) -> Duration {
         let now = Instant::now();
         let mut outage = self.locked();
+        let asked = asked.min(LONGEST_ASKED);
         let length = match outage.wait {
-            // An attempt that began before the wait says nothing new.
-            Some(wait) if admitted.at <= wait.began => return wait.left(now).max(FIRST_WAIT),
-            Some(wait) => (wait.length * 2).min(LONGEST_WAIT),
+            // An attempt that began before the wait matters only if it asks for a longer one.
+            Some(wait) if admitted.at <= wait.began => match wait.left(now) {
+                left if asked > left => FIRST_WAIT,
+                // A message that was postponed until the end of this wait would stay behind after a `resume`.
+                _ if wait.is_for_all => return FIRST_WAIT,
+                left => return left.max(FIRST_WAIT),
+            },
+            // A wait for all relays has the length zero once it is over.
+            Some(wait) => (wait.length * 2).clamp(FIRST_WAIT, LONGEST_WAIT),
             None => FIRST_WAIT,
         };
-        let length = length.max(asked.min(LONGEST_ASKED));
+        let length = length.max(asked);
         outage.wait = Some(Wait {
             began: now,
             length,
+            is_for_all: false,
             shared_at: None,
         });
         self.is_unavailable.store(true, Ordering::Relaxed);
@@ -132,6 +142,7 @@ impl Availability {
         outage.wait = Some(Wait {
             began,
             length: left,
+            is_for_all: true,
             shared_at: None,
         });
         self.is_unavailable.store(true, Ordering::Relaxed);
@@ -164,8 +175,10 @@ impl Availability {
                 let mut wait = longer.unwrap_or(Wait {
                     began: now,
                     length: left,
+                    is_for_all: true,
                     shared_at: None,
                 });
+                wait.is_for_all = true;
                 wait.shared_at.get_or_insert(now);
                 outage.wait = Some(wait);
                 self.is_unavailable.store(true, Ordering::Relaxed);

@@ -7,5 +7,6 @@ mod effects;
 mod error_texts;
 mod forwards;
 mod inbox;
+mod overlapping_waits;
 mod unavailable;
 mod unavailable_until;
