@@ -51,6 +51,8 @@ pub(super) struct Carrier {
     pub(super) is_unavailable: bool,
     /// When that ends, if it is known.
     pub(super) until: Option<SystemTime>,
+    /// See [`HandlerError::detail`]. Neither `Debug` nor `Display` prints it.
+    pub(super) detail: Option<String>,
     error: BoxError,
 }
 
@@ -193,6 +195,26 @@ impl HandlerError {
         self
     }
 
+    /// Adds text that is stored with the error but never logged, such as the body of a response, which may repeat the payload.
+    ///
+    /// The detail passes through [`error_text`](crate::RelayBuilder::error_text), is cut to 500 bytes, and is appended to the
+    /// error in the message's row. Pass it uncut, so that the mask sees whole values. It does not appear in logs, spans,
+    /// [`Relay::failing`](crate::Relay::failing) or [`on_dead_letter`](crate::RelayBuilder::on_dead_letter).
+    ///
+    /// The detail is discarded if the message is [sealed](crate::docs::sealing), and if the error is
+    /// [unavailable](Self::unavailable), since such an error is not stored with the message.
+    ///
+    /// ```
+    /// use outbox::HandlerError;
+    ///
+    /// let error = HandlerError::dead_letter("the bank answered 422").detail("unknown currency XBT");
+    /// assert_eq!(error.to_string(), "the bank answered 422");
+    /// ```
+    pub fn detail(mut self, text: impl Into<String>) -> Self {
+        self.0.detail = Some(text.into()).filter(|text| !text.is_empty());
+        self
+    }
+
     /// Whether what the handler needs is unavailable: it was made by [`unavailable`](Self::unavailable) or
     /// [`unavailable_for`](Self::unavailable_for).
     pub fn is_unavailable(&self) -> bool {
@@ -204,6 +226,7 @@ impl HandlerError {
             decision,
             is_unavailable: false,
             until: None,
+            detail: None,
             error: error.into(),
         })
     }

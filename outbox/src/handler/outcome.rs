@@ -60,6 +60,8 @@ pub(crate) struct Failed {
     /// When that ends, as the handler was told.
     pub(crate) until: Option<SystemTime>,
     pub(crate) text: String,
+    /// Stored after the text, and never logged.
+    pub(crate) detail: Option<String>,
 }
 
 impl Outcome {
@@ -84,6 +86,7 @@ impl Failed {
             is_unavailable: false,
             until: None,
             text,
+            detail: None,
         }
     }
 
@@ -156,6 +159,7 @@ impl Failed {
             is_unavailable: carrier.is_some_and(|carrier| carrier.is_unavailable),
             until: carrier.and_then(|carrier| carrier.until),
             text: describe(error),
+            detail: carrier.and_then(|carrier| carrier.detail.clone()),
         }
     }
 }

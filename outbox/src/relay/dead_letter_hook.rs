@@ -19,7 +19,7 @@ pub struct Died {
     pub id: Uuid,
     /// Its topic.
     pub topic: &'static str,
-    /// Why: the last error.
+    /// The last error, without its [detail](crate::HandlerError::detail).
     pub reason: String,
     /// Its outbox, if the relay serves [many](crate::docs::many_outboxes).
     pub origin: Option<Origin>,

@@ -6,9 +6,13 @@ use std::{
 };
 
 use super::{deliver::user_code::dropped, log_limit::LogLimiter};
+use crate::store::FailureText;
 
 /// The longest error text that is kept, in bytes.
 const LONGEST: usize = 2_000;
+
+/// The longest detail of an error that is kept, in bytes.
+const LONGEST_DETAIL: usize = 500;
 
 /// Stands for a text that could not be masked.
 const LEFT_OUT: &str = "the error's text is left out: the function given to `error_text` panicked";
@@ -27,6 +31,17 @@ impl ErrorTexts {
         Self {
             mask: Some(Box::new(mask)),
             panics: LogLimiter::default(),
+        }
+    }
+
+    /// An error and its [detail](crate::HandlerError::detail) as they may leave the relay.
+    pub(super) fn with_detail(&self, error: &str, detail: Option<&str>) -> FailureText {
+        let error = self.of(error);
+        let detail = detail.map(|detail| self.of(detail)).unwrap_or_default();
+        let room = LONGEST.saturating_sub(error.len() + ": ".len());
+        match &detail[..detail.floor_char_boundary(room.min(LONGEST_DETAIL))] {
+            "" => error.into(),
+            detail => FailureText::new(error, &format!(": {detail}")),
         }
     }
 

@@ -110,7 +110,7 @@ pub(crate) use self::{
     purge::{PurgeKind, PurgeTarget, Purges, Settled},
     register::{ALIVE, Heartbeats, served},
     session::{Limits, Session},
-    settle::{Address, LeaseId, Renewed, Settlement, Settles, Told, Verdict},
+    settle::{Address, FailureText, LeaseId, Renewed, Settlement, Settles, Told, Verdict},
     stats::{FailingCount, RouteCount, Statistics},
     story::{Look, Looked, MessageRow, Phase, Stories},
     subscribers::{HandOut, HandOutInOrder, HandsOut, Subscribed, Subscribing, Subscriptions},

@@ -87,6 +87,40 @@ impl Told {
     }
 }
 
+/// The error of a failed attempt. Its end may be meant for the table only.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct FailureText {
+    stored: String,
+    /// How many of its bytes may be logged.
+    logged: usize,
+}
+
+impl FailureText {
+    /// An error, followed by text that is stored but not logged.
+    pub(crate) fn new(error: String, unlogged: &str) -> Self {
+        Self {
+            logged: error.len(),
+            stored: error + unlogged,
+        }
+    }
+
+    /// The text for the message's row.
+    pub(crate) fn stored(&self) -> &str {
+        &self.stored
+    }
+
+    /// The text for logs, spans and the application's hooks.
+    pub(crate) fn logged(&self) -> &str {
+        &self.stored[..self.logged]
+    }
+}
+
+impl From<String> for FailureText {
+    fn from(error: String) -> Self {
+        Self::new(error, "")
+    }
+}
+
 /// What a settle does with a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -95,9 +129,9 @@ pub(crate) enum Verdict {
     /// Handled: the row is kept as delivered.
     Kept,
     /// Failed: pending again after a delay.
-    Retry { delay: Duration, text: String },
+    Retry { delay: Duration, text: FailureText },
     /// Failed for good.
-    Dead { text: String },
+    Dead { text: FailureText },
     /// What its handler needs is unavailable: pending again after a delay, as if this attempt had not been.
     Postpone { delay: Duration },
     /// Never started: as if it had not been claimed.
@@ -106,11 +140,11 @@ pub(crate) enum Verdict {
     HeldUp {
         line: String,
         delay: Duration,
-        text: String,
+        text: FailureText,
     },
     /// Of an ordered topic, failed for good: in the line of its key it holds up that key until a person decides, and in
     /// its lane, where dead letters are passed, it holds up nothing.
-    DeadInLine { line: String, text: String },
+    DeadInLine { line: String, text: FailureText },
     /// Of an ordered topic, never started: its key is held up.
     Behind { line: String, attempts: u32 },
 }

@@ -200,7 +200,7 @@ fn examined<S: Send + Sync + 'static>(
         let headers = match examined {
             Ok(headers) => headers,
             Err(text) => {
-                let text = run.setup.error_texts.of(&text);
+                let text = run.setup.error_texts.of(&text).into();
                 rows.settle(number, |_| Verdict::Dead { text });
                 continue;
             }
@@ -297,7 +297,7 @@ fn tell<S: Send + Sync + 'static>(
             });
         }
         Said::Undecodable(why) => {
-            let text = run.setup.error_texts.of(&why);
+            let text = run.setup.error_texts.of(&why).into();
             rows.settle(number, |_| Verdict::Dead { text });
         }
         Said::Panicked(panic) => {
@@ -335,7 +335,7 @@ impl<S> Run<S> {
     ) -> Verdict {
         match failed.is_unavailable {
             true => self.unavailable(served, admitted, failed),
-            false => self.failed(served, leased.row.attempts, failed, chance),
+            false => self.failed(served, leased, failed, chance),
         }
     }
 }

@@ -39,7 +39,7 @@ impl Expiring {
         Some(match self.expiry.expires.deletes {
             true => Verdict::Delivered,
             false => Verdict::Dead {
-                text: self.expiry.reason(),
+                text: self.expiry.reason().into(),
             },
         })
     }

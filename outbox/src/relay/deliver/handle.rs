@@ -89,7 +89,7 @@ pub(super) async fn attempt<S: Send + Sync + 'static>(
     }
     let headers = match leased.examine(served) {
         Ok(headers) => headers,
-        Err(text) => return End::Verdict(Verdict::Dead { text }),
+        Err(text) => return End::Verdict(Verdict::Dead { text: text.into() }),
     };
     let Some(admitted) = served.availability.admit(now) else {
         return End::Verdict(leased.release());
@@ -126,7 +126,7 @@ pub(super) async fn attempt<S: Send + Sync + 'static>(
     let ended = match started {
         Err(panic) => Ended::Panicked(panic),
         Ok(Err(undecodable)) => {
-            let text = run.setup.error_texts.of(&undecodable.to_string());
+            let text = run.setup.error_texts.of(&undecodable.to_string()).into();
             return judged(&span, lease, Verdict::Dead { text });
         }
         Ok(Ok(handler)) => {
@@ -149,7 +149,7 @@ pub(super) async fn attempt<S: Send + Sync + 'static>(
         Ended::LeaseLost => return End::LeaseLost,
         Ended::Killed => return End::Abandoned,
     };
-    judged(&span, lease, run.failed(served, attempt, &failed, random()))
+    judged(&span, lease, run.failed(served, leased, &failed, random()))
 }
 
 /// Ends a delivery with this verdict, whose error its span gets.

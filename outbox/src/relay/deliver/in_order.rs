@@ -383,7 +383,7 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
                 let text = format!(
                     "gave up: {crashes} relays that had it ended without a word, the last ones with no other"
                 );
-                Some((leased, Verdict::Dead { text }))
+                Some((leased, Verdict::Dead { text: text.into() }))
             }
             (_, Work::Many(callee)) => joined(&run, topic, leased, callee, claimed_at).await,
             (_, Work::One(start)) => match attempt(&mut leased, start, claimed_at).await {

@@ -41,6 +41,8 @@ pub(crate) struct Leased<S: 'static> {
     pub(crate) crashes: u32,
     /// Its place among those of an ordered topic that were due at the same time, where the id does not tell.
     pub(crate) place: i64,
+    /// The payload was sealed in the table, and has been opened.
+    pub(super) was_sealed: bool,
     ticket: Ticket,
     /// Of an ordered topic.
     key: Option<LaneKey>,
@@ -86,6 +88,7 @@ impl<S: 'static> Leased<S> {
             lease,
             crashes: 0,
             place: 0,
+            was_sealed: false,
             ticket,
             key,
             is_waiting: true,
@@ -205,10 +208,11 @@ impl<S: 'static> Leased<S> {
             match error.is_missing_key {
                 true => run.unavailable(served, admitted, &Failed::retry(text)),
                 false => Verdict::Dead {
-                    text: run.setup.error_texts.of(&text),
+                    text: run.setup.error_texts.of(&text).into(),
                 },
             }
         })?;
+        self.was_sealed = true;
         Ok(())
     }
 

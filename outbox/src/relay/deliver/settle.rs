@@ -399,7 +399,8 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
                 &counters.expired
             }
             Verdict::Dead { text } | Verdict::DeadInLine { text, .. } if *has_expired => {
-                self.run.dead(lease.message, topic, Some(number), text);
+                self.run
+                    .dead(lease.message, topic, Some(number), text.logged());
                 &counters.dead
             }
             Verdict::Delivered | Verdict::Kept => {
@@ -407,12 +408,12 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
                 &counters.delivered
             }
             Verdict::Retry { delay, text } => {
-                self.run.failed_once(attempt(), *delay, text);
+                self.run.failed_once(attempt(), *delay, text.logged());
                 self.run.wake.retry_in(*delay);
                 &counters.failed
             }
             Verdict::Dead { text } => {
-                self.run.failed_for_good(attempt(), text);
+                self.run.failed_for_good(attempt(), text.logged());
                 &counters.dead
             }
             Verdict::Postpone { delay } => {
@@ -420,11 +421,11 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
                 &counters.given_back
             }
             Verdict::HeldUp { delay, text, .. } => {
-                self.run.failed_once(attempt(), *delay, text);
+                self.run.failed_once(attempt(), *delay, text.logged());
                 &counters.failed
             }
             Verdict::DeadInLine { text, .. } => {
-                self.run.failed_for_good(attempt(), text);
+                self.run.failed_for_good(attempt(), text.logged());
                 &counters.dead
             }
             Verdict::Release { .. } | Verdict::Behind { .. } => &counters.given_back,
@@ -470,25 +471,27 @@ impl Settlement {
 
     /// What a database may store that refuses the verdict as it is.
     fn plainer(&self) -> Option<Verdict> {
-        let text = || UNSTORABLE.to_owned();
+        let text = || UNSTORABLE.to_owned().into();
         match &self.verdict {
-            Verdict::Retry { delay, text: said } if said != UNSTORABLE => Some(Verdict::Retry {
-                delay: *delay,
-                text: text(),
-            }),
-            Verdict::Dead { text: said } if said != UNSTORABLE => {
+            Verdict::Retry { delay, text: said } if said.stored() != UNSTORABLE => {
+                Some(Verdict::Retry {
+                    delay: *delay,
+                    text: text(),
+                })
+            }
+            Verdict::Dead { text: said } if said.stored() != UNSTORABLE => {
                 Some(Verdict::Dead { text: text() })
             }
             Verdict::HeldUp {
                 line,
                 delay,
                 text: said,
-            } if said != UNSTORABLE => Some(Verdict::HeldUp {
+            } if said.stored() != UNSTORABLE => Some(Verdict::HeldUp {
                 line: line.clone(),
                 delay: *delay,
                 text: text(),
             }),
-            Verdict::DeadInLine { line, text: said } if said != UNSTORABLE => {
+            Verdict::DeadInLine { line, text: said } if said.stored() != UNSTORABLE => {
                 Some(Verdict::DeadInLine {
                     line: line.clone(),
                     text: text(),

@@ -19,7 +19,9 @@ const UNCOMMITTED: &str = "the handler settled the message in a transaction that
 /// The error of a failed attempt. If a transaction of the handler's own may have committed, this is none.
 pub(super) fn error<'v>(verdict: &'v Verdict, lease: &Lease) -> Option<&'v str> {
     match verdict {
-        Verdict::Retry { text, .. } | Verdict::Dead { text } if !lease.is_in_tx() => Some(text),
+        Verdict::Retry { text, .. } | Verdict::Dead { text } if !lease.is_in_tx() => {
+            Some(text.logged())
+        }
         _ => None,
     }
 }
@@ -40,15 +42,14 @@ impl<S> Run<S> {
             return self.unavailable(served, admitted, failed);
         }
         self.answered(served, admitted);
-        let attempt = leased.row.attempts;
         match outcome.0 {
             Ok(()) if leased.lease.is_in_tx() => {
                 let failed = Failed::retry(UNCOMMITTED.to_owned());
-                self.failed(served, attempt, &failed, chance())
+                self.failed(served, leased, &failed, chance())
             }
             Ok(()) if self.setup.config.keeps_delivered() => Verdict::Kept,
             Ok(()) => Verdict::Delivered,
-            Err(failed) => self.failed(served, attempt, &failed, chance()),
+            Err(failed) => self.failed(served, leased, &failed, chance()),
         }
     }
 
@@ -94,11 +95,14 @@ impl<S> Run<S> {
     pub(super) fn failed(
         &self,
         served: &Served<S>,
-        attempt: u32,
+        leased: &Leased<S>,
         failed: &Failed,
         chance: f64,
     ) -> Verdict {
-        let text = self.setup.error_texts.of(&failed.text);
+        // A detail may repeat the payload, which the table must not hold unsealed.
+        let detail = failed.detail.as_deref().filter(|_| !leased.was_sealed);
+        let text = self.setup.error_texts.with_detail(&failed.text, detail);
+        let attempt = leased.row.attempts;
         let delay = served.retry.after_failure(attempt, failed.decision, chance);
         match delay {
             Some(delay) => Verdict::Retry { delay, text },

@@ -137,9 +137,10 @@ impl Sorted {
             Verdict::Delivered => self.delivered.push(json!([id, token])),
             Verdict::Kept => self.kept.push(json!([id, token])),
             Verdict::Retry { delay, text } => {
-                self.retry.push(json!([id, token, text, micros(*delay)]));
+                self.retry
+                    .push(json!([id, token, text.stored(), micros(*delay)]));
             }
-            Verdict::Dead { text } => self.dead.push(json!([id, token, text])),
+            Verdict::Dead { text } => self.dead.push(json!([id, token, text.stored()])),
             Verdict::Postpone { delay } => {
                 self.postpone.push(json!([id, token, null, micros(*delay)]));
             }
@@ -155,11 +156,11 @@ impl Sorted {
                 stored(*unsettled)
             ])),
             Verdict::HeldUp { line, delay, text } => {
-                let row = json!([id, token, text, micros(*delay), null, line]);
+                let row = json!([id, token, text.stored(), micros(*delay), null, line]);
                 self.held_up.push(row);
             }
             Verdict::DeadInLine { line, text } => {
-                let row = json!([id, token, text, null, null, line]);
+                let row = json!([id, token, text.stored(), null, null, line]);
                 self.dead_in_line.push(row);
             }
             Verdict::Behind { line, attempts } => {

@@ -110,10 +110,10 @@ impl<'a> Sorted<'a> {
             }
             Verdict::Kept => self.kept.extend([(message, token)]),
             Verdict::Retry { delay, text } => {
-                let row = (message, token, text.as_str(), micros(*delay));
+                let row = (message, token, text.stored(), micros(*delay));
                 self.retry.extend([row]);
             }
-            Verdict::Dead { text } => self.dead.extend([(message, token, text.as_str())]),
+            Verdict::Dead { text } => self.dead.extend([(message, token, text.stored())]),
             Verdict::Postpone { delay } => self.postpone.extend([(message, token, micros(*delay))]),
             Verdict::Release { .. } if token.is_nil() => self.put_back.push(message),
             Verdict::Release {
@@ -124,11 +124,11 @@ impl<'a> Sorted<'a> {
                 self.release.extend([row]);
             }
             Verdict::HeldUp { line, delay, text } => {
-                let row = (message, token, text.as_str(), micros(*delay), line.as_str());
+                let row = (message, token, text.stored(), micros(*delay), line.as_str());
                 self.held_up.extend([row]);
             }
             Verdict::DeadInLine { line, text } => {
-                let row = (message, token, text.as_str(), line.as_str());
+                let row = (message, token, text.stored(), line.as_str());
                 self.dead_in_line.extend([row]);
             }
             Verdict::Behind { line, attempts } => {

@@ -154,11 +154,11 @@ impl OfClaim {
             Verdict::Kept => self.kept.push(json!(id)),
             Verdict::Retry { delay, text } => {
                 let [texts, delays] = &mut self.retry;
-                texts.insert(key(), json!(text));
+                texts.insert(key(), json!(text.stored()));
                 delays.insert(key(), json!(millis(*delay)));
             }
             Verdict::Dead { text } => {
-                self.dead.insert(key(), json!(text));
+                self.dead.insert(key(), json!(text.stored()));
             }
             Verdict::Postpone { delay } => {
                 self.postpone.insert(key(), json!(millis(*delay)));
@@ -219,12 +219,12 @@ impl OfClaim {
             };
             let query = match verdict {
                 Verdict::HeldUp { line, delay, text } => {
-                    let held_up = bound(&statements.held_up).bind(text).bind(line);
+                    let held_up = bound(&statements.held_up).bind(text.stored()).bind(line);
                     held_up.bind(millis(delay))
                 }
-                Verdict::DeadInLine { line, text } => {
-                    bound(&statements.dead_in_line).bind(text).bind(line)
-                }
+                Verdict::DeadInLine { line, text } => bound(&statements.dead_in_line)
+                    .bind(text.stored())
+                    .bind(line),
                 Verdict::Behind { line, attempts } => {
                     bound(&statements.behind).bind(attempts).bind(line)
                 }

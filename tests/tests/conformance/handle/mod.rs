@@ -4,6 +4,7 @@ mod batch_effects;
 mod batches;
 mod duplicate_deliveries;
 mod effects;
+mod error_details;
 mod error_texts;
 mod forwards;
 mod inbox;
