@@ -18,6 +18,7 @@ pub(super) struct Config {
     pub(super) keep_delivered: bool,
     pub(super) retention: Retention,
     pub(super) store_timeout: Duration,
+    pub(super) otel_conventions: bool,
     /// Topics with tenants of which the router does not know.
     pub(super) tenants: Vec<String>,
     /// Those that it serves in place of one, and how many of a database have their turn at once.
@@ -43,6 +44,7 @@ impl Default for Config {
             keep_delivered: false,
             retention: Retention::new(),
             store_timeout: Duration::from_secs(10),
+            otel_conventions: false,
             tenants: Vec::new(),
             outboxes: None,
             outboxes_at_once: 8,

@@ -132,8 +132,9 @@ pub(crate) enum Verdict {
     Retry { delay: Duration, text: FailureText },
     /// Failed for good.
     Dead { text: FailureText },
-    /// What its handler needs is unavailable: pending again after a delay, as if this attempt had not been.
-    Postpone { delay: Duration },
+    /// What its handler needs is unavailable: pending again after a delay, as if this attempt had not been. The reason is
+    /// not stored.
+    Postpone { delay: Duration, why: String },
     /// Never started: as if it had not been claimed.
     Release { attempts: u32, unsettled: u32 },
     /// Of an ordered topic, failed: it waits in its key's line, first, and all of its key behind it.

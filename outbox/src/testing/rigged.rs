@@ -91,7 +91,7 @@ impl Rigged {
 fn without_backoff(mut settlement: Settlement) -> Settlement {
     if let Verdict::Retry { delay, .. }
     | Verdict::HeldUp { delay, .. }
-    | Verdict::Postpone { delay } = &mut settlement.verdict
+    | Verdict::Postpone { delay, .. } = &mut settlement.verdict
     {
         *delay = Duration::ZERO;
     }

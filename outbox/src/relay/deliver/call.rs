@@ -10,7 +10,7 @@ use std::{
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
-use tracing::{Instrument as _, Span, field::Empty};
+use tracing::Instrument as _;
 
 use super::{
     availability::Admitted,
@@ -104,7 +104,10 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
     if messages.is_empty() {
         return;
     }
-    let span = span(served, callee, attempt, messages.len());
+    let span = match callee {
+        Callee::Handler(_) => run.batch_span(served, attempt, messages.len()),
+        Callee::Sink(_) => run.forward_span(served, messages.len()),
+    };
     for message in &messages {
         trace_context::link(&span, message.delivery.published_headers());
     }
@@ -141,29 +144,6 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
     };
     let chance = rows.chance;
     rows.settle_all(|leased| run.unanswered(served, leased, &admitted, &failed, chance));
-}
-
-/// The span of a call. It records neither payloads nor headers.
-fn span<S>(served: &Served<S>, callee: Callee<S>, attempt: u32, messages: usize) -> Span {
-    match callee {
-        Callee::Handler(_) => tracing::info_span!(
-            "outbox.delivery",
-            otel.kind = "consumer",
-            topic = served.told_as,
-            handler = served.handler,
-            attempt,
-            messages,
-            error = Empty,
-            otel.status_code = Empty
-        ),
-        Callee::Sink(_) => tracing::info_span!(
-            "outbox.forward",
-            otel.kind = "producer",
-            topic = served.told_as,
-            sink = served.handler,
-            messages
-        ),
-    }
 }
 
 /// The messages of the call; those that can't be delivered are settled.

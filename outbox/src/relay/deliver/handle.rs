@@ -8,12 +8,12 @@ use std::{
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::task::coop::consume_budget;
-use tracing::{Instrument as _, Span, field::Empty};
+use tracing::{Instrument as _, Span};
 
 use super::{
     leased::Leased,
+    span::record_failure,
     user_code::{dropped, out_of_time},
-    verdict::error,
 };
 use crate::{
     handler::{Delivery, Failed, Outcome, Raw},
@@ -97,14 +97,7 @@ pub(super) async fn attempt<S: Send + Sync + 'static>(
     if let Err(verdict) = leased.open_payload(served, &admitted) {
         return End::Verdict(verdict);
     }
-    let (id, attempt) = (leased.row.id, leased.row.attempts);
-    // The handler's own log lines stand in this span. It records neither payload nor headers.
-    let span = tracing::info_span!(
-        "outbox.delivery",
-        otel.kind = "consumer",
-        %id, topic = served.told_as, handler = served.handler, attempt,
-        error = Empty, otel.status_code = Empty
-    );
+    let span = run.delivery_span(served, leased.row.id, leased.row.attempts);
     trace_context::adopt(&span, &headers);
     // One that nobody records would still ask the crate `log` each time it is entered and left.
     let entered = if span.is_disabled() {
@@ -154,10 +147,7 @@ pub(super) async fn attempt<S: Send + Sync + 'static>(
 
 /// Ends a delivery with this verdict, whose error its span gets.
 fn judged(span: &Span, lease: &Lease, verdict: Verdict) -> End {
-    if let Some(error) = error(&verdict, lease) {
-        span.record("error", error);
-        span.record("otel.status_code", "ERROR");
-    }
+    record_failure(span, &verdict, lease);
     End::Verdict(verdict)
 }
 

@@ -16,6 +16,7 @@ pub(super) mod renew;
 mod rows;
 pub(super) mod settle;
 pub(super) mod side_by_side;
+mod span;
 mod tell;
 pub(super) mod user_code;
 mod verdict;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use super::{leased::Leased, verdict::error};
+use super::{leased::Leased, span::record_failure};
 use crate::{handler::Delivery, relay::backoff::random, store::Verdict};
 
 /// The lease of the first row is watched, and those of the others are looked at this often.
@@ -75,13 +75,7 @@ impl<S: 'static> Rows<S> {
             return;
         }
         let verdict = verdict(&leased);
-        if !self.has_failed
-            && let Some(error) = error(&verdict, &leased.lease)
-        {
-            self.has_failed = true;
-            self.span.record("error", error);
-            self.span.record("otel.status_code", "ERROR");
-        }
+        self.has_failed = self.has_failed || record_failure(&self.span, &verdict, &leased.lease);
         match judged {
             None => leased.settle(verdict),
             // Dropped there, it counts as lost.

@@ -416,7 +416,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
                 self.run.failed_for_good(attempt(), text.logged());
                 &counters.dead
             }
-            Verdict::Postpone { delay } => {
+            Verdict::Postpone { delay, .. } => {
                 self.run.wake.retry_in(*delay);
                 &counters.given_back
             }

@@ -8,23 +8,12 @@ use super::{
 };
 use crate::{
     handler::{Decision, Failed, Outcome},
-    lease::Lease,
     relay::{Run, Served, health::Operation},
     store::Verdict,
 };
 
 /// Why a handler is tried again that left its transaction to itself. If that did commit, nobody reads this.
 const UNCOMMITTED: &str = "the handler settled the message in a transaction that it did not commit";
-
-/// The error of a failed attempt. If a transaction of the handler's own may have committed, this is none.
-pub(super) fn error<'v>(verdict: &'v Verdict, lease: &Lease) -> Option<&'v str> {
-    match verdict {
-        Verdict::Retry { text, .. } | Verdict::Dead { text } if !lease.is_in_tx() => {
-            Some(text.logged())
-        }
-        _ => None,
-    }
-}
 
 impl<S> Run<S> {
     /// The verdict on a handler's answer. A retry is put off by chance, from 0 to 1.
@@ -87,8 +76,8 @@ impl<S> Run<S> {
             None => served.availability.missing(admitted, asked),
         };
         let operation = Operation::Delivering(served.route.topic);
-        self.setup.health_state.note(operation, Err(why));
-        Verdict::Postpone { delay }
+        self.setup.health_state.note(operation, Err(&why));
+        Verdict::Postpone { delay, why }
     }
 
     /// The verdict on a failed attempt.

@@ -141,7 +141,7 @@ impl Sorted {
                     .push(json!([id, token, text.stored(), micros(*delay)]));
             }
             Verdict::Dead { text } => self.dead.push(json!([id, token, text.stored()])),
-            Verdict::Postpone { delay } => {
+            Verdict::Postpone { delay, .. } => {
                 self.postpone.push(json!([id, token, null, micros(*delay)]));
             }
             Verdict::Release {

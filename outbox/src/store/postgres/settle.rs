@@ -114,7 +114,9 @@ impl<'a> Sorted<'a> {
                 self.retry.extend([row]);
             }
             Verdict::Dead { text } => self.dead.extend([(message, token, text.stored())]),
-            Verdict::Postpone { delay } => self.postpone.extend([(message, token, micros(*delay))]),
+            Verdict::Postpone { delay, .. } => {
+                self.postpone.extend([(message, token, micros(*delay))])
+            }
             Verdict::Release { .. } if token.is_nil() => self.put_back.push(message),
             Verdict::Release {
                 attempts,

@@ -160,7 +160,7 @@ impl OfClaim {
             Verdict::Dead { text } => {
                 self.dead.insert(key(), json!(text.stored()));
             }
-            Verdict::Postpone { delay } => {
+            Verdict::Postpone { delay, .. } => {
                 self.postpone.insert(key(), json!(millis(*delay)));
             }
             Verdict::Release {

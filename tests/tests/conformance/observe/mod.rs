@@ -2,5 +2,6 @@
 
 mod failing;
 mod metrics;
+mod span_conventions;
 mod traces;
 mod tracing_spans;

@@ -1,0 +1,118 @@
+//! The spans of deliveries. They record neither payloads nor headers.
+
+use tracing::{Span, field::Empty};
+use uuid::Uuid;
+
+use crate::{
+    lease::Lease,
+    relay::{RelayBuilder, Run, Served},
+    store::Verdict,
+};
+
+impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
+    /// Makes spans follow OpenTelemetry's semantic conventions for messaging. They are exported as `process TOPIC` and
+    /// `send TOPIC` instead of `outbox.delivery` and `outbox.forward`, a forward has the kind `client` instead of `producer`, and
+    /// both get the `messaging.*` attributes.
+    ///
+    /// Turn this on if your tracing backend has views for messaging. Leave it off if queries or alerts rely on the default
+    /// names. See [Observability](crate::docs::observability). Default: false.
+    ///
+    /// ```no_run
+    /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
+    /// let relay = outbox::Relay::builder(pool, router).otel_conventions(true).build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn otel_conventions(mut self, follow: bool) -> Self {
+        self.config.otel_conventions = follow;
+        self
+    }
+}
+
+/// Creates a span with its own fields, followed by those that all spans share. `$conventions` is `Some` if the relay follows
+/// OpenTelemetry's conventions. A macro, because `tracing` needs the names of all fields at compile time.
+macro_rules! span {
+    ($name:literal, $operation:literal, $served:expr, $conventions:expr, $($fields:tt)*) => {
+        tracing::info_span!(
+            $name,
+            $($fields)*,
+            error = Empty,
+            "error.type" = Empty,
+            otel.status_code = Empty,
+            otel.name = $conventions.map(|()| format!("{} {}", $operation, $served.topic)),
+            messaging.system = $conventions.and(Some("outbox")),
+            messaging.operation.name = $conventions.and(Some($operation)),
+            "messaging.operation.type" = $conventions.and(Some($operation)),
+            messaging.destination.name = $conventions.and(Some($served.topic)),
+            messaging.destination.subscription.name = $conventions.and(subscriber($served)),
+        )
+    };
+}
+
+impl<S> Run<S> {
+    /// The span of a handler's call with one message. The handler's own log lines appear in it.
+    pub(super) fn delivery_span(&self, served: &Served<S>, id: Uuid, attempt: u32) -> Span {
+        let conventions = self.setup.config.otel_conventions.then_some(());
+        span!(
+            "outbox.delivery", "process", served, conventions,
+            otel.kind = "consumer",
+            %id, topic = served.told_as, handler = served.handler, attempt,
+            messaging.message.id = conventions.map(|()| id.to_string())
+        )
+    }
+
+    /// The span of a handler's call with a batch.
+    pub(super) fn batch_span(&self, served: &Served<S>, attempt: u32, messages: usize) -> Span {
+        let conventions = self.setup.config.otel_conventions.then_some(());
+        span!(
+            "outbox.delivery",
+            "process",
+            served,
+            conventions,
+            otel.kind = "consumer",
+            topic = served.told_as,
+            handler = served.handler,
+            attempt,
+            messages,
+            messaging.batch.message_count = conventions.and(i64::try_from(messages).ok())
+        )
+    }
+
+    /// The span of a sink's call.
+    pub(super) fn forward_span(&self, served: &Served<S>, messages: usize) -> Span {
+        let conventions = self.setup.config.otel_conventions.then_some(());
+        // Messages carry the context of their publisher, not that of this span. The conventions call such a send a client.
+        let kind = conventions.map_or("producer", |()| "client");
+        span!(
+            "outbox.forward",
+            "send",
+            served,
+            conventions,
+            otel.kind = kind,
+            topic = served.told_as,
+            sink = served.handler,
+            messages,
+            messaging.batch.message_count = conventions.and(i64::try_from(messages).ok())
+        )
+    }
+}
+
+fn subscriber<S>(served: &Served<S>) -> Option<&'static str> {
+    served.told_as.split_once('@').map(|(_, name)| name)
+}
+
+/// Marks the span as failed if the verdict is a failure, and returns whether it is.
+pub(super) fn record_failure(span: &Span, verdict: &Verdict, lease: &Lease) -> bool {
+    let (kind, error) = match verdict {
+        // The handler's own transaction may have committed, and then the message is delivered.
+        _ if lease.is_in_tx() => return false,
+        Verdict::Retry { text, .. } => ("retry", text.logged()),
+        Verdict::Dead { text } => ("dead_letter", text.logged()),
+        Verdict::Postpone { why, .. } => ("unavailable", why.as_str()),
+        _ => return false,
+    };
+    span.record("error", error);
+    span.record("error.type", kind);
+    span.record("otel.status_code", "ERROR");
+    true
+}
