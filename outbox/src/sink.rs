@@ -70,11 +70,15 @@ pub trait Sink: Clone + Send + Sync + 'static {
         name.rsplit("::").next().unwrap_or(name).to_owned()
     }
 
-    /// Looks at the start whether messages of this topic can leave, such as whether their destination exists. An error
-    /// is one of [`RelayBuilder::build`](crate::RelayBuilder::build); unless it is
-    /// [unavailable](HandlerError::unavailable), or there is none within the
-    /// [store timeout](crate::RelayBuilder::store_timeout), since what does not answer may still be starting. Default:
-    /// nothing is looked at.
+    /// Checks at startup that messages of this topic can be sent, for example that their queue exists. By default, nothing is
+    /// checked.
+    ///
+    /// An error makes [`RelayBuilder::build`](crate::RelayBuilder::build) fail. A broker that is down must not do that, so the
+    /// relay only logs a warning, and starts, in these cases:
+    ///
+    /// * The error is [unavailable](HandlerError::unavailable). Return this as soon as you know that there is no connection.
+    /// * You passed on an error with `?` whose cause is a refused, lost or timed-out connection (a [`std::io::Error`]).
+    /// * The check takes longer than the [`sink_check_timeout`](crate::RelayBuilder::sink_check_timeout), 5 s by default.
     fn check(&self, topic: &str) -> impl Future<Output = Result<(), HandlerError>> + Send {
         let _ = topic;
         async { Ok(()) }

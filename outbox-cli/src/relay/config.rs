@@ -45,6 +45,7 @@ pub(crate) struct Settings {
     pub(crate) lease: Option<Time>,
     pub(crate) grace: Option<Time>,
     pub(crate) poll_interval: Option<Time>,
+    pub(crate) sink_check_timeout: Option<Time>,
     pub(crate) keep_delivered: Option<Time>,
     pub(crate) keep_dead: Option<Time>,
 }
@@ -61,6 +62,7 @@ impl Default for Settings {
             lease: None,
             grace: None,
             poll_interval: None,
+            sink_check_timeout: None,
             keep_delivered: None,
             keep_dead: None,
         }

@@ -232,6 +232,9 @@ impl<'c> Server<'c> {
         if let Some(Time(interval)) = settings.poll_interval {
             builder = builder.poll_interval(interval);
         }
+        if let Some(Time(timeout)) = settings.sink_check_timeout {
+            builder = builder.sink_check_timeout(timeout);
+        }
         let mut retention = Retention::new();
         if let Some(Time(age)) = settings.keep_delivered {
             retention = retention.delivered(age);

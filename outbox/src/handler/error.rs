@@ -2,7 +2,7 @@
 
 use std::{
     error::Error as StdError,
-    fmt,
+    fmt, io, iter,
     time::{Duration, SystemTime},
 };
 
@@ -219,6 +219,32 @@ impl HandlerError {
     /// [`unavailable_for`](Self::unavailable_for).
     pub fn is_unavailable(&self) -> bool {
         self.0.is_unavailable
+    }
+
+    /// Whether this is a retry because of a failed connection, as `?` makes of a client's error.
+    pub(crate) fn is_network_failure(&self) -> bool {
+        use io::ErrorKind::{
+            BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, HostUnreachable,
+            NetworkDown, NetworkUnreachable, NotConnected, TimedOut,
+        };
+        let error: &(dyn StdError + 'static) = &*self.0.error;
+        let causes = iter::successors(Some(error), |&cause| cause.source());
+        let mut kinds = causes.filter_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
+        self.0.decision != Decision::Cancel
+            && kinds.any(|kind| {
+                matches!(
+                    kind,
+                    BrokenPipe
+                        | ConnectionAborted
+                        | ConnectionRefused
+                        | ConnectionReset
+                        | HostUnreachable
+                        | NetworkDown
+                        | NetworkUnreachable
+                        | NotConnected
+                        | TimedOut
+                )
+            })
     }
 
     fn new(decision: Decision, error: impl Into<BoxError>) -> Self {

@@ -5,8 +5,6 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
-use futures_util::future::try_join_all;
-
 use super::{
     Relay, RelayBuilder, Setup,
     environment::Environment,
@@ -20,13 +18,7 @@ impl<S: Send + Sync + 'static> RelayBuilder<S, ()> {
         self.config.check()?;
         self.check_tenants()?;
         let setup = self.setup(state, self.outbox.clone(), &*self.pool)?;
-        let timeout = self.config.store_timeout;
-        let topics = setup.served.chunk_by(|one, next| one.topic == next.topic);
-        // What is for the handler without a name goes to the same sink.
-        let topics = topics.filter(|versions| !versions[0].route.topic.ends_with('@'));
-        let checks =
-            topics.map(|versions| versions[0].check_sink(&setup.state, timeout, &self.error_texts));
-        try_join_all(checks).await?;
+        setup.check_sinks().await?;
         match &self.config.outboxes {
             None => setup.preflight().await?,
             Some(outboxes) => outboxes.check(&setup)?,

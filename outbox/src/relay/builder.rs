@@ -459,7 +459,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// A server that does not answer or is read-only is no error: it may still start, or be promoted. The relay then checks the
     /// tables before its first claim, and is degraded until it can; that begins after at most the store
-    /// timeout.
+    /// timeout. A broker that is unreachable is no error either: see [`sink_check_timeout`](Self::sink_check_timeout).
     // Boxed, so that one mistake at the call prints one error.
     pub fn build(self) -> Pin<Box<dyn Future<Output = Result<Relay<S>, Error>> + Send>>
     where

@@ -18,6 +18,7 @@ pub(super) struct Config {
     pub(super) keep_delivered: bool,
     pub(super) retention: Retention,
     pub(super) store_timeout: Duration,
+    pub(super) sink_check_timeout: Option<Duration>,
     pub(super) otel_conventions: bool,
     /// Topics with tenants of which the router does not know.
     pub(super) tenants: Vec<String>,
@@ -44,6 +45,7 @@ impl Default for Config {
             keep_delivered: false,
             retention: Retention::new(),
             store_timeout: Duration::from_secs(10),
+            sink_check_timeout: None,
             otel_conventions: false,
             tenants: Vec::new(),
             outboxes: None,
@@ -104,7 +106,10 @@ impl Config {
                 Duration::from_millis(10),
             ),
         ];
-        for (name, duration, least) in durations {
+        let of_sinks = self
+            .sink_check_timeout
+            .map(|timeout| ("sink_check_timeout", timeout, Duration::from_millis(1)));
+        for (name, duration, least) in durations.into_iter().chain(of_sinks) {
             if duration < least || duration > LONGEST {
                 return Err(Error::config(format!(
                     "the relay's {name} is {duration:?}; give between {least:?} and 30 days"

@@ -27,6 +27,7 @@ mod run;
 #[cfg(feature = "schedule")]
 mod schedules;
 mod served;
+mod sink_check;
 mod state;
 mod subscribed;
 mod tags;

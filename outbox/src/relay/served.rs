@@ -13,10 +13,9 @@ use super::{
     claim::CLAIM_BATCH,
     config::Config,
     deliver::{availability::Availability, limits::Limiter},
-    error_text::ErrorTexts,
 };
 use crate::{
-    Error, HandlerError,
+    Error,
     lane::{LANES, Order, lane},
     lifecycle::Retry,
     router::{Callee, Entry, Work, forwards::kept},
@@ -321,35 +320,5 @@ impl<S> Served<S> {
         self.availability
             .waits()
             .or_else(|| self.limiter.refilled())
-    }
-}
-
-impl<S: Send + Sync + 'static> Served<S> {
-    /// Asks the sink, if there is one, whether messages of the topic can leave. One that does not answer in time may
-    /// still be starting.
-    pub(super) async fn check_sink(
-        &self,
-        state: &Arc<S>,
-        timeout: Duration,
-        texts: &ErrorTexts,
-    ) -> Result<(), Error> {
-        let Work::Many(Callee::Sink(exit)) = self.work else {
-            return Ok(());
-        };
-        let topic = self.topic;
-        let checked = tokio::time::timeout(timeout, (exit.check)(state, topic));
-        let error = match checked.await {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => error,
-            Err(_) => HandlerError::unavailable("no answer in time"),
-        };
-        let text = texts.of(&error.to_string());
-        if error.is_unavailable() {
-            tracing::warn!(topic, error = text, "the sink can't be reached yet");
-            return Ok(());
-        }
-        Err(Error::config(format!(
-            "messages of topic `{topic}` can't be forwarded: {text}"
-        )))
     }
 }

@@ -9,5 +9,6 @@ mod error_texts;
 mod forwards;
 mod inbox;
 mod overlapping_waits;
+mod sink_checks;
 mod unavailable;
 mod unavailable_until;

@@ -1,0 +1,72 @@
+//! Asks each sink at startup whether its destinations exist, without making the start depend on a broker.
+
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+
+use super::{RelayBuilder, Served, Setup};
+use crate::{
+    Error, HandlerError,
+    router::{Callee, Work},
+};
+
+/// Long enough to connect, log in and ask. A check may ask again for some seconds while a broker creates a topic.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
+    /// How long [`build`](Self::build) waits for sinks to [check](crate::Sink::check) their destinations. All checks run at the
+    /// same time. If one has not finished by then, the relay logs a warning and starts anyway. If that destination turns out to
+    /// be missing, its topic waits, and [`Relay::health`](crate::Relay::health) reports why.
+    ///
+    /// Raise the timeout if your broker is slow to answer and a missing destination must stop the start. From 1 ms to 30 days.
+    /// Default: 5 s, or the [`store_timeout`](Self::store_timeout) if that is shorter.
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
+    /// let relay = outbox::Relay::builder(pool, router).sink_check_timeout(Duration::from_secs(20)).build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn sink_check_timeout(mut self, timeout: Duration) -> Self {
+        self.config.sink_check_timeout = Some(timeout);
+        self
+    }
+}
+
+impl<S> Setup<S> {
+    /// Fails if a sink reports that a topic can't be forwarded. A broker that is unreachable or silent is only logged.
+    pub(super) async fn check_sinks(&self) -> Result<(), Error> {
+        let topics = self.served.chunk_by(|one, next| one.topic == next.topic);
+        // The route of the subscriber without a name has the same sink as the topic itself.
+        let topics = topics.filter(|versions| !versions[0].route.topic.ends_with('@'));
+        let checks = topics.map(|versions| self.check_sink(&versions[0]));
+        try_join_all(checks).await.map(drop)
+    }
+
+    async fn check_sink(&self, served: &Served<S>) -> Result<(), Error> {
+        let Work::Many(Callee::Sink(exit)) = served.work else {
+            return Ok(());
+        };
+        let (topic, config) = (served.topic, &self.config);
+        let timeout = config
+            .sink_check_timeout
+            .unwrap_or(DEFAULT_TIMEOUT.min(config.store_timeout));
+        let error = match tokio::time::timeout(timeout, (exit.check)(&self.state, topic)).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => error,
+            Err(_) => HandlerError::unavailable(format!(
+                "no answer within {timeout:?} (`sink_check_timeout`)"
+            )),
+        };
+        let text = self.error_texts.of(&error.to_string());
+        if error.is_unavailable() || error.is_network_failure() {
+            tracing::warn!(topic, error = text, "the sink can't be reached yet");
+            return Ok(());
+        }
+        Err(Error::config(format!(
+            "messages of topic `{topic}` can't be forwarded: {text}"
+        )))
+    }
+}
