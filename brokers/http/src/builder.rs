@@ -8,10 +8,19 @@ use reqwest::{
     redirect::Policy,
 };
 
-use crate::{Http, Inner, signature::Key};
+use crate::{
+    Http, Inner, StatusAction,
+    body::Discarder,
+    headers::{Encoding, encoded},
+    signature::Key,
+    status::Statuses,
+};
 
-/// How long one request may take, from the connection to the end of the answer.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long one request may take. Standard Webhooks recommends 15 to 30 s.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Web application firewalls block requests without a `User-Agent`.
+const USER_AGENT: &str = concat!("outbox/", env!("CARGO_PKG_VERSION"));
 
 /// Why a configuration can't be used. It quotes no secret, and of a URL only the host.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -43,12 +52,14 @@ pub struct HttpBuilder {
     source: Option<String>,
     timeout: Duration,
     plain_http: bool,
+    statuses: Statuses,
+    keeps_error_body: bool,
 }
 
 impl HttpBuilder {
     pub(crate) fn new() -> Self {
         Self {
-            client: ClientBuilder::new(),
+            client: ClientBuilder::new().user_agent(USER_AGENT),
             has_client: false,
             default: None,
             topics: Vec::new(),
@@ -57,6 +68,8 @@ impl HttpBuilder {
             source: None,
             timeout: TIMEOUT,
             plain_http: false,
+            statuses: Statuses::default(),
+            keeps_error_body: false,
         }
     }
 
@@ -142,7 +155,7 @@ impl HttpBuilder {
         self
     }
 
-    /// How long one request may take. Default: 10 s. The forward's own `timeout` in the router should be longer.
+    /// How long one request may take. Default: 15 s. The forward's own `timeout` in the router should be longer.
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
@@ -155,6 +168,43 @@ impl HttpBuilder {
     /// ```
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
+        self
+    }
+
+    /// Changes what a status, from 200 to 599, means for the message. The [crate's page](crate) lists the defaults.
+    ///
+    /// ```
+    /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
+    /// use outbox_http::{Http, StatusAction};
+    ///
+    /// let http = Http::builder()
+    ///     .url("https://shop.example/hooks")
+    ///     .on_status(404, StatusAction::DeadLetter) // this receiver does not know the order
+    ///     .on_status(409, StatusAction::Delivered) // it has the message already
+    ///     .build()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn on_status(mut self, status: u16, action: StatusAction) -> Self {
+        self.statuses.0.insert(status, action);
+        self
+    }
+
+    /// Stores the first 500 bytes of an error response's body with the message's error, so that you can tell dead letters
+    /// apart. The sink waits up to 1 s for such a body. Default: off.
+    ///
+    /// Receivers often repeat the payload in their errors. The text is therefore a [detail](outbox::HandlerError::detail): it
+    /// passes through the relay's `error_text`, is never logged, and is not stored for a sealed message. Nothing is stored for
+    /// a status that means [`Unavailable`](StatusAction::Unavailable).
+    ///
+    /// ```
+    /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
+    /// let http = outbox_http::Http::builder().url("https://shop.example/hooks").keep_error_body().build()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn keep_error_body(mut self) -> Self {
+        self.keeps_error_body = true;
         self
     }
 
@@ -173,11 +223,12 @@ impl HttpBuilder {
         self
     }
 
-    /// The application's own settings of the client: certificates, a proxy. Redirects and the time are decided here.
+    /// Uses your own settings for the client, such as certificates or a proxy. The sink still sets the timeout and turns
+    /// redirects off. Give your client a `user_agent`: it replaces the sink's, and some firewalls block requests without one.
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
-    /// let client = reqwest::Client::builder().pool_max_idle_per_host(4);
+    /// let client = reqwest::Client::builder().user_agent("shop/1.0").pool_max_idle_per_host(4);
     /// let builder = outbox_http::Http::builder().client(client);
     /// let http = builder.url("http://127.0.0.1:8080/hooks").allow_plain_http().build()?;
     /// # Ok(())
@@ -192,8 +243,8 @@ impl HttpBuilder {
     ///
     /// # Errors
     ///
-    /// For a URL that is none or has another scheme than `https`, a secret or a header that can't be used, and where the
-    /// system has no certificates.
+    /// For a URL that is none or has another scheme than `https`, a secret or a header that can't be used, a status outside
+    /// 200 to 599, a timeout of zero, and where the system has no certificates.
     pub fn build(self) -> Result<Http, InvalidConfig> {
         let url = |text: &String| address(text, self.plain_http);
         let destinations = Destinations {
@@ -211,6 +262,22 @@ impl HttpBuilder {
                 "there is no URL to send to; give one by `url` or `topic`".to_owned(),
             ));
         }
+        if self.timeout.is_zero() {
+            return Err(InvalidConfig(
+                "the timeout is zero, so every request would fail; give a time such as 15 s"
+                    .to_owned(),
+            ));
+        }
+        if let Some(status) = self
+            .statuses
+            .0
+            .keys()
+            .find(|status| !(200..600).contains(*status))
+        {
+            return Err(InvalidConfig(format!(
+                "{status} is not the status of a final HTTP response; give one from 200 to 599"
+            )));
+        }
         let keys = self.secrets.iter().map(|secret| {
             Key::parse(secret).ok_or_else(|| {
                 InvalidConfig("a secret is `whsec_` and 24 to 64 bytes in base64".to_owned())
@@ -223,7 +290,7 @@ impl HttpBuilder {
             headers.insert(name, value);
         }
         let source = self.source.as_deref().map(|source| {
-            let value = crate::headers::encoded(source);
+            let value = encoded(source, Encoding::CloudEvents);
             value.ok_or_else(|| InvalidConfig("the source of CloudEvents is empty".to_owned()))
         });
         let source = source.transpose()?;
@@ -239,6 +306,9 @@ impl HttpBuilder {
             keys,
             headers,
             source,
+            statuses: self.statuses,
+            keeps_error_body: self.keeps_error_body,
+            discarder: Discarder::new(),
         })))
     }
 }

@@ -48,23 +48,42 @@ pub(crate) fn is_login(name: &HeaderName) -> bool {
     ["authorization", "cookie", "cookie2", "proxy-authorization"].contains(&name.as_str())
 }
 
-/// The text as a header's value; `None` if it is empty. What is not printable ASCII is percent-encoded, so that no line
-/// ends within it.
-pub(crate) fn encoded(text: &str) -> Option<HeaderValue> {
-    let is_plain = text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+/// Which characters of a value are percent-encoded, besides those that are not printable ASCII.
+#[derive(Clone, Copy)]
+pub(crate) enum Encoding {
+    /// As few as it takes for one decoding to give the text back: `%`, and a space at either end, which HTTP would strip.
+    Reversible,
+    /// Space, `"` and `%`, as the HTTP binding of CloudEvents requires.
+    CloudEvents,
+    /// None if the text is printable ASCII, since values such as `baggage` have an encoding of their own. Otherwise `%`.
+    Publisher,
+}
+
+/// The text as a header's value, in which no line can end; `None` if the text is empty.
+pub(crate) fn encoded(text: &str, encoding: Encoding) -> Option<HeaderValue> {
+    let is_printable = |byte: u8| matches!(byte, b' '..=b'~');
+    let is_plain = text.bytes().all(is_printable);
     let mut value = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b' '..=b'~' if is_plain || byte != b'%' => value.push(char::from(byte)),
+    for (at, byte) in text.bytes().enumerate() {
+        let is_special = match encoding {
+            Encoding::Reversible => {
+                byte == b'%' || byte == b' ' && (at == 0 || at + 1 == text.len())
+            }
+            Encoding::CloudEvents => matches!(byte, b' ' | b'"' | b'%'),
+            Encoding::Publisher => byte == b'%' && !is_plain,
+        };
+        if is_special || !is_printable(byte) {
             // Writing into a `String` can't fail.
-            _ => drop(write!(value, "%{byte:02X}")),
+            let _ = write!(value, "%{byte:02X}");
+        } else {
+            value.push(char::from(byte));
         }
     }
     let value = HeaderValue::from_str(&value).ok()?;
     (!value.is_empty()).then_some(value)
 }
 
-/// Adds what tells of the message.
+/// Adds the headers that describe the message.
 pub(crate) fn add_own(
     headers: &mut HeaderMap,
     message: &Outgoing,
@@ -72,8 +91,9 @@ pub(crate) fn add_own(
     now: SystemTime,
     source: Option<&HeaderValue>,
 ) {
+    let encoding = source.map_or(Encoding::Reversible, |_| Encoding::CloudEvents);
     let mut add = |name: &'static str, text: &str| {
-        if let Some(value) = encoded(text) {
+        if let Some(value) = encoded(text, encoding) {
             headers.insert(name, value);
         }
     };
@@ -81,8 +101,8 @@ pub(crate) fn add_own(
     let key = message.key().unwrap_or_default();
     add("webhook-id", id);
     add("webhook-timestamp", &seconds(now).to_string());
+    add("outbox-topic", message.topic());
     if source.is_none() {
-        add("outbox-topic", message.topic());
         add("outbox-version", &version);
         add("outbox-key", key);
         return;
@@ -97,17 +117,40 @@ pub(crate) fn add_own(
     headers.extend(source.map(|source| (HeaderName::from_static("ce-source"), source.clone())));
 }
 
-/// Adds the headers of the message that may go along.
+/// Adds the publisher's headers, except those that could be taken for the connection's or the sink's.
 pub(crate) fn add_messages(headers: &mut HeaderMap, of_message: &BTreeMap<String, String>) {
     for (name, value) in of_message {
         if let Ok(name) = HeaderName::from_bytes(name.as_bytes())
             && !is_reserved(&name)
+            && !is_alias(&name)
             && !headers.contains_key(&name)
-            && let Some(value) = encoded(value)
+            && let Some(value) = encoded(value, Encoding::Publisher)
         {
             headers.insert(name, value);
         }
     }
+}
+
+/// Whether the name is one of the sink's own with an underscore. Servers that follow CGI, as those of PHP and Python do, may
+/// present `outbox_topic` and `outbox-topic` to the application as the same header.
+fn is_alias(name: &HeaderName) -> bool {
+    matches!(
+        name.as_str().split_once('_'),
+        Some(
+            ("outbox", "topic" | "version" | "key")
+                | ("webhook", "id" | "timestamp" | "signature")
+                | (
+                    "ce",
+                    "specversion"
+                        | "id"
+                        | "source"
+                        | "type"
+                        | "time"
+                        | "partitionkey"
+                        | "dataversion"
+                )
+        )
+    )
 }
 
 #[cfg(test)]
@@ -121,9 +164,12 @@ mod tests {
             ("a\r\nhost: b", "a%0D%0Ahost: b"),
             ("Grüße %", "Gr%C3%BC%C3%9Fe %25"),
         ] {
-            assert_eq!(encoded(text).expect("a value"), expected);
+            assert_eq!(
+                encoded(text, Encoding::Publisher).expect("a value"),
+                expected
+            );
         }
-        assert_eq!(encoded(""), None);
+        assert_eq!(encoded("", Encoding::Publisher), None);
     }
 
     #[test]

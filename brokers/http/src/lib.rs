@@ -1,20 +1,27 @@
 #![doc = include_str!("../README.md")]
 
+mod body;
 mod builder;
 mod headers;
 mod reply;
 mod signature;
+mod status;
 
 use std::{fmt, sync::Arc, time::SystemTime};
 
 use outbox::{HandlerError, Outgoing, Sink};
 use reqwest::{
-    Client, Url,
+    Client, Response, Url,
     header::{CONTENT_TYPE, HeaderMap, HeaderValue},
 };
 
-pub use self::builder::{HttpBuilder, InvalidConfig};
-use self::{builder::Destinations, reply::Reply, signature::Key};
+use self::{
+    body::Discarder, builder::Destinations, reply::Reply, signature::Key, status::Statuses,
+};
+pub use self::{
+    builder::{HttpBuilder, InvalidConfig},
+    status::StatusAction,
+};
 
 /// Sends messages to webhooks; see the [crate's page](crate). Cheap to clone.
 #[derive(Clone)]
@@ -28,6 +35,9 @@ struct Inner {
     headers: HeaderMap,
     /// The `source` of CloudEvents.
     source: Option<HeaderValue>,
+    statuses: Statuses,
+    keeps_error_body: bool,
+    discarder: Discarder,
 }
 
 impl Http {
@@ -36,7 +46,7 @@ impl Http {
         HttpBuilder::new()
     }
 
-    /// Sends a message, and answers for it as soon as the receiver has said a status.
+    /// Sends a message, and reports the result to the relay.
     async fn send(&self, message: Outgoing, url: Url) {
         let Inner {
             client,
@@ -57,18 +67,28 @@ impl Http {
         all.extend(headers.clone());
         headers::add_messages(&mut all, message.headers());
         let request = client.post(url).headers(all);
-        let answer = request.body(message.payload().to_owned()).send().await;
-        let reply = match &answer {
-            Ok(response) => reply::of_response(response),
-            Err(error) => reply::of_error(error),
+        let reply = match request.body(message.payload().to_owned()).send().await {
+            Ok(response) => self.reply(response).await,
+            Err(error) => reply::of_error(&error),
         };
         match reply {
             Reply::Taken => message.ack(),
             Reply::Refused(error) => message.fail(error),
             Reply::None(why) => message.unanswered(why),
         }
-        if let Ok(response) = answer {
-            reply::read(response).await;
+    }
+
+    /// Waits for the body only if it is to be stored with the message.
+    async fn reply(&self, response: Response) -> Reply {
+        let action = self.0.statuses.action(response.status().as_u16());
+        match reply::of_response(&response, action) {
+            Reply::Refused(error) if self.0.keeps_error_body && !error.is_unavailable() => {
+                Reply::Refused(error.detail(body::text(response).await))
+            }
+            reply => {
+                self.0.discarder.discard(response);
+                reply
+            }
         }
     }
 }

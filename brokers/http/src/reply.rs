@@ -3,14 +3,17 @@
 use std::{
     error::Error,
     iter,
+    num::IntErrorKind,
     time::{Duration, SystemTime},
 };
 
 use outbox::HandlerError;
 use reqwest::{Response, StatusCode, header::RETRY_AFTER};
 
-/// More of an answer is not read. What is read lets the connection be used again.
-const LONGEST_ANSWER: usize = 64 * 1024;
+use crate::StatusAction;
+
+/// A longer `Retry-After` counts as this long. It is also the limit of the relay for the wait of a whole topic.
+const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(15 * 60);
 
 pub(crate) enum Reply {
     Taken,
@@ -19,47 +22,46 @@ pub(crate) enum Reply {
     None(String),
 }
 
-pub(crate) fn of_response(response: &Response) -> Reply {
-    of_status(response.status(), retry_after(response))
-}
-
-/// Reads the rest of an answer, which says nothing more.
-pub(crate) async fn read(mut response: Response) {
-    let mut read = 0;
-    while read < LONGEST_ANSWER
-        && let Ok(Some(chunk)) = response.chunk().await
-    {
-        read += chunk.len();
+pub(crate) fn of_response(response: &Response, action: StatusAction) -> Reply {
+    let status = response.status();
+    let mut text = format!("the receiver answered {status}");
+    let mut delay = retry_after(response);
+    if status.is_redirection() {
+        text.push_str("; redirects are not followed: name the address that it leads to");
+        // On a redirect, the header is about the request to the new address.
+        delay = None;
     }
-}
-
-fn of_status(status: StatusCode, retry_after: Option<Duration>) -> Reply {
-    let said = format!("the receiver answered {status}");
-    let error = match status.as_u16() {
-        200..300 => return Reply::Taken,
-        300..400 => {
-            let said =
-                format!("{said}; redirects are not followed: name the address that it leads to");
-            HandlerError::unavailable(said)
+    // Elsewhere HTTP gives the header no meaning, and a short one would use up the attempts faster than the backoff.
+    let is_throttled = matches!(
+        status,
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
+    );
+    Reply::Refused(match (action, delay) {
+        (StatusAction::Delivered, _) => return Reply::Taken,
+        (StatusAction::Retry, Some(delay)) if is_throttled => {
+            HandlerError::retry_after(delay, text)
         }
-        401 | 403 | 404 | 407 | 410 | 429 | 502..=504 => match retry_after {
-            Some(delay) => HandlerError::unavailable_for(delay, said),
-            None => HandlerError::unavailable(said),
-        },
-        400 | 405 | 406 | 411..=415 | 422 | 431 => HandlerError::dead_letter(said),
-        _ => HandlerError::retry(said),
-    };
-    Reply::Refused(error)
+        (StatusAction::Retry, _) => HandlerError::retry(text),
+        (StatusAction::Unavailable, Some(delay)) => {
+            HandlerError::unavailable(text).until(SystemTime::now() + delay)
+        }
+        (StatusAction::Unavailable, None) => HandlerError::unavailable(text),
+        (StatusAction::DeadLetter, _) => HandlerError::dead_letter(text),
+    })
 }
 
-/// Seconds, or a date.
+/// The delay that the receiver asks for, in seconds or as a date; `None` if it is unreadable or already over.
 fn retry_after(response: &Response) -> Option<Duration> {
     let value = response.headers().get(RETRY_AFTER)?.to_str().ok()?;
-    if let Ok(seconds) = value.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let date = httpdate::parse_http_date(value).ok()?;
-    date.duration_since(SystemTime::now()).ok()
+    let delay = match value.parse::<u64>() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        Err(error) if *error.kind() == IntErrorKind::PosOverflow => Duration::MAX,
+        Err(_) => {
+            let date = httpdate::parse_http_date(value).ok()?;
+            date.duration_since(SystemTime::now()).ok()?
+        }
+    };
+    (!delay.is_zero()).then(|| delay.min(LONGEST_RETRY_AFTER))
 }
 
 /// A URL may hold a secret, and stays out of the text.
@@ -80,46 +82,4 @@ pub(crate) fn of_error(error: &reqwest::Error) -> Reply {
 fn innermost(error: &dyn Error) -> Option<String> {
     let causes = iter::successors(error.source(), |&cause| cause.source());
     causes.last().map(ToString::to_string)
-}
-
-#[cfg(test)]
-mod tests {
-    use outbox::Decision;
-
-    use super::*;
-
-    #[test]
-    fn each_status_has_a_meaning() {
-        let minute = Duration::from_secs(60);
-        let of = |status: u16| {
-            of_status(
-                StatusCode::from_u16(status).expect("a status"),
-                Some(minute),
-            )
-        };
-        for status in [200, 202, 204] {
-            assert!(matches!(of(status), Reply::Taken), "{status}");
-        }
-        for (status, is_unavailable, decision) in [
-            (302, true, Decision::Retry),
-            (401, true, Decision::RetryAfter(minute)),
-            (404, true, Decision::RetryAfter(minute)),
-            (410, true, Decision::RetryAfter(minute)),
-            (429, true, Decision::RetryAfter(minute)),
-            (503, true, Decision::RetryAfter(minute)),
-            (400, false, Decision::Cancel),
-            (413, false, Decision::Cancel),
-            (409, false, Decision::Retry),
-            (500, false, Decision::Retry),
-        ] {
-            let Reply::Refused(error) = of(status) else {
-                panic!("{status} is no success");
-            };
-            assert_eq!(
-                (error.is_unavailable(), error.decision()),
-                (is_unavailable, decision),
-                "{status}"
-            );
-        }
-    }
 }

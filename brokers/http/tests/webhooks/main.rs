@@ -1,5 +1,9 @@
 //! Messages on their way from a database to a web server.
 
+mod bodies;
+mod headers;
+mod statuses;
+
 use std::{
     collections::HashSet,
     future::{Future, IntoFuture as _},
@@ -152,32 +156,6 @@ async fn cloud_events_have_their_attributes() {
         assert_eq!(headers[name], value, "{name}");
     }
     assert!(headers["ce-time"].to_str().expect("a text").ends_with('Z'));
-    db.remove().await;
-}
-
-#[tokio::test]
-async fn an_answer_decides_about_the_message() {
-    let db = Db::sqlite().await;
-    for (status, expected) in [
-        (StatusCode::BAD_REQUEST, [0, 1, 0]),
-        (StatusCode::PAYLOAD_TOO_LARGE, [0, 1, 0]),
-        (StatusCode::INTERNAL_SERVER_ERROR, [1, 0, 0]),
-        (StatusCode::SERVICE_UNAVAILABLE, [0, 0, 1]),
-        (StatusCode::NOT_FOUND, [0, 0, 1]),
-        (StatusCode::GONE, [0, 0, 1]),
-        (StatusCode::FORBIDDEN, [0, 0, 1]),
-    ] {
-        let (url, _) = server(move || async move { status.into_response() }).await;
-        publish(&db, 5).await;
-        let Counts {
-            retried,
-            dead,
-            given_back,
-            ..
-        } = drained(&db, &to(&url).build().expect("a sink")).await;
-        assert_eq!([retried, dead, given_back], expected, "{status}");
-        db.execute("DELETE FROM outbox").await;
-    }
     db.remove().await;
 }
 

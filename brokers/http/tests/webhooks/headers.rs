@@ -1,0 +1,109 @@
+//! What a receiver reads from the headers of a request.
+
+use axum::{
+    http::{HeaderMap, StatusCode},
+    response::IntoResponse as _,
+};
+use outbox_http::HttpBuilder;
+use outbox_tests::Db;
+
+use crate::{PaymentSettled, drained, server, to};
+
+/// The headers that arrive for a message with this key and these headers of its publisher.
+async fn received(
+    db: &Db,
+    configure: fn(HttpBuilder) -> HttpBuilder,
+    key: &str,
+    headers: &[(&str, &str)],
+) -> HeaderMap {
+    let (url, requests) = server(|| async { StatusCode::OK.into_response() }).await;
+    let payment = PaymentSettled {
+        account: key.to_owned(),
+        cents: 1,
+    };
+    let publication = headers
+        .iter()
+        .fold(payment.publication(), |all, (name, value)| {
+            all.header(*name, *value)
+        });
+    db.publish(&publication).await;
+    let http = configure(to(&url)).build().expect("a sink");
+    assert_eq!(drained(db, &http).await.delivered, 1);
+    requests.lock().expect("not poisoned").remove(0).0
+}
+
+fn cloud_events(builder: HttpBuilder) -> HttpBuilder {
+    builder.cloud_events("https://shop.example/a%20b")
+}
+
+#[tokio::test]
+async fn decoding_a_key_once_gives_the_published_key() {
+    let db = Db::sqlite().await;
+    for (key, outbox_key, partition_key) in [
+        ("customer-7/a+b:c", "customer-7/a+b:c", "customer-7/a+b:c"),
+        ("a \"b\"", "a \"b\"", "a%20%22b%22"),
+        ("é", "%C3%A9", "%C3%A9"),
+        ("%C3%A9", "%25C3%25A9", "%25C3%25A9"),
+        ("100%", "100%25", "100%25"),
+        ("a%41", "a%2541", "a%2541"),
+        ("  a ", "%20 a%20", "%20%20a%20"),
+        (" ", "%20", "%20"),
+        ("\ta\r\n", "%09a%0D%0A", "%09a%0D%0A"),
+    ] {
+        let headers = received(&db, |builder| builder, key, &[]).await;
+        assert_eq!(headers["outbox-key"], outbox_key, "{key:?}");
+        let headers = received(&db, cloud_events, key, &[]).await;
+        assert_eq!(headers["ce-partitionkey"], partition_key, "{key:?}");
+        assert_eq!(headers["ce-source"], "https://shop.example/a%2520b");
+    }
+    db.remove().await;
+}
+
+#[tokio::test]
+async fn printable_headers_of_the_publisher_arrive_unchanged() {
+    let db = Db::sqlite().await;
+    let sent = [
+        ("baggage", "user=J%C3%BCrgen, tier=\"a b\""),
+        ("webhook_origin", "shop"),
+    ];
+    let headers = received(&db, cloud_events, "a", &sent).await;
+    for (name, value) in sent {
+        assert_eq!(headers[name], value);
+    }
+    db.remove().await;
+}
+
+#[tokio::test]
+async fn the_topic_is_always_sent_and_a_publisher_cannot_forge_it() {
+    let db = Db::sqlite().await;
+    let forged = ["Outbox-Topic", "outbox_topic", "CE_Type"].map(|name| (name, "refunds.approved"));
+    for configure in [|builder| builder, cloud_events] {
+        let headers = received(&db, configure, "a", &forged).await;
+        assert_eq!(
+            headers.get("outbox-topic").expect("the topic"),
+            "payments.settled"
+        );
+        assert!(
+            headers.values().all(|value| value != "refunds.approved"),
+            "{headers:?}"
+        );
+    }
+    db.remove().await;
+}
+
+#[tokio::test]
+async fn requests_have_a_user_agent_that_can_be_replaced() {
+    let db = Db::sqlite().await;
+    let headers = received(&db, |builder| builder, "a", &[]).await;
+    let default = concat!("outbox/", env!("CARGO_PKG_VERSION"));
+    assert_eq!(headers.get("user-agent").expect("a user agent"), default);
+    let replacing: [fn(HttpBuilder) -> HttpBuilder; 2] = [
+        |builder| builder.header("User-Agent", "shop"),
+        |builder| builder.client(reqwest::Client::builder().user_agent("shop")),
+    ];
+    for configure in replacing {
+        let headers = received(&db, configure, "a", &[]).await;
+        assert_eq!(Vec::from_iter(headers.get_all("user-agent")), ["shop"]);
+    }
+    db.remove().await;
+}
