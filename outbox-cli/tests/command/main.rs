@@ -21,6 +21,8 @@ mod relay;
 mod relay_brokers;
 #[cfg(feature = "brokers")]
 mod relay_config;
+#[cfg(feature = "brokers")]
+mod relay_webhooks;
 mod show;
 mod story;
 mod stuck;

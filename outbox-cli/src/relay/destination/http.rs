@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use outbox_http::Http;
+use outbox_http::{Http, StatusAction};
 use serde::Deserialize;
 
 use super::AnySink;
@@ -22,6 +22,49 @@ pub(super) struct Settings {
     timeout: Option<Time>,
     #[serde(default)]
     allow_plain_http: bool,
+    #[serde(default)]
+    on_status: BTreeMap<Status, Action>,
+    #[serde(default)]
+    keep_error_body: bool,
+}
+
+/// A key of `on_status`. TOML's keys are strings.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(try_from = "String")]
+struct Status(u16);
+
+impl TryFrom<String> for Status {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        match text.parse() {
+            // `0404` would silently replace the line for `404`.
+            Ok(status) if text.len() == 3 => Ok(Self(status)),
+            _ => Err(format!(
+                "expected an HTTP status such as 404, found {text:?}"
+            )),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Action {
+    Delivered,
+    Retry,
+    Unavailable,
+    DeadLetter,
+}
+
+impl From<Action> for StatusAction {
+    fn from(action: Action) -> Self {
+        match action {
+            Action::Delivered => Self::Delivered,
+            Action::Retry => Self::Retry,
+            Action::Unavailable => Self::Unavailable,
+            Action::DeadLetter => Self::DeadLetter,
+        }
+    }
 }
 
 impl Settings {
@@ -41,6 +84,12 @@ impl Settings {
         }
         if self.allow_plain_http {
             http = http.allow_plain_http();
+        }
+        for (Status(status), action) in self.on_status {
+            http = http.on_status(status, action.into());
+        }
+        if self.keep_error_body {
+            http = http.keep_error_body();
         }
         let http = http.build().map_err(|error| error.to_string())?;
         Ok(Box::new(http))
