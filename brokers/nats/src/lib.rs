@@ -4,6 +4,7 @@ use std::{error::Error as _, fmt, iter, str::FromStr as _, sync::Arc};
 
 use async_nats::{
     Client, HeaderMap, HeaderName, HeaderValue,
+    connection::State,
     header::NATS_MESSAGE_ID,
     jetstream::{
         self, Context, ErrorCode,
@@ -22,11 +23,18 @@ const BATCH: usize = 500;
 /// As many unacknowledged messages as the client can count.
 const UNLIMITED: usize = u32::MAX as usize;
 
+const NOT_CONNECTED: &str = "NATS is unreachable, or refuses the client's login";
+
+/// The header that carries the message's topic.
+const TOPIC: &str = "topic";
+
 /// Sends messages to JetStream; see the [crate's page](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Nats {
+    client: Client,
     jetstream: Context,
     subject: Arc<dyn Fn(&str) -> String + Send + Sync>,
+    check_stream: bool,
 }
 
 impl Nats {
@@ -34,7 +42,8 @@ impl Nats {
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), async_nats::ConnectError> {
-    /// let client = async_nats::connect("nats://127.0.0.1:4222").await?;
+    /// let options = async_nats::ConnectOptions::new().retry_on_initial_connect();
+    /// let client = options.connect("nats://127.0.0.1:4222").await?;
     /// let nats = outbox_nats::Nats::new(client);
     /// # Ok(())
     /// # }
@@ -44,8 +53,10 @@ impl Nats {
         // The relay limits them. Calls that waited here for each other's acknowledgements would wait for ever.
         let jetstream = ContextBuilder::new().max_ack_inflight(UNLIMITED);
         Self {
-            jetstream: jetstream.build(client),
+            jetstream: jetstream.build(client.clone()),
+            client,
             subject: Arc::new(str::to_owned),
+            check_stream: true,
         }
     }
 
@@ -61,6 +72,22 @@ impl Nats {
         self.subject = Arc::new(subject);
         self
     }
+
+    /// Sets whether the relay checks at startup that a stream stores each subject. Default: `true`.
+    ///
+    /// Turn the check off if the subject is imported from another account, because NATS does not list that account's
+    /// streams. A message is still delivered only when a stream has acknowledged it.
+    ///
+    /// ```no_run
+    /// # fn example(nats: outbox_nats::Nats) {
+    /// let nats = nats.check_stream(false);
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn check_stream(mut self, check: bool) -> Self {
+        self.check_stream = check;
+        self
+    }
 }
 
 impl Sink for Nats {
@@ -69,17 +96,22 @@ impl Sink for Nats {
     }
 
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
+        if !self.check_stream {
+            return Ok(());
+        }
         let subject = (self.subject)(topic);
         let Err(error) = self.jetstream.stream_by_subject(subject.as_str()).await else {
             return Ok(());
         };
         Err(match error.kind() {
-            GetStreamByNameErrorKind::NotFound => {
-                HandlerError::dead_letter(format!("no stream takes the subject `{subject}`"))
-            }
+            GetStreamByNameErrorKind::NotFound => HandlerError::dead_letter(format!(
+                "no stream takes the subject `{subject}`; create one, or set `check_stream` to false if the subject is \
+                 imported from another account"
+            )),
             GetStreamByNameErrorKind::InvalidSubject => HandlerError::dead_letter(format!(
                 "`{subject}` is no subject of NATS; give another by `Nats::subject`"
             )),
+            _ if !self.is_connected() => HandlerError::unavailable(NOT_CONNECTED),
             _ => HandlerError::unavailable(error),
         })
     }
@@ -87,6 +119,7 @@ impl Sink for Nats {
     async fn deliver(&self, messages: Vec<Outgoing>) {
         let mut sent = Vec::with_capacity(messages.len());
         let mut messages = messages.into_iter();
+        let was_connected = self.is_connected();
         while let Some(message) = messages.next() {
             match self.send(&message).await {
                 Ok(acknowledged) => sent.push(answered(message, acknowledged)),
@@ -95,6 +128,8 @@ impl Sink for Nats {
                     let unsent = iter::once(message).chain(messages.by_ref());
                     unsent.for_each(|message| message.unavailable(&error));
                 }
+                // Without a connection the client can only guess the server's size limit.
+                Err(_) if !was_connected => message.unavailable(NOT_CONNECTED),
                 Err(error) => refused(message, error),
             }
         }
@@ -103,6 +138,12 @@ impl Sink for Nats {
 }
 
 impl Nats {
+    /// Whether the client is connected and knows the server's limits. It reports the state before it stores the limits.
+    fn is_connected(&self) -> bool {
+        self.client.connection_state() == State::Connected
+            && self.client.try_server_info().is_some()
+    }
+
     /// Hands a message to the client, which sends it in the background.
     async fn send(&self, message: &Outgoing) -> Result<PublishAckFuture, PublishError> {
         let subject = (self.subject)(message.topic());
@@ -115,6 +156,13 @@ impl Nats {
 
 async fn answered(message: Outgoing, acknowledged: PublishAckFuture) {
     match acknowledged.await {
+        // A replicated stream of NATS 2.10.14 to 2.10.29 remembers a message's id even if it fails to store the message,
+        // and answers the retry as a duplicate of sequence 0. Stored messages are numbered from 1.
+        Ok(ack) if ack.sequence == 0 => message.unavailable(format!(
+            "the stream `{}` reported a duplicate but has not stored the message; it may be full, and accepts the \
+             message only after its duplicate window",
+            ack.stream
+        )),
         Ok(_) => message.ack(),
         Err(error) => refused(message, error),
     }
@@ -146,16 +194,19 @@ fn is_too_large(error: &PublishError) -> bool {
 fn headers(message: &Outgoing) -> HeaderMap {
     let mut headers = HeaderMap::new();
     for (name, value) in message.headers() {
-        let is_ours = name
-            .get(..5)
-            .is_some_and(|start| start.eq_ignore_ascii_case("nats-"));
+        // Some clients look headers up without regard to case.
+        let is_reserved = name.eq_ignore_ascii_case(TOPIC)
+            || name
+                .get(..5)
+                .is_some_and(|start| start.eq_ignore_ascii_case("nats-"));
         if let Ok(name) = HeaderName::from_str(name)
-            && !is_ours
+            && !is_reserved
         {
             headers.insert(name, one_line(value));
         }
     }
     headers.insert(NATS_MESSAGE_ID, message.id().to_string());
+    headers.insert(TOPIC, one_line(message.topic()));
     headers.insert("version", message.version().to_string());
     if let Some(key) = message.key() {
         headers.insert("key", one_line(key));

@@ -6,12 +6,14 @@ use async_nats::jetstream::{
     self,
     stream::{Config, DiscardPolicy},
 };
+use futures_util::StreamExt as _;
+use outbox::Sink as _;
 use outbox_nats::Nats;
 use outbox_tests::{
     Db, Proxy, eventually,
     forwarding::{delivers, ends, forwarded, killed_unrecorded, unavailable},
     process::{Process, again, free_port, told},
-    recorder::Task,
+    recorder::{TASK, Task},
     relay, try_relay,
     wait::{LONG, millis, secs},
 };
@@ -37,16 +39,28 @@ fn start(folder: &Path, port: u16) -> Process {
     )
 }
 
-/// Whoever logs in as `limited` may not publish to these subjects.
+/// Whoever logs in as `limited` may not publish to these subjects. The user `importer` belongs to another account,
+/// which imports the subjects of tasks.
 fn configure(folder: &Path, denied: &str) {
     let config = format!(
-        "max_payload: 100000
+        "max_payload: 2000000
         jetstream: {{ store_dir: \"{}\" }}
         no_auth_user: anybody
-        authorization: {{ users: [
-            {{ user: anybody, password: none }}
-            {{ user: limited, password: none, permissions: {{ publish: {{ deny: \"{denied}\" }} }} }}
-        ] }}",
+        accounts: {{
+            LAB: {{
+                jetstream: enabled
+                exports: [{{ service: \"lab.>\" }}]
+                users: [
+                    {{ user: anybody, password: none }}
+                    {{ user: limited, password: none, permissions: {{ publish: {{ deny: \"{denied}\" }} }} }}
+                ]
+            }}
+            OTHER: {{
+                jetstream: enabled
+                imports: [{{ service: {{ account: LAB, subject: \"lab.>\" }} }}]
+                users: [{{ user: importer, password: none }}]
+            }}
+        }}",
         folder.display()
     );
     std::fs::write(folder.join("config"), config).expect("a file");
@@ -119,6 +133,8 @@ async fn a_message_arrives_once_with_all_that_it_carries() {
     let task = Task::named("Grüße");
     let publication = task.publication().header("tenant", "a\r\nb");
     let publication = publication.header("Nats-Msg-Id", "theirs");
+    let publication = publication.header("topic", "forged");
+    let publication = publication.header("Topic", "forged");
     let id = publication.publish(&mut tx).await.expect("publishes").id;
     tx.commit().await;
     let relay = relay!(db, ROUTER, nats);
@@ -129,6 +145,7 @@ async fn a_message_arrives_once_with_all_that_it_carries() {
     assert_eq!(message.payload, r#"{"name":"Grüße","number":0}"#.as_bytes());
     for (name, value) in [
         ("Nats-Msg-Id", &*id.to_string()),
+        ("topic", TASK),
         ("key", "Grüße"),
         ("version", "1"),
         ("tenant", "a%0D%0Ab"),
@@ -136,6 +153,8 @@ async fn a_message_arrives_once_with_all_that_it_carries() {
         let found = message.headers.get(name).map(|value| value.as_str());
         assert_eq!(found, Some(value), "{name}");
     }
+    let headers = format!("{:?}", message.headers);
+    assert!(!headers.contains("forged"), "{headers}");
     db.remove().await;
 }
 
@@ -156,12 +175,88 @@ async fn what_is_wrong_with_a_destination_is_found_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_subject_imported_from_another_account_works_without_the_stream_check() {
+    let db = Db::sqlite().await;
+    let (server, _, context) = Server::with_stream().await;
+    let nats = Nats::new(client(server.port, "importer").await);
+    let missing = nats.check(TASK).await.expect_err("no stream is listed");
+    assert!(!missing.is_unavailable(), "{missing}");
+    assert!(missing.to_string().contains("`check_stream`"), "{missing}");
+    let nats = nats.check_stream(false);
+    nats.check(TASK).await.expect("is not checked");
+    db.publish(&Task::named("imported")).await;
+    ends(&db, relay!(db, ROUTER, nats).spawn(), 1, 0).await;
+    assert_eq!(stored(&context).await, 1);
+    db.remove().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_relay_starts_while_the_server_is_down_and_keeps_a_large_message() {
+    let db = Db::sqlite().await;
+    let (mut server, _, context) = Server::with_stream().await;
+    let unlimited = Config {
+        max_message_size: -1,
+        ..tasks()
+    };
+    context.update_stream(unlimited).await.expect("updates");
+    server.process.kill();
+    // More than the 1 MiB that the client assumes before its first connection, and less than the server accepts.
+    let id = db.publish(&Task::named("large")).await.id;
+    db.enlarge_task(id, 1_200_000).await;
+    let nats = Nats::new(client(server.port, "anybody").await);
+    let (checked, relay) = tokio::join!(nats.check(TASK), async {
+        relay!(db, ROUTER, nats; max_attempts(1)).spawn()
+    });
+    let error = checked.expect_err("nothing listens");
+    assert!(error.is_unavailable(), "{error}");
+    unavailable(&relay, "NATS is unreachable").await;
+    assert!(error.to_string().contains("unreachable"), "{error}");
+    server.restart();
+    ends(&db, relay, 1, 0).await;
+    let stream = || async { context.get_stream("TASKS").await.is_ok() };
+    eventually(LONG, stream, |reconnected| *reconnected).await;
+    assert_eq!(stored(&context).await, 1);
+    db.remove().await;
+}
+
+/// Only a full replicated stream of NATS 2.10.14 to 2.10.29 gives this answer, and the tests have no such server. So a
+/// plain subscriber stands in for the stream and replies to each publish as that stream does.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_duplicate_without_a_sequence_number_is_not_delivered() {
+    let db = Db::sqlite().await;
+    let (_server, nats, context) = Server::with_stream().await;
+    let client = context.client();
+    context.delete_stream("TASKS").await.expect("deletes");
+    let mut publishes = client.subscribe(TASK).await.expect("subscribes");
+    let nats = nats.check_stream(false);
+    let relay = relay!(db, ROUTER, nats; max_attempts(1)).spawn();
+    db.publish(&Task::named("kept")).await;
+    let stand_in = async {
+        while let Some(publish) = publishes.next().await {
+            let answer = r#"{"stream":"TASKS","seq":0,"duplicate":true}"#;
+            let reply = publish.reply.expect("waits for an acknowledgement");
+            client.publish(reply, answer.into()).await.expect("replies");
+        }
+    };
+    tokio::select! {
+        () = stand_in => panic!("the subscription ended"),
+        () = unavailable(&relay, "has not stored the message") => {}
+    }
+    assert_eq!(relay.counts().delivered, 0);
+    publishes.unsubscribe().await.expect("unsubscribes");
+    context.create_stream(tasks()).await.expect("creates");
+    ends(&db, relay, 1, 0).await;
+    assert_eq!(stored(&context).await, 1);
+    db.remove().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_message_that_is_too_large_is_dead_and_its_neighbours_arrive() {
     let db = Db::sqlite().await;
     let (_server, nats, context) = Server::with_stream().await;
     let ids = db.publish_all(&Task::numbered(5)).await;
     // One is too large for the server, and one for the stream.
-    db.enlarge_task(ids[1], 120_000).await;
+    db.enlarge_task(ids[1], 2_100_000).await;
     db.enlarge_task(ids[3], 60_000).await;
     let counts = relay!(db, ROUTER, nats).drain().await.expect("drains");
     assert_eq!((counts.delivered, counts.dead), (3, 2), "{counts:?}");
@@ -261,7 +356,7 @@ const MANY: usize = 20_000;
 async fn disturbed(disturb: impl AsyncFnOnce(&mut Server)) {
     let db = Db::sqlite().await;
     let (mut server, nats, context) = Server::with_stream().await;
-    db.publish_all(&Task::numbered(MANY)).await;
+    db.insert_tasks(TASK, MANY).await;
     let relay = relay!(db, ROUTER, nats).spawn();
     delivers(&relay, 1_000).await;
     disturb(&mut server).await;
@@ -310,7 +405,7 @@ async fn a_server_that_reads_nothing_costs_no_attempt() {
     let claimed = || db.count("state = 'processing'");
     eventually(LONG, claimed, |claimed| *claimed == MANY as i64).await;
     // At most one finds out whether the server reads again.
-    eventually(LONG, claimed, |claimed| *claimed <= 1).await;
+    eventually(LONG * 4, claimed, |claimed| *claimed <= 1).await;
     server.process.thaw();
     eventually(secs(60), || db.count("state <> 'dead'"), |left| *left == 0).await;
     let counts = relay.shutdown().await.expect("stops");

@@ -17,6 +17,8 @@ pub(super) struct Settings {
     token: Option<String>,
     /// The path of a file with a JWT and its key.
     credentials_file: Option<String>,
+    /// Whether to check at startup that a stream stores each subject.
+    check_stream: Option<bool>,
 }
 
 impl Settings {
@@ -46,6 +48,9 @@ impl Settings {
         let mut nats = Nats::new(client);
         if let Some(subject) = self.subject {
             nats = nats.subject(move |topic| subject.of(topic));
+        }
+        if let Some(check) = self.check_stream {
+            nats = nats.check_stream(check);
         }
         Ok(Box::new(nats))
     }
