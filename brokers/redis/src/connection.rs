@@ -1,8 +1,8 @@
 //! The connection that all batches share, and the next one when something is wrong with it.
 
-use std::time::Duration;
+use std::{io, time::Duration};
 
-use redis::{AsyncConnectionConfig, Client, RedisError, aio::MultiplexedConnection};
+use redis::{AsyncConnectionConfig, Client, InfoDict, RedisError, aio::MultiplexedConnection};
 use tokio::{sync::Mutex, time::timeout};
 
 /// How long the server has to take a connection, and to show that one still works.
@@ -13,6 +13,13 @@ pub(crate) struct Shared {
     current: Mutex<Option<MultiplexedConnection>>,
 }
 
+/// A connection on which the server has just answered.
+pub(crate) struct Ready {
+    pub(crate) connection: MultiplexedConnection,
+    /// The server's eviction policy, if that policy can delete a stream.
+    pub(crate) evicts_by: Option<String>,
+}
+
 impl Shared {
     pub(crate) fn new(client: Client) -> Self {
         Self {
@@ -21,14 +28,15 @@ impl Shared {
         }
     }
 
-    /// A connection on which the server answers.
-    pub(crate) async fn get(&self) -> Result<MultiplexedConnection, RedisError> {
+    /// Returns the shared connection, or opens a new one if the server does not answer on it.
+    pub(crate) async fn get(&self) -> Result<Ready, RedisError> {
         let mut current = self.current.lock().await;
         // The server, or a firewall, may have closed it since the last batch, and a frozen network tells nobody.
-        if let Some(mut connection) = current.take()
-            && is_answered(&mut connection).await
+        if let Some(connection) = current.take()
+            && let Ok(ready) = probe(connection).await
         {
-            return Ok(current.insert(connection).clone());
+            *current = Some(ready.connection.clone());
+            return Ok(ready);
         }
         // The client's own limit for an answer is half a second.
         let config = AsyncConnectionConfig::new()
@@ -37,7 +45,9 @@ impl Shared {
         let opened = self
             .client
             .get_multiplexed_async_connection_with_config(&config);
-        Ok(current.insert(opened.await?).clone())
+        let ready = probe(opened.await?).await?;
+        *current = Some(ready.connection.clone());
+        Ok(ready)
     }
 
     /// The next batch gets another connection: a server that takes no messages may have a successor at the same address.
@@ -46,12 +56,26 @@ impl Shared {
     }
 }
 
-/// Whether the server says anything at all: a user who may only write may not ping.
-async fn is_answered(connection: &mut MultiplexedConnection) -> bool {
-    let ping = redis::cmd("PING");
-    match timeout(TO_CONNECT, ping.query_async::<()>(connection)).await {
-        Ok(Ok(())) => true,
-        Ok(Err(error)) => error.code().is_some(),
-        Err(_) => false,
-    }
+/// Tests the connection by asking for the memory settings, which an operator can change at any time.
+async fn probe(mut connection: MultiplexedConnection) -> Result<Ready, RedisError> {
+    let mut info = redis::cmd("INFO");
+    info.arg("memory");
+    let answer = timeout(TO_CONNECT, info.query_async::<InfoDict>(&mut connection)).await;
+    let evicts_by = match answer.map_err(io::Error::from)? {
+        Ok(memory) => eviction_policy(&memory),
+        Err(error) if matches!(error.code(), None | Some("NOAUTH")) => return Err(error),
+        // A user who may only write may not run INFO. The refusal still shows that the connection works.
+        Err(_) => None,
+    };
+    Ok(Ready {
+        connection,
+        evicts_by,
+    })
+}
+
+/// The `volatile-*` policies evict only keys with an expiry, and no policy applies without a memory limit.
+fn eviction_policy(memory: &InfoDict) -> Option<String> {
+    let policy: String = memory.get("maxmemory_policy")?;
+    let is_unlimited = memory.get::<u64>("maxmemory") == Some(0);
+    (policy.starts_with("allkeys-") && !is_unlimited).then_some(policy)
 }

@@ -6,7 +6,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesOrdered};
 use outbox::{HandlerError, Outgoing, Sink};
-use redis::{Client, Cmd, ErrorKind, RedisError, ServerErrorKind};
+use redis::{Client, Cmd, ErrorKind, RedisError, ServerErrorKind, aio::MultiplexedConnection};
 use tokio::time::timeout;
 
 use self::connection::{Shared, TO_CONNECT};
@@ -23,6 +23,7 @@ pub struct Redis {
     connection: Arc<Shared>,
     stream: Arc<dyn Fn(&str) -> String + Send + Sync>,
     max_len: Option<usize>,
+    allow_eviction: bool,
 }
 
 impl Redis {
@@ -46,6 +47,7 @@ impl Redis {
             connection: Arc::new(Shared::new(client)),
             stream: Arc::new(str::to_owned),
             max_len: None,
+            allow_eviction: false,
         }
     }
 
@@ -63,7 +65,7 @@ impl Redis {
     }
 
     /// Keeps about this many messages in each stream, and at least so many: Redis drops older ones, whether a consumer has
-    /// read them or not. Default: it keeps all.
+    /// read them or not. 0 means no limit, which is the default.
     ///
     /// ```
     /// # fn example(redis: outbox_redis::Redis) {
@@ -72,8 +74,37 @@ impl Redis {
     /// ```
     #[must_use]
     pub fn max_len(mut self, messages: usize) -> Self {
-        self.max_len = Some(messages);
+        // To Redis, `MAXLEN 0` means to delete every entry as soon as it is added.
+        self.max_len = (messages > 0).then_some(messages);
         self
+    }
+
+    /// Sets whether to send to a server with a memory limit and an `allkeys-*` eviction policy. Default: `false`.
+    ///
+    /// Such a server deletes whole streams when its memory is full, including unread messages. Allow this only if you
+    /// can afford to lose them.
+    ///
+    /// ```
+    /// # fn example(redis: outbox_redis::Redis) {
+    /// let redis = redis.allow_eviction(true);
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn allow_eviction(mut self, allow: bool) -> Self {
+        self.allow_eviction = allow;
+        self
+    }
+
+    /// Connects to a server that keeps what it acknowledges. The error is `unavailable` unless the configuration is wrong.
+    async fn connect(&self) -> Result<MultiplexedConnection, HandlerError> {
+        let ready = self.connection.get().await.map_err(classify)?;
+        match ready.evicts_by {
+            Some(policy) if !self.allow_eviction => Err(HandlerError::dead_letter(format!(
+                "Redis has `maxmemory-policy {policy}` and deletes streams when its memory is full; set the policy to \
+                 `noeviction`, or set `allow_eviction` to true to accept the loss"
+            ))),
+            _ => Ok(ready.connection),
+        }
     }
 
     /// The command that adds a message to its stream.
@@ -105,7 +136,7 @@ impl Sink for Redis {
 
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
         let stream = (self.stream)(topic);
-        let mut connection = self.connection.get().await.map_err(refused_at_start)?;
+        let mut connection = self.connect().await?;
         let mut asked = redis::cmd("TYPE");
         asked.arg(&stream);
         match timeout(TO_CONNECT, asked.query_async::<String>(&mut connection)).await {
@@ -116,14 +147,14 @@ impl Sink for Redis {
             Ok(Err(error)) => match error.kind() {
                 // Who may only write may not ask.
                 ErrorKind::Server(ServerErrorKind::NoPerm) => Ok(()),
-                _ => Err(refused_at_start(error)),
+                _ => Err(classify(error)),
             },
             Err(_) => Err(HandlerError::unavailable("Redis does not answer")),
         }
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
-        let connection = match self.connection.get().await {
+        let connection = match self.connect().await {
             Ok(connection) => connection,
             Err(error) => {
                 for message in messages {
@@ -166,16 +197,20 @@ impl Sink for Redis {
 /// Whether the server takes no message of this size. Some of these answers end the connection.
 fn is_too_large(error: &RedisError) -> bool {
     let detail = error.detail().unwrap_or_default();
-    detail.starts_with("Protocol error") || detail.contains("too large")
+    // Other protocol errors, such as "unauthenticated multibulk length", are not the message's fault.
+    detail.starts_with("Protocol error: invalid bulk length") || detail.contains("too large")
 }
 
-/// Wrong credentials stay wrong, and a cluster stays one.
-fn refused_at_start(error: RedisError) -> HandlerError {
+/// Separates a wrong configuration, which fails the startup check, from an outage, which does not.
+fn classify(error: RedisError) -> HandlerError {
     match error.code() {
         Some("WRONGPASS" | "NOAUTH") => HandlerError::dead_letter(error),
         Some("MOVED") => HandlerError::dead_letter(format!(
             "another node of a Redis Cluster has the stream, and the sink follows none: {error}"
         )),
+        _ if error.is_io_error() => {
+            HandlerError::unavailable(format!("Redis is unreachable: {error}"))
+        }
         _ => HandlerError::unavailable(error),
     }
 }
@@ -185,6 +220,7 @@ impl fmt::Debug for Redis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Redis")
             .field("max_len", &self.max_len)
+            .field("allow_eviction", &self.allow_eviction)
             .finish_non_exhaustive()
     }
 }

@@ -5,7 +5,7 @@ use std::{
     process::Command,
 };
 
-use outbox::RelayHandle;
+use outbox::{RelayHandle, Sink as _};
 use outbox_redis::Redis;
 use outbox_tests::{
     Db, Proxy, eventually,
@@ -120,6 +120,7 @@ async fn a_message_arrives_with_all_that_it_carries() {
     let task = Task::named("Grüße");
     let publication = task.publication().header("tenant", "a\r\nb");
     let publication = publication.header("payload", "theirs");
+    let publication = publication.header("topic", "theirs");
     let id = publication.publish(&mut tx).await.expect("publishes").id;
     tx.commit().await;
     let relay = relay!(db, ROUTER, server.sink());
@@ -132,6 +133,7 @@ async fn a_message_arrives_with_all_that_it_carries() {
         ("payload", r#"{"name":"Grüße","number":0}"#),
         ("header:tenant", "a\r\nb"),
         ("header:payload", "theirs"),
+        ("header:topic", "theirs"),
     ];
     let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
     assert_eq!(server.stored().await, [HashMap::from(expected)]);
@@ -146,6 +148,110 @@ async fn a_stream_keeps_as_many_messages_as_it_is_told() {
     assert_eq!(relay.drain().await.expect("drains").delivered, 1_000);
     let kept: usize = server.says("XLEN lab.task").await;
     assert!((100..1_000).contains(&kept), "{kept}");
+    db.remove().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_max_len_of_zero_keeps_all_messages() {
+    let (db, server) = (Db::sqlite().await, Server::new().await);
+    db.publish_all(&Task::numbered(20)).await;
+    let relay = relay!(db, ROUTER, server.sink().max_len(0));
+    assert_eq!(relay.drain().await.expect("drains").delivered, 20);
+    assert_eq!(server.stored().await.len(), 20);
+    db.remove().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_check_refuses_only_a_policy_that_can_evict_a_stream() {
+    let server = Server::new().await;
+    for (limit, policy, evicts) in [
+        ("1gb", "allkeys-lru", true),
+        ("1gb", "allkeys-lfu", true),
+        ("1gb", "allkeys-random", true),
+        ("1gb", "volatile-lru", false),
+        ("1gb", "noeviction", false),
+        ("0", "allkeys-lru", false),
+    ] {
+        let settings = format!("CONFIG SET maxmemory {limit} maxmemory-policy {policy}");
+        server.says::<()>(&settings).await;
+        let refusal = server.sink().check(TASK).await.err();
+        assert_eq!(refusal.is_some(), evicts, "{settings}: {refusal:?}");
+        if let Some(error) = refusal {
+            assert!(!error.is_unavailable(), "{error}");
+            assert!(error.to_string().contains(policy), "{error}");
+        }
+        let allowed = server.sink().allow_eviction(true).check(TASK).await;
+        allowed.expect("is allowed");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_wait_while_the_server_can_evict_their_stream() {
+    let (db, server) = (Db::sqlite().await, Server::new().await);
+    let relay = relay!(db, ROUTER, server.sink(); max_attempts(1)).spawn();
+    db.publish(&Task::named("first")).await;
+    forwarded(&db).await;
+    let evict = "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru";
+    server.says::<()>(evict).await;
+    db.publish_all(&Task::numbered(20)).await;
+    unavailable(&relay, "maxmemory-policy allkeys-lru").await;
+    assert_eq!(server.stored().await.len(), 1);
+    let keep = "CONFIG SET maxmemory-policy noeviction";
+    server.says::<()>(keep).await;
+    ends(&db, relay, 21, 0).await;
+    assert_eq!(server.stored().await.len(), 21);
+    db.remove().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_who_may_only_add_entries_can_deliver() {
+    let (db, server) = (Db::sqlite().await, Server::new().await);
+    let user = "ACL SETUSER writer on >secret ~* +xadd";
+    server.says::<()>(user).await;
+    let address = format!("redis://writer:secret@127.0.0.1:{}", server.port);
+    let redis = Redis::new(Client::open(address).expect("an address"));
+    db.publish(&Task::named("written")).await;
+    ends(&db, relay!(db, ROUTER, redis).spawn(), 1, 0).await;
+    assert_eq!(server.stored().await.len(), 1);
+    db.remove().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_wait_while_the_password_is_missing() {
+    let (db, server) = (Db::sqlite().await, Server::new().await);
+    let relay = relay!(db, ROUTER, server.sink(); max_attempts(1)).spawn();
+    db.publish(&Task::named("first")).await;
+    forwarded(&db).await;
+    // This connection stays logged in, and the sink has to open a new one.
+    let mut operator = server.connects().await.expect("connects");
+    let mut run = async |command: &str, arguments: [&str; 3]| {
+        let mut command = redis::cmd(command);
+        let done = command.arg(&arguments).exec_async(&mut operator).await;
+        done.expect("runs");
+    };
+    run("CONFIG", ["SET", "requirepass", "secret"]).await;
+    run("CLIENT", ["KILL", "TYPE", "normal"]).await;
+    db.publish_all(&Task::numbered(20)).await;
+    unavailable(&relay, "NOAUTH").await;
+    run("CONFIG", ["SET", "requirepass", ""]).await;
+    ends(&db, relay, 21, 0).await;
+    db.remove().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_relay_starts_while_the_server_is_down() {
+    let (db, mut server) = (Db::sqlite().await, Server::new().await);
+    server.process.kill();
+    let redis = server.sink();
+    let error = redis.check(TASK).await.expect_err("nothing listens");
+    assert!(error.is_unavailable(), "{error}");
+    assert!(error.to_string().contains("unreachable"), "{error}");
+    let relay = relay!(db, ROUTER, redis; max_attempts(1)).spawn();
+    db.publish(&Task::named("early")).await;
+    unavailable(&relay, "unreachable").await;
+    server.restart().await;
+    ends(&db, relay, 1, 0).await;
+    assert_eq!(server.stored().await.len(), 1);
     db.remove().await;
 }
 
@@ -286,7 +392,7 @@ async fn a_message_that_plain_sql_published_arrives() {
 async fn a_stop_waits_for_the_messages_that_are_on_their_way() {
     const MANY: usize = 2_000;
     let (db, server) = (Db::sqlite().await, Server::new().await);
-    db.publish_all(&Task::numbered(MANY)).await;
+    db.insert_tasks(TASK, MANY).await;
     server.says::<()>(PAUSE).await;
     let relay = relay!(db, ROUTER, server.sink(); max_attempts(1), grace(LONG)).spawn();
     server.holds_messages().await;
@@ -356,7 +462,7 @@ async fn a_relay_that_is_killed_after_the_answer_sends_the_same_again() {
 async fn disturbed(disturb: impl AsyncFnOnce(&mut Server, &RelayHandle)) {
     const MANY: usize = 20_000;
     let (db, mut server) = (Db::sqlite().await, Server::new().await);
-    db.publish_all(&Task::numbered(MANY)).await;
+    db.insert_tasks(TASK, MANY).await;
     // One is for a message whose time is over just as the server answers for others again.
     let relay = relay!(db, ROUTER, server.sink(); max_attempts(2)).spawn();
     delivers(&relay, 1_000).await;

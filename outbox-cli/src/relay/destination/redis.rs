@@ -10,8 +10,11 @@ use super::{AnySink, template::Template};
 pub(super) struct Settings {
     url: String,
     stream: Option<Template>,
-    /// About how many messages each stream keeps.
+    /// About how many messages each stream keeps; 0 means no limit.
     max_len: Option<usize>,
+    /// Whether to send to a server whose eviction policy can delete streams.
+    #[serde(default)]
+    allow_eviction: bool,
 }
 
 impl Settings {
@@ -20,7 +23,7 @@ impl Settings {
         let client = redis::Client::open(self.url).map_err(|_| {
             "`url` can't be used; an address looks like \"redis://redis.example:6379\"".to_owned()
         })?;
-        let mut redis = Redis::new(client);
+        let mut redis = Redis::new(client).allow_eviction(self.allow_eviction);
         if let Some(stream) = self.stream {
             redis = redis.stream(move |topic| stream.of(topic));
         }
