@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod config;
 mod producer;
 mod record;
 
@@ -10,10 +11,10 @@ use outbox::{HandlerError, Outgoing, Sink};
 use rdkafka::{
     ClientConfig,
     error::{KafkaError, RDKafkaErrorCode as Code},
-    producer::{FutureProducer, Producer as _},
+    producer::Producer as _,
 };
 
-use self::producer::Producers;
+use self::producer::Producer;
 
 /// The most messages that wait for their confirmations together.
 const BATCH: usize = 500;
@@ -24,10 +25,17 @@ const LONGEST_TOPIC: usize = 249;
 /// How long the brokers have to say whether a topic exists, and to make room in the client's queue.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A KRaft broker that creates topics on demand reports a topic as unknown until it has created it. So the check asks
+/// this many more times, with a pause before each.
+const TOPIC_RECHECKS: u32 = 12;
+const TOPIC_RECHECK_PAUSE: Duration = Duration::from_millis(250);
+
 /// Sends messages to Kafka; see the [crate's page](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Kafka {
-    producers: Arc<Producers>,
+    batching: Arc<Producer>,
+    /// Sends each record in a batch of its own, so that a refusal is about that record.
+    unbatched: Arc<Producer>,
     topic: Arc<dyn Fn(&str) -> String + Send + Sync>,
     /// The `source` of CloudEvents.
     source: Option<Arc<str>>,
@@ -73,8 +81,12 @@ impl Kafka {
     ///
     /// For `acks=0`, and for what librdkafka refuses.
     pub fn new(config: ClientConfig) -> Result<Self, InvalidConfig> {
+        let (config, first) = config::complete(config)?;
+        let mut unbatched = config.clone();
+        unbatched.set("batch.num.messages", "1");
         Ok(Self {
-            producers: Arc::new(Producers::new(config)?),
+            batching: Arc::new(Producer::new(config, Some(first))),
+            unbatched: Arc::new(Producer::new(unbatched, None)),
             topic: Arc::new(str::to_owned),
             source: None,
         })
@@ -120,64 +132,90 @@ impl Sink for Kafka {
                 "{name:?} is no topic of Kafka: 1 to {LONGEST_TOPIC} letters, digits, `.`, `_` and `-`"
             )));
         }
-        let producer = self.producers.current();
-        let asked = tokio::task::spawn_blocking(move || {
-            let client = producer.client();
-            let metadata = client.fetch_metadata(Some(&name), TIMEOUT)?;
-            let found = metadata.topics().iter().find(|topic| topic.name() == name);
-            let error = found.and_then(|topic| topic.error()).map(Code::from);
-            Ok::<_, KafkaError>((name, error))
-        });
-        match asked.await {
-            Ok(Ok((name, Some(Code::UnknownTopicOrPartition | Code::UnknownTopic)))) => Err(
-                HandlerError::dead_letter(format!("the topic `{name}` does not exist")),
-            ),
-            // Whoever may only send may not ask; and a new topic has no leader yet.
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(HandlerError::unavailable(error)),
-            Err(error) => Err(HandlerError::unavailable(error)),
+        let mut rechecks = 0..TOPIC_RECHECKS;
+        while self.is_unknown(&name).await? {
+            if rechecks.next().is_none() {
+                let missing = format!("the topic `{name}` does not exist");
+                return Err(HandlerError::dead_letter(missing));
+            }
+            tokio::time::sleep(TOPIC_RECHECK_PAUSE).await;
         }
+        Ok(())
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
-        let sent = join_all(messages.into_iter().map(|message| self.send(message))).await;
-        // A broker refuses a whole batch of the client's. So what was in one is sent again by itself.
-        for (message, _) in sent.into_iter().flatten() {
-            if let Some((message, error)) = self.send(message).await {
-                message.fail(HandlerError::dead_letter(error));
+        let sends = messages
+            .into_iter()
+            .map(|message| self.send(&self.batching, message));
+        // A broker refuses a whole batch for one record, and a batch mixes the records of concurrent calls.
+        for (message, _) in join_all(sends).await.into_iter().flatten() {
+            match self.send(&self.unbatched, message).await {
+                Some((message, error))
+                    if error.rdkafka_error_code() == Some(Code::InvalidDifferentRecord) =>
+                {
+                    message.unavailable(error);
+                }
+                Some((message, error)) => message.fail(HandlerError::dead_letter(error)),
+                None => {}
             }
         }
     }
 }
 
 impl Kafka {
-    /// Sends a message and answers for it, unless it, or its batch, is refused for what it contains.
-    async fn send(&self, message: Outgoing) -> Option<(Outgoing, KafkaError)> {
-        let producer = self.producers.current();
+    /// Whether the brokers say that they do not know the topic. Other errors of the topic do not count: a user who may only
+    /// send may not ask, and a new topic has no leader yet.
+    async fn is_unknown(&self, name: &str) -> Result<bool, HandlerError> {
+        let producer = self.batching.current().map_err(HandlerError::unavailable)?;
+        let name = name.to_owned();
+        let asked = tokio::task::spawn_blocking(move || {
+            let metadata = producer.client().fetch_metadata(Some(&name), TIMEOUT)?;
+            let found = metadata.topics().iter().find(|topic| topic.name() == name);
+            Ok::<_, KafkaError>(found.and_then(|topic| topic.error()).map(Code::from))
+        });
+        match asked.await.map_err(HandlerError::unavailable)? {
+            Ok(code) => Ok(matches!(
+                code,
+                Some(Code::UnknownTopicOrPartition | Code::UnknownTopic)
+            )),
+            Err(error) => Err(HandlerError::unavailable(format!(
+                "Kafka is unreachable: {error}"
+            ))),
+        }
+    }
+
+    /// Sends a message and answers for it. Returns the message unanswered if its batch is refused for its contents.
+    async fn send(&self, by: &Producer, message: Outgoing) -> Option<(Outgoing, KafkaError)> {
+        let producer = match by.current() {
+            Ok(producer) => producer,
+            Err(error) => {
+                message.unavailable(error);
+                return None;
+            }
+        };
         let topic = (self.topic)(message.topic());
         let headers = record::headers(&message, self.source.as_deref());
         let record = record::of(&message, &topic, headers);
         match producer.send(record, TIMEOUT).await {
             Ok(_) => message.ack(),
-            Err((error, _)) if is_about_a_record(&error) => return Some((message, error)),
-            Err((error, _)) => self.refused(&producer, message, error),
+            Err((error, _)) if is_about_contents(&error) => return Some((message, error)),
+            Err((error, _)) => {
+                if producer::is_over(&error) || producer.client().fatal_error().is_some() {
+                    by.discard(&producer);
+                }
+                message.unavailable(error);
+            }
         }
         None
     }
-
-    fn refused(&self, producer: &Arc<FutureProducer>, message: Outgoing, error: KafkaError) {
-        if producer::is_over(&error) || producer.client().fatal_error().is_some() {
-            self.producers.replace(producer);
-        }
-        message.unavailable(error);
-    }
 }
 
-fn is_about_a_record(error: &KafkaError) -> bool {
+fn is_about_contents(error: &KafkaError) -> bool {
     matches!(
         error.rdkafka_error_code(),
         Some(
             Code::MessageSizeTooLarge
+                | Code::MessageBatchTooLarge
                 | Code::InvalidMessage
                 | Code::InvalidRecord
                 | Code::InvalidDifferentRecord

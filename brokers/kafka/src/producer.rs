@@ -1,4 +1,4 @@
-//! The producer, and another one when it is done for.
+//! A producer that is replaced after a fatal error.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -8,59 +8,37 @@ use rdkafka::{
     producer::FutureProducer,
 };
 
-use crate::InvalidConfig;
-
-/// What is set where the application sets nothing.
-const DEFAULTS: [(&str, &str); 3] = [
-    ("enable.idempotence", "true"),
-    // Shorter than a relay waits for a sink: what was given up is sent no later than that.
-    ("message.timeout.ms", "30000"),
-    ("linger.ms", "1"),
-];
-
-pub(crate) struct Producers {
+pub(crate) struct Producer {
     config: ClientConfig,
-    current: Mutex<Arc<FutureProducer>>,
+    /// `None` until the producer is needed, and again after a fatal error.
+    current: Mutex<Option<Arc<FutureProducer>>>,
 }
 
-impl Producers {
-    pub(crate) fn new(mut config: ClientConfig) -> Result<Self, InvalidConfig> {
-        for name in ["acks", "request.required.acks"] {
-            if let Some(acks) = config.get(name).filter(|acks| acks.trim() == "0") {
-                return Err(InvalidConfig::Unacknowledged(acks.to_owned()));
-            }
-        }
-        // An idempotent producer takes nothing but `acks=all`.
-        let has_acks = ["acks", "request.required.acks"].map(|name| config.get(name).is_some());
-        for (name, value) in DEFAULTS {
-            let fits = name != "enable.idempotence" || has_acks == [false, false];
-            if config.get(name).is_none() && fits {
-                config.set(name, value);
-            }
-        }
-        let first = Arc::new(config.create()?);
-        Ok(Self {
+impl Producer {
+    pub(crate) fn new(config: ClientConfig, first: Option<FutureProducer>) -> Self {
+        Self {
             config,
-            current: Mutex::new(first),
-        })
-    }
-
-    pub(crate) fn current(&self) -> Arc<FutureProducer> {
-        Arc::clone(&self.locked())
-    }
-
-    /// Makes another one in place of this one, unless somebody has.
-    pub(crate) fn replace(&self, over: &Arc<FutureProducer>) {
-        let mut current = self.locked();
-        if Arc::ptr_eq(&current, over)
-            && let Ok(new) = self.config.create()
-        {
-            *current = Arc::new(new);
+            current: Mutex::new(first.map(Arc::new)),
         }
+    }
+
+    pub(crate) fn current(&self) -> Result<Arc<FutureProducer>, KafkaError> {
+        let mut current = self.locked();
+        if let Some(producer) = &*current {
+            return Ok(Arc::clone(producer));
+        }
+        let producer = Arc::new(self.config.create()?);
+        Ok(Arc::clone(current.insert(producer)))
+    }
+
+    /// Stops using this producer, unless another call has already replaced it.
+    pub(crate) fn discard(&self, failed: &Arc<FutureProducer>) {
+        self.locked()
+            .take_if(|current| Arc::ptr_eq(current, failed));
     }
 
     /// No code panics while holding this lock.
-    fn locked(&self) -> MutexGuard<'_, Arc<FutureProducer>> {
+    fn locked(&self) -> MutexGuard<'_, Option<Arc<FutureProducer>>> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -20,12 +20,16 @@ pub(crate) fn of<'m>(
     }
 }
 
-/// The headers of Debezium's router, or those of a CloudEvent from this source.
+/// The message's id, topic and version, or the headers of a CloudEvent from this source.
 pub(crate) fn headers(message: &Outgoing, source: Option<&str>) -> OwnedHeaders {
     let id = message.id().to_string();
     let version = message.version().to_string();
     let mut own = match source {
-        None => vec![("id", id), ("version", version)],
+        None => vec![
+            ("id", id),
+            ("topic", message.topic().to_owned()),
+            ("version", version),
+        ],
         Some(source) => {
             let created_at = humantime::format_rfc3339_micros(message.created_at());
             vec![

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use outbox::Sink as _;
 use outbox_kafka::Kafka;
 use outbox_tests::{
     Db, Proxy,
@@ -15,7 +16,7 @@ use outbox_tests::{
     eventually,
     forwarding::{delivers, ends, forwarded, unavailable},
     process::{Process, aws, free_port},
-    recorder::{OtherTask, Task},
+    recorder::{OtherTask, TASK, Task},
     relay, try_relay,
     wait::{LONG, secs},
 };
@@ -31,6 +32,10 @@ use rdkafka::{
 static ROUTER: outbox::Router<Kafka> = outbox::router![Task => Kafka];
 
 static IN_ORDER: outbox::Router<Kafka> = outbox::router![AccountChanged => Kafka];
+
+/// Each message has a call of its own, and the calls run at the same time.
+static CONCURRENT: outbox::Router<Kafka> =
+    outbox::router![Task => Kafka(batch = 1, concurrency = 8)];
 
 /// Two topics on one broker.
 static BOTH: outbox::Router<Kafka> = outbox::router![Task => Kafka, OtherTask => Kafka];
@@ -132,6 +137,7 @@ impl Broker {
             let record = record.expect("a record");
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("a text");
             let headers = record.headers().expect("headers").iter();
+            let count = record.headers().expect("headers").count();
             let headers = headers.map(|header| {
                 (
                     header.key.to_owned(),
@@ -139,6 +145,7 @@ impl Broker {
                 )
             });
             let headers: HashMap<_, _> = headers.collect();
+            assert_eq!(headers.len(), count, "a header is there twice");
             ids.insert(headers.get("id").or(headers.get("ce_id")).cloned());
             let value = text(record.payload().unwrap_or_default());
             records.push((record.key().map(text), value, headers));
@@ -150,14 +157,18 @@ impl Broker {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_has_all_that_the_message_carries() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
-    for (kafka, topic, expected) in [
-        (Kafka::new(broker.config()).expect("a sink"), "plain", "id"),
+    for (kafka, topic, [id_header, topic_header]) in [
+        (
+            Kafka::new(broker.config()).expect("a sink"),
+            "plain",
+            ["id", "topic"],
+        ),
         (
             Kafka::new(broker.config())
                 .expect("a sink")
                 .cloud_events("https://shop.example"),
             "events",
-            "ce_id",
+            ["ce_id", "ce_type"],
         ),
     ] {
         let mut tx = db.begin().await;
@@ -165,7 +176,8 @@ async fn a_record_has_all_that_the_message_carries() {
         let publication = task
             .publication()
             .header("tenant", "a")
-            .header("id", "theirs");
+            .header(id_header, "forged")
+            .header(topic_header, "forged");
         let id = publication.publish(&mut tx).await.expect("publishes").id;
         tx.commit().await;
         let relay = relay!(db, ROUTER, kafka.topic(move |_| topic.to_owned()));
@@ -181,9 +193,10 @@ async fn a_record_has_all_that_the_message_carries() {
             (Some("Grüße"), r#"{"name":"Grüße","number":0}"#)
         );
         assert_eq!(
-            (&headers[expected], &*headers["tenant"]),
+            (&headers[id_header], &*headers["tenant"]),
             (&id.to_string(), "a")
         );
+        assert_eq!(headers[topic_header], TASK);
     }
     db.remove().await;
 }
@@ -194,10 +207,14 @@ async fn what_can_not_work_is_refused_at_the_start() {
     config.set("bootstrap.servers", "127.0.0.1:1");
     for (name, value, expected) in [
         ("acks", "0", "acks=all"),
+        ("acks", "00", "acks=all"),
+        ("request.required.acks", "0x0", "acks=all"),
+        ("topic.acks", "0", "acks=all"),
+        ("topic.request.required.acks", "0", "acks=all"),
         ("sasl.pasword", "pa55", "`sasl.pasword`"),
     ] {
         let mut config = config.clone();
-        config.set(name, value);
+        config.set(name, value).set("enable.idempotence", "false");
         let error = Kafka::new(config).expect_err("is refused").to_string();
         assert!(
             error.contains(expected) && !error.contains("pa55"),
@@ -228,7 +245,7 @@ async fn a_record_that_is_too_large_is_dead_and_its_neighbours_arrive() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_broker_costs_nothing() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
-    db.publish_all(&Task::numbered(MANY)).await;
+    db.insert_tasks(TASK, MANY).await;
     let kafka = Kafka::new(broker.config()).expect("a sink");
     let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
     delivers(&relay, 1_000).await;
@@ -275,10 +292,26 @@ async fn the_order_of_keys_outlasts_a_frozen_broker() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_whose_answer_was_lost_is_there_once() {
+    lose_answers(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_whose_answer_was_lost_is_there_once_with_acks_all() {
+    lose_answers(&[("acks", "all")]).await;
+}
+
+/// Loses the broker's answers for some records. An idempotent producer's retries add no duplicates.
+async fn lose_answers(settings: &[(&str, &str)]) {
     let (db, port) = (Db::sqlite().await, free_port());
     let proxy = Proxy::to("127.0.0.1", port).await;
     let broker = Broker::with(port, proxy.port(), None).await;
-    let kafka = Kafka::new(config(format!("127.0.0.1:{}", proxy.port()))).expect("a sink");
+    let mut config = config(format!("127.0.0.1:{}", proxy.port()));
+    // The producer must not give up before it has retried, or the relay sends the records anew.
+    config.set("message.timeout.ms", "120000");
+    for (name, value) in settings {
+        config.set(*name, *value);
+    }
+    let kafka = Kafka::new(config).expect("a sink");
     let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
     db.publish(&Task::named("first")).await;
     forwarded(&db).await;
@@ -357,6 +390,116 @@ async fn an_invalid_record_takes_no_neighbours_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_invalid_record_takes_no_records_of_other_calls_with_it() {
+    use RDKafkaRespErr::*;
+    for refusal in [
+        RD_KAFKA_RESP_ERR_INVALID_RECORD,
+        RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE,
+    ] {
+        let (db, (brokers, _)) = (Db::sqlite().await, mocked());
+        // A batch leaves when it has the records of all eight calls, so that both refusals could hit all of them.
+        let mut config = config(brokers.bootstrap_servers());
+        config.set("batch.num.messages", "8");
+        config.set("linger.ms", "10000");
+        config.set("message.timeout.ms", "30000");
+        brokers.request_errors(RDKafkaApiKey::Produce, &[refusal; 2]);
+        db.publish_all(&Task::numbered(8)).await;
+        let kafka = Kafka::new(config).expect("a sink");
+        let relay = relay!(db, CONCURRENT, kafka; max_attempts(1)).spawn();
+        ends(&db, relay, 7, 1).await;
+        db.remove().await;
+    }
+}
+
+/// librdkafka's mock cluster stands in for a KRaft broker, which reports a topic as unknown while it creates it.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_check_waits_for_a_topic_that_is_being_created() {
+    use RDKafkaRespErr::*;
+    let (brokers, kafka) = mocked();
+    let answer = |error| brokers.topic_error(TASK, error).expect("a topic");
+    answer(RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART);
+    let missing = kafka.check(TASK).await.expect_err("is never created");
+    assert!(!missing.is_unavailable(), "{missing}");
+    assert!(missing.to_string().contains("does not exist"), "{missing}");
+    // The check advances only while it is awaited, so a slow machine can't use up its attempts here.
+    let mut check = std::pin::pin!(kafka.check(TASK));
+    let early = tokio::time::timeout(secs(1), &mut check).await;
+    assert!(early.is_err(), "{early:?}");
+    answer(RD_KAFKA_RESP_ERR_NO_ERROR);
+    check.await.expect("the topic exists now");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_relay_starts_while_the_broker_is_down() {
+    let (db, port) = (Db::sqlite().await, free_port());
+    let kafka = Kafka::new(config(format!("127.0.0.1:{port}"))).expect("a sink");
+    db.publish(&Task::named("early")).await;
+    let (checked, relay) = tokio::join!(kafka.check(TASK), async {
+        let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
+        unavailable(&relay, TASK).await;
+        relay
+    });
+    let error = checked.expect_err("nothing listens");
+    assert!(error.is_unavailable(), "{error}");
+    assert!(error.to_string().contains("unreachable"), "{error}");
+    let broker = Broker::with(port, port, None).await;
+    ends(&db, relay, 1, 0).await;
+    assert_eq!(distinct(&broker.received(TASK, 1)), 1);
+    db.remove().await;
+}
+
+#[test]
+fn a_setting_under_its_other_name_overrides_the_default() {
+    for timeout in ["delivery.timeout.ms", "topic.message.timeout.ms"] {
+        // Settings reach librdkafka in a random order, so a default that competes with them wins only sometimes.
+        for _ in 0..20 {
+            let mut config = ClientConfig::new();
+            // librdkafka refuses these two together, but neither of them beside the sink's default for the other.
+            config.set(timeout, "100");
+            config.set("queue.buffering.max.ms", "200");
+            let error = Kafka::new(config).expect_err("both settings apply");
+            assert!(error.to_string().contains("greater than"), "{error}");
+        }
+    }
+}
+
+#[test]
+fn explicit_acks_may_come_with_settings_that_exclude_idempotence() {
+    for (acks, retries) in [("1", "5"), ("all", "0")] {
+        let mut config = ClientConfig::new();
+        config.set("acks", acks).set("retries", retries);
+        Kafka::new(config).expect("a sink without idempotence");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_are_partitioned_by_crc32_unless_murmur2_is_chosen() {
+    const PARTITIONS: i32 = 7;
+    // The hashes of "foobar". Java's client drops the sign bit of its hash.
+    let (crc32, murmur2) = (0x9ef6_1f95_u32, -790_332_482_i32 & i32::MAX);
+    let by_crc32 = (crc32 % PARTITIONS.cast_unsigned()).cast_signed();
+    assert_ne!(by_crc32, murmur2 % PARTITIONS);
+    for (partitioner, expected) in [
+        (None, by_crc32),
+        (Some("murmur2_random"), murmur2 % PARTITIONS),
+    ] {
+        let (db, brokers) = (Db::sqlite().await, MockCluster::new(1).expect("a broker"));
+        brokers.create_topic(TASK, PARTITIONS, 1).expect("a topic");
+        let mut config = config(brokers.bootstrap_servers());
+        let consumer: BaseConsumer = config.create().expect("a consumer");
+        if let Some(partitioner) = partitioner {
+            config.set("partitioner", partitioner);
+        }
+        db.publish(&Task::named("foobar")).await;
+        let kafka = Kafka::new(config).expect("a sink");
+        ends(&db, relay!(db, ROUTER, kafka).spawn(), 1, 0).await;
+        let offsets = consumer.fetch_watermarks(TASK, expected, LONG);
+        assert!(offsets.expect("offsets").1 > 0, "{partitioner:?}");
+        db.remove().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_is_refused_stops_no_other() {
     let (db, (brokers, kafka)) = (Db::sqlite().await, mocked());
     let refuse = |error| brokers.topic_error("lab.errand", error).expect("a topic");
@@ -408,7 +551,7 @@ async fn a_killed_broker_loses_nothing() {
     bucket(storage).await;
     let port = free_port();
     let mut broker = Broker::with(port, port, Some(storage)).await;
-    db.publish_all(&Task::numbered(MANY)).await;
+    db.insert_tasks(TASK, MANY).await;
     let kafka = Kafka::new(broker.config()).expect("a sink");
     let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
     delivers(&relay, 1_000).await;

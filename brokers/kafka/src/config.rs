@@ -1,0 +1,55 @@
+//! The sink's defaults for librdkafka, and the settings that it refuses.
+
+use rdkafka::{ClientConfig, producer::FutureProducer};
+
+use crate::InvalidConfig;
+
+// librdkafka has two names for each of these settings.
+const ACKS: [&str; 2] = ["acks", "request.required.acks"];
+const TIMEOUT: [&str; 2] = ["message.timeout.ms", "delivery.timeout.ms"];
+const LINGER: [&str; 2] = ["linger.ms", "queue.buffering.max.ms"];
+
+const IDEMPOTENCE: &str = "enable.idempotence";
+
+/// Adds the defaults to the application's configuration, and creates the first producer with the result.
+pub(crate) fn complete(
+    mut config: ClientConfig,
+) -> Result<(ClientConfig, FutureProducer), InvalidConfig> {
+    if let Some(acks) = values(&config, ACKS).find(|acks| is_zero(acks)) {
+        return Err(InvalidConfig::Unacknowledged(acks.to_owned()));
+    }
+    // The timeout is shorter than the relay's for a sink, so librdkafka gives a record up before the relay does.
+    for (names, value) in [(TIMEOUT, "30000"), (LINGER, "1")] {
+        if values(&config, names).next().is_none() {
+            config.set(names[0], value);
+        }
+    }
+    if config.get(IDEMPOTENCE).is_none() {
+        let mut idempotent = config.clone();
+        idempotent.set(IDEMPOTENCE, "true");
+        match idempotent.create() {
+            Ok(producer) => return Ok((idempotent, producer)),
+            // An application that chooses `acks` may choose settings that exclude idempotence, such as `acks=1`.
+            Err(_) if values(&config, ACKS).next().is_some() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let producer = config.create()?;
+    Ok((config, producer))
+}
+
+/// The values of a setting under any of its names. librdkafka also accepts per-topic settings with the prefix `topic.`.
+fn values<'c>(config: &'c ClientConfig, names: [&'static str; 2]) -> impl Iterator<Item = &'c str> {
+    let spellings = names
+        .into_iter()
+        .flat_map(|name| [name.to_owned(), format!("topic.{name}")]);
+    spellings.filter_map(|name| config.get(&name))
+}
+
+/// Lets librdkafka parse the value, because it also reads `00`, `-0` and `0x0` as zero.
+fn is_zero(acks: &str) -> bool {
+    let parsed = ClientConfig::new().set("acks", acks).create_native_config();
+    parsed
+        .and_then(|parsed| parsed.get("acks"))
+        .is_ok_and(|acks| acks == "0")
+}
