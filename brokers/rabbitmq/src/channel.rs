@@ -8,7 +8,7 @@ use lapin::{
     options::{
         BasicPublishOptions, ConfirmSelectOptions, ExchangeDeclareOptions, QueueDeclareOptions,
     },
-    protocol::{AMQPErrorKind, AMQPSoftError},
+    protocol::{AMQPErrorKind, AMQPSoftError, basic::gen_properties},
     types::{FieldTable, ShortString},
 };
 use outbox::{HandlerError, Outgoing};
@@ -22,6 +22,15 @@ const TO_CONFIRM: Duration = Duration::from_secs(30);
 
 /// The codes by which the server closes a channel or a connection for what one message contains.
 const ABOUT_A_MESSAGE: [u16; 5] = [311, 406, 501, 502, 505];
+
+/// The bytes of a content header frame beside its properties: 8 of the frame, and 12 for class, weight and body size.
+const HEADER_FRAME_OVERHEAD: usize = 20;
+
+/// Where the messages of a topic are published.
+pub(crate) struct Route {
+    pub(crate) exchange: ShortString,
+    pub(crate) key: ShortString,
+}
 
 /// What is left of a batch.
 pub(crate) enum Sent {
@@ -40,7 +49,12 @@ pub(crate) struct Channel {
 impl Channel {
     pub(crate) async fn open(address: &str) -> Result<Self, HandlerError> {
         match tokio::time::timeout(TO_CONNECT, Self::connect(address)).await {
-            Ok(open) => open.map_err(HandlerError::unavailable),
+            Ok(open) => open.map_err(|error| match error.kind() {
+                ErrorKind::IOError(_) => {
+                    HandlerError::unavailable(format!("RabbitMQ is unreachable: {error}"))
+                }
+                _ => HandlerError::unavailable(error),
+            }),
             Err(_) => Err(HandlerError::unavailable("RabbitMQ does not answer")),
         }
     }
@@ -61,12 +75,28 @@ impl Channel {
         self.connection.status().connected() && self.channel.status().connected()
     }
 
+    /// AMQP puts all headers of a message into one frame. A larger one would end the connection, and with it the
+    /// confirmations of other messages.
+    fn check_size(&self, properties: &BasicProperties) -> Result<(), String> {
+        let encoded = gen_properties(properties)(Vec::new().into());
+        let encoded = encoded.map_err(|error| format!("the headers can't be encoded: {error}"))?;
+        let bytes = HEADER_FRAME_OVERHEAD + encoded.write.len();
+        let limit = self.connection.configuration().frame_max() as usize;
+        if bytes > limit {
+            return Err(format!(
+                "the message's headers need {bytes} bytes, but the connection's `frame_max` allows {limit}; move large \
+                 values into the payload"
+            ));
+        }
+        Ok(())
+    }
+
     /// Sends a batch, and answers for each message as far as RabbitMQ does.
     pub(crate) async fn send(
         &self,
         messages: Vec<Outgoing>,
-        exchange: &ShortString,
-        of: impl Fn(&Outgoing) -> (ShortString, BasicProperties),
+        route: &Route,
+        properties_of: impl Fn(&Outgoing) -> BasicProperties,
     ) -> Sent {
         // Otherwise RabbitMQ confirms what no queue takes.
         let options = BasicPublishOptions {
@@ -77,11 +107,16 @@ impl Channel {
         let mut sent = Vec::with_capacity(messages.len());
         let (mut failed, mut is_well) = (Vec::new(), true);
         for message in messages {
-            let (key, properties) = of(&message);
+            let properties = properties_of(&message);
+            if let Err(why) = self.check_size(&properties) {
+                message.fail(HandlerError::dead_letter(why));
+                continue;
+            }
+            let (exchange, key) = (route.exchange.clone(), route.key.clone());
             let payload = message.payload().as_bytes();
-            let published =
-                self.channel
-                    .basic_publish(exchange.clone(), key, options, payload, properties);
+            let published = self
+                .channel
+                .basic_publish(exchange, key, options, payload, properties);
             match timeout_at(until, published).await {
                 Ok(Ok(confirmed)) => sent.push((message, confirmed)),
                 Ok(Err(error)) => failed.push((message, error)),
@@ -136,16 +171,12 @@ impl Channel {
 }
 
 fn is_about_a_message(error: &Error) -> bool {
-    match error.kind() {
-        ErrorKind::ProtocolError(error) => ABOUT_A_MESSAGE.contains(&error.get_id()),
-        // Headers that fit into no frame end the client's connection.
-        ErrorKind::SerialisationError(_) => true,
-        _ => false,
-    }
+    matches!(error.kind(), ErrorKind::ProtocolError(error) if ABOUT_A_MESSAGE.contains(&error.get_id()))
 }
 
 /// Whether the exchange is there, or the queue that the default exchange leads to.
-pub(crate) async fn check(address: &str, exchange: &str, key: &str) -> Result<(), HandlerError> {
+pub(crate) async fn check(address: &str, route: &Route) -> Result<(), HandlerError> {
+    let (exchange, key) = (route.exchange.as_str(), route.key.as_str());
     let open = Channel::open(address).await?;
     let channel = &open.channel;
     let asked = if exchange.is_empty() {
@@ -164,21 +195,27 @@ pub(crate) async fn check(address: &str, exchange: &str, key: &str) -> Result<()
         let asked = channel.exchange_declare(exchange.into(), kind, options, FieldTable::default());
         asked.await
     };
-    match asked {
-        Ok(()) => Ok(()),
-        Err(error) if is_missing(&error) => Err(HandlerError::dead_letter(match exchange {
+    let Err(error) = asked else {
+        return Ok(());
+    };
+    match channel_error(&error) {
+        Some(AMQPSoftError::NOTFOUND) => Err(HandlerError::dead_letter(match exchange {
             "" => format!("the queue `{key}` does not exist"),
             exchange => format!("the exchange `{exchange}` does not exist"),
         })),
-        // Who may only send may not ask.
-        Err(error) if matches!(error.kind(), ErrorKind::ProtocolError(_)) => Ok(()),
-        Err(error) => Err(HandlerError::unavailable(error)),
+        // A user who may only send may not ask.
+        Some(_) => Ok(()),
+        None => Err(HandlerError::unavailable(error)),
     }
 }
 
-fn is_missing(error: &Error) -> bool {
-    let ErrorKind::ProtocolError(error) = error.kind() else {
-        return false;
-    };
-    matches!(error.kind(), AMQPErrorKind::Soft(AMQPSoftError::NOTFOUND))
+/// The reason for which the server closed only the channel. `None` if the connection failed.
+fn channel_error(error: &Error) -> Option<&AMQPSoftError> {
+    match error.kind() {
+        ErrorKind::ProtocolError(error) => match error.kind() {
+            AMQPErrorKind::Soft(soft) => Some(soft),
+            AMQPErrorKind::Hard(_) => None,
+        },
+        _ => None,
+    }
 }

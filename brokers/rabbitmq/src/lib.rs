@@ -11,7 +11,7 @@ use lapin::{
 use outbox::{HandlerError, Outgoing, Sink};
 use tokio::sync::Mutex;
 
-use self::channel::{Channel, Sent};
+use self::channel::{Channel, Route, Sent};
 
 /// The most messages that wait for their confirmations together.
 const BATCH: usize = 500;
@@ -19,7 +19,7 @@ const BATCH: usize = 500;
 /// What every version of RabbitMQ takes, unless it is told otherwise.
 const LARGEST: usize = 16 * 1024 * 1024;
 
-/// The longest name of a header, and the longest routing key.
+/// The longest name of a header or an exchange, and the longest routing key.
 const LONGEST_NAME: usize = 255;
 
 /// Sends messages to RabbitMQ; see the [crate's page](crate). Cheap to clone.
@@ -83,6 +83,21 @@ impl RabbitMq {
         self.largest = bytes;
         self
     }
+
+    fn route(&self, topic: &str) -> Result<Route, String> {
+        let short = |what: &str, text: &str| {
+            ShortString::try_new(text).map_err(|_| {
+                format!(
+                    "{what} has {} bytes, of which {LONGEST_NAME} are allowed",
+                    text.len()
+                )
+            })
+        };
+        Ok(Route {
+            exchange: short("the exchange's name", &self.exchange)?,
+            key: short("the routing key", &(self.routing_key)(topic))?,
+        })
+    }
 }
 
 impl Sink for RabbitMq {
@@ -91,17 +106,23 @@ impl Sink for RabbitMq {
     }
 
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
-        let key = (self.routing_key)(topic);
-        if key.len() > LONGEST_NAME {
-            return Err(HandlerError::dead_letter(format!(
-                "its routing key has {} bytes, of which {LONGEST_NAME} are allowed",
-                key.len()
-            )));
-        }
-        channel::check(&self.address, &self.exchange, &key).await
+        let route = self.route(topic).map_err(HandlerError::dead_letter)?;
+        channel::check(&self.address, &route).await
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
+        let Some(first) = messages.first() else {
+            return;
+        };
+        let route = match self.route(first.topic()) {
+            Ok(route) => route,
+            Err(why) => {
+                for message in messages {
+                    message.unavailable(&why);
+                }
+                return;
+            }
+        };
         let (messages, too_large): (Vec<_>, Vec<_>) = messages
             .into_iter()
             .partition(|message| message.payload().len() <= self.largest);
@@ -127,12 +148,7 @@ impl Sink for RabbitMq {
                     return;
                 }
             };
-            let exchange = ShortString::from(&*self.exchange);
-            let of = |message: &Outgoing| {
-                let key = (self.routing_key)(message.topic());
-                (ShortString::from(key), properties(message))
-            };
-            match channel.send(messages, &exchange, of).await {
+            match channel.send(messages, &route, properties).await {
                 Sent::All { is_well } => *held = is_well.then_some(channel),
                 Sent::Refused(mut messages, error) if messages.len() == 1 => {
                     if let Some(message) = messages.pop() {
@@ -157,7 +173,9 @@ fn properties(message: &Outgoing) -> BasicProperties {
             headers.insert(name.as_str().into(), text(value));
         }
     }
-    headers.insert("version".into(), AMQPValue::LongUInt(message.version()));
+    // Signed, because an unsigned integer ends the connection of older Go and Node.js clients.
+    let version = AMQPValue::LongLongInt(message.version().into());
+    headers.insert("version".into(), version);
     if let Some(key) = message.key() {
         headers.insert("key".into(), text(key));
     }

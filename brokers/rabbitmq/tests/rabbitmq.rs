@@ -1,20 +1,25 @@
-//! Messages on their way from a database to queues, on servers of the tests' own.
+//! Messages on their way from a database to queues.
+//!
+//! RabbitMQ needs many processor-seconds to start, and each test runs in a process of its own. So one test starts one
+//! server and runs all scenarios against it. `OUTBOX_TEST_RABBITMQ` is the path of `rabbitmq-server`; the default is Debian's.
 
 use std::{
     collections::HashSet,
+    ffi::OsStr,
     os::unix::process::CommandExt as _,
-    path::Path,
+    panic::AssertUnwindSafe,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::{Arc, Weak},
 };
 
-use futures_util::{StreamExt as _, TryStreamExt as _};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::join_all};
 use lapin::{
     Channel, Connection, ConnectionProperties, ExchangeKind,
     message::Delivery,
     options::{BasicConsumeOptions, ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions},
     types::{AMQPValue, FieldTable},
 };
+use outbox::{Outgoing, Sink};
 use outbox_rabbitmq::RabbitMq;
 use outbox_tests::{
     Db, Proxy, eventually,
@@ -31,7 +36,62 @@ static ROUTER: outbox::Router<RabbitMq> = outbox::router![Task => RabbitMq];
 static HURRIED: outbox::Router<RabbitMq> =
     outbox::router![Task => RabbitMq(timeout = "2s"), OtherTask => RabbitMq(timeout = "2s")];
 
-const PROGRAMS: &str = "/usr/lib/rabbitmq/bin";
+/// Runs scenarios at the same time, each with queues of its own, and returns the names of those that panicked.
+macro_rules! failures {
+    ($server:expr; $($scenario:ident),* $(,)?) => {{
+        let scenarios = [$(
+            AssertUnwindSafe($scenario($server))
+                .catch_unwind()
+                .map(|ended| ended.is_err().then_some(stringify!($scenario)))
+                .boxed_local()
+        ),*];
+        join_all(scenarios).await.into_iter().flatten().collect::<Vec<_>>()
+    }};
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_scenarios_pass_on_one_server() {
+    let mut server = Server::new().await;
+    let mut failed = failures!(
+        &server;
+        a_message_arrives_by_an_exchange_with_all_that_it_carries,
+        a_missing_destination_is_found_at_the_start,
+        what_no_queue_takes_waits_and_is_not_confirmed,
+        a_message_that_is_too_large_is_dead,
+        headers_that_exceed_a_frame_are_dead_lettered_and_disturb_no_other_message,
+        a_message_whose_confirmation_was_lost_is_there_twice_with_one_id,
+        a_full_queue_takes_what_has_room_and_the_rest_waits,
+        a_missing_exchange_or_right_costs_no_attempt,
+        a_topic_that_is_refused_stops_no_other,
+        a_routing_key_that_is_too_long_is_reported_and_costs_no_attempt,
+    );
+    failed.extend(failures!(
+        &mut server;
+        a_killed_server_loses_nothing_and_a_relay_starts_while_it_is_down,
+    ));
+    assert!(failed.is_empty(), "these scenarios failed: {failed:#?}");
+}
+
+fn server_program() -> PathBuf {
+    let chosen = std::env::var_os("OUTBOX_TEST_RABBITMQ");
+    chosen.map_or_else(
+        || "/usr/lib/rabbitmq/bin/rabbitmq-server".into(),
+        PathBuf::from,
+    )
+}
+
+/// Looks for a program beside the server first, where an installation outside the system also has its Erlang.
+fn installed(program: impl AsRef<OsStr>) -> Command {
+    let beside = server_program().with_file_name("");
+    let system = std::env::var_os("PATH").unwrap_or_default();
+    let path = std::iter::once(beside).chain(std::env::split_paths(&system));
+    let mut command = Command::new(program);
+    command.env("PATH", std::env::join_paths(path).expect("a search path"));
+    command
+}
+
+/// One scheduler that is not bound to a core, and no busy waiting for work.
+const FRUGAL: &str = "+S 1 +stbt u +sbwt none +sbwtdcpu none +sbwtdio none";
 
 /// A server with a folder, and a register of Erlang's, of its own.
 struct Server {
@@ -44,7 +104,7 @@ struct Server {
 
 fn start(folder: &Path, ports: [u16; 3]) -> Child {
     std::fs::write(folder.join("plugins"), "[].").expect("a file");
-    command("rabbitmq-server", folder, ports)
+    command(server_program(), folder, ports)
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         // Its script starts others.
@@ -55,12 +115,12 @@ fn start(folder: &Path, ports: [u16; 3]) -> Child {
 
 /// One of RabbitMQ's programs for the server in this folder.
 fn command(
-    program: &str,
+    program: impl AsRef<OsStr>,
     folder: &Path,
     [port, of_the_node, of_the_register]: [u16; 3],
 ) -> Command {
     let within = |name: &str| folder.join(name);
-    let mut command = Command::new(format!("{PROGRAMS}/{program}"));
+    let mut command = installed(program);
     command
         .env("HOME", folder)
         .env("RABBITMQ_NODENAME", format!("outbox{port}@localhost"))
@@ -71,8 +131,9 @@ fn command(
         .env("ERL_EPMD_PORT", of_the_register.to_string())
         .env(
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
-            "-kernel inet_dist_use_interface {127,0,0,1}",
+            format!("{FRUGAL} -kernel inet_dist_use_interface {{127,0,0,1}}"),
         )
+        .env("RABBITMQ_CTL_ERL_ARGS", FRUGAL)
         .env("RABBITMQ_MNESIA_BASE", within("mnesia"))
         .env("RABBITMQ_LOG_BASE", within("log"))
         .env("RABBITMQ_PID_FILE", within("pid"))
@@ -86,7 +147,7 @@ impl Server {
     async fn new() -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let ports = [(); 3].map(|()| free_port());
-        let register = Process::start(Command::new("epmd").args([
+        let register = Process::start(installed("epmd").args([
             "-address",
             "127.0.0.1",
             "-port",
@@ -115,7 +176,8 @@ impl Server {
             let connected = tokio::time::timeout(secs(5), connected).await;
             connected.is_ok_and(|connected| connected.is_ok())
         };
-        eventually(secs(90), connects, |answers| *answers).await;
+        // Erlang starts very slowly on a busy machine.
+        eventually(secs(300), connects, |answers| *answers).await;
     }
 
     /// Tells the server something as its operator does. The words are separated by spaces.
@@ -143,18 +205,6 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.kill();
     }
-}
-
-/// The server that all tests share which don't disturb it. It ends with the last of them.
-async fn shared() -> Arc<Server> {
-    static SHARED: tokio::sync::Mutex<Weak<Server>> = tokio::sync::Mutex::const_new(Weak::new());
-    let mut shared = SHARED.lock().await;
-    if let Some(server) = shared.upgrade() {
-        return server;
-    }
-    let server = Arc::new(Server::new().await);
-    *shared = Arc::downgrade(&server);
-    server
 }
 
 struct Client {
@@ -228,15 +278,15 @@ fn to(server: &Server, queue: &'static str) -> RabbitMq {
     RabbitMq::new(server.address()).routing_key(move |_| queue.to_owned())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_message_arrives_by_an_exchange_with_all_that_it_carries() {
-    let (db, server) = (Db::sqlite().await, shared().await);
-    let client = Client::of(&server).await;
+async fn a_message_arrives_by_an_exchange_with_all_that_it_carries(server: &Server) {
+    let db = Db::sqlite().await;
+    let client = Client::of(server).await;
     client.queue("by-exchange").await;
     client.exchange("events", "by-exchange").await;
     let mut tx = db.begin().await;
     let task = Task::named("Grüße");
     let publication = task.publication().header("tenant", "a");
+    let publication = publication.header("type", "forged");
     let id = publication.publish(&mut tx).await.expect("publishes").id;
     tx.commit().await;
     let relay = relay!(
@@ -263,19 +313,19 @@ async fn a_message_arrives_by_an_exchange_with_all_that_it_carries() {
             .as_deref(),
         Some(TASK)
     );
-    let headers = format!("{:?}", properties.headers());
-    for part in ["tenant", "version", "key"] {
-        assert!(headers.contains(part), "{headers}");
-    }
+    let headers = properties.headers().as_ref().expect("headers").inner();
+    assert_eq!(headers["tenant"], AMQPValue::LongString("a".into()));
+    assert_eq!(headers["key"], AMQPValue::LongString("Grüße".into()));
+    // Older Go and Node.js clients can't decode an unsigned integer.
+    assert_eq!(headers["version"], AMQPValue::LongLongInt(1));
     db.remove().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_missing_destination_is_found_at_the_start() {
-    let (db, server) = (Db::sqlite().await, shared().await);
+async fn a_missing_destination_is_found_at_the_start(server: &Server) {
+    let db = Db::sqlite().await;
     for (rabbitmq, expected) in [
-        (to(&server, "nowhere"), "the queue `nowhere`"),
-        (to(&server, "a").exchange("none"), "the exchange `none`"),
+        (to(server, "nowhere"), "the queue `nowhere`"),
+        (to(server, "a").exchange("none"), "the exchange `none`"),
     ] {
         let error = try_relay!(db, ROUTER, rabbitmq)
             .expect_err("is refused")
@@ -285,12 +335,11 @@ async fn a_missing_destination_is_found_at_the_start() {
     db.remove().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn what_no_queue_takes_waits_and_is_not_confirmed() {
-    let (db, server) = (Db::sqlite().await, shared().await);
-    let client = Client::of(&server).await;
+async fn what_no_queue_takes_waits_and_is_not_confirmed(server: &Server) {
+    let db = Db::sqlite().await;
+    let client = Client::of(server).await;
     client.queue("late").await;
-    let relay = relay!(db, ROUTER, to(&server, "late"); max_attempts(1)).spawn();
+    let relay = relay!(db, ROUTER, to(server, "late"); max_attempts(1)).spawn();
     let gone = client
         .channel
         .queue_delete("late".into(), Default::default());
@@ -303,14 +352,13 @@ async fn what_no_queue_takes_waits_and_is_not_confirmed() {
     db.remove().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_is_too_large_is_dead() {
-    let (db, server) = (Db::sqlite().await, shared().await);
-    let client = Client::of(&server).await;
+async fn a_message_that_is_too_large_is_dead(server: &Server) {
+    let db = Db::sqlite().await;
+    let client = Client::of(server).await;
     client.queue("small").await;
     db.publish(&Task::named("small")).await;
     db.publish(&Task::named(&"large".repeat(100))).await;
-    let counts = relay!(db, ROUTER, to(&server, "small").max_size(400))
+    let counts = relay!(db, ROUTER, to(server, "small").max_size(400))
         .drain()
         .await;
     let counts = counts.expect("drains");
@@ -318,20 +366,62 @@ async fn a_message_that_is_too_large_is_dead() {
     db.remove().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_closes_the_channel_is_dead_and_its_neighbours_arrive() {
-    let (db, server) = (Db::sqlite().await, shared().await);
-    let client = Client::of(&server).await;
+async fn headers_that_exceed_a_frame_are_dead_lettered_and_disturb_no_other_message(
+    server: &Server,
+) {
+    let db = Db::sqlite().await;
+    let client = Client::of(server).await;
     client.queue("headers").await;
-    db.publish_all(&Task::numbered(20)).await;
-    // Its headers don't fit into a frame.
-    db.execute(
-        "UPDATE outbox SET headers = '{\"large\":\"' || hex(zeroblob(100000)) || '\"}' \
-         WHERE rowid = (SELECT max(rowid) FROM outbox) - 9",
-    )
-    .await;
-    let relay = relay!(db, ROUTER, to(&server, "headers"); max_attempts(1)).spawn();
-    ends(&db, relay, 19, 1).await;
+    let ids = db.publish_all(&Task::numbered(20)).await;
+    let set_header = async |n: usize, bytes: usize| {
+        let value = format!("substr(hex(zeroblob({bytes})), 1, {bytes})");
+        let id = db.uuid(ids[n]);
+        let headers = format!(r#"'{{"large":"' || {value} || '"}}'"#);
+        db.execute(&format!(
+            "UPDATE outbox SET headers = {headers} WHERE id = {id}"
+        ))
+        .await;
+    };
+    // The default `frame_max`, less the bytes that the rest of a task's header frame needs.
+    let largest = 131_072 - 139;
+    set_header(5, largest).await;
+    set_header(10, largest + 1).await;
+    set_header(15, 200_000).await;
+    let relay = relay!(db, ROUTER, to(server, "headers"); max_attempts(1)).spawn();
+    ends(&db, relay, 18, 2).await;
+    for dead in db.rows("state = 'dead'").await {
+        let reason = dead.last_text();
+        assert!(
+            reason.contains("headers need") && reason.contains("`frame_max` allows 131072"),
+            "{reason}"
+        );
+    }
+    // A connection that ended in the middle of the batch would have caused duplicates.
+    assert_eq!(client.received("headers", 0).await.len(), 18);
+    db.remove().await;
+}
+
+/// The ready-made relay does not check topics that it finds by a pattern, so such a key can reach `deliver`.
+async fn a_routing_key_that_is_too_long_is_reported_and_costs_no_attempt(server: &Server) {
+    #[derive(Clone)]
+    struct Unchecked(RabbitMq);
+
+    impl Sink for Unchecked {
+        async fn deliver(&self, messages: Vec<Outgoing>) {
+            self.0.deliver(messages).await;
+        }
+    }
+
+    static UNCHECKED: outbox::Router<Unchecked> = outbox::router![Task => Unchecked];
+
+    let db = Db::sqlite().await;
+    let rabbitmq = RabbitMq::new(server.address()).routing_key(|_| "k".repeat(256));
+    let error = rabbitmq.check(TASK).await.expect_err("is refused");
+    assert!(!error.is_unavailable(), "{error}");
+    db.publish(&Task::named("kept")).await;
+    let relay = relay!(db, UNCHECKED, Unchecked(rabbitmq); max_attempts(1)).spawn();
+    unavailable(&relay, "the routing key has 256 bytes").await;
+    assert_eq!(relay.shutdown().await.expect("stops").dead, 0);
     db.remove().await;
 }
 
@@ -344,10 +434,9 @@ fn distinct(received: &[Delivery]) -> usize {
     messages.collect::<HashSet<_>>().len()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_message_whose_confirmation_was_lost_is_there_twice_with_one_id() {
-    let (db, server) = (Db::sqlite().await, shared().await);
-    let client = Client::of(&server).await;
+async fn a_message_whose_confirmation_was_lost_is_there_twice_with_one_id(server: &Server) {
+    let db = Db::sqlite().await;
+    let client = Client::of(server).await;
     client.queue("twice").await;
     let proxy = Proxy::to("127.0.0.1", server.ports[0]).await;
     let rabbitmq = RabbitMq::new(format!("amqp://127.0.0.1:{}", proxy.port()));
@@ -364,17 +453,16 @@ async fn a_message_whose_confirmation_was_lost_is_there_twice_with_one_id() {
     db.remove().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_full_queue_takes_what_has_room_and_the_rest_waits() {
-    let (db, server) = (Db::sqlite().await, shared().await);
-    let client = Client::of(&server).await;
+async fn a_full_queue_takes_what_has_room_and_the_rest_waits(server: &Server) {
+    let db = Db::sqlite().await;
+    let client = Client::of(server).await;
     let mut arguments = FieldTable::default();
     arguments.insert("x-max-length".into(), 10.into());
     let refuses = AMQPValue::LongString("reject-publish".into());
     arguments.insert("x-overflow".into(), refuses);
     client.queue_with("full", arguments).await;
     db.publish_all(&Task::numbered(30)).await;
-    let relay = relay!(db, ROUTER, to(&server, "full"); max_attempts(1)).spawn();
+    let relay = relay!(db, ROUTER, to(server, "full"); max_attempts(1)).spawn();
     unavailable(&relay, "no room").await;
     // Whoever takes messages makes room.
     let (received, _) = tokio::join!(client.received("full", 30), ends(&db, relay, 30, 0));
@@ -382,10 +470,9 @@ async fn a_full_queue_takes_what_has_room_and_the_rest_waits() {
     db.remove().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_missing_exchange_or_right_costs_no_attempt() {
-    let (db, server) = (Db::sqlite().await, shared().await);
-    let client = Client::of(&server).await;
+async fn a_missing_exchange_or_right_costs_no_attempt(server: &Server) {
+    let db = Db::sqlite().await;
+    let client = Client::of(server).await;
     client.queue("behind").await;
     client.exchange("gone", "behind").await;
     server.control("add_user limited none").await;
@@ -408,10 +495,9 @@ async fn a_missing_exchange_or_right_costs_no_attempt() {
     db.remove().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_is_refused_stops_no_other() {
-    let (db, server) = (Db::sqlite().await, shared().await);
-    let client = Client::of(&server).await;
+async fn a_topic_that_is_refused_stops_no_other(server: &Server) {
+    let db = Db::sqlite().await;
+    let client = Client::of(server).await;
     for queue in ["refused.task", "refused.errand"] {
         client.queue(queue).await;
     }
@@ -437,20 +523,33 @@ async fn a_topic_that_is_refused_stops_no_other() {
     db.remove().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_killed_server_loses_nothing() {
+async fn a_killed_server_loses_nothing_and_a_relay_starts_while_it_is_down(server: &mut Server) {
     const MANY: usize = 20_000;
-    let (db, mut server) = (Db::sqlite().await, Server::new().await);
-    Client::of(&server).await.queue("tasks").await;
-    db.publish_all(&Task::numbered(MANY)).await;
-    let relay = relay!(db, ROUTER, to(&server, "tasks"); max_attempts(2)).spawn();
+    let (db, other_db) = (Db::sqlite().await, Db::sqlite().await);
+    let client = Client::of(server).await;
+    client.queue("tasks").await;
+    client.queue("early").await;
+    drop(client);
+    db.insert_tasks(TASK, MANY).await;
+    let relay = relay!(db, ROUTER, to(server, "tasks"); max_attempts(2)).spawn();
     delivers(&relay, 1_000).await;
     server.kill();
-    tokio::time::sleep(secs(1)).await;
+
+    let rabbitmq = to(server, "early");
+    let error = rabbitmq.check(TASK).await.expect_err("nothing listens");
+    assert!(error.is_unavailable(), "{error}");
+    let started = relay!(other_db, ROUTER, rabbitmq; max_attempts(1)).spawn();
+    other_db.publish(&Task::named("early")).await;
+    unavailable(&started, "RabbitMQ is unreachable").await;
+
     server.restart().await;
     ends(&db, relay, MANY, 0).await;
-    let received = Client::of(&server).await.received("tasks", 0).await;
+    ends(&other_db, started, 1, 0).await;
+    let client = Client::of(server).await;
+    let received = client.received("tasks", 0).await;
     assert_eq!(distinct(&received), MANY);
     assert!(received.len() < MANY + 2_000, "{} messages", received.len());
+    assert_eq!(client.received("early", 0).await.len(), 1);
     db.remove().await;
+    other_db.remove().await;
 }
