@@ -6,8 +6,8 @@ use crate::entry::{Entry, TIMEOUT, calls};
 
 /// What SNS and SQS differ in.
 pub(crate) trait Service: Sync {
-    /// The most bytes of one call.
-    const LIMIT: usize;
+    /// The size up to which entries share a call. A larger entry is sent alone, and the service decides.
+    const CALL_BYTES: usize;
 
     /// Sends these entries, whose ids are their places.
     fn send(
@@ -34,22 +34,32 @@ pub(crate) struct Refused {
     pub(crate) senders_fault: bool,
 }
 
-/// Why a whole call failed.
+/// Why a call, or one of its entries, failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
     Unavailable(String),
-    /// It may have done its work.
+    /// The service may have the message, or did not say whose fault it is that it does not.
     Silence(String),
     /// By what an entry contains.
     Refused(String),
+}
+
+impl Failure {
+    fn report(&self, message: Outgoing) {
+        match self {
+            Self::Unavailable(why) => message.unavailable(why),
+            Self::Silence(why) => message.unanswered(why),
+            Self::Refused(why) => message.fail(HandlerError::dead_letter(why.clone())),
+        }
+    }
 }
 
 /// Hands on messages of one topic, and answers for each.
 pub(crate) async fn deliver<S: Service>(service: &S, destination: &str, messages: Vec<Outgoing>) {
     let entries = messages
         .into_iter()
-        .map(|message| Entry::new(message, destination));
-    let mut waiting = calls(entries.collect(), S::LIMIT);
+        .map(|message| Entry::new(message, destination, S::CALL_BYTES));
+    let mut waiting = calls(entries.collect(), S::CALL_BYTES);
     while let Some(call) = waiting.pop() {
         let sent = tokio::time::timeout(TIMEOUT, service.send(destination, &call));
         let failure = match sent.await {
@@ -66,11 +76,7 @@ pub(crate) async fn deliver<S: Service>(service: &S, destination: &str, messages
             continue;
         }
         for Entry { message, .. } in call {
-            match &failure {
-                Failure::Unavailable(why) => message.unavailable(why),
-                Failure::Silence(why) => message.unanswered(why),
-                Failure::Refused(why) => message.fail(HandlerError::dead_letter(why.clone())),
-            }
+            failure.report(message);
         }
     }
 }
@@ -86,14 +92,6 @@ fn tell(call: Vec<Entry>, answer: &Answer) {
             // Dropped: a failed attempt.
             continue;
         };
-        let text = refused.text.as_deref().unwrap_or_default();
-        let why = format!("{}: {text}", refused.code);
-        if refused.code.to_ascii_lowercase().contains("throttl") {
-            message.unavailable(why);
-        } else if refused.senders_fault {
-            message.fail(HandlerError::dead_letter(why));
-        } else {
-            message.unanswered(why);
-        }
+        Failure::from(refused).report(message);
     }
 }

@@ -2,10 +2,10 @@
 
 use std::{error::Error, fmt::Debug};
 
-use aws_sdk_sqs::error::{DisplayErrorContext, SdkError};
+use aws_sdk_sqs::error::{DisplayErrorContext, ProvideErrorMetadata, SdkError};
 use outbox::HandlerError;
 
-use crate::entry::TIMEOUT;
+use crate::{entry::TIMEOUT, failure::is_denied};
 
 /// Awaits the answer to a question about a destination. `is_missing` says whether an error means that there is none.
 pub(crate) async fn check<T, E, R>(
@@ -14,7 +14,7 @@ pub(crate) async fn check<T, E, R>(
     is_missing: impl Fn(&E) -> bool,
 ) -> Result<(), HandlerError>
 where
-    E: Error + 'static,
+    E: ProvideErrorMetadata + Error + 'static,
     R: Debug + 'static,
 {
     let error = match tokio::time::timeout(TIMEOUT, asked).await {
@@ -30,11 +30,16 @@ where
             let why = format!("{destination} does not exist");
             Err(HandlerError::dead_letter(why))
         }
-        // Who may only send may not ask.
-        Some(_) => Ok(()),
-        None => {
-            let why = DisplayErrorContext(&error).to_string();
-            Err(HandlerError::unavailable(why))
-        }
+        // A caller who may only send may not ask.
+        Some(error) if error.code().is_some_and(is_denied) => Ok(()),
+        Some(error) => Err(HandlerError::unavailable(format!(
+            "{destination} can't be checked: {}: {}",
+            error.code().unwrap_or("an error without a code"),
+            error.message().unwrap_or_default()
+        ))),
+        None => Err(HandlerError::unavailable(format!(
+            "{destination} is unreachable: {}",
+            DisplayErrorContext(&error)
+        ))),
     }
 }

@@ -8,6 +8,9 @@ use sha2::{Digest as _, Sha256};
 /// More attributes reach no queue with raw delivery.
 const MOST_ATTRIBUTES: usize = 10;
 
+/// The most bytes that a topic or a queue can be configured to accept in one message.
+pub(crate) const LARGEST: usize = 1024 * 1024;
+
 /// The longest name of a group.
 const LONGEST_GROUP: usize = 128;
 
@@ -26,33 +29,62 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    pub(crate) fn new(message: Outgoing, destination: &str) -> Self {
+    pub(crate) fn new(message: Outgoing, destination: &str, call_bytes: usize) -> Self {
         let group = destination.ends_with(".fifo").then(|| {
             let id = message.id().to_string();
             message.key().map_or(id, group)
         });
-        Self {
+        let mut entry = Self {
             attributes: attributes(&message),
             group,
             message,
+        };
+        entry.add_topic(call_bytes);
+        entry
+    }
+
+    /// Adds the attribute `topic` if there is room. It never displaces a header's attribute, which the filter of a
+    /// subscription may depend on, and never makes the entry exceed a size limit that it would otherwise meet.
+    fn add_topic(&mut self, call_bytes: usize) {
+        // A header has an attribute of its own only if `headers` is unused.
+        if let Some(header) = self.attributes.remove("topic") {
+            let together = serde_json::json!({ "topic": header }).to_string();
+            self.attributes.insert("headers".to_owned(), together);
+        }
+        let topic = self.message.topic();
+        let without = self.bytes();
+        let limit = if without <= call_bytes {
+            call_bytes
+        } else {
+            LARGEST
+        };
+        if self.attributes.len() < MOST_ATTRIBUTES
+            && without + attribute_bytes("topic", topic) <= limit
+        {
+            self.attributes.insert("topic".to_owned(), topic.to_owned());
         }
     }
 
     /// What counts against the limit of a call.
     fn bytes(&self) -> usize {
         let attributes = self.attributes.iter();
-        let attributes = attributes.map(|(name, value)| name.len() + "String".len() + value.len());
+        let attributes = attributes.map(|(name, value)| attribute_bytes(name, value));
         self.message.payload().len() + attributes.sum::<usize>()
     }
 }
 
-/// The entries by calls, of which none is larger than `limit`. What is larger by itself is dead.
-pub(crate) fn calls(entries: Vec<Entry>, limit: usize) -> Vec<Vec<Entry>> {
+fn attribute_bytes(name: &str, value: &str) -> usize {
+    name.len() + "String".len() + value.len()
+}
+
+/// Groups entries into calls of up to `call_bytes`. A larger entry gets a call of its own, or is dead-lettered if no
+/// destination can accept it.
+pub(crate) fn calls(entries: Vec<Entry>, call_bytes: usize) -> Vec<Vec<Entry>> {
     let (mut calls, mut left) = (Vec::<Vec<Entry>>::new(), 0);
     for entry in entries {
         let bytes = entry.bytes();
-        if bytes > limit {
-            let text = format!("{bytes} bytes with its attributes, of which {limit} are allowed");
+        if bytes > LARGEST {
+            let text = format!("{bytes} bytes with its attributes, of which {LARGEST} are allowed");
             entry.message.fail(HandlerError::dead_letter(text));
             continue;
         }
@@ -63,7 +95,7 @@ pub(crate) fn calls(entries: Vec<Entry>, limit: usize) -> Vec<Vec<Entry>> {
             }
             _ => {
                 calls.push(vec![entry]);
-                left = limit - bytes;
+                left = call_bytes.saturating_sub(bytes);
             }
         }
     }

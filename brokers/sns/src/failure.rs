@@ -1,12 +1,12 @@
-//! What an error of a whole call means.
+//! What an error of a call, or of one of its entries, means.
 
 use std::{error::Error, fmt::Debug};
 
 use aws_sdk_sqs::error::{BuildError, DisplayErrorContext, ProvideErrorMetadata, SdkError};
 
-use crate::call::Failure;
+use crate::call::{Failure, Refused};
 
-/// The codes by which one bad entry can make a whole call fail.
+/// The codes that blame the contents of an entry.
 const ABOUT_AN_ENTRY: [&str; 12] = [
     "BatchRequestTooLong",
     "InvalidAttributeValue",
@@ -38,17 +38,39 @@ where
             None => DisplayErrorContext(&error).to_string(),
             Some(code) => format!("{code}: {}", error.message().unwrap_or_default()),
         };
-        // Some begin with the name of the service.
         let code = error.code().unwrap_or_default();
-        let code = code.rsplit(['.', '#']).next().unwrap_or(code);
         match &error {
             SdkError::TimeoutError(_) | SdkError::ResponseError(_) => Self::Silence(why),
-            // The destination is a parameter as well.
-            SdkError::ServiceError(_) if why.contains("TopicArn") || why.contains("QueueUrl") => {
-                Self::Unavailable(why)
-            }
-            SdkError::ServiceError(_) if ABOUT_AN_ENTRY.contains(&code) => Self::Refused(why),
+            SdkError::ServiceError(_) if is_about_an_entry(code, &why) => Self::Refused(why),
             _ => Self::Unavailable(why),
         }
     }
+}
+
+impl From<&Refused> for Failure {
+    fn from(refused: &Refused) -> Self {
+        let code = &refused.code;
+        let why = format!("{code}: {}", refused.text.as_deref().unwrap_or_default());
+        let lower = code.to_ascii_lowercase();
+        // `SenderFault` alone does not blame the entry: missing permissions are the sender's fault too.
+        if refused.senders_fault && is_about_an_entry(code, &why) {
+            Self::Refused(why)
+        } else if is_denied(code) || lower.contains("kms") || lower.contains("throttl") {
+            Self::Unavailable(why)
+        } else {
+            Self::Silence(why)
+        }
+    }
+}
+
+fn is_about_an_entry(code: &str, text: &str) -> bool {
+    // Some codes begin with the name of the service.
+    let code = code.rsplit(['.', '#']).next().unwrap_or(code);
+    // The destination is a parameter as well.
+    ABOUT_AN_ENTRY.contains(&code) && !text.contains("TopicArn") && !text.contains("QueueUrl")
+}
+
+/// Whether the code says that the caller lacks a permission.
+pub(crate) fn is_denied(code: &str) -> bool {
+    code.contains("AccessDenied") || code.contains("AuthorizationError")
 }

@@ -59,7 +59,8 @@ fn entry(n: usize, entry: &Entry) -> Result<PublishBatchRequestEntry, BuildError
 }
 
 impl Service for Sns {
-    const LIMIT: usize = 256 * 1024;
+    // The default of a topic's `MaximumMessageSize`.
+    const CALL_BYTES: usize = 256 * 1024;
 
     async fn send(&self, destination: &str, call: &[Entry]) -> Result<Answer, Failure> {
         let entries = call.iter().enumerate().map(|(n, of)| entry(n, of));

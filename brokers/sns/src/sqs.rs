@@ -13,7 +13,7 @@ use crate::{
     BATCH,
     call::{self, Answer, Failure, Refused, Service},
     check::check,
-    entry::Entry,
+    entry::{Entry, LARGEST},
 };
 
 /// Sends messages to queues of SQS; see the [crate's page](crate). Cheap to clone.
@@ -59,7 +59,7 @@ fn entry(n: usize, entry: &Entry) -> Result<SendMessageBatchRequestEntry, BuildE
 }
 
 impl Service for Sqs {
-    const LIMIT: usize = 1024 * 1024;
+    const CALL_BYTES: usize = LARGEST;
 
     async fn send(&self, destination: &str, call: &[Entry]) -> Result<Answer, Failure> {
         let entries = call.iter().enumerate().map(|(n, of)| entry(n, of));

@@ -5,12 +5,13 @@ mod played;
 use std::collections::HashSet;
 
 use aws_sdk_sqs::types::{Message, QueueAttributeName};
+use outbox::Sink as _;
 use outbox_sns::{Sns, Sqs};
 use outbox_tests::{
     Db, Proxy, eventually,
     forwarding::{delivers, ends, forwarded, unavailable},
     process::{Process, aws_with, free_port},
-    recorder::{OtherTask, Task},
+    recorder::{OtherTask, TASK, Task},
     relay, try_relay,
     wait::{LONG, secs},
 };
@@ -177,6 +178,7 @@ async fn messages_reach_a_queue_directly_and_by_a_topic() {
     };
     assert_eq!(message.body(), Some(r#"{"name":"other","number":1}"#));
     assert_eq!(attribute(message, "id"), Some(&*id.to_string()));
+    assert_eq!(attribute(message, "topic"), Some("lab.errand"));
     let together = attribute(message, "headers").expect("more than ten don't arrive");
     assert!(together.contains("\"h11\":\"v\""), "{together}");
     db.remove().await;
@@ -230,7 +232,7 @@ async fn a_message_that_is_too_large_is_dead_and_its_neighbours_arrive() {
     // Together they are too large for one call.
     let ids = db.publish_all(&errands.collect::<Vec<_>>()).await;
     for (n, id) in ids.into_iter().enumerate() {
-        let bytes = if n == 4 { 280_000 } else { 60_000 };
+        let bytes = if n == 4 { 1_100_000 } else { 60_000 };
         db.enlarge_task(id, bytes).await;
     }
     let counts = relay!(db, ROUTER, app).drain().await.expect("drains");
@@ -380,5 +382,144 @@ async fn what_is_taken_or_refused_is_told_from_what_is_unknown() {
     // Of each first five, one is refused for good, one throttled, and two are sent again: a failure, and one without a word.
     let counts = ends(&db, relay, 48, 2).await;
     assert_eq!(counts.retried, 4, "{counts:?}");
+    db.remove().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_topic_attribute_is_not_forged_and_displaces_no_header() {
+    let (db, aws) = (Db::sqlite().await, Aws::start().await);
+    let queue = aws.queue("tasks").await;
+    let app = aws.app(&queue, &aws.topic("topic", &queue).await);
+    let relay = relay!(db, ROUTER, app);
+    let numbered = ["h0", "h1", "h2", "h3", "h4", "h5", "h6", "h7"];
+    // Beside `id`, `version` and `key`: the message's headers, and the attributes that are expected.
+    for (headers, expected) in [
+        (vec!["h0", "topic"], vec!["h0", "headers", "topic"]),
+        (
+            numbered[..6].to_vec(),
+            [&numbered[..6], &["topic"]].concat(),
+        ),
+        (numbered[..7].to_vec(), numbered[..7].to_vec()),
+        (
+            [&numbered[..6], &["topic"]].concat(),
+            [&numbered[..6], &["headers"]].concat(),
+        ),
+        (numbered.to_vec(), vec!["headers", "topic"]),
+    ] {
+        let (mut tx, task) = (db.begin().await, Task::named("task"));
+        let publication = headers
+            .iter()
+            .fold(task.publication(), |publication, name| {
+                publication.header(*name, "theirs")
+            });
+        publication.publish(&mut tx).await.expect("publishes");
+        tx.commit().await;
+        assert_eq!(relay.drain().await.expect("drains").delivered, 1);
+        let message = aws.received(&queue, 1).await.pop().expect("a message");
+        let names = message.message_attributes().expect("attributes").keys();
+        let names: HashSet<_> = names.map(String::as_str).collect();
+        let own = ["id", "version", "key"];
+        assert_eq!(names, expected.iter().copied().chain(own).collect());
+        let topic = expected.contains(&"topic").then_some(TASK);
+        assert_eq!(attribute(&message, "topic"), topic);
+        if headers.contains(&"topic") {
+            let together = attribute(&message, "headers");
+            assert_eq!(together, Some(r#"{"topic":"theirs"}"#));
+        }
+    }
+    db.remove().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_topic_attribute_makes_no_message_too_large() {
+    let (db, aws) = (Db::sqlite().await, Aws::start().await);
+    let queue = aws.queue("tasks").await;
+    let app = aws.app(&queue, &aws.topic("topic", &queue).await);
+    db.insert_tasks(TASK, 1).await;
+    db.insert_tasks("lab.errand", 1).await;
+    // The attributes `id` and `version` count 58 bytes, and the JSON around the name 22.
+    for (topic, limit) in [(TASK, 1024 * 1024), ("lab.errand", 256 * 1024)] {
+        let id = db.rows(&format!("topic = '{topic}'")).await[0].id;
+        db.enlarge_task(id, limit - 58 - 22).await;
+    }
+    let counts = relay!(db, ROUTER, app).drain().await.expect("drains");
+    assert_eq!((counts.delivered, counts.dead), (2, 0), "{counts:?}");
+    let received = aws.received(&queue, 2).await;
+    let topics: Vec<_> = received
+        .iter()
+        .map(|message| attribute(message, "topic"))
+        .collect();
+    assert_eq!(topics, [None, None]);
+    db.remove().await;
+}
+
+/// The stand-in plays a topic whose `MaximumMessageSize` was raised to 512 KiB.
+#[tokio::test(flavor = "multi_thread")]
+async fn sns_decides_whether_a_message_over_256_kib_is_too_large() {
+    let (db, service) = (Db::sqlite().await, Played::start().await);
+    service.max_size(512 * 1024);
+    db.insert_tasks("lab.errand", 4).await;
+    let rows = db.rows("1 = 1").await;
+    db.enlarge_task(rows[1].id, 400_000).await;
+    db.enlarge_task(rows[2].id, 600_000).await;
+    let relay = relay!(db, ROUTER, app(service.port, "queue", "topic"); max_attempts(1));
+    ends(&db, relay.spawn(), 3, 1).await;
+    let dead = db.row(rows[2].id).await.expect("a dead letter");
+    assert!(dead.last_text().contains("BatchRequestTooLong"), "{dead:?}");
+    db.remove().await;
+}
+
+/// No source says whether AWS reports these codes entry by entry, so the stand-in does.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_senders_fault_that_does_not_blame_the_entry_costs_no_attempt() {
+    let (db, service) = (Db::sqlite().await, Played::start().await);
+    let relay = relay!(db, ROUTER, app(service.port, "queue", "topic"); max_attempts(1));
+    service.refuses(Some("NeverHeardOf"));
+    db.publish(&Task::named("kept")).await;
+    db.insert_tasks("lab.errand", 1).await;
+    let relay = relay.spawn();
+    for code in ["NeverHeardOf", "KMSAccessDenied", "AuthorizationError"] {
+        service.refuses(Some(code));
+        unavailable(&relay, code).await;
+    }
+    service.refuses(None);
+    ends(&db, relay, 2, 0).await;
+    db.remove().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_check_reports_a_throttled_service_as_unavailable() {
+    let service = Played::start().await;
+    service.throttles(true);
+    let App { sns, sqs } = app(service.port, "queue", "topic");
+    for checked in [sns.check(TASK).await, sqs.check(TASK).await] {
+        let error = checked.expect_err("the destination is not confirmed");
+        assert!(error.is_unavailable(), "{error}");
+        assert!(error.to_string().contains("Throttled"), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_relay_starts_while_the_service_is_down() {
+    let (db, aws) = (Db::sqlite().await, Aws::start().await);
+    let queue = aws.queue("tasks").await;
+    let topic = aws.topic("topic", &queue).await;
+    let proxy = Proxy::to("127.0.0.1", aws.port).await;
+    proxy.refuse();
+    let app = app(proxy.port(), &queue, &topic);
+    for checked in [app.sns.check(TASK).await, app.sqs.check(TASK).await] {
+        let error = checked.expect_err("nothing answers");
+        assert!(error.is_unavailable(), "{error}");
+        assert!(error.to_string().contains("unreachable"), "{error}");
+    }
+    let relay = relay!(db, ROUTER, app; max_attempts(1)).spawn();
+    db.publish(&Task::named("early")).await;
+    db.insert_tasks("lab.errand", 1).await;
+    for topic in [TASK, "lab.errand"] {
+        unavailable(&relay, topic).await;
+    }
+    proxy.admit();
+    ends(&db, relay, 2, 0).await;
+    assert_eq!(aws.received(&queue, 2).await.len(), 2);
     db.remove().await;
 }

@@ -1,12 +1,9 @@
-//! SQS and SNS as far as their documentation says what no server of the tests does: answers for a part of a call, and
-//! throttling.
+//! SQS and SNS as far as their documentation says what no server of the tests does: answers for a part of a call,
+//! throttling, and a topic's `MaximumMessageSize`.
 
 use std::{
     future::IntoFuture as _,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex},
 };
 
 use axum::{Router, http::StatusCode};
@@ -15,7 +12,16 @@ use serde_json::{Value, json};
 /// Both services at one port. Of five messages they take the first one only; of others all.
 pub(crate) struct Played {
     pub(crate) port: u16,
-    throttles: Arc<AtomicBool>,
+    behaviour: Arc<Mutex<Behaviour>>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Behaviour {
+    throttles: bool,
+    /// Every entry is refused with this code, as the sender's fault.
+    refuses: Option<&'static str>,
+    /// The most bytes of a request to SNS.
+    max_size: Option<usize>,
 }
 
 /// Why messages are refused: the place in their call, the code, and whether that is the sender's fault. The fifth one is
@@ -28,14 +34,14 @@ const REFUSED: [(usize, &str, bool); 3] = [
 
 impl Played {
     pub(crate) async fn start() -> Self {
-        let throttles = Arc::new(AtomicBool::new(false));
-        let is_throttled = Arc::clone(&throttles);
+        let behaviour = Arc::new(Mutex::new(Behaviour::default()));
+        let shared = Arc::clone(&behaviour);
         let router = Router::new().fallback(move |request: String| {
-            let is_throttled = is_throttled.load(Ordering::SeqCst);
+            let behaviour = *shared.lock().expect("not poisoned");
             async move {
                 match request.contains("Action=") {
-                    true => sns(&request, is_throttled),
-                    false => sqs(&request, is_throttled),
+                    true => sns(&request, behaviour),
+                    false => sqs(&request, behaviour),
                 }
             }
         });
@@ -43,29 +49,38 @@ impl Played {
         let listener = listener.expect("a port");
         let port = listener.local_addr().expect("an address").port();
         tokio::spawn(axum::serve(listener, router).into_future());
-        Self { port, throttles }
+        Self { port, behaviour }
     }
 
     pub(crate) fn throttles(&self, throttles: bool) {
-        self.throttles.store(throttles, Ordering::SeqCst);
+        self.behaviour.lock().expect("not poisoned").throttles = throttles;
+    }
+
+    pub(crate) fn refuses(&self, code: Option<&'static str>) {
+        self.behaviour.lock().expect("not poisoned").refuses = code;
+    }
+
+    pub(crate) fn max_size(&self, bytes: usize) {
+        self.behaviour.lock().expect("not poisoned").max_size = Some(bytes);
     }
 }
 
 /// How many messages of a call are taken, and which are refused.
-fn said(messages: usize) -> (usize, &'static [(usize, &'static str, bool)]) {
-    match messages {
-        5 => (1, &REFUSED),
-        all => (all, &[]),
+fn said(messages: usize, behaviour: Behaviour) -> (usize, Vec<(usize, &'static str, bool)>) {
+    match (messages, behaviour.refuses) {
+        (all, Some(code)) => (0, (0..all).map(|n| (n, code, true)).collect()),
+        (5, None) => (1, REFUSED.to_vec()),
+        (all, None) => (all, Vec::new()),
     }
 }
 
-fn sqs(request: &str, is_throttled: bool) -> (StatusCode, String) {
-    if is_throttled {
+fn sqs(request: &str, behaviour: Behaviour) -> (StatusCode, String) {
+    if behaviour.throttles {
         let error = json!({ "__type": "com.amazonaws.sqs#RequestThrottled", "message": "slow" });
         return (StatusCode::BAD_REQUEST, error.to_string());
     }
     let request: Value = serde_json::from_str(request).expect("JSON");
-    let (taken, refused) = said(request["Entries"].as_array().map_or(0, Vec::len));
+    let (taken, refused) = said(request["Entries"].as_array().map_or(0, Vec::len), behaviour);
     let taken = (0..taken)
         .map(|n| json!({ "Id": n.to_string(), "MessageId": "m", "MD5OfMessageBody": "m" }));
     let refused = refused
@@ -76,14 +91,33 @@ fn sqs(request: &str, is_throttled: bool) -> (StatusCode, String) {
     (StatusCode::OK, answer.to_string())
 }
 
-fn sns(request: &str, is_throttled: bool) -> (StatusCode, String) {
-    if is_throttled {
-        let error =
-            "<Error><Type>Sender</Type><Code>Throttled</Code><Message>slow</Message></Error>";
-        let error = format!("<ErrorResponse>{error}</ErrorResponse>");
-        return (StatusCode::TOO_MANY_REQUESTS, error);
+fn sns_error(code: &str, text: &str) -> String {
+    let error = format!("<Type>Sender</Type><Code>{code}</Code><Message>{text}</Message>");
+    format!("<ErrorResponse><Error>{error}</Error></ErrorResponse>")
+}
+
+fn sns(request: &str, behaviour: Behaviour) -> (StatusCode, String) {
+    if behaviour.throttles {
+        return (
+            StatusCode::TOO_MANY_REQUESTS,
+            sns_error("Throttled", "slow"),
+        );
     }
-    let (taken, refused) = said(request.matches(".Id=").count());
+    if behaviour
+        .max_size
+        .is_some_and(|bytes| request.len() > bytes)
+    {
+        return (
+            StatusCode::BAD_REQUEST,
+            sns_error("BatchRequestTooLong", "too long"),
+        );
+    }
+    if request.contains("Action=GetTopicAttributes") {
+        let result = "<GetTopicAttributesResult></GetTopicAttributesResult>";
+        let answer = format!("<GetTopicAttributesResponse>{result}</GetTopicAttributesResponse>");
+        return (StatusCode::OK, answer);
+    }
+    let (taken, refused) = said(request.matches(".Id=").count(), behaviour);
     let taken =
         (0..taken).map(|n| format!("<member><Id>{n}</Id><MessageId>m</MessageId></member>"));
     let refused = refused.iter().map(|(n, code, fault)| {
