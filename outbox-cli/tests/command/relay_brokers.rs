@@ -1,4 +1,4 @@
-//! A service without any Rust publishes by SQL, and its messages reach Kafka and SQS.
+//! A service without any Rust publishes by SQL, and its messages reach the brokers.
 
 use std::{collections::HashMap, process::Command};
 
@@ -111,6 +111,74 @@ async fn what_python_publishes_reaches_kafka_and_sqs() {
     let (key, payload) = record(kafka, "shop.payments.settled");
     assert_eq!((&*key, &*payload), ("42", expected));
     relay.stop().await;
+    db.remove().await;
+}
+
+#[tokio::test]
+async fn the_relay_starts_without_its_destinations_and_applies_their_settings() {
+    let (db, folder) = (Db::sqlite().await, tempfile::tempdir().expect("a folder"));
+    let (redis, nats) = (free_port(), free_port());
+    let text = format!(
+        r#"
+        [forward]
+        "to.redis" = "redis.cache"
+        "to.nats" = "nats.late"
+
+        [redis.cache]
+        url = "redis://127.0.0.1:{redis}"
+        max_len = 0
+        allow_eviction = true
+
+        [nats.late]
+        url = "nats://127.0.0.1:{nats}"
+        check_stream = false
+        "#
+    );
+    db.insert_tasks("to.redis", 20).await;
+    db.insert_tasks("to.nats", 1).await;
+    // NATS runs from the start but has no stream yet, which only `check_stream = false` lets pass.
+    let _nats = Process::start(
+        Command::new("nats-server")
+            .args(["-a", "127.0.0.1", "-p", &nats.to_string(), "-js", "-sd"])
+            .arg(folder.path()),
+    );
+    let connect = || async_nats::connect(format!("127.0.0.1:{nats}"));
+    let client = eventually(LONG, connect, Result::is_ok).await;
+    let mut jetstream = async_nats::jetstream::new(client.expect("connects"));
+    jetstream.set_timeout(LONG);
+    let relay = Running::start(&db, &text);
+    // The rows were due before they were inserted, until the relay tries them and postpones them.
+    for topic in ["to.redis", "to.nats"] {
+        let postponed =
+            format!("topic = '{topic}' AND state = 'pending' AND available_at >= created_at");
+        eventually(LONG, || db.count(&postponed), |rows| *rows > 0).await;
+    }
+
+    let stream = async_nats::jetstream::stream::Config {
+        name: "LATE".to_owned(),
+        subjects: vec!["to.nats".to_owned()],
+        ..Default::default()
+    };
+    let mut stream = jetstream.create_stream(stream).await.expect("creates");
+    let _redis = Process::start(
+        Command::new("redis-server")
+            .args(["--bind", "127.0.0.1", "--port", &redis.to_string()])
+            .args(["--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru"])
+            .args(["--save", "", "--dir"])
+            .arg(folder.path()),
+    );
+    eventually(LONG * 2, || db.count("1 = 1"), |left| *left == 0).await;
+    relay.stop().await;
+    assert_eq!(stream.info().await.expect("answers").state.messages, 1);
+    let client = redis::Client::open(format!("redis://127.0.0.1:{redis}"));
+    let mut connection = client
+        .expect("an address")
+        .get_connection()
+        .expect("connects");
+    let stored = redis::cmd("XLEN")
+        .arg("to.redis")
+        .query::<usize>(&mut connection);
+    assert_eq!(stored.expect("answers"), 20);
     db.remove().await;
 }
 
