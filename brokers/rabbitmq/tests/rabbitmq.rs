@@ -27,7 +27,7 @@ use outbox_tests::{
     process::{Process, free_port},
     recorder::{OtherTask, TASK, Task},
     relay, try_relay,
-    wait::{LONG, secs, within},
+    wait::{LONG, millis, secs, within},
 };
 
 static ROUTER: outbox::Router<RabbitMq> = outbox::router![Task => RabbitMq];
@@ -171,6 +171,8 @@ impl Server {
     async fn answers(&self) {
         let address = self.address();
         let connects = async || {
+            // Each attempt starts threads, which would take processor time from the server.
+            tokio::time::sleep(millis(250)).await;
             let connected = Connection::connect(&address, ConnectionProperties::default());
             // A server that is about to start may take a connection and never speak on it.
             let connected = tokio::time::timeout(secs(5), connected).await;
