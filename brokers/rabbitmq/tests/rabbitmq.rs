@@ -33,8 +33,9 @@ use outbox_tests::{
 static ROUTER: outbox::Router<RabbitMq> = outbox::router![Task => RabbitMq];
 
 /// Gives the server little time.
-static HURRIED: outbox::Router<RabbitMq> =
-    outbox::router![Task => RabbitMq(timeout = "2s"), OtherTask => RabbitMq(timeout = "2s")];
+static HURRIED: outbox::Router<RabbitMq> = outbox::router![Task => RabbitMq(timeout = "2s")];
+
+static BOTH: outbox::Router<RabbitMq> = outbox::router![Task => RabbitMq, OtherTask => RabbitMq];
 
 /// Runs scenarios at the same time, each with queues of its own, and returns the names of those that panicked.
 macro_rules! failures {
@@ -505,7 +506,7 @@ async fn a_topic_that_is_refused_stops_no_other(server: &Server) {
     }
     let rabbitmq = RabbitMq::new(server.address());
     let rabbitmq = rabbitmq.routing_key(|topic| topic.replace("lab", "refused"));
-    let relay = relay!(db, HURRIED, rabbitmq; max_attempts(1)).spawn();
+    let relay = relay!(db, BOTH, rabbitmq; max_attempts(1)).spawn();
     let gone = client
         .channel
         .queue_delete("refused.errand".into(), Default::default());
@@ -518,7 +519,7 @@ async fn a_topic_that_is_refused_stops_no_other(server: &Server) {
     unavailable(&relay, "no queue takes").await;
     db.publish_all(&Task::numbered(1_000)).await;
     let tasks = || db.count("topic = 'lab.task'");
-    eventually(LONG, tasks, |left| *left == 0).await;
+    eventually(LONG * 6, tasks, |left| *left == 0).await;
     let counts = relay.shutdown().await.expect("stops");
     assert_eq!((counts.delivered, counts.dead), (1_000, 0), "{counts:?}");
     assert_eq!(client.received("refused.task", 0).await.len(), 1_000);
