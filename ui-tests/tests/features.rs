@@ -15,7 +15,12 @@ const DRIVERS: [(&str, &[&str]); 9] = [
     ),
     (
         "diesel",
-        &["diesel-2", "diesel-2-sqlite", "diesel-async-0_10"],
+        &[
+            "diesel-2",
+            "diesel-2-mariadb",
+            "diesel-2-sqlite",
+            "diesel-async-0_10",
+        ],
     ),
     ("diesel-async", &["diesel-async-0_10"]),
     ("rusqlite", &["rusqlite-0_43"]),

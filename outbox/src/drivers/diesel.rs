@@ -42,6 +42,8 @@ macro_rules! diesel {
     };
 }
 
+#[cfg(feature = "diesel-2-mariadb")]
+diesel!(diesel_2::mariadb::Mariadb, Mysql);
 diesel!(diesel_2::mysql::Mysql, Mysql);
 diesel!(diesel_2::pg::Pg, Postgres);
 #[cfg(feature = "diesel-2-sqlite")]

@@ -43,5 +43,7 @@ macro_rules! diesel_async {
     };
 }
 
+#[cfg(feature = "diesel-2-mariadb")]
+diesel_async!(diesel_2::mariadb::Mariadb, Mysql, DieselMariadb);
 diesel_async!(Mysql, Mysql, DieselMysql);
 diesel_async!(Pg, Postgres, DieselPostgres);

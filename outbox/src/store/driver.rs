@@ -62,6 +62,8 @@ pub(crate) struct Foreign<'t> {
 /// beside it.
 pub(crate) enum Open<'t> {
     Any(&'t mut dyn Driver),
+    #[cfg(all(feature = "diesel-async-0_10", feature = "diesel-2-mariadb"))]
+    DieselMariadb(&'t mut dyn Driver<diesel_2::mariadb::Mariadb>),
     #[cfg(feature = "diesel-async-0_10")]
     DieselMysql(&'t mut dyn Driver<diesel_2::mysql::Mysql>),
     #[cfg(feature = "diesel-async-0_10")]
@@ -74,6 +76,8 @@ impl Foreign<'_> {
             dialect: self.dialect,
             driver: match &mut self.driver {
                 Open::Any(driver) => Open::Any(&mut **driver),
+                #[cfg(all(feature = "diesel-async-0_10", feature = "diesel-2-mariadb"))]
+                Open::DieselMariadb(driver) => Open::DieselMariadb(&mut **driver),
                 #[cfg(feature = "diesel-async-0_10")]
                 Open::DieselMysql(driver) => Open::DieselMysql(&mut **driver),
                 #[cfg(feature = "diesel-async-0_10")]
@@ -85,6 +89,8 @@ impl Foreign<'_> {
     pub(super) fn run<'a>(&'a mut self, sql: &'a str, parameter: Option<&'a str>) -> Answering<'a> {
         match &mut self.driver {
             Open::Any(driver) => driver.run(sql, parameter),
+            #[cfg(all(feature = "diesel-async-0_10", feature = "diesel-2-mariadb"))]
+            Open::DieselMariadb(driver) => driver.run(sql, parameter),
             #[cfg(feature = "diesel-async-0_10")]
             Open::DieselMysql(driver) => driver.run(sql, parameter),
             #[cfg(feature = "diesel-async-0_10")]

@@ -1,7 +1,7 @@
 //! diesel and rusqlite, which block.
 
 use diesel::{
-    Connection as _, MysqlConnection, PgConnection, SqliteConnection,
+    Connection as _, MariadbConnection, MysqlConnection, PgConnection, SqliteConnection,
     connection::SimpleConnection as _, result::Error as Refused,
 };
 use outbox::{Error, Publish as _, blocking};
@@ -20,12 +20,13 @@ macro_rules! ask {
 }
 
 macro_rules! tests {
-    ($($name:ident, $database:ident, $connection:ty, $patience:expr;)+) => {$(
+    ($($name:ident, $database:ident, $connection:ty, $patience:expr $(, $scheme:literal)?;)+) => {$(
         #[tokio::test(flavor = "multi_thread")]
         async fn $name() {
             macro_rules! in_tx {
                 ($db:expr, $commit:literal, |$tx:ident| $work:block) => {{
-                    let connection = <$connection>::establish($db.url().trim_start_matches("sqlite://"));
+                    let url = $db.url()$(.replace("mysql:", $scheme))?;
+                    let connection = <$connection>::establish(url.trim_start_matches("sqlite://"));
                     let mut connection = connection.expect("connects");
                     connection.batch_execute($patience).expect("is set");
                     let mut done = None;
@@ -46,6 +47,7 @@ macro_rules! tests {
 tests! {
     a_transaction_of_diesel_on_postgres, postgres, PgConnection, "SET lock_timeout = '10s'";
     a_transaction_of_diesel_on_mariadb, mariadb, MysqlConnection, "SET innodb_lock_wait_timeout = 10";
+    a_transaction_of_diesels_mariadb_backend, mariadb, MariadbConnection, "SET innodb_lock_wait_timeout = 10", "mariadb:";
     // By itself, diesel does not wait for whoever else writes to the file.
     a_transaction_of_diesel_on_sqlite, sqlite, SqliteConnection, "PRAGMA busy_timeout = 10000";
 }

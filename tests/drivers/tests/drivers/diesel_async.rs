@@ -2,19 +2,21 @@
 
 use diesel::result::Error as Refused;
 use diesel_async::{
-    AsyncConnection as _, AsyncMysqlConnection, AsyncPgConnection, SimpleAsyncConnection as _,
+    AsyncConnection as _, AsyncMariadbConnection, AsyncMysqlConnection, AsyncPgConnection,
+    SimpleAsyncConnection as _,
 };
 use outbox_tests::{Db, recorder::Task};
 
 use crate::story::{PAY, ask, prepare, rows, story};
 
 macro_rules! tests {
-    ($($name:ident, $database:ident, $connection:ty;)+) => {$(
+    ($($name:ident, $database:ident, $connection:ty $(, $scheme:literal)?;)+) => {$(
         #[tokio::test(flavor = "multi_thread")]
         async fn $name() {
             macro_rules! in_tx {
                 ($db:expr, $commit:literal, |$tx:ident| $work:block) => {{
-                    let connection = <$connection>::establish(&$db.url()).await;
+                    let url = $db.url()$(.replace("mysql:", $scheme))?;
+                    let connection = <$connection>::establish(&url).await;
                     let (mut connection, mut done) = (connection.expect("connects"), None);
                     let ended = connection.transaction(async |$tx| {
                         $tx.batch_execute(PAY).await?;
@@ -33,6 +35,7 @@ macro_rules! tests {
 tests! {
     a_transaction_on_postgres, postgres, AsyncPgConnection;
     a_transaction_on_mariadb, mariadb, AsyncMysqlConnection;
+    a_transaction_of_the_mariadb_backend, mariadb, AsyncMariadbConnection, "mariadb:";
 }
 
 #[tokio::test(flavor = "multi_thread")]
