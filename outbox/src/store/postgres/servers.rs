@@ -13,7 +13,7 @@ use sqlx::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::super::{is_down, sql::block};
+use super::super::{is_connection, is_down, sql::block};
 
 /// How long a server may take to say what it is.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -30,8 +30,8 @@ pub(in crate::store) struct Servers {
 
 #[derive(Debug, Clone, Copy)]
 struct Primary {
-    /// Greater after each promotion.
-    timeline: i64,
+    /// Greater after each promotion. `None` if the server refuses to report it.
+    timeline: Option<i64>,
     server: usize,
 }
 
@@ -126,13 +126,13 @@ impl Servers {
         }
         let mut asked = FuturesUnordered::new();
         for (server, pool) in self.pools.iter().enumerate() {
-            asked.push(async move { (server, timeline(pool).await) });
+            asked.push(async move { (server, as_primary(server, pool).await) });
         }
         let mut said = vec!["no answer".to_owned(); self.pools.len()];
         let (mut primaries, mut refusals) = (Vec::new(), Vec::new());
         let mut deadline = Instant::now() + PATIENCE;
         while let Ok(Some((server, answer))) = timeout_at(deadline, asked.next()).await {
-            match answer.map(|timeline| timeline.map(|timeline| Primary { timeline, server })) {
+            match answer {
                 Ok(Some(found)) if found.may_follow(*self.primary()) => {
                     primaries.push(found);
                     deadline = deadline.min(Instant::now() + AFTER_A_PRIMARY);
@@ -194,19 +194,30 @@ impl Servers {
 impl Primary {
     /// The same server may begin its timelines anew, after `pg_upgrade`. Two addresses may lead to one server.
     fn may_follow(self, known: Option<Self>) -> bool {
-        known.is_none_or(|known| self.server == known.server || self.timeline >= known.timeline)
+        let Some(known) = known else { return true };
+        let timelines = self.timeline.zip(known.timeline);
+        self.server == known.server || timelines.is_none_or(|(own, known)| own >= known)
     }
 }
 
-/// On a connection of its own, since a pool keeps trying where nothing listens.
-async fn timeline(pool: &PgPool) -> Result<Option<i64>, sqlx::Error> {
+/// Asks whether the server is a primary. Uses a connection of its own, since a pool keeps trying where nothing listens.
+async fn as_primary(server: usize, pool: &PgPool) -> Result<Option<Primary>, sqlx::Error> {
     let mut connection = pool.connect_options().connect().await?;
-    let row = sqlx::raw_sql(block!("sql/servers.sql", timeline))
-        .fetch_one(&mut connection)
-        .await?;
+    let asked = sqlx::raw_sql(block!("sql/servers.sql", timeline)).fetch_one(&mut connection);
+    let (is_replica, timeline) = match asked.await {
+        Ok(row) => {
+            let timeline: Option<i64> = row.try_get(0)?;
+            (timeline.is_none(), timeline)
+        }
+        Err(error) if is_connection(&error) => return Err(error),
+        Err(_) => {
+            let asked = sqlx::raw_sql(block!("sql/servers.sql", is_replica));
+            (asked.fetch_one(&mut connection).await?.try_get(0)?, None)
+        }
+    };
     // It has answered.
     let _ = connection.close().await;
-    row.try_get(0)
+    Ok((!is_replica).then_some(Primary { timeline, server }))
 }
 
 /// One address for each host of the URL.

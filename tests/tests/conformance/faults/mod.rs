@@ -7,4 +7,5 @@ mod kills;
 mod load;
 mod lost_sessions;
 mod outages;
+mod unknown_timeline;
 mod volume;
