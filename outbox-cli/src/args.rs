@@ -26,8 +26,8 @@ pub(crate) use self::{
     after_help = "\
 The database's URL comes from --database, or else from OUTBOX_DATABASE_URL or DATABASE_URL in
 the environment: postgres://user@host/database, mysql://user@host/database (MariaDB as well) or
-sqlite:path/to/file. A password belongs into the environment (in the URL there, or for Postgres in
-PGPASSWORD); it is never printed.
+sqlite:path/to/file. A password belongs into the environment (in the URL there, in PGPASSWORD for
+Postgres, or in MYSQL_PWD for MySQL); it is never printed.
 
 Messages of a topic are stuck?
   outbox stats                                  how many wait, since when, and who serves them

@@ -127,7 +127,12 @@ impl Database {
                         self.read
                     )));
                 }
-                _ => error.to_string(),
+                _ => match failure::tls_problem(&error) {
+                    Some(problem) => {
+                        return Err(Failure::Failed(format!("{problem}; {}", self.read)));
+                    }
+                    None => error.to_string(),
+                },
             },
             Err(_) => format!("no answer within {PATIENCE:?}"),
         };
@@ -182,12 +187,17 @@ impl Pool {
                 Ok(Self::Postgres(pool.connect_lazy_with(options)))
             }
             "mysql" | "mariadb" => {
-                let options = MySqlConnectOptions::from_str(url)
+                let mut options = MySqlConnectOptions::from_str(url)
                     .map_err(|_| Failure::Usage(format!("{UNREADABLE}; {FORMS}; {ENCODING}")))?;
                 if options.get_database().is_none() {
                     return Err(Failure::Usage(format!(
                         "the URL names no database on its server; {FORMS}"
                     )));
+                }
+                // sqlx reads PGPASSWORD by itself, but not the variable of MySQL's own clients.
+                let password = std::env::var("MYSQL_PWD").unwrap_or_default();
+                if !password.is_empty() && !url::has_password_before_host(url) {
+                    options = options.password(&password);
                 }
                 let pool = MySqlPoolOptions::new().max_connections(2);
                 let pool = pool.acquire_timeout(PATIENCE);

@@ -79,10 +79,10 @@ pub(crate) fn lacks_tables(error: &outbox::Error) -> bool {
 
 impl From<outbox::Error> for Failure {
     fn from(error: outbox::Error) -> Self {
-        let mut text = error.to_string();
-        if let Some(source) = driver(&error) {
-            text = without_line(text, source);
+        if let Some(problem) = driver(&error).and_then(tls_problem) {
+            return Self::Failed(problem);
         }
+        let mut text = error.to_string();
         // The library speaks to programmers.
         for (theirs, ours) in WORDS {
             text = text.replace(theirs, ours);
@@ -104,7 +104,7 @@ impl From<outbox::Error> for Failure {
 const WORDS: [(&str, &str); 3] = [
     ("`outbox::migrate(&pool)`", "`outbox migrate`"),
     (
-        "use an outbox of `Outbox::builder().pooler(true)`",
+        "use an outbox of `Outbox::builder().transaction_pooling(true)`",
         "add --pooler",
     ),
     ("update the `outbox` crate", "update this command"),
@@ -114,6 +114,42 @@ impl From<sqlx::Error> for Failure {
     fn from(error: sqlx::Error) -> Self {
         Self::Failed(without_line(error.to_string(), &error))
     }
+}
+
+/// Explains a connection that failed because of TLS. The server did answer, and the driver's advice is for programmers.
+pub(crate) fn tls_problem(error: &sqlx::Error) -> Option<String> {
+    let reason = match error {
+        sqlx::Error::Configuration(reason)
+            if reason.to_string().starts_with("RSA auth backend disabled") =>
+        {
+            None
+        }
+        sqlx::Error::Tls(reason) => Some(reason.to_string()),
+        // rustls reports a failed handshake, such as a rejected certificate, as this kind of I/O error.
+        sqlx::Error::Io(reason) if reason.kind() == io::ErrorKind::InvalidData => {
+            Some(reason.to_string())
+        }
+        _ => return None,
+    };
+    const NO_TLS: &str =
+        "this build of the command has no TLS: install one with the feature `tls-rustls`";
+    let has_tls = cfg!(feature = "tls-rustls");
+    let (problem, advice) = match reason {
+        Some(reason) => (
+            format!("TLS to the database failed: {reason}"),
+            "check the server's TLS setup and certificate, and the URL's `sslmode` and `sslrootcert` (Postgres) or `ssl-mode` and \
+             `ssl-ca` (MySQL)",
+        ),
+        None => (
+            "the server accepts this password only over TLS, and the connection has none"
+                .to_owned(),
+            "set `ssl-mode=required` in the URL, and enable TLS on the server if it is off",
+        ),
+    };
+    Some(format!(
+        "{problem}; {}",
+        if has_tls { advice } else { NO_TLS }
+    ))
 }
 
 /// The driver's error behind one of the library's.

@@ -17,7 +17,7 @@ pub(crate) fn url(given: Option<&str>) -> Result<String, Failure> {
         if holds_password(url) {
             return Err(Failure::Usage(
                 "the URL given by --database holds a password, which everybody on this machine can see; put it into \
-                 the environment: OUTBOX_DATABASE_URL, or for Postgres PGPASSWORD"
+                 the environment: OUTBOX_DATABASE_URL, PGPASSWORD for Postgres, or MYSQL_PWD for MySQL"
                     .to_owned(),
             ));
         }
@@ -35,8 +35,12 @@ pub(crate) fn url(given: Option<&str>) -> Result<String, Failure> {
 }
 
 fn holds_password(url: &str) -> bool {
+    has_password_before_host(url) || url.contains("password=")
+}
+
+pub(crate) fn has_password_before_host(url: &str) -> bool {
     let user = authority(url).rsplit_once('@').map_or("", |(user, _)| user);
-    user.contains(':') || url.contains("password=")
+    user.contains(':')
 }
 
 /// Whether what is read as host, port and database may be a piece of a password: a `/` in it that is not

@@ -10,6 +10,7 @@ mod connecting;
 mod dead;
 mod journal;
 mod lost;
+mod mysql_login;
 mod order;
 mod others;
 mod pause;
@@ -61,6 +62,7 @@ fn bare(args: &[&str]) -> Command {
         .args(args)
         .env_remove("OUTBOX_DATABASE_URL")
         .env_remove("DATABASE_URL")
+        .env_remove("MYSQL_PWD")
         .env("COLUMNS", "100")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
