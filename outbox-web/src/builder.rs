@@ -13,7 +13,7 @@ use crate::{Operator, app::App, routes, tables::Tables};
 ///
 /// ```
 /// fn routes(pool: &sqlx::SqlitePool) -> axum::Router {
-///     axum::Router::new().nest("/outbox", outbox_web::router(pool))
+///     axum::Router::new().nest_service("/outbox", outbox_web::router(pool))
 /// }
 /// # let _ = routes;
 /// ```
@@ -42,7 +42,7 @@ pub fn router(pool: &(impl DatabasePool + Clone + 'static)) -> Router {
 ///             false => person,
 ///         })
 ///     });
-///     axum::Router::new().nest("/outbox", page.router())
+///     axum::Router::new().nest_service("/outbox", page.router())
 /// }
 /// # let _ = routes;
 /// ```
@@ -101,11 +101,12 @@ impl Builder {
         self
     }
 
-    /// The page as a router of axum, to be mounted by `nest`.
+    /// The page as a router of axum, to be mounted by `nest_service`. `nest` works too, but only in a router without state, and it
+    /// answers 404 to the path with a trailing slash.
     ///
     /// ```
     /// # fn example(pool: &sqlx::SqlitePool) -> axum::Router {
-    /// axum::Router::new().nest("/admin/outbox", outbox_web::builder(pool).router())
+    /// axum::Router::new().nest_service("/admin/outbox", outbox_web::builder(pool).router())
     /// # }
     /// ```
     pub fn router(self) -> Router {

@@ -8,6 +8,7 @@ mod local;
 mod looks;
 mod markup;
 mod message;
+mod mounting;
 mod pictures;
 mod shop;
 mod stuck;
