@@ -1,7 +1,7 @@
 //! Publishes recurring messages: each tick once, whatever the number of relays.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -16,7 +16,7 @@ use super::{
 use crate::{
     Error, meter,
     schedule::Scheduled,
-    store::{DbTime, NextTick},
+    store::{LastTicks, NextTick},
 };
 
 /// A relay looks at the database's clock at least this often, since its own may run at another speed.
@@ -91,16 +91,18 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
     async fn all_due(&mut self) -> Result<Instant, Error> {
         let setup = &self.run.setup;
         setup.check_tables().await?;
-        let names: Vec<_> = setup.schedules.iter().map(|one| &*one.name).collect();
+        let names = setup
+            .schedules
+            .iter()
+            .flat_map(|one| [&*one.name, &*one.enabled_name]);
+        let names: Vec<_> = names.collect();
         let ticks = with_session!(self.connection, "asking for the last ticks", |session| {
             session.last_ticks(&names)
         })?;
         let asked_at = Instant::now();
         let (mut wait, mut failed) = (LONGEST, None);
         for scheduled in &*setup.schedules {
-            let last = ticks.last.get(&scheduled.name).copied();
-            let last = last.unwrap_or(ticks.now);
-            if let Err(error) = self.publish(scheduled, last, ticks.now).await {
+            if let Err(error) = self.publish(scheduled, &ticks).await {
                 failed.get_or_insert(error);
             }
             if let Some(next) = scheduled.after(ticks.now) {
@@ -110,15 +112,35 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
         failed.map_or(Ok(asked_at + wait), Err)
     }
 
-    /// Publishes what one schedule has due, unless another relay does.
-    async fn publish(
+    /// Records that a replaced pattern is back, so that it counts as the replacement of the other one from now on.
+    async fn enable_again(
         &mut self,
         scheduled: &Scheduled,
-        mut last: DbTime,
-        now: DbTime,
+        ticks: &LastTicks,
     ) -> Result<(), Error> {
-        let (run, topic) = (self.run, scheduled.topic());
-        while let Some(due) = scheduled.due(last, now) {
+        let enabled = ticks.last.get(&scheduled.enabled_name).copied();
+        let step = NextTick {
+            schedule: &scheduled.enabled_name,
+            from: enabled.unwrap_or(ticks.now),
+            to: ticks.now,
+            messages: &[],
+        };
+        let stepped = with_session!(self.connection, "enabling a schedule", |session| session
+            .tick(&step))?;
+        stepped.map(drop)
+    }
+
+    /// Publishes what one schedule has due, unless another relay does.
+    async fn publish(&mut self, scheduled: &Scheduled, ticks: &LastTicks) -> Result<(), Error> {
+        let (run, topic, now) = (self.run, scheduled.topic(), ticks.now);
+        let replaced_until = scheduled.replaced_until(&run.setup.schedules, ticks);
+        // A pattern comes back when a relay starts. If the relay was running already, the other pattern runs beside this one.
+        if replaced_until.is_some() && !scheduled.has_started.load(Relaxed) {
+            self.enable_again(scheduled, ticks).await?;
+        }
+        scheduled.has_started.store(true, Relaxed);
+        let mut last = ticks.last.get(&scheduled.name).copied().unwrap_or(now);
+        while let Some(due) = scheduled.due(last, replaced_until, now) {
             let (mut messages, mut made, mut failed) = (Vec::new(), last, None);
             for tick in due.ticks {
                 let at = tick.at();

@@ -9,10 +9,15 @@ use croner::{
 
 /// Reads a pattern, or says what is wrong with it.
 pub(crate) fn parse(pattern: &str) -> Result<Cron, String> {
+    parse_with(pattern, FixedTimeRule::NoWildcard)
+}
+
+/// Like [`parse`], with another rule for daylight saving time.
+pub(super) fn parse_with(pattern: &str, rule: FixedTimeRule) -> Result<Cron, String> {
     let parser = CronParser::builder()
         .seconds(Seconds::Disallowed)
         .year(Year::Disallowed)
-        .fixed_time_rule(FixedTimeRule::NoWildcard)
+        .fixed_time_rule(rule)
         .build();
     let fields = pattern.split_whitespace().count();
     let parsed = match fields {

@@ -1,10 +1,11 @@
 //! Recurring messages: which ones, when, and what they are made of. The relay publishes them.
 
 mod cron;
+mod replaced;
 mod tick;
 mod times;
 
-use std::{fmt, panic::AssertUnwindSafe, time::SystemTime};
+use std::{fmt, panic::AssertUnwindSafe, sync::atomic::AtomicBool, time::SystemTime};
 
 use serde_json::json;
 use uuid::Uuid;
@@ -128,8 +129,11 @@ impl Recurring {
             );
             self.refused(&why)
         })?;
+        let name = self.name();
         Ok(Scheduled {
-            name: self.name(),
+            enabled_name: replaced::enabled_name(&name),
+            has_started: AtomicBool::new(false),
+            name,
             times,
             sample,
             recurring: self,
@@ -161,6 +165,10 @@ impl Recurring {
 /// An entry that a relay can go by.
 pub(crate) struct Scheduled {
     pub(crate) name: String,
+    /// The row that says when the entry was added, or came back after another pattern had replaced it.
+    pub(crate) enabled_name: String,
+    /// Whether this relay has brought that row up to date.
+    pub(crate) has_started: AtomicBool,
     times: Times,
     /// A time that it will have.
     sample: Tick,
@@ -177,9 +185,36 @@ impl Scheduled {
         self.times.after(time).map(|(at, _)| at)
     }
 
-    /// What has become due after its last tick.
-    pub(crate) fn due(&self, last: DbTime, now: DbTime) -> Option<Due> {
-        self.times.due(last, now, self.recurring.all)
+    /// The ticks to publish after the last one. Those up to `replaced_until` were not missed, so they are not caught up on.
+    pub(crate) fn due(
+        &self,
+        last: DbTime,
+        replaced_until: Option<DbTime>,
+        now: DbTime,
+    ) -> Option<Due> {
+        let from = replaced_until.map_or(last, |until| until.max(last));
+        let due = self.times.due(from, now, self.recurring.all);
+        // The latest tick is always published, in case the other pattern was no replacement.
+        due.or_else(|| self.times.due(last, now, false))
+    }
+
+    /// Warns of day fields that a crontab reads differently. Changing their meaning would change schedules that already run.
+    fn warn_of_day_fields(&self) {
+        let fields: Vec<_> = self.recurring.pattern.split_whitespace().collect();
+        let [_, _, day, _, weekday] = fields[..] else {
+            return;
+        };
+        let is_any = |field: &str| matches!(field.split(',').next(), Some("*" | "?"));
+        let has_step = day.starts_with("*/") || weekday.starts_with("*/");
+        if has_step && !is_any(day) && !is_any(weekday) && !weekday.starts_with('+') {
+            tracing::warn!(
+                topic = self.topic(),
+                at = self.recurring.at,
+                "the pattern {:?} is due when either day field matches, but a crontab would require both; to require both, write \
+                 `+{weekday}` as the day of the week; to keep it as it is, write the step with a range in place of `*`",
+                self.recurring.pattern
+            );
+        }
     }
 
     /// Refuses a message that can't be made, or that its handler can't read.
@@ -188,6 +223,7 @@ impl Scheduled {
         handlers: impl Iterator<Item = &'h HandlerInfo>,
         outbox: &Outbox,
     ) -> Result<(), Error> {
+        self.warn_of_day_fields();
         let Envelope {
             version, payload, ..
         } = self.unsealed(self.sample.clone(), outbox)?;

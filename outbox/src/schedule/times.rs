@@ -1,6 +1,6 @@
 //! When a schedule is due: pure functions of its pattern, its time zone and two times.
 
-use croner::Cron;
+use croner::{Cron, JobType, parser::FixedTimeRule};
 use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
 
 use super::{Tick, cron};
@@ -16,6 +16,9 @@ const TOGETHER: usize = 1_000;
 #[derive(Debug, Clone)]
 pub(crate) struct Times {
     cron: Cron,
+    /// The same pattern, read so that a time which the clocks skip is moved to the end of the gap. `cron` drops such a time if
+    /// the pattern has a `*` or a step.
+    past_gaps: Option<Cron>,
     zone: TimeZone,
 }
 
@@ -39,7 +42,16 @@ impl Times {
                 "{zone:?} is not a time zone that is known here; give a name such as \"Europe/Berlin\" or \"UTC\""
             )
         })?;
-        Ok(Self { cron, zone })
+        // An hourly pattern loses nothing in a gap: each hour that passes has its ticks.
+        let is_hourly = matches!(pattern.split_whitespace().nth(1), Some("*" | "*/1"));
+        let past_gaps = (!is_hourly && cron.determine_job_type() != JobType::FixedTime)
+            .then(|| cron::parse_with(pattern, FixedTimeRule::All))
+            .transpose()?;
+        Ok(Self {
+            cron,
+            past_gaps,
+            zone,
+        })
     }
 
     /// The first tick after this time; none if the pattern names a day that does not come.
@@ -64,8 +76,11 @@ impl Times {
                 missed += 1;
             }
             if missed == COUNTED {
-                let previous = self.cron.find_previous_occurrence(&self.local(now), true);
-                latest = previous.unwrap_or(latest);
+                let now = self.local(now);
+                let previous = self
+                    .crons()
+                    .filter_map(|cron| cron.find_previous_occurrence(&now, true).ok());
+                latest = previous.max_by_key(time_of).unwrap_or(latest);
             }
             ticks.push(latest);
         }
@@ -80,7 +95,21 @@ impl Times {
     }
 
     fn ticks(&self, after: DbTime) -> impl Iterator<Item = ZonedDateTime> {
-        self.cron.iter_after(self.local(after))
+        let next = |time: &ZonedDateTime| {
+            let next = self
+                .crons()
+                .filter_map(|cron| cron.find_next_occurrence(time, false).ok());
+            next.min_by_key(time_of)
+        };
+        let mut time = self.local(after);
+        std::iter::from_fn(move || {
+            time = next(&time)?;
+            Some(time.clone())
+        })
+    }
+
+    fn crons(&self) -> impl Iterator<Item = &Cron> {
+        std::iter::once(&self.cron).chain(&self.past_gaps)
     }
 
     /// To the second: a tick is none's fraction.
@@ -122,6 +151,50 @@ mod tests {
             assert_eq!(ticks[0], "2027-03-28T03:00:00+02:00", "{pattern}");
             assert_eq!(ticks.len(), 1 + usize::from(pattern.contains(',')));
         }
+    }
+
+    #[test]
+    fn skipped_times_of_a_pattern_with_a_step_give_one_tick() {
+        let (before, after) = ("2027-03-28T00:00:00+01:00", "2027-03-28T04:00:00+02:00");
+        let [end_of_gap, half_past, four] =
+            ["03:00", "03:30", "04:00"].map(|time| format!("2027-03-28T{time}:00+02:00"));
+        for pattern in ["*/30 2 * * *", "* 2 * * *", "0,30 2 * * *"] {
+            assert_eq!(ticks(pattern, before, after), [&*end_of_gap], "{pattern}");
+        }
+        assert_eq!(ticks("0 */2 * * *", before, after), [&*end_of_gap, &*four]);
+        assert_eq!(
+            ticks("*/30 2,3 * * *", before, after),
+            [&*end_of_gap, &*half_past]
+        );
+        assert_eq!(
+            ticks("30 * * * *", "2027-03-28T01:45:00+01:00", after),
+            [&*half_past]
+        );
+    }
+
+    #[test]
+    fn a_pattern_with_a_step_runs_in_both_passes_of_a_repeated_hour() {
+        let (before, after) = ("2027-10-31T00:00:00+02:00", "2027-11-01T00:00:00+01:00");
+        let expected = ["00:00+02:00", "30:00+02:00", "00:00+01:00", "30:00+01:00"];
+        assert_eq!(
+            ticks("*/30 2 * * *", before, after),
+            expected.map(|time| format!("2027-10-31T02:{time}"))
+        );
+    }
+
+    #[test]
+    fn two_day_fields_match_either_day_unless_the_weekday_has_a_plus() {
+        let days = |pattern| {
+            let ticks = ticks(
+                pattern,
+                "2027-01-31T12:00:00+01:00",
+                "2027-02-28T12:00:00+01:00",
+            );
+            Vec::from_iter(ticks.iter().map(|tick| &tick[8..10])).join(" ")
+        };
+        assert_eq!(days("0 0 1-7 * */7"), "01 02 03 04 05 06 07 14 21 28");
+        assert_eq!(days("0 0 1-7 * +*/7"), "07");
+        assert_eq!(days("0 0 1-7 * +SUN"), "07");
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::Error;
 #[derive(Debug)]
 pub(crate) struct LastTicks {
     pub(crate) now: DbTime,
-    /// Until when the ticks of each schedule are dealt with, by its name. One that is seen for the first time begins now.
+    /// The time in each row of any schedule, by the row's name. A row that was asked for and is missing is created with `now`.
     pub(crate) last: HashMap<String, DbTime>,
 }
 

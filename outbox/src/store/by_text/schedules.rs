@@ -60,6 +60,9 @@ pub(crate) async fn tick(
     if moved.is_empty() && !is_mysql {
         return Ok(Ok(false));
     }
+    if tick.messages.is_empty() {
+        return Ok(Ok(true));
+    }
     match insert(outbox, on, tick.messages).await {
         Ok(_) => Ok(Ok(true)),
         // What the database says tells whether to try again.

@@ -12,6 +12,7 @@ pub(crate) mod plain_sql;
 mod publishing;
 mod raw_rows;
 mod recurring;
+mod recurring_patterns;
 mod replacements;
 pub(crate) mod seals;
 mod transactions;

@@ -348,12 +348,16 @@ WHERE o.state <> 'processing' OR o.leased_until <= UTC_TIMESTAMP(6)
 
 -- name: last_ticks
 -- Binds `[schedule, ...]`. Each with the time until which its ticks are dealt with, if it has begun, and the time now, in
--- microseconds since 1970.
+-- microseconds since 1970. The rows of all other schedules follow.
 SELECT CAST(JSON_ARRAY(asked.name, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', duty.held_until),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$[*]' COLUMNS (name VARCHAR(255) PATH '$')) AS asked
 LEFT JOIN `outbox_duties` AS duty
-    ON duty.name = CONVERT(CONVERT(asked.name USING utf8mb4) USING ascii) COLLATE ascii_bin;
+    ON duty.name = CONVERT(CONVERT(asked.name USING utf8mb4) USING ascii) COLLATE ascii_bin
+UNION ALL
+SELECT CAST(JSON_ARRAY(name, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', held_until),
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))) AS CHAR)
+FROM `outbox_duties` WHERE name LIKE '/schedule/%' OR name LIKE '/enabled/%';
 
 -- name: first_ticks
 -- Binds `[schedule, ...]`.

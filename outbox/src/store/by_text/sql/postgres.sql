@@ -241,11 +241,15 @@ WHERE o.id = ANY(ARRAY(SELECT value::uuid FROM json_array_elements_text($1::text
 
 -- name: last_ticks
 -- Binds `[schedule, ...]`. Each with the time until which its ticks are dealt with, if it has begun, and the time now, in
--- microseconds since 1970.
+-- microseconds since 1970. The rows of all other schedules follow.
 SELECT json_build_array(asked.name, (extract(epoch FROM duty.held_until) * 1000000)::bigint,
     (extract(epoch FROM statement_timestamp()) * 1000000)::bigint)::text AS answer
 FROM json_array_elements_text($1::text::json) AS asked (name)
-LEFT JOIN "public"."outbox_duties" AS duty ON duty.name = asked.name;
+LEFT JOIN "public"."outbox_duties" AS duty ON duty.name = asked.name
+UNION ALL
+SELECT json_build_array(name, (extract(epoch FROM held_until) * 1000000)::bigint,
+    (extract(epoch FROM statement_timestamp()) * 1000000)::bigint)::text
+FROM "public"."outbox_duties" WHERE name LIKE '/schedule/%' OR name LIKE '/enabled/%';
 
 -- name: first_ticks
 -- Binds `[schedule, ...]`.

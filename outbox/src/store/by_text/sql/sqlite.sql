@@ -217,11 +217,14 @@ WHERE id IN (SELECT value FROM json_each(?1->1)) AND created_at BETWEEN ?1->>0 A
 
 -- name: last_ticks
 -- Binds `[schedule, ...]`. Each with the time until which its ticks are dealt with, if it has begun, and the time now, in
--- milliseconds since 1970.
+-- milliseconds since 1970. The rows of all other schedules follow.
 SELECT json_array(asked.value, duty.held_until,
     CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)) AS answer
 FROM json_each(?1) AS asked
-LEFT JOIN "main"."outbox_duties" AS duty ON duty.name = asked.value;
+LEFT JOIN "main"."outbox_duties" AS duty ON duty.name = asked.value
+UNION ALL
+SELECT json_array(name, held_until, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
+FROM "main"."outbox_duties" WHERE name LIKE '/schedule/%' OR name LIKE '/enabled/%';
 
 -- name: first_ticks
 -- Binds `[schedule, ...]`.
