@@ -115,6 +115,18 @@ impl OutboxBuilder {
         self
     }
 
+    /// The limit on all headers of one message together, in bytes of JSON. Headers that outbox adds, such as the trace context,
+    /// count too. Default: 1 MiB.
+    ///
+    /// ```
+    /// let outbox = outbox::Outbox::builder().max_headers(8 * 1024).build()?;
+    /// # Ok::<(), outbox::Error>(())
+    /// ```
+    pub fn max_headers(mut self, bytes: usize) -> Self {
+        self.settings.max_headers = bytes;
+        self
+    }
+
     /// How long a publish waits for the database. Default: 30 s.
     ///
     /// ```
@@ -249,6 +261,11 @@ impl OutboxBuilder {
         if self.settings.max_payload == 0 {
             return Err(Error::config(
                 "`max_payload` is 0 bytes: no message fits; give at least 2",
+            ));
+        }
+        if self.settings.max_headers == 0 {
+            return Err(Error::config(
+                "`max_headers` is 0 bytes: no header would fit; give a larger limit, or `usize::MAX` for none",
             ));
         }
         if self.settings.publish_timeout.is_zero() {

@@ -44,6 +44,15 @@ pub(crate) enum Kind {
         limit: usize,
     },
     #[error(
+        "message for topic `{topic}` has {bytes} bytes of headers, the limit is {limit}; \
+         move the data into the payload, or raise `Outbox::builder().max_headers(..)`"
+    )]
+    HeadersTooLarge {
+        topic: &'static str,
+        bytes: usize,
+        limit: usize,
+    },
+    #[error(
         "message for topic `{topic}` has {bytes} bytes, and the server takes {limit} in one packet; \
          publish a reference to the data, or raise the server's `max_allowed_packet`"
     )]
@@ -257,8 +266,8 @@ impl Error {
         }
     }
 
-    /// The payload is larger than the outbox allows, or than a server of MySQL's kind takes in one packet; nothing of
-    /// it was sent to the database.
+    /// The payload or the headers exceed the outbox's limit, or the message exceeds the packet size of MySQL or MariaDB.
+    /// Nothing was sent to the database.
     ///
     /// ```
     /// /// The status of an HTTP response.
@@ -274,7 +283,7 @@ impl Error {
     pub fn is_too_large(&self) -> bool {
         matches!(
             *self.0,
-            Kind::TooLarge { .. } | Kind::TooLargeForServer { .. }
+            Kind::TooLarge { .. } | Kind::HeadersTooLarge { .. } | Kind::TooLargeForServer { .. }
         )
     }
 

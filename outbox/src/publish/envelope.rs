@@ -280,6 +280,12 @@ impl Contents {
         if noticed.nul {
             return Err(invalid(nul(&path_of_nul(&payload))));
         }
+        if noticed.lone_surrogate {
+            return Err(invalid(Invalid::new(
+                "",
+                format!("its payload {LONE_SURROGATE}"),
+            )));
+        }
         let version = MessageVersion::new(topic, M::VERSION)?;
         Ok(Self {
             depth: Depth::of::<M>(&payload, noticed.depth),
@@ -300,8 +306,14 @@ pub(crate) fn check_json(json: &str, limit: usize) -> Result<Depth, String> {
     if noticed.nul {
         return Err(NUL.to_owned());
     }
+    if noticed.lone_surrogate {
+        return Err(LONE_SURROGATE.to_owned());
+    }
     Ok(Depth::of_any(noticed.depth))
 }
+
+const LONE_SURROGATE: &str = "contains a lone surrogate (an escape from \\ud800 to \\udfff without its other half), which is not \
+                              valid Unicode; remove it, or complete the pair";
 
 const NUL: &str =
     "contains the character U+0000, which no text in Postgres can hold; remove it or encode it";

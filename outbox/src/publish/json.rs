@@ -21,6 +21,8 @@ pub(super) struct Noticed {
     pub(super) null: bool,
     /// A string holds U+0000.
     pub(super) nul: bool,
+    /// A string has half of a UTF-16 surrogate pair as an escape. Only JSON that is passed in as text can have one.
+    pub(super) lone_surrogate: bool,
     /// How many lists and objects are open.
     level: usize,
 }
@@ -50,8 +52,17 @@ impl Noticed {
                 b'"' => in_string = !in_string,
                 b'\\' => {
                     self.nul |= rest.as_slice().starts_with(b"u0000");
-                    // What is escaped ends no string.
-                    rest.next();
+                    let after = rest.as_slice();
+                    let next = after.get(5..).and_then(|next| next.strip_prefix(b"\\"));
+                    let skipped = match (code_unit(after), next.and_then(code_unit)) {
+                        (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => r"ud83d\udc1a".len(),
+                        (unit, _) => {
+                            self.lone_surrogate |= matches!(unit, Some(0xd800..=0xdfff));
+                            // What is escaped ends no string.
+                            1
+                        }
+                    };
+                    rest.nth(skipped - 1);
                 }
                 b'[' | b'{' if !in_string => self.open(),
                 b']' | b'}' if !in_string => self.close(),
@@ -68,6 +79,12 @@ impl Noticed {
     fn close(&mut self) {
         self.level = self.level.saturating_sub(1);
     }
+}
+
+/// The UTF-16 code unit of an escape such as `u00e9`, given the text after its backslash.
+fn code_unit(escape: &[u8]) -> Option<u16> {
+    let digits = escape.strip_prefix(b"u")?.get(..4)?;
+    u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
 }
 
 impl Formatter for &mut Noticed {

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::{Enlist, Publish, Publishing, envelope::Addressed};
 use crate::{
     Error, Message, Outbox, Published,
+    error::Kind,
     store::{Due, Envelope},
     trace_context,
 };
@@ -278,8 +279,18 @@ impl<'m> Publication<'m> {
                 "a message of an outbox with `captured(true)` can't be delayed: its reader takes it at once",
             ));
         }
-        self.message
-            .envelope(self.addressed, settings.max_payload, !settings.captured)
+        let envelope =
+            self.message
+                .envelope(self.addressed, settings.max_payload, !settings.captured)?;
+        let bytes = envelope.headers.as_ref().map_or(0, String::len);
+        if bytes > settings.max_headers {
+            return Err(Error::new(Kind::HeadersTooLarge {
+                topic: envelope.topic,
+                bytes,
+                limit: settings.max_headers,
+            }));
+        }
+        Ok(envelope)
     }
 }
 

@@ -12,6 +12,7 @@ use crate::seal::Sealer;
 pub(crate) struct Settings {
     pub(crate) table: Table,
     pub(crate) max_payload: usize,
+    pub(crate) max_headers: usize,
     pub(crate) publish_timeout: Duration,
     pub(crate) transaction_pooling: bool,
     pub(crate) wake: bool,
@@ -28,6 +29,7 @@ impl Default for Settings {
         Self {
             table: Table::default(),
             max_payload: 1024 * 1024,
+            max_headers: 1024 * 1024,
             publish_timeout: Duration::from_secs(30),
             transaction_pooling: false,
             wake: true,

@@ -6,6 +6,7 @@ mod dedup_races;
 mod due_times;
 mod events;
 mod found_rows;
+mod limits;
 mod options;
 mod payloads;
 pub(crate) mod plain_sql;
