@@ -18,6 +18,7 @@ use crate::{Publish, decode::Undecodable, expiry::Expires, lane::Order, version:
     message = "`{Self}` is not an outbox message",
     label = "this type has no topic",
     note = "annotate the type with `#[outbox::message(topic = \"...\")]`, above its derives",
+    note = "an enum with `#[derive(outbox::Event)]` is not a message itself: name the messages that it wraps, with one handler for each",
     note = "a handler takes its message first; what else it needs, such as `State` and `Delivery`, stands after it",
     note = "it takes many at once, as `Vec<M>` or `outbox::Batch<M>`, with `#[outbox::handler(batch = 100)]`"
 )]

@@ -132,6 +132,15 @@ impl HandlerInfo {
         }
     }
 
+    /// Whether this is a forward. `router!` names a forward `Message => Sink`, and a function's name has no `=`.
+    const fn is_forward(&self) -> bool {
+        let (name, mut at) = (self.name.as_bytes(), 0);
+        while at < name.len() && name[at] != b'=' {
+            at += 1;
+        }
+        at < name.len()
+    }
+
     /// The path of its message; empty if that is not known.
     const fn message_path(&self) -> &'static str {
         self.lineage.path

@@ -304,7 +304,8 @@ const fn check_subscriber(handler: HandlerInfo) {
         if handler.all_have_names {
             ConstString::new()
                 .and_handler(handler)
-                .and(" has no name, and its message is for `subscribers`\nname it: `#[outbox::handler(subscriber = \"...\")]`")
+                .and(" has no name, and its message is for `subscribers`\nname it: ")
+                .and_naming(handler)
                 .panic();
         }
         return;
@@ -360,9 +361,24 @@ impl ConstString {
                 .and(name)
                 .and("\": give each a name of its own");
         }
-        self.and(
-            "\nto have each of them called, name them: `#[outbox::handler(subscriber = \"...\")]`",
-        )
+        let advice = self
+            .and("\nto have each of them called, name them: ")
+            .and_naming(first);
+        match first.is_forward() || second.is_forward() {
+            true => advice.and(" and ").and_naming(second),
+            false => advice,
+        }
+    }
+
+    /// The syntax that gives a handler or a forward a subscriber's name.
+    const fn and_naming(self, handler: HandlerInfo) -> Self {
+        match handler.is_forward() {
+            true => self
+                .and("`")
+                .and(handler.name)
+                .and("(subscriber = \"...\")`"),
+            false => self.and("`#[outbox::handler(subscriber = \"...\")]`"),
+        }
     }
 
     const fn and_handler(self, handler: HandlerInfo) -> Self {

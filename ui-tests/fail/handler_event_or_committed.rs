@@ -1,0 +1,19 @@
+// A handler takes no event, and a handler with `batch` returns no `Committed`. The notes say what to write.
+
+#[outbox::message(topic = "orders.placed")]
+struct OrderPlaced;
+
+#[derive(outbox::Event)]
+enum OrderEvent {
+    Placed(OrderPlaced),
+}
+
+#[outbox::handler]
+async fn any(_: OrderEvent) {}
+
+#[outbox::handler(batch = 100)]
+async fn book(_: outbox::Batch<OrderPlaced>) -> Result<outbox::Committed, String> {
+    Err(String::new())
+}
+
+fn main() {}
