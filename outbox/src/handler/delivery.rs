@@ -9,6 +9,7 @@ use std::{
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::PoolUser;
 use crate::{Message, Origin, Outbox, lease::Lease, store::DbTime, subscriber::MESSAGE_ID};
 
 /// The header that says a message's place in its order.
@@ -54,6 +55,7 @@ pub(crate) struct Settles {
     pub(crate) outbox: Outbox,
     pub(crate) token: Uuid,
     pub(crate) keep: bool,
+    pub(crate) pool_user: PoolUser,
 }
 
 impl Position {

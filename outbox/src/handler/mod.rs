@@ -7,6 +7,7 @@ mod extract;
 mod handed;
 mod outcome;
 mod outcomes;
+mod pool_demand;
 mod settle;
 mod together;
 
@@ -29,6 +30,7 @@ pub(crate) use self::{
     delivery::{DeliveryParts, Position, Settles},
     handed::{Answer, Said},
     outcome::Failed,
+    pool_demand::{PoolDemand, PoolUser},
     together::decoded,
 };
 use crate::decode::Undecodable;

@@ -64,6 +64,7 @@ impl Delivery {
                 outbox,
                 token,
                 keep,
+                ..
             }) = &parts.settles
             else {
                 return Ok(());
@@ -109,6 +110,9 @@ impl Delivery {
     /// # fn main() {}
     /// ```
     ///
+    /// The transaction holds a connection of `pool` until it ends. If the handlers that call this method can take all of the pool's
+    /// connections, the relay logs a warning once. Give those handlers a `concurrency` below the pool's size.
+    ///
     /// # Errors
     ///
     /// See [`settle_in`](Self::settle_in).
@@ -117,6 +121,9 @@ impl Delivery {
         pool: &Pool<DB>,
     ) -> Result<DeliveryTransaction<DB>, Error> {
         const DOING: &str = "beginning the handler's transaction";
+        if let Some(settles) = &self.0.settles {
+            settles.pool_user.takes_from(pool);
+        }
         let mut tx = DB::begin(pool).await.context(DOING)?;
         self.settle_in(&mut tx).await?;
         Ok(DeliveryTransaction(tx))
@@ -128,6 +135,25 @@ impl Delivery {
 pub struct DeliveryTransaction<DB: sqlx::Database>(Transaction<'static, DB>);
 
 impl<DB: sqlx::Database> DeliveryTransaction<DB> {
+    /// Lends the sqlx transaction, for a function that takes one. Its statements commit together with the message.
+    ///
+    /// ```no_run
+    /// # #[cfg(feature = "postgres")]
+    /// # async fn example(delivery: outbox::Delivery, pool: sqlx::PgPool) -> Result<outbox::Committed, outbox::HandlerError> {
+    /// async fn take_stock(tx: &mut sqlx::PgTransaction<'_>) -> sqlx::Result<()> {
+    ///     sqlx::query("UPDATE stock SET pieces = pieces - 1").execute(&mut **tx).await?;
+    ///     Ok(())
+    /// }
+    ///
+    /// let mut tx = delivery.begin(&pool).await?;
+    /// take_stock(tx.as_transaction()).await?;
+    /// Ok(tx.commit().await?)
+    /// # }
+    /// ```
+    pub fn as_transaction(&mut self) -> &mut Transaction<'static, DB> {
+        &mut self.0
+    }
+
     /// Commits what the handler did, and that its message is handled: both, or neither.
     ///
     /// # Errors

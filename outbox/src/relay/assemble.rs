@@ -106,6 +106,7 @@ impl<S: Send + Sync + 'static> RelayBuilder<S, ()> {
             health_state: Arc::default(),
             on_dead_letter: self.on_dead_letter.clone(),
             error_texts: Arc::clone(&self.error_texts),
+            pool_demand: Arc::clone(&self.pool_demand),
             #[cfg(feature = "schedule")]
             schedules: Arc::new(schedules),
             checked: AtomicBool::new(false),

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     Error, Forwards, Outbox, Retention, Router, Sink,
+    handler::PoolDemand,
     router::Entry,
     store::{DatabasePool, ListenerAddress},
 };
@@ -26,6 +27,7 @@ pub struct RelayBuilder<S: 'static, G = NeedsState> {
     pub(super) listener: Option<ListenerAddress>,
     pub(super) on_dead_letter: Option<OnDeadLetter>,
     pub(super) error_texts: Arc<ErrorTexts>,
+    pub(super) pool_demand: Arc<PoolDemand>,
     #[cfg(feature = "schedule")]
     pub(super) schedule: crate::Schedule,
     #[cfg(feature = "testing")]
@@ -88,6 +90,7 @@ impl<S: 'static, G> RelayBuilder<S, G> {
             listener: None,
             on_dead_letter: None,
             error_texts: Arc::default(),
+            pool_demand: Arc::default(),
             #[cfg(feature = "schedule")]
             schedule: crate::Schedule::default(),
             #[cfg(feature = "testing")]
@@ -483,6 +486,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
             listener,
             on_dead_letter,
             error_texts,
+            pool_demand,
             #[cfg(feature = "schedule")]
             schedule,
             #[cfg(feature = "testing")]
@@ -498,6 +502,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
             listener,
             on_dead_letter,
             error_texts,
+            pool_demand,
             #[cfg(feature = "schedule")]
             schedule,
             #[cfg(feature = "testing")]

@@ -76,6 +76,7 @@ pub use self::{
 };
 use crate::{
     Error, Origin, Outbox,
+    handler::PoolDemand,
     store::{Limits, ListenerFactory, Route, Settlement, Store, relay_id},
 };
 
@@ -107,6 +108,7 @@ struct Setup<S: 'static> {
     health_state: Arc<HealthState>,
     on_dead_letter: Option<OnDeadLetter>,
     error_texts: Arc<ErrorTexts>,
+    pool_demand: Arc<PoolDemand>,
     environment: Arc<Environment>,
     #[cfg(feature = "schedule")]
     schedules: Arc<Vec<crate::schedule::Scheduled>>,

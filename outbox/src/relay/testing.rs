@@ -85,6 +85,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
             health_state: Arc::clone(health_state),
             on_dead_letter: on_dead_letter.clone(),
             error_texts: Arc::clone(error_texts),
+            pool_demand: Arc::clone(&self.setup.pool_demand),
             checked: AtomicBool::new(checked.load(Ordering::Relaxed)),
             one_of_many: None,
         };

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use crate::{
-    handler::{Delivery, DeliveryParts, Failed, Position, Settles},
+    handler::{Delivery, DeliveryParts, Failed, PoolUser, Position, Settles},
     lane::LaneKey,
     lease::Lease,
     lifecycle::Reclaim,
@@ -246,6 +246,12 @@ impl<S: 'static> Leased<S> {
                 outbox: setup.outbox.clone(),
                 token: self.ticket.lease.token,
                 keep: setup.config.keeps_delivered(),
+                pool_user: PoolUser {
+                    demand: Arc::clone(&setup.pool_demand),
+                    topic: served.told_as,
+                    handler_concurrency: served.limiter.concurrency(),
+                    relay_concurrency: setup.config.concurrency,
+                },
             }),
         })
     }

@@ -115,6 +115,11 @@ impl Limiter {
         }
     }
 
+    /// The handler's own limit on concurrent calls, if it has one.
+    pub(crate) fn concurrency(&self) -> Option<usize> {
+        self.most
+    }
+
     /// How many of its rows would fill the relay, if it may hold this many.
     pub(crate) fn filling(&self, rows: usize) -> usize {
         match self.share {
