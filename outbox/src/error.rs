@@ -2,7 +2,11 @@
 
 use std::{error::Error as StdError, fmt};
 
-use crate::{Dialect, DriverError, Invalid, SealError, store::Foreseen, subscriber};
+use crate::{
+    Dialect, DriverError, Invalid, SealError,
+    store::{ASKING_THE_INBOX, Foreseen},
+    subscriber,
+};
 
 /// Why an operation failed.
 ///
@@ -86,7 +90,7 @@ pub(crate) enum Kind {
     Config(String),
     #[error("{0}")]
     Schema(String),
-    #[error("{doing}: {source}")]
+    #[error("{doing}: {}", without_line(&source.to_string()))]
     Database {
         doing: &'static str,
         source: sqlx::Error,
@@ -437,36 +441,42 @@ impl fmt::Debug for Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &*self.0 {
-            Kind::Database { doing, source } if self.is_schema_mismatch() => {
-                write!(
-                    f,
-                    "{doing}: {source}; if that is the outbox's table, run `outbox::migrate(&pool)` first"
-                )
-            }
-            Kind::Database { doing, source } if crate::store::is_stale_statement(source) => {
-                write!(
-                    f,
-                    "{doing}: {source}; if a pooler such as PgBouncer stands before the database, \
-                     use an outbox of `Outbox::builder().transaction_pooling(true)`"
-                )
-            }
-            Kind::Database { doing, source } if crate::store::is_replica(source) => {
-                write!(
-                    f,
-                    "{doing}: {source}; if the server is a read-only replica, promote it or connect to the primary"
-                )
-            }
+        let kind = &*self.0;
+        let hint = match kind {
             Kind::Database { doing, source } if wants_encryption(source) => {
-                write!(
+                return write!(
                     f,
                     "{doing}: the server takes this password only encrypted, and the connection has no TLS; \
                      build `outbox` with `tls-rustls` or `tls-native-tls` and don't disable `ssl-mode`, or build it \
                      with `mysql-rsa`, whose crate `rsa` has the open advisory RUSTSEC-2023-0071"
-                )
+                );
             }
-            kind => kind.fmt(f),
-        }
+            Kind::Database { doing, .. } | Kind::Driver { doing, .. }
+                if *doing == ASKING_THE_INBOX && self.is_schema_mismatch() =>
+            {
+                "create the inbox's table with `Outbox::migrate_inbox` or `outbox migrate --inbox`"
+            }
+            Kind::Database { .. } if self.is_schema_mismatch() => {
+                "if that is the outbox's table, run `outbox::migrate(&pool)` first"
+            }
+            Kind::Database { source, .. } if crate::store::is_stale_statement(source) => {
+                "if a pooler such as PgBouncer stands before the database, \
+                 use an outbox of `Outbox::builder().transaction_pooling(true)`"
+            }
+            Kind::Database { source, .. } if crate::store::is_replica(source) => {
+                "if the server is a read-only replica, promote it or connect to the primary"
+            }
+            _ => return kind.fmt(f),
+        };
+        write!(f, "{kind}; {hint}")
+    }
+}
+
+/// Removes the " at line 1371" that sqlx appends to errors of Postgres. That is a line in the server's C source, not in the user's.
+pub(crate) fn without_line(text: &str) -> &str {
+    match text.rsplit_once(" at line ") {
+        Some((before, line)) if line.parse::<u32>().is_ok() => before,
+        _ => text,
     }
 }
 

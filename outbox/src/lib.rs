@@ -85,7 +85,7 @@ pub use outbox_macros::schedule;
 pub use outbox_macros::{Event, FromRef, handler, message, router};
 
 #[cfg(feature = "axum-0_8")]
-pub use self::inbox::{Idempotency, RequestTransaction, idempotent};
+pub use self::inbox::{Idempotency, RequestTransaction, Rollback, idempotent};
 #[cfg(feature = "schedule")]
 pub use self::schedule::{Schedule, Tick};
 pub use self::{

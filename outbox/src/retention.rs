@@ -22,7 +22,7 @@ pub struct Retention {
     pub(crate) journal: Option<Duration>,
 }
 
-/// How long an inbox remembers by default: longer than brokers keep messages and people take to redrive dead letters.
+/// How long an inbox remembers by default. Some brokers keep messages for longer, which the manual warns of.
 pub(crate) const INBOX: Duration = Duration::from_secs(30 * 86_400);
 
 impl Retention {
@@ -81,7 +81,7 @@ impl Retention {
     }
 
     /// Has an [inbox](crate::Inbox) forget what was handled this long ago: if it comes again after that, it is handled
-    /// again. Default: 30 days.
+    /// again. Choose an age above the time for which your broker keeps messages; some keep them indefinitely. Default: 30 days.
     ///
     /// ```
     /// use std::time::Duration;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use super::error::{BoxError, Carrier};
+use crate::error::without_line;
 
 /// The decision about a message whose handler failed.
 ///
@@ -170,7 +171,7 @@ pub(crate) fn describe(error: &(dyn StdError + 'static)) -> String {
     let mut cause = error.source();
     while let Some(error) = cause {
         let said = error.to_string();
-        if !text.contains(&said) {
+        if !text.contains(without_line(&said)) {
             // Writing into a `String` can't fail.
             let _ = write!(text, ": {said}");
         }

@@ -2,16 +2,24 @@
 
 use uuid::Uuid;
 
+use super::spellings::Spellings;
 use crate::{Delivery, Error, error::Kind};
 
 /// The id of a message, as an [`Inbox`](crate::Inbox) takes it: a `Uuid`, a text, a `&Delivery`, or an `Option` of a header's
 /// text, which has to be there.
+///
+/// The spellings of a UUID are one id: upper or lower case, with or without hyphens, in braces, or after `urn:uuid:`. Any other text
+/// is compared byte by byte.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MessageId(Option<String>);
 
 const LONGEST: usize = 1_024;
 
 impl MessageId {
+    pub(super) fn spellings(self) -> Result<Spellings, Error> {
+        self.checked().map(|id| Spellings::of(&id))
+    }
+
     pub(super) fn checked(self) -> Result<String, Error> {
         let refused = match self.0 {
             None => "the message has no id: is a header missing?",

@@ -4,11 +4,12 @@
 mod axum;
 mod id;
 mod request;
+mod spellings;
 
 use serde::{Serialize, de::DeserializeOwned};
 
 #[cfg(feature = "axum-0_8")]
-pub use self::axum::{Idempotency, RequestTransaction, idempotent};
+pub use self::axum::{Idempotency, RequestTransaction, Rollback, idempotent};
 pub use self::{
     id::MessageId,
     request::{Request, Requested},
@@ -17,7 +18,7 @@ use crate::{
     Enlist, Enlisted, Error, Outbox, Publishing,
     error::Kind,
     publish::answered,
-    store::{self, Handled},
+    store::{self, ASKING_THE_INBOX, Handled},
     topic,
 };
 
@@ -91,8 +92,6 @@ pub enum Freshness {
     Older,
 }
 
-const RECEIVING: &str = "asking the inbox";
-
 impl Inbox {
     /// The inbox of this consumer. Each consumer of a database gets each message once. The name is made like a topic's: 1 to
     /// 255 lowercase ASCII letters, digits, `-`, `_` or `.`.
@@ -143,9 +142,12 @@ impl Inbox {
         let (outbox, consumer) = (self.outbox(), self.consumer);
         let (message, enlisted) = (message.into(), tx.enlist());
         Box::pin(async move {
-            let (message, Enlisted(mut on)) = (message.checked()?, enlisted?);
-            let receive = store::receive(outbox.prepared(), &mut on, consumer, &message, None);
-            Ok(match answered(&outbox, RECEIVING, receive).await? {
+            let (message, Enlisted(mut on)) = (message.spellings()?, enlisted?);
+            let receive = async {
+                let row = message.rows(&outbox, &mut on, consumer).await?[0];
+                store::receive(outbox.prepared(), &mut on, consumer, row, None).await
+            };
+            Ok(match answered(&outbox, ASKING_THE_INBOX, receive).await? {
                 None => Received::First,
                 Some(Handled { result, .. }) => Received::Again(Earlier(result)),
             })
@@ -168,15 +170,25 @@ impl Inbox {
         let (message, enlisted) = (message.into(), tx.enlist());
         let result = serde_json::to_string(result);
         Box::pin(async move {
-            let (message, Enlisted(mut on)) = (message.checked()?, enlisted?);
+            let (message, Enlisted(mut on)) = (message.spellings()?, enlisted?);
             let result = result.map_err(|source| {
                 Error::new(Kind::Serialize {
                     topic: consumer,
                     source,
                 })
             })?;
-            let keep = store::keep_result(outbox.prepared(), &mut on, consumer, &message, &result);
-            match answered(&outbox, RECEIVING, keep).await? {
+            let keep = async {
+                let prepared = outbox.prepared();
+                // A row that this transaction wrote has the canonical spelling, which saves the lookup.
+                if store::keep_result(prepared, &mut on, consumer, &message.canonical, &result)
+                    .await?
+                {
+                    return Ok(true);
+                }
+                let row = message.rows(&outbox, &mut on, consumer).await?[0];
+                store::keep_result(prepared, &mut on, consumer, row, &result).await
+            };
+            match answered(&outbox, ASKING_THE_INBOX, keep).await? {
                 true => Ok(()),
                 false => Err(Error::new(Kind::Inbox(
                     "an answer can't be kept for a message that was not received before: call `receive` first",
@@ -218,10 +230,17 @@ impl Inbox {
         let (outbox, keys) = (self.outbox(), format!("{}/keys", self.consumer));
         let (key, position, enlisted) = (key.into(), position.into(), tx.enlist());
         Box::pin(async move {
-            let (key, position) = (key.checked()?, position.checked()?);
+            let (key, position) = (key.spellings()?, position.checked()?);
             let Enlisted(mut on) = enlisted?;
-            let advance = store::advance(outbox.prepared(), &mut on, &keys, &key, &position);
-            Ok(match answered(&outbox, RECEIVING, advance).await? {
+            let advance = async {
+                let mut is_newer = true;
+                for row in key.rows(&outbox, &mut on, &keys).await? {
+                    is_newer &=
+                        store::advance(outbox.prepared(), &mut on, &keys, row, &position).await?;
+                }
+                Ok(is_newer)
+            };
+            Ok(match answered(&outbox, ASKING_THE_INBOX, advance).await? {
                 true => Freshness::Newer,
                 false => Freshness::Older,
             })

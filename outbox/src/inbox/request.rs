@@ -1,11 +1,11 @@
 //! Requests of clients that carry an `Idempotency-Key`.
 
-use super::{Earlier, Inbox, MessageId, RECEIVING};
+use super::{Earlier, Inbox, MessageId, spellings::Spellings};
 use crate::{
-    Enlist, Enlisted, Publishing,
+    Enlist, Enlisted, Error, Publishing,
     fnv::hash_bytes,
     publish::answered,
-    store::{self, Handled},
+    store::{self, ASKING_THE_INBOX, Handled, On},
 };
 
 /// A request with an idempotency key; made by [`Inbox::request`].
@@ -67,8 +67,7 @@ impl Request {
     /// What the request says: another one under the same key is refused as [`Requested::Different`].
     #[must_use]
     pub fn fingerprint(mut self, body: impl AsRef<[u8]>) -> Self {
-        let body = body.as_ref();
-        self.fingerprint = Some(format!("{:x}-{:016x}", body.len(), hash_bytes(body)));
+        self.fingerprint = Some(fingerprint(body.as_ref()));
         self
     }
 
@@ -81,25 +80,57 @@ impl Request {
         self,
         tx: &'t mut T,
     ) -> Publishing<'t, Requested> {
-        let (outbox, enlisted) = (self.inbox.outbox(), tx.enlist());
+        let enlisted = tx.enlist();
         Box::pin(async move {
-            let (key, Enlisted(mut on)) = (self.key.checked()?, enlisted?);
-            let (consumer, fingerprint) = (self.inbox.consumer, self.fingerprint.as_deref());
-            let asked = async {
-                if !store::is_free(outbox.prepared(), &mut on, consumer, &key).await? {
-                    return Ok(Requested::Running);
-                }
-                let prepared = outbox.prepared();
-                let received = store::receive(prepared, &mut on, consumer, &key, fingerprint);
-                Ok(match received.await? {
-                    None => Requested::First,
-                    Some(handled) if handled.fingerprint.as_deref() != fingerprint => {
+            let (key, Enlisted(mut on)) = (self.key.spellings()?, enlisted?);
+            let fingerprint = self.fingerprint.as_deref();
+            Ok(
+                match claim(&self.inbox, &mut on, &key, fingerprint).await? {
+                    Claim::Won => Requested::First,
+                    Claim::Running => Requested::Running,
+                    Claim::Finished(row) if row.fingerprint.as_deref() != fingerprint => {
                         Requested::Different
                     }
-                    Some(Handled { result, .. }) => Requested::Again(Earlier(result)),
-                })
-            };
-            answered(&outbox, RECEIVING, asked).await
+                    Claim::Finished(row) => Requested::Again(Earlier(row.result)),
+                },
+            )
         })
     }
+}
+
+/// The result of claiming an idempotency key.
+pub(super) enum Claim {
+    /// This transaction now has the key's row.
+    Won,
+    /// Another open transaction has the key's row.
+    Running,
+    /// A request with this key has committed.
+    Finished(Handled),
+}
+
+pub(super) async fn claim(
+    inbox: &Inbox,
+    on: &mut On<'_>,
+    key: &Spellings,
+    fingerprint: Option<&str>,
+) -> Result<Claim, Error> {
+    let (outbox, consumer) = (inbox.outbox(), inbox.consumer);
+    let prepared = outbox.prepared();
+    let claim = async {
+        let is_free = store::is_free(prepared, on, consumer, &key.canonical).await?;
+        let row = key.rows(&outbox, on, consumer).await?[0];
+        if is_free {
+            let earlier = store::receive(prepared, on, consumer, row, fingerprint).await?;
+            return Ok(earlier.map_or(Claim::Won, Claim::Finished));
+        }
+        // The holder of the lock may be just another repeat of a finished request.
+        let earlier = store::handled(prepared, on, consumer, row).await?;
+        Ok(earlier.map_or(Claim::Running, Claim::Finished))
+    };
+    answered(&outbox, ASKING_THE_INBOX, claim).await
+}
+
+/// Stored rows contain this text, so its format must not change.
+pub(super) fn fingerprint(request: &[u8]) -> String {
+    format!("{:x}-{:016x}", request.len(), hash_bytes(request))
 }

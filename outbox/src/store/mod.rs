@@ -73,13 +73,15 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use tokio::sync::watch;
 
+#[cfg(feature = "axum-0_8")]
+pub(crate) use self::by_text::{roll_back_request, start_request};
 #[cfg(feature = "schedule")]
 pub(crate) use self::schedules::{LastTicks, NextTick, Ticked};
 pub(crate) use self::{
     amend::{Amended, Amendment, Target, amend},
     by_text::{
-        Handled, Predecessor, advance, free_dedup_key, is_free, keep_result, predecessor, receive,
-        replace, settle,
+        ASKING_THE_INBOX, Handled, Predecessor, advance, free_dedup_key, handled, is_free,
+        keep_result, predecessor, receive, replace, settle, stored_spellings,
     },
     claim::{Claim, Claimed, Claims, Probe, Reclaimed, Route, Watermark},
     dead_letters::{

@@ -16,8 +16,33 @@ pub(crate) struct Handled {
     pub(crate) result: Option<String>,
 }
 
+/// The operation that an error of an inbox names.
+pub(crate) const ASKING_THE_INBOX: &str = "asking the inbox";
+
 /// So often no purge comes in between.
 const ATTEMPTS: u32 = 3;
+
+/// Returns those of the spellings that have a row, in no particular order.
+pub(crate) async fn stored_spellings(
+    outbox: &Prepared,
+    on: &mut On<'_>,
+    consumer: &str,
+    spellings: &[String],
+) -> Result<Vec<String>, Error> {
+    let sql = outbox.by_text().stored_spellings.of(on.dialect());
+    let asked = json!([consumer, spellings]).to_string();
+    if on.dialect() != Dialect::Mysql {
+        return on.ask(ASKING_THE_INBOX, sql, &asked).await;
+    }
+    // At REPEATABLE READ, the first plain read fixes the transaction's snapshot, so the consumer's own reads would miss what
+    // commits while it waits for a lock. Rolling back to a savepoint that precedes the first statement discards the snapshot.
+    on.execute(ASKING_THE_INBOX, "SAVEPOINT outbox_spellings")
+        .await?;
+    let stored = on.ask(ASKING_THE_INBOX, sql, &asked).await?;
+    on.execute(ASKING_THE_INBOX, "ROLLBACK TO SAVEPOINT outbox_spellings")
+        .await?;
+    Ok(stored)
+}
 
 /// Notes that the consumer handles this message; what is there if it has done so before.
 pub(crate) async fn receive(
@@ -45,6 +70,41 @@ pub(crate) async fn receive(
     Err(Error::config(
         "the inbox has not written a message's row, though none is there; look for a trigger on its table that skips it",
     ))
+}
+
+/// Reads a message's row, if one is committed.
+pub(crate) async fn handled(
+    outbox: &Prepared,
+    on: &mut On<'_>,
+    consumer: &str,
+    message: &str,
+) -> Result<Option<Handled>, Error> {
+    let asked = json!([consumer, message]).to_string();
+    let Some(found) = ask(on, &outbox.by_text().received, &asked).await? else {
+        return Ok(None);
+    };
+    let (_, fingerprint, result): (u8, _, _) = read(&found)?;
+    Ok(Some(Handled {
+        fingerprint,
+        result,
+    }))
+}
+
+/// Sets the savepoint between a request's row in the inbox and the work of its handler.
+#[cfg(feature = "axum-0_8")]
+pub(crate) async fn start_request(on: &mut On<'_>) -> Result<(), Error> {
+    on.execute("starting a request", "SAVEPOINT outbox_request")
+        .await
+}
+
+/// Undoes everything since [`start_request`]. On Postgres this also recovers from a failed statement.
+#[cfg(feature = "axum-0_8")]
+pub(crate) async fn roll_back_request(on: &mut On<'_>) -> Result<(), Error> {
+    on.execute(
+        "rolling back a request",
+        "ROLLBACK TO SAVEPOINT outbox_request",
+    )
+    .await
 }
 
 /// Whether nobody handles the message at the moment, where that can be told without waiting.
@@ -101,6 +161,6 @@ pub(crate) async fn advance(
 
 async fn ask(on: &mut On<'_>, sql: &Worded, asked: &str) -> Result<Option<String>, Error> {
     let sql = sql.of(on.dialect());
-    let mut rows = on.ask("asking the inbox", sql, asked).await?;
+    let mut rows = on.ask(ASKING_THE_INBOX, sql, asked).await?;
     Ok(rows.pop())
 }

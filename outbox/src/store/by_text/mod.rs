@@ -20,6 +20,8 @@ use std::sync::Arc;
 use sqlx::AssertSqlSafe;
 use uuid::Uuid;
 
+#[cfg(feature = "axum-0_8")]
+pub(crate) use self::inbox::{roll_back_request, start_request};
 #[cfg(feature = "schedule")]
 pub(crate) use self::schedules::{last_ticks, tick};
 #[cfg(feature = "postgres")]
@@ -32,7 +34,10 @@ pub(crate) use self::subscribers::{hand_out, hand_out_in_order};
 pub(super) use self::waiting::waiting;
 pub(super) use self::{amend::amend, publish::insert};
 pub(crate) use self::{
-    inbox::{Handled, advance, is_free, keep_result, receive},
+    inbox::{
+        ASKING_THE_INBOX, Handled, advance, handled, is_free, keep_result, receive,
+        stored_spellings,
+    },
     pauses::{change_pauses, wait},
     replace::{Predecessor, free_dedup_key, predecessor, replace},
     settle::settle,
@@ -130,7 +135,7 @@ macro_rules! statements {
 statements!(
     insert, existing, find_by_id, find_by_dedup_key, cancel, reschedule, settle, settle_and_keep,
     predecessor, replace, free_dedup_key, end_replacing,
-    receive, received, keep_result, advance, is_free, subscribers, pause, lock_pause, change_pause, end_pause, end_pauses, wait,
+    stored_spellings, receive, received, keep_result, advance, is_free, subscribers, pause, lock_pause, change_pause, end_pause, end_pauses, wait,
     subscribe, unsubscribe, copy, drop_repeated, move_to, drop_waiting, published_as, #[cfg(feature = "testing")] waiting,
     #[cfg(feature = "schedule")] last_ticks, #[cfg(feature = "schedule")] first_ticks, #[cfg(feature = "schedule")] tick;
     mysql: written, untoken, existing_by_key, leased, packet, flavor, idle, pause_first, #[cfg(feature = "schedule")] lock_tick,
@@ -167,6 +172,26 @@ impl On<'_> {
     /// An id as a parameter has it.
     fn id(&self, id: Uuid) -> String {
         id_of(self.dialect(), id)
+    }
+
+    /// Runs a statement that can't be prepared, such as `SAVEPOINT`, in the open transaction.
+    async fn execute(&mut self, doing: &'static str, sql: &'static str) -> Result<(), Error> {
+        #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
+        macro_rules! execute {
+            ($connection:expr) => {{
+                let executed = sqlx::Executor::execute(&mut **$connection, sql).await;
+                executed.map(drop).context(doing)
+            }};
+        }
+        match self {
+            #[cfg(feature = "mysql")]
+            Self::Mysql(connection) => execute!(connection),
+            #[cfg(feature = "postgres")]
+            Self::Postgres(connection) => execute!(connection),
+            #[cfg(feature = "sqlite")]
+            Self::Sqlite(connection) => execute!(connection),
+            Self::Driver(foreign) => foreign.ask(doing, sql, None).await.map(drop),
+        }
     }
 
     /// Runs a statement in the transaction that is open here; its rows. `doing` says in an error what for.

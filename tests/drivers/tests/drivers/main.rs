@@ -6,6 +6,7 @@ mod axum;
 mod blocking;
 mod connect;
 mod diesel_async;
+mod idempotency;
 mod sea_orm;
 mod sqlx_0_8;
 mod tokio_postgres;

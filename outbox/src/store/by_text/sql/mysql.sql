@@ -172,6 +172,16 @@ SET o.token = NULL, o.state = 'delivered', o.unsettled = 0, o.leased_until = NUL
     o.settled_at = UTC_TIMESTAMP(6)
 WHERE o.token = UNHEX(asked.token) AND o.state = 'processing';
 
+-- name: stored_spellings
+-- Binds `[consumer, [message, ...]]`. Returns the messages that have a row. A locking read would lock the gaps into which other
+-- consumers insert.
+SELECT CAST(asked.m_message AS CHAR) AS answer
+FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
+    NESTED PATH '$[1][*]' COLUMNS (m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$'))) AS asked
+STRAIGHT_JOIN `outbox_inbox` AS i FORCE INDEX (PRIMARY)
+    ON i.consumer = CONVERT(CONVERT(asked.m_consumer USING utf8mb4) USING ascii) COLLATE ascii_bin
+    AND i.message = CAST(asked.m_message AS BINARY);
+
 -- name: receive
 -- Binds `[consumer, message, fingerprint, token]`. Waits for whoever is at the same message.
 INSERT INTO `outbox_inbox` (consumer, message, fingerprint, token)

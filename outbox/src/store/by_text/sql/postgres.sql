@@ -112,6 +112,13 @@ SET state = 'delivered', attempts = LEAST(attempts + (token = '00000000-0000-000
 WHERE id = ($1::text::json->>0)::uuid AND token = ($1::text::json->>1)::uuid AND state = 'processing'
 RETURNING id::text AS answer;
 
+-- name: stored_spellings
+-- Binds `[consumer, [message, ...]]`. Returns the messages that have a row. The LIMIT keeps each lookup on both columns of the
+-- primary key, whatever the table's statistics say.
+SELECT found.message AS answer FROM json_array_elements_text($1::text::json->1) AS asked (message),
+    LATERAL (SELECT i.message FROM "public"."outbox_inbox" AS i
+        WHERE i.consumer = ($1::text::json->>0) COLLATE "C" AND i.message = asked.message COLLATE "C" LIMIT 1) AS found;
+
 -- name: receive
 -- Binds `[consumer, message, fingerprint, token]`. Waits for whoever is at the same message.
 INSERT INTO "public"."outbox_inbox" (consumer, message, fingerprint)

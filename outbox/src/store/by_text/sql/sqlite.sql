@@ -105,6 +105,13 @@ SET token = NULL, state = 'delivered', unsettled = 0, leased_until = NULL,
 WHERE id = ?1->>0 AND token = ?1->>1 AND state = 'processing'
 RETURNING id AS answer;
 
+-- name: stored_spellings
+-- Binds `[consumer, [message, ...]]`. Returns the messages that have a row. It is an UPDATE because a deferred transaction that
+-- begins with a read can't wait for the write lock afterwards.
+UPDATE "main"."outbox_inbox" SET position = position
+WHERE consumer = ?1->>0 AND message IN (SELECT value FROM json_each(?1, '$[1]'))
+RETURNING message AS answer;
+
 -- name: receive
 -- Binds `[consumer, message, fingerprint, token]`.
 INSERT INTO "main"."outbox_inbox" (consumer, message, fingerprint) VALUES (?1->>0, ?1->>1, ?1->>2)

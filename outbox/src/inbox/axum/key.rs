@@ -1,0 +1,45 @@
+//! The `Idempotency-Key` header.
+
+use axum_0_8::http::HeaderMap;
+
+use crate::{MessageId, inbox::spellings::Spellings};
+
+pub(super) const HEADER: &str = "idempotency-key";
+
+/// The request's key, within the keys of its client. `None` if the header is missing or unusable.
+pub(super) fn of(
+    headers: &HeaderMap,
+    client: Option<fn(&HeaderMap) -> String>,
+) -> Option<Spellings> {
+    let sent = headers.get(HEADER)?.to_str().ok()?;
+    let key = unquoted(sent);
+    if key.is_empty() {
+        return None;
+    }
+    // A header has no line break, so no client can reach another client's keys.
+    let scope = client.map_or_else(String::new, |client| format!("\n{}", client(headers)));
+    let Spellings {
+        canonical,
+        all: bare,
+    } = Spellings::of(key);
+    let mut all = vec![format!("{sent}{scope}")];
+    for spelling in bare {
+        all.extend([
+            format!("{spelling}{scope}"),
+            format!("\"{spelling}\"{scope}"),
+        ]);
+    }
+    let canonical = MessageId::from(canonical + &scope).checked().ok()?;
+    Some(Spellings { canonical, all })
+}
+
+/// The IETF draft puts the key in quotes, and many clients leave them out. A key with escapes stays as it is: without its quotes it
+/// could equal the quoted spelling of another key.
+fn unquoted(sent: &str) -> &str {
+    let inner = sent
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'));
+    inner
+        .filter(|inner| !inner.contains(['"', '\\']))
+        .unwrap_or(sent)
+}

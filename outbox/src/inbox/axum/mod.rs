@@ -1,0 +1,309 @@
+//! The `Idempotency-Key` middleware for axum: a request's work and its response commit in one transaction.
+
+mod key;
+mod stored;
+
+use std::{convert::Infallible, sync::Arc};
+
+use axum_0_8::{
+    body::{Body, Bytes, to_bytes},
+    extract::{OriginalUri, Request, State},
+    http::{HeaderMap, StatusCode, Uri, request},
+    middleware::Next,
+    response::{IntoResponse, IntoResponseParts, Response, ResponseParts},
+};
+use sqlx::{Pool, Transaction};
+use tokio::sync::{Mutex, MutexGuard};
+
+use self::stored::StoredResponse;
+use super::{
+    Inbox,
+    request::{Claim, claim, fingerprint},
+};
+use crate::{
+    Enlist as _, Error,
+    error::Context as _,
+    publish::{EnlistedDatabase, answered},
+    store::{self, Handled},
+};
+
+const DOING: &str = "carrying out a request";
+
+/// The largest request and answer.
+const LARGEST: usize = 2 * 1024 * 1024;
+
+/// What [`idempotent`] works with: an inbox, and the pool of its database.
+#[derive(Debug)]
+pub struct Idempotency<DB: sqlx::Database> {
+    inbox: Inbox,
+    pool: Pool<DB>,
+    client: Option<fn(&HeaderMap) -> String>,
+}
+
+impl<DB: sqlx::Database> Clone for Idempotency<DB> {
+    fn clone(&self) -> Self {
+        Self {
+            inbox: self.inbox.clone(),
+            pool: self.pool.clone(),
+            client: self.client,
+        }
+    }
+}
+
+impl<DB: sqlx::Database> Idempotency<DB> {
+    /// Requests are noted in this inbox.
+    #[must_use]
+    pub fn new(inbox: &Inbox, pool: Pool<DB>) -> Self {
+        Self {
+            inbox: inbox.clone(),
+            pool,
+            client: None,
+        }
+    }
+
+    /// Says by a request's headers whose it is: each client then has keys of its own. Without it, two clients that choose the same
+    /// key, and send the same request, get the same answer.
+    #[must_use]
+    pub fn client(mut self, client: fn(&HeaderMap) -> String) -> Self {
+        self.client = Some(client);
+        self
+    }
+}
+
+/// The transaction in which a request runs. The handler takes it as an `Extension`, and [`idempotent`] commits it or rolls it back.
+#[derive(Debug)]
+pub struct RequestTransaction<DB: sqlx::Database>(Arc<Mutex<Transaction<'static, DB>>>);
+
+impl<DB: sqlx::Database> Clone for RequestTransaction<DB> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<DB: sqlx::Database> RequestTransaction<DB> {
+    /// The transaction, for statements and publishes. Let go of it before the handler returns.
+    pub async fn lock(&self) -> MutexGuard<'_, Transaction<'static, DB>> {
+        self.0.lock().await
+    }
+}
+
+/// Add this to a response to undo the handler's work and still store the response for repeats of the request.
+///
+/// Use it when a statement has failed. Without it, MySQL and SQLite commit the statements before the failed one, and Postgres commits
+/// nothing.
+///
+/// ```
+/// # use axum_0_8 as axum;
+/// use axum::{http::StatusCode, response::IntoResponse};
+///
+/// fn already_refunded() -> impl IntoResponse {
+///     (StatusCode::CONFLICT, outbox::Rollback, "this order is already refunded")
+/// }
+/// ```
+#[derive(Debug, Clone, Copy)]
+pub struct Rollback;
+
+impl IntoResponseParts for Rollback {
+    type Error = Infallible;
+
+    fn into_response_parts(self, mut parts: ResponseParts) -> Result<ResponseParts, Infallible> {
+        parts.extensions_mut().insert(self);
+        Ok(parts)
+    }
+}
+
+impl IntoResponse for Rollback {
+    fn into_response(self) -> Response {
+        (self, ()).into_response()
+    }
+}
+
+/// A middleware for axum 0.8 that runs a request once for each `Idempotency-Key`, and replays the response to repeats.
+///
+/// ```no_run
+/// # use axum_0_8 as axum;
+/// # #[cfg(feature = "postgres")]
+/// # fn app(pool: sqlx::PgPool) -> axum::Router {
+/// use axum::{Extension, Router, http::StatusCode, middleware::from_fn_with_state, routing::post};
+/// use outbox::{Idempotency, Inbox, RequestTransaction, idempotent};
+///
+/// static REFUNDS: Inbox = Inbox::new("refunds");
+///
+/// async fn refund(
+///     Extension(tx): Extension<RequestTransaction<sqlx::Postgres>>,
+/// ) -> Result<&'static str, StatusCode> {
+///     let mut tx = tx.lock().await;
+///     let refunded = sqlx::query("UPDATE orders SET refunded = true").execute(&mut **tx).await;
+///     refunded.map(|_| "refunded").map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)
+/// }
+///
+/// Router::new()
+///     .route("/refunds", post(refund))
+///     .route_layer(from_fn_with_state(Idempotency::new(&REFUNDS, pool), idempotent::<sqlx::Postgres>))
+/// # }
+/// ```
+///
+/// | the handler responds with | its work is | a repeat |
+/// |---|---|---|
+/// | 5xx, 408, 425 or 429 | rolled back | runs the handler again |
+/// | another status and [`Rollback`] | rolled back | gets the stored response |
+/// | another status, including 4xx | committed | gets the stored response |
+///
+/// A request without a key gets 400, unless its method is GET, HEAD, OPTIONS or TRACE. A key that was used for another method, URI or
+/// body gets 422. A replay has the original's headers, except `Set-Cookie` and other credentials. Request and response bodies can
+/// have up to 2 MiB. [Exactly once](crate::docs::exactly_once) has the details.
+pub async fn idempotent<DB: EnlistedDatabase>(
+    State(idempotency): State<Idempotency<DB>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if request.method().is_safe() && !request.headers().contains_key(key::HEADER) {
+        return next.run(request).await;
+    }
+    match run_once(&idempotency, request, next).await {
+        Ok(response) => response,
+        Err(Refused::Because(status, why)) => (status, why).into_response(),
+        Err(Refused::By(error)) => {
+            tracing::warn!("a request with an idempotency key was not carried out: {error}");
+            StatusCode::SERVICE_UNAVAILABLE.into_response()
+        }
+    }
+}
+
+enum Refused {
+    Because(StatusCode, &'static str),
+    By(Error),
+}
+
+impl Refused {
+    const NO_KEY: Self = Self::Because(
+        StatusCode::BAD_REQUEST,
+        "send an `Idempotency-Key` of up to 1,024 bytes",
+    );
+    const TOO_LARGE: Self = Self::Because(
+        StatusCode::PAYLOAD_TOO_LARGE,
+        "the request is too large, or was cut off",
+    );
+    const RUNNING: Self = Self::Because(
+        StatusCode::CONFLICT,
+        "the first request with this `Idempotency-Key` is still being carried out",
+    );
+    const DIFFERENT: Self = Self::Because(
+        StatusCode::UNPROCESSABLE_ENTITY,
+        "this `Idempotency-Key` came with another request",
+    );
+
+    fn internal(why: &'static str) -> Self {
+        Self::Because(StatusCode::INTERNAL_SERVER_ERROR, why)
+    }
+}
+
+impl From<Error> for Refused {
+    fn from(error: Error) -> Self {
+        Self::By(error)
+    }
+}
+
+async fn run_once<DB: EnlistedDatabase>(
+    Idempotency {
+        inbox,
+        pool,
+        client,
+    }: &Idempotency<DB>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Refused> {
+    let (parts, body) = request.into_parts();
+    let body = to_bytes(body, LARGEST).await.or(Err(Refused::TOO_LARGE))?;
+    let key = key::of(&parts.headers, *client).ok_or(Refused::NO_KEY)?;
+    // `nest` strips its prefix from `parts.uri`, and the prefix may name the resource.
+    let uri = parts
+        .extensions
+        .get::<OriginalUri>()
+        .map_or(&parts.uri, |uri| &uri.0);
+    let fingerprint = fingerprint_at(uri, &parts, &body);
+
+    let mut tx = DB::begin(pool).await.context(DOING)?;
+    let mut on = tx.enlist()?.0;
+    match claim(inbox, &mut on, &key, Some(&fingerprint)).await? {
+        Claim::Won => answered(&inbox.outbox(), DOING, store::start_request(&mut on)).await?,
+        Claim::Running => return Err(Refused::RUNNING),
+        Claim::Finished(row) => return replay(&row, &fingerprint, &parts, &body),
+    }
+
+    let tx = RequestTransaction(Arc::new(Mutex::new(tx)));
+    let mut request = Request::from_parts(parts, Body::from(body));
+    request.extensions_mut().insert(tx.clone());
+    let response = next.run(request).await;
+    if invites_a_retry(response.status()) {
+        if let Some(tx) = Arc::into_inner(tx.0) {
+            abandon(inbox, tx.into_inner()).await;
+        }
+        return Ok(response);
+    }
+    commit(inbox, &key.canonical, tx, response).await
+}
+
+/// Stores the response, and commits it with the handler's work or, after a [`Rollback`], alone.
+async fn commit<DB: EnlistedDatabase>(
+    inbox: &Inbox,
+    key: &str,
+    tx: RequestTransaction<DB>,
+    response: Response,
+) -> Result<Response, Refused> {
+    let (parts, body) = response.into_parts();
+    let body = to_bytes(body, LARGEST).await;
+    let body = body.map_err(|_| Refused::internal("the answer is too large to be kept"))?;
+    // A task that the handler spawned may still hold the transaction.
+    let tx = Arc::into_inner(tx.0)
+        .ok_or_else(|| Refused::internal("the request's transaction is still in use"))?;
+    let mut tx = tx.into_inner();
+    if parts.extensions.get::<Rollback>().is_some() {
+        let mut on = tx.enlist()?.0;
+        answered(&inbox.outbox(), DOING, store::roll_back_request(&mut on)).await?;
+    }
+    let stored = StoredResponse::of(&parts, &body);
+    match inbox.keep(key, &stored, &mut tx).await {
+        Ok(()) => tx.commit().await.context(DOING)?,
+        // Postgres can't commit after a failed statement. A 4xx promises no work, so the client still gets it.
+        Err(_) if parts.status.is_client_error() => abandon(inbox, tx).await,
+        Err(error) => return Err(error.into()),
+    }
+    Ok(Response::from_parts(parts, Body::from(body)))
+}
+
+/// Rolls back before the response leaves. A dropped transaction would still hold the key when a quick retry arrives.
+async fn abandon<DB: EnlistedDatabase>(inbox: &Inbox, tx: Transaction<'static, DB>) {
+    let rollback = async { tx.rollback().await.context(DOING) };
+    // If the rollback fails, the transaction ends with its connection.
+    let _ = answered(&inbox.outbox(), DOING, rollback).await;
+}
+
+/// Whether the status tells the client to send the same request again, so that the response is not final.
+fn invites_a_retry(status: StatusCode) -> bool {
+    status.is_server_error() || matches!(status.as_u16(), 408 | 425 | 429)
+}
+
+fn fingerprint_at(uri: &Uri, request: &request::Parts, body: &Bytes) -> String {
+    let line = format!("{} {uri}\n", request.method);
+    fingerprint(&[line.as_bytes(), body].concat())
+}
+
+/// The stored response, if the row belongs to this request.
+fn replay(
+    row: &Handled,
+    fingerprint: &str,
+    request: &request::Parts,
+    body: &Bytes,
+) -> Result<Response, Refused> {
+    let result = row.result.as_deref();
+    let stored: Option<StoredResponse> = result.and_then(|json| serde_json::from_str(json).ok());
+    let matches = |fingerprint: &str| row.fingerprint.as_deref() == Some(fingerprint);
+    let is_legacy = stored.as_ref().is_some_and(StoredResponse::is_legacy);
+    if !(matches(fingerprint) || is_legacy && matches(&fingerprint_at(&request.uri, request, body)))
+    {
+        return Err(Refused::DIFFERENT);
+    }
+    let response = stored.and_then(StoredResponse::replay);
+    response.ok_or_else(|| Refused::internal("the stored response can't be read"))
+}

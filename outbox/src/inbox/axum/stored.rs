@@ -1,0 +1,79 @@
+//! A response as the inbox stores it.
+
+use axum_0_8::{
+    body::Body,
+    http::{HeaderName, HeaderValue, StatusCode, header::CONTENT_TYPE, response::Parts},
+    response::Response,
+};
+use serde::{Deserialize, Serialize};
+
+/// Credentials, and headers that describe one connection or one transmission.
+const NOT_STORED: [&str; 14] = [
+    "authentication-info",
+    "authorization",
+    "proxy-authentication-info",
+    "proxy-authorization",
+    "set-cookie",
+    "set-cookie2",
+    "connection",
+    "content-length",
+    "date",
+    "keep-alive",
+    "proxy-connection",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+];
+
+/// The status, the `Content-Type`, the body and the other headers, as a JSON array. Earlier releases wrote the first three.
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredResponse(
+    u16,
+    Option<String>,
+    Vec<u8>,
+    #[serde(default)] Option<Vec<(String, String)>>,
+);
+
+impl StoredResponse {
+    pub(super) fn of(response: &Parts, body: &[u8]) -> Self {
+        let others = response.headers.iter();
+        let others = others
+            .filter(|(name, _)| **name != CONTENT_TYPE && !NOT_STORED.contains(&name.as_str()));
+        let others = others.map(|(name, value)| (name.to_string(), to_text(value)));
+        let content_type = response.headers.get(CONTENT_TYPE).map(to_text);
+        Self(
+            response.status.as_u16(),
+            content_type,
+            body.to_vec(),
+            Some(others.collect()),
+        )
+    }
+
+    /// Whether an earlier release stored it. Those fingerprinted the path without the prefix that `nest` strips.
+    pub(super) fn is_legacy(&self) -> bool {
+        self.3.is_none()
+    }
+
+    /// `None` if the row was altered and is no valid response.
+    pub(super) fn replay(self) -> Option<Response> {
+        let Self(status, content_type, body, others) = self;
+        let mut response = Response::new(Body::from(body));
+        *response.status_mut() = StatusCode::from_u16(status).ok()?;
+        let content_type = content_type.map(|value| (CONTENT_TYPE.to_string(), value));
+        for (name, value) in content_type.into_iter().chain(others.unwrap_or_default()) {
+            let name = HeaderName::try_from(name).ok()?;
+            response.headers_mut().append(name, from_text(&value)?);
+        }
+        Some(response)
+    }
+}
+
+/// A header's value need not be UTF-8, so each byte becomes one character.
+fn to_text(value: &HeaderValue) -> String {
+    value.as_bytes().iter().copied().map(char::from).collect()
+}
+
+fn from_text(text: &str) -> Option<HeaderValue> {
+    let bytes: Option<Vec<u8>> = text.chars().map(|byte| byte.try_into().ok()).collect();
+    HeaderValue::from_bytes(&bytes?).ok()
+}

@@ -1,0 +1,69 @@
+//! The different texts that stand for one id.
+//!
+//! A new row gets the canonical spelling, so that the primary key serializes concurrent arrivals. Earlier releases stored an id as
+//! it arrived, so a lookup tries the other spellings too.
+
+use uuid::Uuid;
+
+use crate::{
+    Error, Outbox,
+    store::{self, On},
+};
+
+/// An id, with every spelling under which it may be stored.
+#[derive(Debug)]
+pub(super) struct Spellings {
+    pub(super) canonical: String,
+    /// Starts with the text that arrived: if several spellings have a row, that text's own row wins.
+    pub(super) all: Vec<String>,
+}
+
+impl Spellings {
+    /// A UUID has several spellings. Any other text has one.
+    pub(super) fn of(id: &str) -> Self {
+        let mut all = vec![id.to_owned()];
+        let Ok(uuid) = Uuid::try_parse(&id.to_ascii_lowercase()) else {
+            return Self {
+                canonical: id.to_owned(),
+                all,
+            };
+        };
+        let canonical = uuid.to_string();
+        let forms = [
+            canonical.clone(),
+            uuid.simple().to_string(),
+            uuid.braced().to_string(),
+            uuid.urn().to_string(),
+        ];
+        all.extend(
+            forms
+                .into_iter()
+                .flat_map(|form| [form.clone(), form.to_ascii_uppercase()]),
+        );
+        all.push(format!("{:X}", uuid.urn()));
+        Self { canonical, all }
+    }
+
+    /// The spellings that have a row, best match first. If none has, the canonical spelling, so the list is never empty.
+    pub(super) async fn rows(
+        &self,
+        outbox: &Outbox,
+        on: &mut On<'_>,
+        consumer: &str,
+    ) -> Result<Vec<&str>, Error> {
+        let mut rows = Vec::new();
+        if self.all.len() > 1 {
+            let stored =
+                store::stored_spellings(outbox.prepared(), on, consumer, &self.all).await?;
+            for spelling in &self.all {
+                if stored.contains(spelling) && !rows.contains(&spelling.as_str()) {
+                    rows.push(spelling.as_str());
+                }
+            }
+        }
+        if rows.is_empty() {
+            rows.push(&self.canonical);
+        }
+        Ok(rows)
+    }
+}
