@@ -43,8 +43,8 @@ on_every_database! {
         an_open_transaction_holds_up_no_other,
         publishers_of_two_versions_keep_the_order,
     ],
-    postgres: [the_manual_has_sql_that_does_the_same],
-    sqlite: [the_manual_has_sql_that_does_the_same],
+    postgres: [the_released_relay_delivers_after_the_manuals_sql],
+    sqlite: [the_released_relay_delivers_after_the_manuals_sql],
 }
 
 fn in_order(accounts: &[&str], last: u32) -> BTreeMap<String, Vec<u32>> {
@@ -319,7 +319,7 @@ async fn the_released_relay_delivers_what_has_no_order_any_more(db: Db) {
     .await;
 }
 
-async fn the_manual_has_sql_that_does_the_same(db: Db) {
+async fn the_released_relay_delivers_after_the_manuals_sql(db: Db) {
     let page = include_str!("../../../../outbox/docs/order.md");
     let (_, rest) = page.split_once("```sql\n").expect("there is SQL");
     let (sql, _) = rest.split_once("```").expect("it ends");

@@ -26,6 +26,7 @@ on_every_database! {
         a_correction_is_sealed_or_refused,
         relays_without_a_seal_claim_nothing_sealed,
         a_sealed_topic_can_become_ordered_and_go_back,
+        the_released_relay_claims_nothing_sealed,
     ],
     sqlite: [what_can_not_be_sealed_is_refused, a_seal_that_panics_costs_no_attempt],
 }
@@ -232,7 +233,6 @@ async fn relays_without_a_seal_claim_nothing_sealed(db: Db) {
         .await
         .id;
     let before = row(&db, id).await;
-    assert_eq!(released_relay_starts(&db).await, ["last"]);
     assert_eq!(
         drained(&relay!(db, TASKS, Recorder::succeeding()))
             .await
@@ -240,6 +240,21 @@ async fn relays_without_a_seal_claim_nothing_sealed(db: Db) {
         0
     );
     assert_eq!(row(&db, id).await, before);
+}
+
+async fn the_released_relay_claims_nothing_sealed(db: Db) {
+    let outbox = Keys::named("2026").outbox(&db);
+    db.publish_to(&outbox, &step("was ordered")).await;
+    let moved = each!(db, pool => outbox.unorder(pool, TASK).await);
+    assert_eq!(moved.expect("moves"), 1);
+    let id = db.publish_to(&outbox, &Task::named("secret")).await.id;
+    let before = row(&db, id).await;
+
+    assert_eq!(released_relay_starts(&db).await, ["last"]);
+    assert_eq!(row(&db, id).await, before);
+    let recorder = Recorder::succeeding();
+    drained(&relay!(db, TASKS, recorder; outbox(&outbox))).await;
+    assert_eq!(names(&recorder), ["secret", "was ordered"]);
 }
 
 async fn a_sealed_topic_can_become_ordered_and_go_back(db: Db) {
@@ -255,7 +270,6 @@ async fn a_sealed_topic_can_become_ordered_and_go_back(db: Db) {
         each!(db, pool => outbox.unorder(pool, TASK).await).expect("moves"),
         1
     );
-    assert_eq!(released_relay_starts(&db).await, ["last"]);
     drained(&relay!(db, TASKS, recorder; outbox(&outbox))).await;
     assert_eq!(names(&recorder), ["before", "ordered"]);
 }
