@@ -27,7 +27,7 @@ pub(crate) fn headers(message: &Outgoing, source: Option<&str>) -> OwnedHeaders 
     let mut own = match source {
         None => vec![
             ("id", id),
-            ("topic", message.topic().to_owned()),
+            ("outbox-topic", message.topic().to_owned()),
             ("version", version),
         ],
         Some(source) => {

@@ -161,7 +161,7 @@ async fn a_record_has_all_that_the_message_carries() {
         (
             Kafka::new(broker.config()).expect("a sink"),
             "plain",
-            ["id", "topic"],
+            ["id", "outbox-topic"],
         ),
         (
             Kafka::new(broker.config())
@@ -176,6 +176,7 @@ async fn a_record_has_all_that_the_message_carries() {
         let publication = task
             .publication()
             .header("tenant", "a")
+            .header("topic", "billing")
             .header(id_header, "forged")
             .header(topic_header, "forged");
         let id = publication.publish(&mut tx).await.expect("publishes").id;
@@ -197,6 +198,7 @@ async fn a_record_has_all_that_the_message_carries() {
             (&id.to_string(), "a")
         );
         assert_eq!(headers[topic_header], TASK);
+        assert_eq!(headers["topic"], "billing");
     }
     db.remove().await;
 }

@@ -26,7 +26,7 @@ const UNLIMITED: usize = u32::MAX as usize;
 const NOT_CONNECTED: &str = "NATS is unreachable, or refuses the client's login";
 
 /// The header that carries the message's topic.
-const TOPIC: &str = "topic";
+const TOPIC: &str = "outbox-topic";
 
 /// Sends messages to JetStream; see the [crate's page](crate). Cheap to clone.
 #[derive(Clone)]

@@ -133,8 +133,9 @@ async fn a_message_arrives_once_with_all_that_it_carries() {
     let task = Task::named("Grüße");
     let publication = task.publication().header("tenant", "a\r\nb");
     let publication = publication.header("Nats-Msg-Id", "theirs");
-    let publication = publication.header("topic", "forged");
-    let publication = publication.header("Topic", "forged");
+    let publication = publication.header("topic", "billing");
+    let publication = publication.header("outbox-topic", "forged");
+    let publication = publication.header("Outbox-Topic", "forged");
     let id = publication.publish(&mut tx).await.expect("publishes").id;
     tx.commit().await;
     let relay = relay!(db, ROUTER, nats);
@@ -145,7 +146,8 @@ async fn a_message_arrives_once_with_all_that_it_carries() {
     assert_eq!(message.payload, r#"{"name":"Grüße","number":0}"#.as_bytes());
     for (name, value) in [
         ("Nats-Msg-Id", &*id.to_string()),
-        ("topic", TASK),
+        ("outbox-topic", TASK),
+        ("topic", "billing"),
         ("key", "Grüße"),
         ("version", "1"),
         ("tenant", "a%0D%0Ab"),

@@ -5,6 +5,9 @@ use std::{collections::BTreeMap, time::Duration};
 use outbox::{HandlerError, Outgoing};
 use sha2::{Digest as _, Sha256};
 
+/// Not `topic`, because publishers may already use a header of that name, and subscriptions may filter by it.
+const TOPIC: &str = "outbox-topic";
+
 /// More attributes reach no queue with raw delivery.
 const MOST_ATTRIBUTES: usize = 10;
 
@@ -43,12 +46,12 @@ impl Entry {
         entry
     }
 
-    /// Adds the attribute `topic` if there is room. It never displaces a header's attribute, which the filter of a
+    /// Adds the attribute `outbox-topic` if there is room. It never displaces a header's attribute, which the filter of a
     /// subscription may depend on, and never makes the entry exceed a size limit that it would otherwise meet.
     fn add_topic(&mut self, call_bytes: usize) {
         // A header has an attribute of its own only if `headers` is unused.
-        if let Some(header) = self.attributes.remove("topic") {
-            let together = serde_json::json!({ "topic": header }).to_string();
+        if let Some(header) = self.attributes.remove(TOPIC) {
+            let together = serde_json::json!({ TOPIC: header }).to_string();
             self.attributes.insert("headers".to_owned(), together);
         }
         let topic = self.message.topic();
@@ -59,9 +62,9 @@ impl Entry {
             LARGEST
         };
         if self.attributes.len() < MOST_ATTRIBUTES
-            && without + attribute_bytes("topic", topic) <= limit
+            && without + attribute_bytes(TOPIC, topic) <= limit
         {
-            self.attributes.insert("topic".to_owned(), topic.to_owned());
+            self.attributes.insert(TOPIC.to_owned(), topic.to_owned());
         }
     }
 

@@ -178,7 +178,7 @@ async fn messages_reach_a_queue_directly_and_by_a_topic() {
     };
     assert_eq!(message.body(), Some(r#"{"name":"other","number":1}"#));
     assert_eq!(attribute(message, "id"), Some(&*id.to_string()));
-    assert_eq!(attribute(message, "topic"), Some("lab.errand"));
+    assert_eq!(attribute(message, "outbox-topic"), Some("lab.errand"));
     let together = attribute(message, "headers").expect("more than ten don't arrive");
     assert!(together.contains("\"h11\":\"v\""), "{together}");
     db.remove().await;
@@ -394,17 +394,21 @@ async fn the_topic_attribute_is_not_forged_and_displaces_no_header() {
     let numbered = ["h0", "h1", "h2", "h3", "h4", "h5", "h6", "h7"];
     // Beside `id`, `version` and `key`: the message's headers, and the attributes that are expected.
     for (headers, expected) in [
-        (vec!["h0", "topic"], vec!["h0", "headers", "topic"]),
+        (vec!["topic"], vec!["topic", "outbox-topic"]),
+        (
+            vec!["h0", "outbox-topic"],
+            vec!["h0", "headers", "outbox-topic"],
+        ),
         (
             numbered[..6].to_vec(),
-            [&numbered[..6], &["topic"]].concat(),
+            [&numbered[..6], &["outbox-topic"]].concat(),
         ),
         (numbered[..7].to_vec(), numbered[..7].to_vec()),
         (
-            [&numbered[..6], &["topic"]].concat(),
+            [&numbered[..6], &["outbox-topic"]].concat(),
             [&numbered[..6], &["headers"]].concat(),
         ),
-        (numbered.to_vec(), vec!["headers", "topic"]),
+        (numbered.to_vec(), vec!["headers", "outbox-topic"]),
     ] {
         let (mut tx, task) = (db.begin().await, Task::named("task"));
         let publication = headers
@@ -420,11 +424,11 @@ async fn the_topic_attribute_is_not_forged_and_displaces_no_header() {
         let names: HashSet<_> = names.map(String::as_str).collect();
         let own = ["id", "version", "key"];
         assert_eq!(names, expected.iter().copied().chain(own).collect());
-        let topic = expected.contains(&"topic").then_some(TASK);
-        assert_eq!(attribute(&message, "topic"), topic);
-        if headers.contains(&"topic") {
+        let topic = expected.contains(&"outbox-topic").then_some(TASK);
+        assert_eq!(attribute(&message, "outbox-topic"), topic);
+        if headers.contains(&"outbox-topic") {
             let together = attribute(&message, "headers");
-            assert_eq!(together, Some(r#"{"topic":"theirs"}"#));
+            assert_eq!(together, Some(r#"{"outbox-topic":"theirs"}"#));
         }
     }
     db.remove().await;
@@ -447,7 +451,7 @@ async fn the_topic_attribute_makes_no_message_too_large() {
     let received = aws.received(&queue, 2).await;
     let topics: Vec<_> = received
         .iter()
-        .map(|message| attribute(message, "topic"))
+        .map(|message| attribute(message, "outbox-topic"))
         .collect();
     assert_eq!(topics, [None, None]);
     db.remove().await;
