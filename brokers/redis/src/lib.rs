@@ -95,11 +95,12 @@ impl Redis {
         self
     }
 
-    /// Connects to a server that keeps what it acknowledges. The error is `unavailable` unless the configuration is wrong.
+    /// Connects to a server that keeps what it acknowledges. An eviction policy makes the server `unavailable`, so that the
+    /// service still starts, and only the topics of this sink wait.
     async fn connect(&self) -> Result<MultiplexedConnection, HandlerError> {
         let ready = self.connection.get().await.map_err(classify)?;
         match ready.evicts_by {
-            Some(policy) if !self.allow_eviction => Err(HandlerError::dead_letter(format!(
+            Some(policy) if !self.allow_eviction => Err(HandlerError::unavailable(format!(
                 "Redis has `maxmemory-policy {policy}` and deletes streams when its memory is full; set the policy to \
                  `noeviction`, or set `allow_eviction` to true to accept the loss"
             ))),

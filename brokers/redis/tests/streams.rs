@@ -177,7 +177,7 @@ async fn the_check_refuses_only_a_policy_that_can_evict_a_stream() {
         let refusal = server.sink().check(TASK).await.err();
         assert_eq!(refusal.is_some(), evicts, "{settings}: {refusal:?}");
         if let Some(error) = refusal {
-            assert!(!error.is_unavailable(), "{error}");
+            assert!(error.is_unavailable(), "{error}");
             assert!(error.to_string().contains(policy), "{error}");
         }
         let allowed = server.sink().allow_eviction(true).check(TASK).await;
