@@ -143,10 +143,7 @@ impl Inbox {
         let (message, enlisted) = (message.into(), tx.enlist());
         Box::pin(async move {
             let (message, Enlisted(mut on)) = (message.spellings()?, enlisted?);
-            let receive = async {
-                let row = message.rows(&outbox, &mut on, consumer).await?[0];
-                store::receive(outbox.prepared(), &mut on, consumer, row, None).await
-            };
+            let receive = message.receive(&outbox, &mut on, consumer, None);
             Ok(match answered(&outbox, ASKING_THE_INBOX, receive).await? {
                 None => Received::First,
                 Some(Handled { result, .. }) => Received::Again(Earlier(result)),
@@ -177,17 +174,7 @@ impl Inbox {
                     source,
                 })
             })?;
-            let keep = async {
-                let prepared = outbox.prepared();
-                // A row that this transaction wrote has the canonical spelling, which saves the lookup.
-                if store::keep_result(prepared, &mut on, consumer, &message.canonical, &result)
-                    .await?
-                {
-                    return Ok(true);
-                }
-                let row = message.rows(&outbox, &mut on, consumer).await?[0];
-                store::keep_result(prepared, &mut on, consumer, row, &result).await
-            };
+            let keep = message.keep(&outbox, &mut on, consumer, &result);
             match answered(&outbox, ASKING_THE_INBOX, keep).await? {
                 true => Ok(()),
                 false => Err(Error::new(Kind::Inbox(
@@ -234,7 +221,11 @@ impl Inbox {
             let Enlisted(mut on) = enlisted?;
             let advance = async {
                 let mut is_newer = true;
-                for row in key.rows(&outbox, &mut on, &keys).await? {
+                let mut rows = key.rows(&outbox, &mut on, &keys).await?;
+                if !rows.contains(&key.sent()) {
+                    rows.push(key.sent());
+                }
+                for row in rows {
                     is_newer &=
                         store::advance(outbox.prepared(), &mut on, &keys, row, &position).await?;
                 }

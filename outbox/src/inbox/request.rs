@@ -118,12 +118,12 @@ pub(super) async fn claim(
     let prepared = outbox.prepared();
     let claim = async {
         let is_free = store::is_free(prepared, on, consumer, &key.canonical).await?;
-        let row = key.rows(&outbox, on, consumer).await?[0];
         if is_free {
-            let earlier = store::receive(prepared, on, consumer, row, fingerprint).await?;
+            let earlier = key.receive(&outbox, on, consumer, fingerprint).await?;
             return Ok(earlier.map_or(Claim::Won, Claim::Finished));
         }
         // The holder of the lock may be just another repeat of a finished request.
+        let row = key.rows(&outbox, on, consumer).await?[0];
         let earlier = store::handled(prepared, on, consumer, row).await?;
         Ok(earlier.map_or(Claim::Running, Claim::Finished))
     };

@@ -1,13 +1,14 @@
 //! The different texts that stand for one id.
 //!
 //! A new row gets the canonical spelling, so that the primary key serializes concurrent arrivals. Earlier releases stored an id as
-//! it arrived, so a lookup tries the other spellings too.
+//! it arrived, so a lookup tries the other spellings too. Those releases also look only for the text that arrived, so an id that
+//! arrives in another spelling gets a second row. Otherwise an old instance would apply a repeat again during a rolling deploy.
 
 use uuid::Uuid;
 
 use crate::{
     Error, Outbox,
-    store::{self, On},
+    store::{self, Handled, On},
 };
 
 /// An id, with every spelling under which it may be stored.
@@ -65,5 +66,48 @@ impl Spellings {
             rows.push(&self.canonical);
         }
         Ok(rows)
+    }
+
+    /// The text that arrived.
+    pub(super) fn sent(&self) -> &str {
+        &self.all[0]
+    }
+
+    /// Records the id, unless it has a row in any spelling. In that case, returns the row.
+    pub(super) async fn receive(
+        &self,
+        outbox: &Outbox,
+        on: &mut On<'_>,
+        consumer: &str,
+        fingerprint: Option<&str>,
+    ) -> Result<Option<Handled>, Error> {
+        let row = self.rows(outbox, on, consumer).await?[0];
+        let earlier = store::receive(outbox.prepared(), on, consumer, row, fingerprint).await?;
+        if earlier.is_some() || row == self.sent() {
+            return Ok(earlier);
+        }
+        store::receive(outbox.prepared(), on, consumer, self.sent(), fingerprint).await
+    }
+
+    /// Stores a result in the rows of this id. Returns whether there is one.
+    pub(super) async fn keep(
+        &self,
+        outbox: &Outbox,
+        on: &mut On<'_>,
+        consumer: &str,
+        result: &str,
+    ) -> Result<bool, Error> {
+        let prepared = outbox.prepared();
+        // The usual case needs no lookup: an id that arrived in its canonical spelling has just that row.
+        if self.sent() == self.canonical
+            && store::keep_result(prepared, on, consumer, &self.canonical, result).await?
+        {
+            return Ok(true);
+        }
+        let mut is_kept = false;
+        for row in self.rows(outbox, on, consumer).await? {
+            is_kept |= store::keep_result(prepared, on, consumer, row, result).await?;
+        }
+        Ok(is_kept)
     }
 }

@@ -22,7 +22,8 @@ pub(super) fn of(
         canonical,
         all: bare,
     } = Spellings::of(key);
-    let mut all = vec![format!("{sent}{scope}")];
+    // A key that is too long with its quotes gets no row in that spelling.
+    let mut all = Vec::from_iter(MessageId::from(format!("{sent}{scope}")).checked());
     for spelling in bare {
         all.extend([
             format!("{spelling}{scope}"),

@@ -19,6 +19,7 @@ use self::stored::StoredResponse;
 use super::{
     Inbox,
     request::{Claim, claim, fingerprint},
+    spellings::Spellings,
 };
 use crate::{
     Enlist as _, Error,
@@ -241,13 +242,13 @@ async fn run_once<DB: EnlistedDatabase>(
         }
         return Ok(response);
     }
-    commit(inbox, &key.canonical, tx, response).await
+    commit(inbox, &key, tx, response).await
 }
 
 /// Stores the response, and commits it with the handler's work or, after a [`Rollback`], alone.
 async fn commit<DB: EnlistedDatabase>(
     inbox: &Inbox,
-    key: &str,
+    key: &Spellings,
     tx: RequestTransaction<DB>,
     response: Response,
 ) -> Result<Response, Refused> {
@@ -262,11 +263,19 @@ async fn commit<DB: EnlistedDatabase>(
         let mut on = tx.enlist()?.0;
         answered(&inbox.outbox(), DOING, store::roll_back_request(&mut on)).await?;
     }
-    let stored = StoredResponse::of(&parts, &body);
-    match inbox.keep(key, &stored, &mut tx).await {
-        Ok(()) => tx.commit().await.context(DOING)?,
+    let stored = serde_json::json!(StoredResponse::of(&parts, &body)).to_string();
+    let (outbox, mut on) = (inbox.outbox(), tx.enlist()?.0);
+    let keep = key.keep(&outbox, &mut on, inbox.consumer, &stored);
+    match answered(&outbox, DOING, keep).await {
+        Ok(true) => tx.commit().await.context(DOING)?,
         // Postgres can't commit after a failed statement. A 4xx promises no work, so the client still gets it.
-        Err(_) if parts.status.is_client_error() => abandon(inbox, tx).await,
+        _ if parts.status.is_client_error() => abandon(inbox, tx).await,
+        Ok(false) => {
+            return Err(Refused::Because(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the request's transaction was rolled back",
+            ));
+        }
         Err(error) => return Err(error.into()),
     }
     Ok(Response::from_parts(parts, Body::from(body)))

@@ -63,7 +63,8 @@ async fn store(db: &Db, consumer: &str, id: &str, position: &str) {
 
 async fn the_spellings_of_a_uuid_are_one_message(db: Db) {
     migrate(&db).await;
-    let [first, others @ ..] = spellings(Uuid::new_v4());
+    let id = Uuid::new_v4();
+    let [first, others @ ..] = spellings(id);
     let mut tx = db.begin().await;
     assert!(
         BILLING
@@ -85,7 +86,17 @@ async fn the_spellings_of_a_uuid_are_one_message(db: Db) {
         );
     }
     tx.commit().await;
-    assert_eq!(db.scalar("SELECT COUNT(*) FROM outbox_inbox").await, 1);
+    // An earlier release looks only for the text that arrived, and must find it during a rolling deploy.
+    for (spelling, rows) in [
+        (first, 1),
+        (id.to_string(), 1),
+        (id.simple().to_string(), 0),
+    ] {
+        let count = format!(
+            "SELECT COUNT(*) FROM outbox_inbox WHERE message = '{spelling}' AND result IS NOT NULL"
+        );
+        assert_eq!(db.scalar(&count).await, rows, "{spelling}");
+    }
 }
 
 async fn a_row_stored_in_any_spelling_matches(db: Db) {
