@@ -91,11 +91,7 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
     async fn all_due(&mut self) -> Result<Instant, Error> {
         let setup = &self.run.setup;
         setup.check_tables().await?;
-        let names = setup
-            .schedules
-            .iter()
-            .flat_map(|one| [&*one.name, &*one.enabled_name]);
-        let names: Vec<_> = names.collect();
+        let names: Vec<_> = setup.schedules.iter().map(|one| &*one.name).collect();
         let ticks = with_session!(self.connection, "asking for the last ticks", |session| {
             session.last_ticks(&names)
         })?;
@@ -112,16 +108,19 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
         failed.map_or(Ok(asked_at + wait), Err)
     }
 
-    /// Records that a replaced pattern is back, so that it counts as the replacement of the other one from now on.
-    async fn enable_again(
-        &mut self,
-        scheduled: &Scheduled,
-        ticks: &LastTicks,
-    ) -> Result<(), Error> {
-        let enabled = ticks.last.get(&scheduled.enabled_name).copied();
+    /// Records that a pattern is new or back, so that it counts as the replacement of the topic's other patterns from now on.
+    async fn enable(&mut self, scheduled: &Scheduled, ticks: &LastTicks) -> Result<(), Error> {
+        let name = &*scheduled.enabled_name;
+        let Some(&enabled) = ticks.last.get(name) else {
+            // Asking for a row creates it, with the current time.
+            let names = [name];
+            return with_session!(self.connection, "enabling a schedule", |session| session
+                .last_ticks(&names))
+            .map(drop);
+        };
         let step = NextTick {
-            schedule: &scheduled.enabled_name,
-            from: enabled.unwrap_or(ticks.now),
+            schedule: name,
+            from: enabled,
             to: ticks.now,
             messages: &[],
         };
@@ -134,12 +133,13 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
     async fn publish(&mut self, scheduled: &Scheduled, ticks: &LastTicks) -> Result<(), Error> {
         let (run, topic, now) = (self.run, scheduled.topic(), ticks.now);
         let replaced_until = scheduled.replaced_until(&run.setup.schedules, ticks);
-        // A pattern comes back when a relay starts. If the relay was running already, the other pattern runs beside this one.
-        if replaced_until.is_some() && !scheduled.has_started.load(Relaxed) {
-            self.enable_again(scheduled, ticks).await?;
+        let mut last = ticks.last.get(&scheduled.name).copied().unwrap_or(now);
+        // A pattern comes back when a relay starts. If the relay was running already, the other pattern runs beside this one. A
+        // pattern that an earlier release published is not new, and so replaces nothing.
+        if (last == now || replaced_until.is_some()) && !scheduled.has_started.load(Relaxed) {
+            self.enable(scheduled, ticks).await?;
         }
         scheduled.has_started.store(true, Relaxed);
-        let mut last = ticks.last.get(&scheduled.name).copied().unwrap_or(now);
         while let Some(due) = scheduled.due(last, replaced_until, now) {
             let (mut messages, mut made, mut failed) = (Vec::new(), last, None);
             for tick in due.ticks {

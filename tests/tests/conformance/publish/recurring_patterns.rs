@@ -11,6 +11,7 @@ on_every_database! {
     all: [
         a_pattern_that_comes_back_does_not_catch_up_on_its_replacement,
         patterns_that_run_side_by_side_catch_up_after_an_outage,
+        upgrading_another_service_during_an_outage_loses_no_tick,
     ],
     sqlite: [a_step_in_one_of_two_day_fields_causes_a_warning],
 }
@@ -72,6 +73,21 @@ async fn patterns_that_run_side_by_side_catch_up_after_an_outage(db: Db) {
         }
         let_years_pass(&relays[0], if expected == 0 { 1 } else { 3 }).await;
     }
+    for schedule in [&seven, &six] {
+        assert_eq!(drained(&deploy(&db, schedule).await).await.delivered, 3);
+    }
+}
+
+async fn upgrading_another_service_during_an_outage_loses_no_tick(db: Db) {
+    let [six, seven] = patterns();
+    let relays = [deploy(&db, &six).await, deploy(&db, &seven).await];
+    for relay in &relays {
+        assert_eq!(drained(relay).await.delivered, 0);
+    }
+    // Earlier releases did not record when a pattern was enabled.
+    db.execute("DELETE FROM outbox_duties WHERE name LIKE '/enabled/%'")
+        .await;
+    let_years_pass(&relays[0], 3).await;
     for schedule in [&seven, &six] {
         assert_eq!(drained(&deploy(&db, schedule).await).await.delivered, 3);
     }
