@@ -247,7 +247,7 @@ async fn a_record_that_is_too_large_is_dead_and_its_neighbours_arrive() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_broker_costs_nothing() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
-    db.insert_tasks(TASK, MANY).await;
+    db.publish_all(&Task::numbered(MANY)).await;
     let kafka = Kafka::new(broker.config()).expect("a sink");
     let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
     delivers(&relay, 1_000).await;
@@ -553,7 +553,7 @@ async fn a_killed_broker_loses_nothing() {
     bucket(storage).await;
     let port = free_port();
     let mut broker = Broker::with(port, port, Some(storage)).await;
-    db.insert_tasks(TASK, MANY).await;
+    db.publish_all(&Task::numbered(MANY)).await;
     let kafka = Kafka::new(broker.config()).expect("a sink");
     let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
     delivers(&relay, 1_000).await;
