@@ -82,13 +82,10 @@ start_mariadb() {
 }
 
 start_mysql() {
-    local fetched port
+    local port
     if [[ -z $mysql_root ]]; then
-        fetched=$(scripts/fetch mysql) || die "there is no MySQL: $fetched; pass --exclude mysql to run without it"
-        # The server's user may not be able to read the target folder.
+        from_conda_forge mysql mysql-server=9
         mysql_root=$scratch/mysql-programs
-        cp -r "$fetched" "$mysql_root"
-        chmod -R a+rX "$mysql_root"
     fi
     port=$(OUTBOX_MYSQL_ROOT=$mysql_root scripts/mariadb start "$scratch/mysql")
     export OUTBOX_TEST_MYSQL="mysql://root@127.0.0.1:$port"
