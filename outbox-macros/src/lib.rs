@@ -28,7 +28,7 @@ mod topic_arg;
 
 use proc_macro::TokenStream;
 
-#[doc = include_str!("../docs/message.md")]
+#[cfg_attr(not(doctest), doc = include_str!("../docs/message.md"))]
 #[proc_macro_attribute]
 pub fn message(args: TokenStream, item: TokenStream) -> TokenStream {
     message::attribute(args.into(), item.into()).into()
@@ -42,32 +42,32 @@ pub fn derive_message(item: TokenStream) -> TokenStream {
     message::derive(item.into()).into()
 }
 
-#[doc = include_str!("../docs/event.md")]
+#[cfg_attr(not(doctest), doc = include_str!("../docs/event.md"))]
 #[proc_macro_derive(Event, attributes(outbox))]
 pub fn event(item: TokenStream) -> TokenStream {
     event::derive(item.into()).into()
 }
 
-#[doc = include_str!("../docs/handler.md")]
+#[cfg_attr(not(doctest), doc = include_str!("../docs/handler.md"))]
 #[proc_macro_attribute]
 pub fn handler(args: TokenStream, item: TokenStream) -> TokenStream {
     handler::attribute(args.into(), item.into()).into()
 }
 
-#[doc = include_str!("../docs/router.md")]
+#[cfg_attr(not(doctest), doc = include_str!("../docs/router.md"))]
 #[proc_macro]
 pub fn router(input: TokenStream) -> TokenStream {
     router::router(input.into()).into()
 }
 
-#[doc = include_str!("../docs/schedule.md")]
+#[cfg_attr(not(doctest), doc = include_str!("../docs/schedule.md"))]
 #[cfg(feature = "schedule")]
 #[proc_macro]
 pub fn schedule(input: TokenStream) -> TokenStream {
     schedule::schedule(input.into()).into()
 }
 
-#[doc = include_str!("../docs/from_ref.md")]
+#[cfg_attr(not(doctest), doc = include_str!("../docs/from_ref.md"))]
 #[proc_macro_derive(FromRef, attributes(from_ref))]
 pub fn from_ref(item: TokenStream) -> TokenStream {
     from_ref::derive(item.into()).into()
