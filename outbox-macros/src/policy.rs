@@ -25,7 +25,7 @@ pub(crate) const ARGUMENTS: [&str; 7] = [
 ];
 
 /// What they say; `None` where the relay's builder decides.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Policy {
     /// `Some(None)` is `timeout = none`.
     timeout: Option<Option<Duration>>,
