@@ -1,4 +1,4 @@
-# Alerts on an outbox, for Prometheus. The page `outbox/docs/observability.md` says where the gauges come from.
+# Alerts on an outbox, for Prometheus. The page `outbox/docs/operate/observability.md` says where the gauges come from.
 groups:
   - name: outbox
     rules:

@@ -115,7 +115,7 @@ fn the_page_quotes_the_example() {
         lines.collect()
     };
     let source = lines(source);
-    let page = include_str!("../../outbox/docs/axum.md");
+    let page = include_str!("../../outbox/docs/start/axum.md");
     let quotes: Vec<_> = page.split("```rust,ignore\n").skip(1).collect();
     assert!(quotes.len() > 4, "{} quotes", quotes.len());
     for quote in quotes {

@@ -2,7 +2,7 @@
 
 // The programs of the manual's page, which stands outside of this package.
 #[cfg(doctest)]
-#[doc = include_str!("../../outbox/docs/web.md")]
+#[doc = include_str!("../../outbox/docs/operate/web.md")]
 mod manual {}
 
 mod app;

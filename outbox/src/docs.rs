@@ -25,108 +25,102 @@ macro_rules! page {
     };
 }
 
-page!(getting_started, "getting-started.md", needs ["sqlite", "garde"], api
+page!(getting_started, "start/getting-started.md", needs ["sqlite", "garde"], api
     "[`message`](macro@crate::message), [`handler`](macro@crate::handler), [`router!`](crate::router!), \
      [`Relay`](crate::Relay)");
-page!(axum, "axum.md", needs [], api
+page!(axum, "start/axum.md", needs [], api
     "[`Relay::spawn`](crate::Relay::spawn), [`Relay::health`](crate::Relay::health), \
      [`Error::invalid`](crate::Error::invalid)");
-page!(brokers, "brokers.md", needs [], api
+page!(brokers, "brokers/brokers.md", needs [], api
     "[`Sink`](crate::Sink), [`Outgoing`](crate::Outgoing), [`HandlerError`](crate::HandlerError)");
-page!(ready_made_relay, "ready-made-relay.md", needs [], api
+page!(ready_made_relay, "brokers/ready-made-relay.md", needs [], api
     "[`Forwards`](crate::Forwards), [`Relay::forwarding`](crate::Relay::forwarding), for a program of your own");
-page!(publishing, "publishing.md", needs ["postgres", "garde"], api
+page!(publishing, "publish/publishing.md", needs ["postgres", "garde"], api
     "[`message`](macro@crate::message), [`Publication`](crate::Publication), [`Published`](crate::Published), \
      [`Event`](derive@crate::Event), [`Outbox`](crate::Outbox), [`Error`](crate::Error)");
-page!(replacing, "replacing.md", needs ["postgres"], api
+page!(replacing, "publish/replacing.md", needs ["postgres"], api
     "[`Publication::replace`](crate::Publication::replace), [`Replacement`](crate::Replacement)");
-page!(tenants, "tenants.md", needs [], api
+page!(tenants, "handle/tenants.md", needs [], api
     "[`message`](macro@crate::message), [`RelayBuilder::tenants`](crate::RelayBuilder::tenants)");
-page!(sealing, "sealing.md", needs [], api
+page!(sealing, "publish/sealing.md", needs [], api
     "[`Seal`](crate::Seal), [`OutboxBuilder::seal`](crate::OutboxBuilder::seal)");
-page!(order, "order.md", needs [], api
+page!(order, "publish/order.md", needs [], api
     "[`message`](macro@crate::message), [`Outbox::held_up`](crate::Outbox::held_up), \
      [`Outbox::pass_over`](crate::Outbox::pass_over), [`Outbox::unorder`](crate::Outbox::unorder)");
-page!(subscribers, "subscribers.md", needs [], api
+page!(subscribers, "handle/subscribers.md", needs [], api
     "[`Delivery::message_id`](crate::Delivery::message_id), [`Outbox::subscribers`](crate::Outbox::subscribers), \
      [`Outbox::unsubscribe`](crate::Outbox::unsubscribe), [`Outbox::hand_over`](crate::Outbox::hand_over)");
-page!(recurring, "recurring.md", needs ["postgres", "schedule"], api
+page!(recurring, "publish/recurring.md", needs ["postgres", "schedule"], api
     "the macro `schedule!`, `Schedule`, `Tick` and `RelayBuilder::schedule`, with the feature `schedule`");
-page!(handlers, "handlers.md", needs ["postgres"], api
+page!(handlers, "handle/handlers.md", needs ["postgres"], api
     "[`handler`](macro@crate::handler), [`router!`](crate::router!), [`Delivery`](crate::Delivery), \
      [`State`](crate::State), [`FromDelivery`](crate::FromDelivery), [`HandlerError`](crate::HandlerError), \
      [`ResultExt`](crate::ResultExt)");
-page!(batches, "batches.md", needs [], api
+page!(batches, "handle/batches.md", needs [], api
     "[`handler`](macro@crate::handler), [`Batch`](crate::Batch), [`Item`](crate::Item)");
-page!(exactly_once, "exactly-once.md", needs ["postgres"], api
+page!(exactly_once, "handle/exactly-once.md", needs ["postgres"], api
     "[`Delivery::begin`](crate::Delivery::begin), [`Delivery::settle_in`](crate::Delivery::settle_in), \
      [`Inbox`](crate::Inbox), [`Outbox::migrate_inbox`](crate::Outbox::migrate_inbox)");
-page!(drivers, "drivers.md", of_drivers, api
+page!(drivers, "publish/drivers.md", of_drivers, api
     "[`connect`](crate::connect()), [`blocking`](crate::blocking()), [`Enlist`](crate::Enlist), \
      [`Driver`](crate::Driver), [`EnlistBlocking`](crate::EnlistBlocking)");
-page!(sea_orm, "sea-orm.md", of_drivers, api "[`Enlist`](crate::Enlist)");
-page!(diesel, "diesel.md", of_drivers, api
-    "[`Publish::publish_sync`](crate::Publish::publish_sync), [`blocking`](crate::blocking())");
-page!(tokio_postgres, "tokio-postgres.md", of_drivers, api "[`Enlist`](crate::Enlist)");
-page!(rusqlite, "rusqlite.md", of_drivers, api
-    "[`Publish::publish_sync`](crate::Publish::publish_sync), [`blocking`](crate::blocking())");
-page!(changing_a_message, "changing-a-message.md", needs [], api
+page!(changing_a_message, "publish/changing-a-message.md", needs [], api
     "[`message`](macro@crate::message), [`DeadLetters::redrive_with`](crate::DeadLetters::redrive_with)");
-page!(compile_errors, "compile-errors.md", needs ["postgres"], api
+page!(compile_errors, "start/compile-errors.md", needs ["postgres"], api
     "[`message`](macro@crate::message), [`handler`](macro@crate::handler), [`router!`](crate::router!), \
      [`FromRef`](derive@crate::FromRef), [`Event`](derive@crate::Event)");
-page!(how_it_works, "how-it-works.md", needs [], api
+page!(how_it_works, "start/how-it-works.md", needs [], api
     "[`Relay`](crate::Relay), [`MessageState`](crate::MessageState)");
-page!(running_relays, "running-relays.md", needs ["postgres"], api
+page!(running_relays, "operate/running-relays.md", needs ["postgres"], api
     "[`Relay`](crate::Relay), [`RelayBuilder`](crate::RelayBuilder), [`RelayHandle`](crate::RelayHandle), \
      [`Health`](crate::Health)");
-page!(many_outboxes, "many-outboxes.md", needs ["postgres"], api
+page!(many_outboxes, "operate/many-outboxes.md", needs ["postgres"], api
     "[`Outboxes`](crate::Outboxes), [`RelayBuilder::outboxes`](crate::RelayBuilder::outboxes), [`Origin`](crate::Origin)");
-page!(failover, "failover.md", needs [], api "[`connect`](crate::connect()), [`Relay::health`](crate::Relay::health)");
-page!(capacity, "capacity.md", needs [], api "[`RelayBuilder`](crate::RelayBuilder)");
-page!(settings, "settings.md", needs ["postgres"], api
+page!(failover, "operate/failover.md", needs [], api "[`connect`](crate::connect()), [`Relay::health`](crate::Relay::health)");
+page!(capacity, "operate/capacity.md", needs [], api "[`RelayBuilder`](crate::RelayBuilder)");
+page!(settings, "reference/settings.md", needs ["postgres"], api
     "[`RelayBuilder`](crate::RelayBuilder), [`OutboxBuilder`](crate::OutboxBuilder), \
      [`Retention`](crate::Retention), [`handler`](macro@crate::handler)");
-page!(operations, "operations.md", needs ["postgres"], api
+page!(operations, "operate/operations.md", needs ["postgres"], api
     "[`Outbox::stats`](crate::Outbox::stats), [`DeadLetters`](crate::DeadLetters), \
      [`Outbox::pause`](crate::Outbox::pause), [`Outbox::cancel`](crate::Outbox::cancel), \
      [`Outbox::purge`](crate::Outbox::purge), [`Bulk`](crate::Bulk), [`Outbox::story`](crate::Outbox::story), \
      [`Outbox::journal`](crate::Outbox::journal)");
-page!(after_a_restore, "after-a-restore.md", needs [], api
+page!(after_a_restore, "operate/after-a-restore.md", needs [], api
     "[`OutboxBuilder::environment`](crate::OutboxBuilder::environment), [`Outbox::adopt`](crate::Outbox::adopt), \
      [`Outbox::pause_all`](crate::Outbox::pause_all)");
-page!(personal_data, "personal-data.md", needs ["postgres"], api
+page!(personal_data, "operate/personal-data.md", needs ["postgres"], api
     "[`Outbox::erase`](crate::Outbox::erase), [`RelayBuilder::error_text`](crate::RelayBuilder::error_text), \
      [`Retention`](crate::Retention)");
-page!(web, "web.md", of_drivers, api
+page!(web, "operate/web.md", of_drivers, api
     "[`Outbox::story`](crate::Outbox::story), [`Outbox::journal`](crate::Outbox::journal); the rest is in the crate \
      `outbox-web`");
-page!(cli, "cli.md", needs [], api "[`Outbox`](crate::Outbox), whose methods do the same");
-page!(observability, "observability.md", needs ["postgres"], api
+page!(cli, "operate/cli.md", needs [], api "[`Outbox`](crate::Outbox), whose methods do the same");
+page!(observability, "operate/observability.md", needs ["postgres"], api
     "[`Outbox::stats`](crate::Outbox::stats), [`Relay::health`](crate::Relay::health), \
      [`RelayBuilder::on_dead_letter`](crate::RelayBuilder::on_dead_letter)");
-page!(troubleshooting, "troubleshooting.md", needs [], api
+page!(troubleshooting, "operate/troubleshooting.md", needs [], api
     "[`Outbox::stats`](crate::Outbox::stats), [`Error`](crate::Error)");
-page!(databases, "databases.md", needs ["postgres", "sqlite"], api
+page!(databases, "reference/databases.md", needs ["postgres", "sqlite"], api
     "[`DatabasePool`](crate::DatabasePool), [`OutboxBuilder`](crate::OutboxBuilder)");
-page!(plain_sql, "plain-sql.md", needs [], api "[`Outbox::plain_sql`](crate::Outbox::plain_sql)");
-page!(change_data_capture, "change-data-capture.md", needs ["postgres"], api
+page!(plain_sql, "publish/plain-sql.md", needs [], api "[`Outbox::plain_sql`](crate::Outbox::plain_sql)");
+page!(change_data_capture, "brokers/change-data-capture.md", needs ["postgres"], api
     "[`OutboxBuilder::captured`](crate::OutboxBuilder::captured), [`Outbox::purge`](crate::Outbox::purge)");
 
 #[cfg_attr(not(doctest), doc = include_str!("docs/tests.md"))]
 #[cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
-#[doc = include_str!("../docs/delivery-guarantees.md")]
+#[doc = include_str!("../docs/start/delivery-guarantees.md")]
 pub mod delivery_guarantees {}
 
 #[cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
-#[cfg_attr(any(not(doctest), feature = "postgres"), doc = include_str!("../docs/migrations.md"))]
+#[cfg_attr(any(not(doctest), feature = "postgres"), doc = include_str!("../docs/operate/migrations.md"))]
 pub mod migrations {}
 
 // These two are also the first page of the module that they are about, where their programs are tested.
 #[cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
-#[cfg_attr(not(doctest), doc = include_str!("../docs/schema.md"))]
+#[cfg_attr(not(doctest), doc = include_str!("../docs/publish/schema.md"))]
 pub mod schema {}
 
 #[cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
-#[cfg_attr(not(doctest), doc = include_str!("../docs/testing.md"))]
+#[cfg_attr(not(doctest), doc = include_str!("../docs/start/testing.md"))]
 pub mod testing {}

@@ -1,4 +1,4 @@
-//! What is counted for a metrics system, under the names that `docs/observability.md` explains. Without the
+//! What is counted for a metrics system, under the names that `docs/operate/observability.md` explains. Without the
 //! feature `metrics` all of this does nothing.
 
 #![cfg_attr(

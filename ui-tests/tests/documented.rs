@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, fs};
 
-const PAGE: &str = include_str!("../../outbox/docs/compile-errors.md");
+const PAGE: &str = include_str!("../../outbox/docs/start/compile-errors.md");
 
 /// The test `fail` checks that the compiler reports exactly this error for this program.
 #[test]

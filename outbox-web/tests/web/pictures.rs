@@ -1,6 +1,6 @@
 //! A busy shop with something of everything: the order of its topics, and the pictures of the manual.
 //!
-//! `OUTBOX_TEST_PICTURES=outbox/docs cargo test -p outbox-web --test web pictures` makes them anew.
+//! `OUTBOX_TEST_PICTURES=outbox/docs/operate cargo test -p outbox-web --test web pictures` makes them anew.
 
 use std::path::PathBuf;
 

@@ -1,5 +1,5 @@
 //! JSON Schemas of messages, with a test that detects breaking changes before they are deployed.
-#![doc = include_str!("../../docs/schema.md")]
+#![doc = include_str!("../../docs/publish/schema.md")]
 
 mod advice;
 mod bounds;

@@ -2,7 +2,7 @@
 // The page's programs need this feature to compile.
 #![cfg_attr(
     any(not(doctest), feature = "sqlite"),
-    doc = include_str!("../../docs/testing.md")
+    doc = include_str!("../../docs/start/testing.md")
 )]
 
 mod kit;

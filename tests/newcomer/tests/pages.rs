@@ -154,7 +154,7 @@ fn no_program_has_hidden_lines() {
 /// A guarantee names its test and the test's file: `` [`name`][file.rs] ``.
 #[test]
 fn every_guarantee_has_its_test() {
-    let page = Page::read(root().join("outbox/docs/delivery-guarantees.md"));
+    let page = Page::read(root().join("outbox/docs/start/delivery-guarantees.md"));
     let mut tests = 0;
     for link in page.text.split("[`").skip(1) {
         let (name, rest) = link.split_once("`][").expect("a name and its file");
@@ -176,7 +176,7 @@ fn every_guarantee_has_its_test() {
 /// The tables of settings name methods of the builders: `` `name(..)` ``.
 #[test]
 fn every_setting_is_there() {
-    let page = Page::read(root().join("outbox/docs/settings.md"));
+    let page = Page::read(root().join("outbox/docs/reference/settings.md"));
     let mut sources = String::new();
     let mut folders = vec![root().join("outbox/src")];
     while let Some(folder) = folders.pop() {

@@ -4,7 +4,7 @@
 use std::process::Command;
 
 const README: &str = include_str!("../../../README.md");
-const FIRST_PAGE: &str = include_str!("../../../outbox/docs/getting-started.md");
+const FIRST_PAGE: &str = include_str!("../../../outbox/docs/start/getting-started.md");
 const MANIFEST: &str = include_str!("../Cargo.toml");
 
 #[test]

@@ -273,7 +273,7 @@ async fn the_rights_that_the_documentation_lists_are_enough(db: Db) {
         unreachable!("this test is for Postgres")
     };
     const ROLES: [&str; 5] = ["app", "relay", "operator", "auditor", "privacy"];
-    let page = include_str!("../../../../outbox/docs/migrations.md");
+    let page = include_str!("../../../../outbox/docs/operate/migrations.md");
     let (_, rest) = page.split_once("```sql").expect("the GRANTs");
     let (grants, _) = rest.split_once("```").expect("their end");
     let role = |name: &str| format!("{}_{name}", inner.name());

@@ -342,7 +342,7 @@ async fn a_relay_needs_no_right_to_change_the_schema(_: Db) {
 }
 
 async fn the_rights_that_the_documentation_lists_are_enough(_: Db) {
-    let page = include_str!("../../../../outbox/docs/databases.md");
+    let page = include_str!("../../../../outbox/docs/reference/databases.md");
     let (_, rest) = page.split_once("```sql").expect("the GRANTs");
     let (grants, _) = rest.split_once("```").expect("their end");
     let server = Server::mariadb(&[]);

@@ -320,7 +320,7 @@ async fn the_released_relay_delivers_what_has_no_order_any_more(db: Db) {
 }
 
 async fn the_released_relay_delivers_after_the_manuals_sql(db: Db) {
-    let page = include_str!("../../../../outbox/docs/order.md");
+    let page = include_str!("../../../../outbox/docs/publish/order.md");
     let (_, rest) = page.split_once("```sql\n").expect("there is SQL");
     let (sql, _) = rest.split_once("```").expect("it ends");
     let sql = sql.replace("accounts.changed", "lab.task");

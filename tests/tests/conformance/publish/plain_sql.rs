@@ -25,7 +25,7 @@ on_every_database! {
 }
 
 /// The page that tells of them.
-const PAGE: &str = include_str!("../../../../outbox/docs/plain-sql.md");
+const PAGE: &str = include_str!("../../../../outbox/docs/publish/plain-sql.md");
 
 /// Runs SQL with the database's own program; what it says if it fails.
 pub(crate) fn run(db: &Db, sql: &str) -> Result<(), String> {
@@ -79,7 +79,7 @@ async fn the_documented_statements_publish(db: Db) {
     let told = told(&db);
     assert!(
         PAGE.contains(&told),
-        "outbox/docs/plain-sql.md does not have:\n{told}"
+        "outbox/docs/publish/plain-sql.md does not have:\n{told}"
     );
     let business = "CREATE TABLE orders (id integer)";
     db.execute(business).await;
