@@ -1,13 +1,13 @@
-//! The messages that a handler takes together.
+//! The messages that a batch handler receives in one call.
 
 use std::{ops::Deref, slice, vec};
 
 use super::Delivery;
 use crate::Message;
 
-/// Messages of one topic that a handler takes in one call, each with its [`Delivery`]. It derefs to a slice of them.
+/// Messages of one topic that a handler receives in one call, each with its [`Delivery`]. Dereferences to a slice of [`Item`]s.
 ///
-/// A handler that needs the messages alone takes a `Vec<M>` instead. See [Batches](crate::docs::batches).
+/// If your handler does not need the deliveries, take a `Vec<M>` instead. See [Batches](crate::docs::batches).
 ///
 /// ```
 /// use outbox::{Batch, HandlerError};
@@ -34,13 +34,13 @@ pub struct Batch<M>(Vec<Item<M>>);
 pub struct Item<M> {
     /// The message.
     pub message: M,
-    /// The facts about its delivery: its id, key, headers and attempt.
+    /// The message's delivery metadata: its id, key, headers and attempt number.
     pub delivery: Delivery,
 }
 
 impl<M: Message> Batch<M> {
-    /// A batch with which a unit test can call a handler, of messages with a [`Delivery::test`] each. For other deliveries
-    /// collect [`Item`]s.
+    /// Creates a batch for calling a handler in a unit test. Each message gets a default [`Delivery::test`]. To customize the
+    /// deliveries, collect [`Item`]s instead.
     ///
     /// ```
     /// # #[outbox::message(topic = "orders.placed")]
@@ -80,7 +80,7 @@ impl<M> FromIterator<Item<M>> for Batch<M> {
 }
 
 impl<M> From<Batch<M>> for Vec<M> {
-    /// The messages alone.
+    /// Keeps the messages and drops their deliveries.
     fn from(batch: Batch<M>) -> Self {
         batch.into_iter().map(|item| item.message).collect()
     }

@@ -1,4 +1,4 @@
-//! Facts about one delivery, for its handler.
+//! The metadata of one delivery, as its handler sees it.
 
 use std::{
     collections::BTreeMap,
@@ -12,10 +12,10 @@ use uuid::Uuid;
 use super::PoolUser;
 use crate::{Message, Origin, Outbox, lease::Lease, store::DbTime, subscriber::MESSAGE_ID};
 
-/// The header that says a message's place in its order.
+/// The header that holds the position of an ordered message among the messages of its key.
 const POSITION: &str = "outbox-position";
 
-/// One delivery of a message: the n-th attempt to handle it. Cheap to clone.
+/// One attempt to handle a message, with the message's id, key and headers. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Delivery(pub(super) Arc<DeliveryParts>);
 
@@ -25,31 +25,32 @@ pub(crate) struct DeliveryParts {
     pub(crate) topic: &'static str,
     pub(crate) key: Option<String>,
     pub(crate) attempt: u32,
-    /// What the publisher attached.
+    /// The headers that the publisher attached.
     pub(crate) headers: BTreeMap<String, String>,
-    /// Of an ordered topic.
+    /// Set only for a message of an ordered topic.
     pub(crate) position: Option<Position>,
-    /// The headers with the position. Created on first use, because few handlers need it.
+    /// `headers` plus the position header. Created on first use, because few handlers need it.
     pub(crate) with_position: OnceLock<BTreeMap<String, String>>,
     pub(crate) created_at: SystemTime,
     /// Shared with the relay, which extends the deadline at each renewal.
     pub(crate) lease: Lease,
     /// Created on first use, because few handlers need it.
     pub(crate) cancellation: OnceLock<CancellationToken>,
-    /// What it takes to settle the message; none in a unit test, and for a sink.
+    /// The data that `settle_in` needs to settle the message. `None` in a unit test and for a sink.
     pub(crate) settles: Option<Settles>,
     pub(crate) origin: Option<Origin>,
 }
 
-/// Where a message stands among those of its key.
+/// The position of an ordered message among the messages of its key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Position {
     pub(crate) due_at: DbTime,
-    /// Among those that were due at the same time, where the id does not tell.
+    /// Breaks ties between messages with the same due time, where the id does not reflect their order.
     pub(crate) place: i64,
 }
 
-/// The message's row, and what becomes of it once it was handled.
+/// The data that a handler needs to settle its message in its own transaction: the outbox, the fencing token, and whether to keep
+/// the delivered row.
 #[derive(Debug)]
 pub(crate) struct Settles {
     pub(crate) outbox: Outbox,
@@ -59,7 +60,7 @@ pub(crate) struct Settles {
 }
 
 impl Position {
-    /// A text that sorts as the messages do, and stays the same at each attempt.
+    /// Formats the position as a string that sorts in message order and is the same on every attempt.
     fn text(self, id: Uuid) -> String {
         let Self { due_at, place } = self;
         format!("{:016x}-{place:08x}-{}", due_at.micros(), id.simple())
@@ -71,8 +72,8 @@ impl Delivery {
         Self(Arc::new(parts))
     }
 
-    /// A delivery with which a unit test can call a handler: first attempt, random id, no headers,
-    /// and a lease of 30 s that is not renewed.
+    /// Starts building a delivery for calling a handler in a unit test. By default it is the first attempt, with a random id, no
+    /// headers, and a lease of 30 s that is not renewed.
     ///
     /// ```
     /// # #[outbox::message(topic = "orders.placed")]
@@ -109,14 +110,15 @@ impl Delivery {
         })
     }
 
-    /// The message's id: the same at every attempt, so it serves as an idempotency key.
+    /// The message's id. It is the same on every attempt, so you can use it as an idempotency key.
     pub fn id(&self) -> Uuid {
         self.0.id
     }
 
-    /// The id by which the message was published. Where its topic has several subscribers, each has an
-    /// [`id`](Self::id) of its own for it, so that none is taken for another by whoever gets them from both; this one is the
-    /// same for all.
+    /// The id under which the message was published, which is the same for all subscribers.
+    ///
+    /// If the topic has several subscribers, each one gets a copy of the message with its own [`id`](Self::id). That way, a
+    /// system that receives the message from two subscribers does not mistake one copy for a duplicate of the other.
     pub fn message_id(&self) -> Uuid {
         let header = self.header(MESSAGE_ID);
         let published = header.and_then(|id| id.parse().ok());
@@ -138,13 +140,12 @@ impl Delivery {
         self.0.key.as_deref()
     }
 
-    /// The number of this attempt, from 1 up. Attempts that ended with a crash of the relay count,
-    /// too.
+    /// The number of this attempt, starting at 1. Attempts that ended because the relay crashed are counted too.
     pub fn attempt(&self) -> u32 {
         self.0.attempt
     }
 
-    /// The header of this name.
+    /// The value of the header with this name, if the message has it.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers().get(name).map(String::as_str)
     }
@@ -161,14 +162,16 @@ impl Delivery {
         })
     }
 
-    /// Without any of the relay's own.
+    /// The publisher's headers, without any that the relay adds.
     pub(crate) fn published_headers(&self) -> &BTreeMap<String, String> {
         &self.0.headers
     }
 
-    /// Where a message of an [ordered topic](crate::docs::order) stands among those of its key: a text that sorts as they do, byte
-    /// by byte, and stays the same when the message is retried or redriven. Forwarded messages have it as the header
-    /// `outbox-position`. See [`Inbox::receive_newer`](crate::Inbox::receive_newer).
+    /// The position of a message of an [ordered topic](crate::docs::order) among the messages of its key.
+    ///
+    /// Comparing two positions byte by byte gives the order of their messages. The position does not change when the message is
+    /// retried or redriven. Forwarded messages carry it in the header `outbox-position`. See
+    /// [`Inbox::receive_newer`](crate::Inbox::receive_newer).
     pub fn position(&self) -> Option<&str> {
         self.header(POSITION)
     }
@@ -178,13 +181,12 @@ impl Delivery {
         self.0.created_at
     }
 
-    /// The end of the lease: until then no other relay delivers this message. Each renewal moves
-    /// it.
+    /// The time at which the lease expires. Until then, no other relay delivers this message. Each renewal extends the deadline.
     ///
     /// ```
     /// use std::time::{Duration, Instant};
     ///
-    /// /// Whether a step of this length ends before another relay may take the message.
+    /// /// Whether a step of this length finishes before another relay can reclaim the message.
     /// fn has_time(delivery: &outbox::Delivery, step: Duration) -> bool {
     ///     Instant::now() + step < delivery.lease_deadline()
     /// }
@@ -193,9 +195,10 @@ impl Delivery {
         self.0.lease.deadline()
     }
 
-    /// Fires when the lease is lost, the handler's timeout is reached, or the relay's shutdown
-    /// timeout is reached. The relay drops the handler's future right after. Tasks that the handler
-    /// spawned should listen to it.
+    /// A token that is cancelled when the lease is lost, the handler times out, or the relay's shutdown timeout is reached.
+    ///
+    /// The relay drops the handler's future immediately afterwards. That does not stop tasks that the handler has spawned, so
+    /// they should watch this token.
     ///
     /// ```
     /// # #[outbox::message(topic = "orders.placed")]
@@ -240,7 +243,7 @@ impl TestDelivery {
         self
     }
 
-    /// Sets which attempt it is; the first is 1.
+    /// Sets the attempt number. The first attempt is 1.
     ///
     /// ```
     /// # #[outbox::message(topic = "orders.placed")]
@@ -270,7 +273,7 @@ impl TestDelivery {
         self
     }
 
-    /// The delivery.
+    /// Builds the delivery.
     ///
     /// ```
     /// # #[outbox::message(topic = "orders.placed")]

@@ -1,4 +1,4 @@
-//! Errors of handlers that say what becomes of the message.
+//! Handler errors that carry a decision about the message.
 
 use std::{
     error::Error as StdError,
@@ -10,12 +10,12 @@ use super::Decision;
 
 pub(super) type BoxError = Box<dyn StdError + Send + Sync>;
 
-/// An error with a decision about the message: retry it, or make it a dead letter.
+/// A handler's error, with a decision about the message: retry it or dead-letter it.
 ///
-/// `?` turns any std error into one that is retried with backoff. For that conversion to be
-/// possible, `HandlerError` itself can't implement `std::error::Error`.
+/// `?` converts any `std::error::Error` into a `HandlerError` that is retried with backoff. To make that conversion possible,
+/// `HandlerError` itself does not implement `std::error::Error`.
 ///
-/// `?` takes std errors only; for a `String`, a boxed error or `anyhow::Error` write
+/// A `String`, a boxed error and `anyhow::Error` do not implement that trait, so `?` alone does not convert them. Write
 /// `.map_err(HandlerError::retry)?`, or let the handler return `Result<(), anyhow::Error>`.
 ///
 /// ```
@@ -44,12 +44,12 @@ pub(super) type BoxError = Box<dyn StdError + Send + Sync>;
 #[must_use = "a decision counts only if the handler returns it: `return Err(..)`"]
 pub struct HandlerError(Carrier);
 
-/// The content of a [`HandlerError`]. In a boxed error the relay finds it by downcast, with its
-/// decision.
+/// The content of a [`HandlerError`]. It implements `std::error::Error`, so the relay can recover the decision from a boxed error
+/// by downcasting.
 pub(super) struct Carrier {
     pub(super) decision: Decision,
     pub(super) is_unavailable: bool,
-    /// When that ends, if it is known.
+    /// When the outage ends, if that is known.
     pub(super) until: Option<SystemTime>,
     /// See [`HandlerError::detail`]. Neither `Debug` nor `Display` prints it.
     pub(super) detail: Option<String>,
@@ -57,7 +57,7 @@ pub(super) struct Carrier {
 }
 
 impl HandlerError {
-    /// Try again after the backoff, while attempts are left.
+    /// Retries the message after the backoff, if it has attempts left.
     ///
     /// ```
     /// # #[outbox::message(topic = "orders.placed")]
@@ -68,7 +68,7 @@ impl HandlerError {
     /// # fn send(_: i64) -> Result<(), String> { Ok(()) }
     /// #[outbox::handler]
     /// async fn confirm(order: OrderPlaced) -> Result<(), HandlerError> {
-    ///     // `?` alone takes std errors, and this one is a `String`.
+    ///     // This error is a `String`, which `?` alone does not convert.
     ///     send(order.id).map_err(HandlerError::retry)?;
     ///     Ok(())
     /// }
@@ -77,7 +77,7 @@ impl HandlerError {
         Self::new(Decision::Retry, error)
     }
 
-    /// Try again after `delay` instead of the backoff, while attempts are left.
+    /// Retries the message after `delay` instead of the backoff, if it has attempts left.
     ///
     /// ```
     /// # #[outbox::message(topic = "orders.placed")]
@@ -100,7 +100,7 @@ impl HandlerError {
         Self::new(Decision::RetryAfter(delay), error)
     }
 
-    /// Don't try again: the message becomes a dead letter with this reason.
+    /// Dead-letters the message with this reason, without further attempts.
     ///
     /// ```
     /// # #[outbox::message(topic = "orders.placed")]
@@ -120,14 +120,15 @@ impl HandlerError {
         Self::new(Decision::Cancel, reason)
     }
 
-    /// What the handler needs is unavailable, such as its mail server: that is not the message's fault. It counts no
-    /// attempt, so that an outage makes no dead letters however long it lasts.
+    /// Reports that a dependency of the handler, such as its mail server, is unavailable. The message is not at fault, so the
+    /// call does not count as an attempt, and an outage of any length produces no dead letters.
     ///
-    /// All messages of the topic wait for 250 ms, and up to 30 s if that goes on. Then the relay calls the
-    /// handler with one of them, and with the others as soon as a call has succeeded or failed in another way.
-    /// Meanwhile [`Relay::health`](crate::Relay::health) names the topic and this error. Other topics go on.
+    /// The relay stops delivering the topic for 250 ms, and then calls the handler with one message as a trial. While the outage
+    /// lasts, the wait between trials doubles, up to 30 s. As soon as a call succeeds or fails with another kind of error, the
+    /// relay delivers the remaining messages. During the outage, [`Relay::health`](crate::Relay::health) reports the topic and
+    /// this error. Other topics are not affected.
     ///
-    /// [`decision`](Self::decision) says [`Decision::Retry`] of it.
+    /// For this error, [`decision`](Self::decision) returns [`Decision::Retry`].
     ///
     /// ```
     /// # #[outbox::message(topic = "orders.placed")]
@@ -138,7 +139,7 @@ impl HandlerError {
     /// # async fn connect() -> std::io::Result<()> { Ok(()) }
     /// #[outbox::handler]
     /// async fn confirm(order: OrderPlaced) -> Result<(), HandlerError> {
-    ///     connect().await.map_err(HandlerError::unavailable)?; // an hour without a mail server costs no message
+    ///     connect().await.map_err(HandlerError::unavailable)?; // an outage of the mail server uses up no attempts
     ///     println!("order {} is confirmed", order.id);
     ///     Ok(())
     /// }
@@ -167,15 +168,17 @@ impl HandlerError {
         unavailable
     }
 
-    /// What the handler needs is [unavailable](Self::unavailable) until this time, by this process's clock, such as after a 429
-    /// with a `Retry-After`. No relay calls the handler before it. Without this, each relay finds out for itself.
+    /// Sets the time until which the dependency is [unavailable](Self::unavailable), by this process's clock. Use it after a 429
+    /// response with a `Retry-After` header, for example. No relay calls the handler before that time. Without `until`, each
+    /// relay detects the outage on its own.
     ///
-    /// They wait at most 15 minutes, unless the handler's attribute allows more: `max_unavailable = "2h"`. Statistics show the
-    /// handler and this error meanwhile, and [`Outbox::resume`](crate::Outbox::resume) ends it. The relay's role needs the
-    /// [right][rights] to tell the others; else it waits alone.
+    /// Relays wait at most 15 minutes, unless the handler's attribute raises the limit, as in `max_unavailable = "2h"`. During
+    /// the wait, the statistics show the handler and this error, and [`Outbox::resume`](crate::Outbox::resume) ends the wait
+    /// early. To inform the other relays, the relay's database role needs the corresponding [privilege][privileges]. Without it, only
+    /// this relay waits.
     ///
-    /// Errors of other kinds stay as they are. Where the limit is that of one customer, and others may go on, return
-    /// [`retry_after`](Self::retry_after) instead.
+    /// This method has no effect on other kinds of error. If a rate limit applies to only one customer, and messages for other
+    /// customers can continue, return [`retry_after`](Self::retry_after) instead.
     ///
     /// ```
     /// use std::time::{Duration, SystemTime};
@@ -189,7 +192,7 @@ impl HandlerError {
     /// assert!(too_many(30).is_unavailable());
     /// ```
     ///
-    /// [rights]: crate::docs::migrations
+    /// [privileges]: crate::docs::migrations
     pub fn until(mut self, time: SystemTime) -> Self {
         self.0.until = self.0.is_unavailable.then_some(time);
         self
@@ -197,12 +200,13 @@ impl HandlerError {
 
     /// Adds text that is stored with the error but never logged, such as the body of a response, which may repeat the payload.
     ///
-    /// The detail passes through [`error_text`](crate::RelayBuilder::error_text), is cut to 500 bytes, and is appended to the
-    /// error in the message's row. Pass it uncut, so that the mask sees whole values. It does not appear in logs, spans,
-    /// [`Relay::failing`](crate::Relay::failing) or [`on_dead_letter`](crate::RelayBuilder::on_dead_letter).
+    /// The detail passes through [`error_text`](crate::RelayBuilder::error_text), is truncated to 500 bytes, and is appended to
+    /// the error in the message's row. Do not truncate it yourself, so that your `error_text` function sees whole values. The
+    /// detail does not appear in logs, spans, [`Relay::failing`](crate::Relay::failing) or
+    /// [`on_dead_letter`](crate::RelayBuilder::on_dead_letter).
     ///
-    /// The detail is discarded if the message is [sealed](crate::docs::sealing), and if the error is
-    /// [unavailable](Self::unavailable), since such an error is not stored with the message.
+    /// The detail is discarded if the message is [sealed](crate::docs::sealing) (encrypted). It is also discarded for an
+    /// [unavailable](Self::unavailable) error, because such an error is not stored with the message.
     ///
     /// ```
     /// use outbox::HandlerError;
@@ -215,13 +219,13 @@ impl HandlerError {
         self
     }
 
-    /// Whether what the handler needs is unavailable: it was made by [`unavailable`](Self::unavailable) or
-    /// [`unavailable_for`](Self::unavailable_for).
+    /// Whether this error reports an unavailable dependency, that is, whether it was created by
+    /// [`unavailable`](Self::unavailable) or [`unavailable_for`](Self::unavailable_for).
     pub fn is_unavailable(&self) -> bool {
         self.0.is_unavailable
     }
 
-    /// Whether this is a retry because of a failed connection, as `?` makes of a client's error.
+    /// Whether this is a retry caused by a network failure, such as a client's connection error that `?` converted.
     pub(crate) fn is_network_failure(&self) -> bool {
         use io::ErrorKind::{
             BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, HostUnreachable,
@@ -257,13 +261,13 @@ impl HandlerError {
         })
     }
 
-    /// The former name of [`dead_letter`](Self::dead_letter).
+    /// An alias of [`dead_letter`](Self::dead_letter), kept for compatibility.
     #[doc(hidden)]
     pub fn cancel(reason: impl Into<BoxError>) -> Self {
         Self::dead_letter(reason)
     }
 
-    /// The decision about the message.
+    /// Returns the decision: whether the message is retried or dead-lettered.
     ///
     /// ```
     /// use outbox::{Decision, HandlerError};
@@ -275,13 +279,13 @@ impl HandlerError {
     }
 }
 
-/// An error that `?` turns into a [`HandlerError`]: any std error.
+/// An error that `?` converts into a [`HandlerError`]: any `std::error::Error`.
 ///
-/// It exists for its label, the only text that rustc shows at a `?`. `anyhow::Error`, boxed errors and
-/// `String` are no std errors.
+/// This trait exists for its diagnostic label, which is the only custom text that rustc shows at a `?`. `anyhow::Error`, boxed
+/// errors and `String` do not implement `std::error::Error`.
 #[doc(hidden)]
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no std error",
+    message = "`{Self}` is not a std error",
     label = "not a std error; write `.map_err(HandlerError::retry)?`"
 )]
 pub trait StandardError: StdError + Send + Sync + 'static {}
@@ -335,7 +339,7 @@ impl StdError for Carrier {
     }
 }
 
-/// Adds a decision to an error before `?`.
+/// Attaches a decision to the error of a `Result`, before you propagate it with `?`.
 ///
 /// ```
 /// use std::time::Duration;
@@ -344,7 +348,7 @@ impl StdError for Carrier {
 ///
 /// # async fn connect() -> std::io::Result<()> { Ok(()) }
 /// async fn charge(card: &str) -> Result<(), HandlerError> {
-///     let _number: u64 = card.parse().or_dead_letter()?; // it will never be a number
+///     let _number: u64 = card.parse().or_dead_letter()?; // a retry would not make it a number
 ///     connect().await.or_retry_after(Duration::from_secs(30))?;
 ///     Ok(())
 /// }
@@ -355,7 +359,7 @@ impl StdError for Carrier {
     note = "`E` may be a std error, `anyhow::Error`, a boxed error, a `String` or `outbox::HandlerError`"
 )]
 pub trait ResultExt<T> {
-    /// On an error: don't try again, the message becomes a dead letter.
+    /// Converts the error into one that dead-letters the message, without further attempts.
     ///
     /// ```
     /// use outbox::{HandlerError, ResultExt as _};
@@ -366,7 +370,7 @@ pub trait ResultExt<T> {
     ///
     /// assert!(quantity("three").is_err());
     /// ```
-    // A provided method, so that an implementation in another crate, which has `or_cancel`, compiles.
+    // A provided method, so that external implementations that define only `or_cancel` still compile.
     fn or_dead_letter(self) -> Result<T, HandlerError>
     where
         Self: Sized,
@@ -374,11 +378,11 @@ pub trait ResultExt<T> {
         self.or_cancel()
     }
 
-    /// The former name of [`or_dead_letter`](Self::or_dead_letter).
+    /// An alias of [`or_dead_letter`](Self::or_dead_letter), kept for compatibility.
     #[doc(hidden)]
     fn or_cancel(self) -> Result<T, HandlerError>;
 
-    /// On an error: try again after `delay` instead of the backoff.
+    /// Converts the error into one that retries the message after `delay` instead of the backoff.
     ///
     /// ```
     /// use std::time::Duration;
@@ -393,7 +397,7 @@ pub trait ResultExt<T> {
     /// ```
     fn or_retry_after(self, delay: Duration) -> Result<T, HandlerError>;
 
-    /// On an error: what the handler needs is unavailable, see [`HandlerError::unavailable`].
+    /// Converts the error into one that reports an unavailable dependency. See [`HandlerError::unavailable`].
     ///
     /// ```
     /// use outbox::{HandlerError, ResultExt as _};
@@ -402,7 +406,7 @@ pub trait ResultExt<T> {
     ///     tokio::net::TcpStream::connect((host, 25)).await.or_unavailable()
     /// }
     /// ```
-    // A provided method for the same reason.
+    // A provided method, so that external implementations that do not define it still compile.
     fn or_unavailable(self) -> Result<T, HandlerError>
     where
         Self: Sized,
@@ -429,7 +433,7 @@ mod tests {
     use super::{Decision, HandlerError, ResultExt as _};
 
     #[test]
-    fn the_former_names_make_dead_letters_too() {
+    fn cancel_aliases_dead_letter_the_message() {
         let refused = || Err::<(), _>("refused");
         for error in [
             HandlerError::dead_letter("refused"),

@@ -2,12 +2,12 @@
 
 use super::Delivery;
 
-/// Something a handler can take after its message.
+/// An extractor: a type that a handler can take as an argument after its message.
 ///
 /// ```
 /// use outbox::{Delivery, FromDelivery};
 ///
-/// /// The tenant that a header names.
+/// /// The tenant, read from a header.
 /// pub struct Tenant(pub Option<String>);
 ///
 /// impl<S> FromDelivery<S> for Tenant {
@@ -32,7 +32,7 @@ use super::Delivery;
     note = "a part of the relay's state is taken by `State(name): State<T>`; axum's `State` is another type: import `outbox::State`"
 )]
 pub trait FromDelivery<S>: Send {
-    /// Takes the value from the delivery or from the relay's state.
+    /// Extracts the value from the delivery or from the relay's state.
     fn from_delivery(delivery: &Delivery, state: &S) -> Self;
 }
 
@@ -42,9 +42,9 @@ impl<S> FromDelivery<S> for Delivery {
     }
 }
 
-/// A part of the relay's state: `State(mailer): State<Mailer>`.
+/// Extracts a part of the relay's state: `State(mailer): State<Mailer>`.
 ///
-/// axum's `State` has the same form and is another type.
+/// axum's `State` is used in the same way, but it is a different type.
 ///
 /// ```
 /// use outbox::State;
@@ -77,18 +77,17 @@ impl<S, T: FromRef<S> + Send> FromDelivery<S> for State<T> {
     }
 }
 
-/// A value that the state `S` contains.
+/// A value that can be extracted from the state `S`.
 ///
-/// A handler can take any clonable state as a whole.
-/// [`#[derive(outbox::FromRef)]`](derive@crate::FromRef) on the state implements the trait for each
-/// of its fields.
+/// A handler can take the whole state if the state implements `Clone`. To let handlers take individual fields, put
+/// [`#[derive(outbox::FromRef)]`](derive@crate::FromRef) on the state, which implements this trait for the type of each field.
 #[diagnostic::on_unimplemented(
-    message = "the state `{S}` does not hand out a `{Self}`",
+    message = "the state `{S}` does not provide a `{Self}`",
     label = "a handler asks for `State<{Self}>`",
-    note = "`#[derive(outbox::FromRef)]` on `{S}` hands out each of its fields; or implement `outbox::FromRef<{S}>` for `{Self}`"
+    note = "`#[derive(outbox::FromRef)]` on `{S}` provides each of its fields; or implement `outbox::FromRef<{S}>` for `{Self}`"
 )]
 pub trait FromRef<S> {
-    /// Clones the value.
+    /// Clones the value out of the state.
     ///
     /// ```
     /// use outbox::FromRef;
@@ -100,7 +99,7 @@ pub trait FromRef<S> {
     ///     mailer: Mailer,
     /// }
     ///
-    /// // What `#[derive(outbox::FromRef)]` on `App` writes.
+    /// // `#[derive(outbox::FromRef)]` on `App` generates this impl.
     /// impl FromRef<App> for Mailer {
     ///     fn from_ref(app: &App) -> Self {
     ///         app.mailer.clone()
@@ -110,17 +109,17 @@ pub trait FromRef<S> {
     fn from_ref(state: &S) -> Self;
 }
 
-/// A state that no relay has.
+/// A placeholder state that is never constructed. It exists only to improve compiler errors.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct NoState(());
 
-// rustc infers a router's state. If a value had only one impl, rustc would infer the state from it,
-// and report a mismatch of states instead of the missing part. This impl is the second one.
+// rustc infers a router's state. If a type had only one `FromRef` impl, rustc would infer the state from that impl and report
+// mismatched state types instead of the missing field. This second impl prevents that.
 #[diagnostic::do_not_recommend]
 impl<T> FromRef<NoState> for T {
     fn from_ref(_: &NoState) -> Self {
-        unreachable!("no value of this state is ever made")
+        unreachable!("`NoState` is never constructed")
     }
 }
 

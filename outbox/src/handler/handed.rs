@@ -1,4 +1,4 @@
-//! A message in a call that takes several, and what is answered for it.
+//! A message in a batch call, and the result that is reported for it.
 
 use std::any::Any;
 
@@ -6,33 +6,33 @@ use tokio::sync::mpsc;
 
 use super::{Delivery, Outcome};
 
-/// A message as the relay hands it to a sink, or to a handler that takes many.
+/// A message as the relay passes it to a sink or to a batch handler.
 #[derive(Debug)]
 pub struct Handed {
     pub(crate) delivery: Delivery,
     pub(crate) version: u32,
     pub(crate) payload: String,
-    /// Its place in the call.
+    /// The message's index in the call.
     pub(crate) number: usize,
     pub(crate) answers: mpsc::UnboundedSender<Answer>,
 }
 
-/// What became of the message with this number in its call.
+/// The result for the message at index `number` of its call.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) number: usize,
     pub(crate) said: Said,
 }
 
-/// What is said of a message.
+/// The result that is reported for one message of a call.
 #[derive(Debug)]
 pub(crate) enum Said {
     Handled(Outcome),
-    /// It is not what its type says.
+    /// The payload could not be decoded or is invalid.
     Undecodable(String),
-    /// Its decoding panicked.
+    /// Decoding the payload panicked.
     Panicked(Box<dyn Any + Send>),
-    /// The broker was silent.
+    /// The broker did not answer.
     Silence(String),
 }
 

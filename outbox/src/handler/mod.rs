@@ -45,7 +45,7 @@ pub struct Raw<'r> {
 /// A running handler, or the reason why its payload can't be decoded.
 pub type Started = Result<BoxFuture<'static, Outcome>, Undecodable>;
 
-/// The delivery settings of a handler's attribute. `None` means that the relay's builder decides.
+/// The delivery settings from a handler's attribute. `None` means that the setting of the relay's builder applies.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Policy {
@@ -53,23 +53,23 @@ pub struct Policy {
     pub timeout: Option<Option<Duration>>,
     /// How many attempts a message gets.
     pub max_attempts: Option<u32>,
-    /// The base and the cap of the delay before the next attempt.
+    /// The base and the cap of the backoff between attempts.
     pub backoff: Option<(Duration, Duration)>,
-    /// How many run at once in one relay.
+    /// The maximum number of concurrent calls in one relay.
     pub concurrency: Option<u32>,
-    /// The rate at which they start in one relay.
+    /// The maximum rate at which deliveries start in one relay.
     pub rate: Option<Rate>,
-    /// The most messages of one call of a sink, or of a handler that takes many.
+    /// The maximum number of messages in one call of a sink or a batch handler.
     pub batch: Option<u32>,
-    /// The most bytes of payload of one such call. A message that is larger by itself goes alone.
+    /// The maximum total payload size of one batch, in bytes. A message that exceeds it alone is delivered in a batch of its own.
     pub batch_bytes: Option<usize>,
-    /// How long the first message waits for others that may join its call.
+    /// How long the first message of a batch waits for more messages to join it.
     pub linger: Duration,
-    /// How long all relays wait at most until what it needs is available.
+    /// The maximum time for which all relays wait when the handler reports that a dependency is unavailable until a given time.
     pub max_unavailable: Duration,
 }
 
-/// A number of starts, and the time over which they are spread.
+/// A rate limit: a number of deliveries that may start, spread over a period.
 #[derive(Debug, Clone, Copy)]
 pub struct Rate {
     pub(crate) starts: u32,
@@ -77,7 +77,7 @@ pub struct Rate {
 }
 
 impl Policy {
-    /// No settings: the relay's builder decides.
+    /// A policy that overrides nothing, so the settings of the relay's builder apply.
     pub const DEFAULT: Self = Self {
         timeout: None,
         max_attempts: None,

@@ -1,4 +1,4 @@
-//! Results of handlers, and the decision about the message that follows from them.
+//! The result of a handler, and the decision about the message that follows from it.
 
 use std::{
     any::Any,
@@ -10,9 +10,9 @@ use std::{
 use super::error::{BoxError, Carrier};
 use crate::error::without_line;
 
-/// The decision about a message whose handler failed.
+/// What the relay does with a message whose handler failed.
 ///
-/// A function of the handler's attribute can make it for all its errors:
+/// To decide this in one place for all errors of a handler, name a function with `on_error` in the handler's attribute:
 ///
 /// ```
 /// use std::{io, time::Duration};
@@ -40,11 +40,11 @@ use crate::error::without_line;
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decision {
-    /// Try again after the backoff, while attempts are left.
+    /// Retry after the backoff, if the message has attempts left.
     Retry,
-    /// Try again after this delay instead of the backoff, while attempts are left.
+    /// Retry after this delay instead of the backoff, if the message has attempts left.
     RetryAfter(Duration),
-    /// Don't try again: the message becomes a dead letter at once.
+    /// Dead-letter the message immediately, without further attempts.
     Cancel,
 }
 
@@ -52,13 +52,13 @@ pub enum Decision {
 #[derive(Debug)]
 pub struct Outcome(pub(crate) Result<(), Failed>);
 
-/// A failed attempt: the decision, and the error's text, which is stored.
+/// A failed attempt: the decision, and the error text to store.
 #[derive(Debug, Clone)]
 pub(crate) struct Failed {
     pub(crate) decision: Decision,
-    /// What the handler needs is unavailable: this was no attempt.
+    /// A dependency of the handler is unavailable, so the call does not count as an attempt.
     pub(crate) is_unavailable: bool,
-    /// When that ends, as the handler was told.
+    /// When the outage ends, if the handler reported that.
     pub(crate) until: Option<SystemTime>,
     pub(crate) text: String,
     /// Stored after the text, and never logged.
@@ -66,11 +66,11 @@ pub(crate) struct Failed {
 }
 
 impl Outcome {
-    /// A failure about which an `on_error` function has decided.
+    /// A failure with the decision that an `on_error` function returned.
     fn decided(decision: Decision, error: impl Into<BoxError>) -> Self {
         let failed = Failed::new(&*error.into());
-        // The user's function overrides the decision of a `HandlerError`. It can't name one that is unavailable, and
-        // leaves it at that by `Retry`.
+        // The user's function overrides the decision of a `HandlerError`. `Decision` has no variant for "unavailable", so
+        // returning `Retry` keeps an unavailable error as it is.
         Self(Err(Failed {
             is_unavailable: failed.is_unavailable && decision == Decision::Retry,
             decision,
@@ -80,7 +80,7 @@ impl Outcome {
 }
 
 impl Failed {
-    /// To be tried again after the backoff.
+    /// A failure that is retried after the backoff.
     pub(crate) fn retry(text: String) -> Self {
         Self {
             decision: Decision::Retry,
@@ -102,21 +102,21 @@ impl Failed {
         ) {
             (Some(text), _) => format!("panicked: {text}"),
             (None, Some(text)) => format!("panicked: {text}"),
-            (None, None) => "panicked with a value that is not a text".to_owned(),
+            (None, None) => "panicked with a value that is not a string".to_owned(),
         };
         Self::retry(text)
     }
 }
 
-/// What a handler may return: `()` or `Result<(), E>`, where `E` is any error.
+/// A type that a handler can return: `()` or `Result<(), E>`, where `E` is any error.
 #[diagnostic::on_unimplemented(
     message = "a handler can't return `{Self}`",
-    label = "neither `()` nor a `Result<(), E>` whose `E` is an error that crosses threads",
+    label = "neither `()` nor a `Result<(), E>` whose `E` is a `Send + Sync` error",
     note = "return `()` or `Result<(), E>` where `E` is a std error, `anyhow::Error`, a boxed error, a `String` or `outbox::HandlerError`",
-    note = "`E` is `Send + Sync`, a boxed one is `Box<dyn Error + Send + Sync>`"
+    note = "`E` must be `Send + Sync`; write a boxed error as `Box<dyn Error + Send + Sync>`"
 )]
 pub trait IntoOutcome {
-    /// Converts it for the relay.
+    /// Converts the return value into an outcome for the relay.
     #[doc(hidden)]
     fn into_outcome(self) -> Outcome;
 }
@@ -135,7 +135,7 @@ impl<E: Into<BoxError>> IntoOutcome for Result<(), E> {
     }
 }
 
-/// The outcome of a handler with an `on_error` function, which decides about its errors.
+/// Converts the result of a handler into an outcome, and calls its `on_error` function to decide what to do with an error.
 pub fn decide<E: Into<BoxError>>(result: Result<(), E>, on_error: fn(&E) -> Decision) -> Outcome {
     match result {
         Ok(()) => ().into_outcome(),
@@ -145,7 +145,7 @@ pub fn decide<E: Into<BoxError>>(result: Result<(), E>, on_error: fn(&E) -> Deci
 
 impl Failed {
     fn new(error: &(dyn StdError + Send + Sync + 'static)) -> Self {
-        // `?` may have put a `HandlerError` into a box or into another error.
+        // `?` may have boxed a `HandlerError` or wrapped it in another error.
         let mut next: Option<&(dyn StdError + 'static)> = Some(error);
         let mut carrier = None;
         while let Some(error) = next {
@@ -165,7 +165,7 @@ impl Failed {
     }
 }
 
-/// The error and its causes in one line, without repetitions.
+/// Formats the error and its causes on one line, omitting causes that the text already contains.
 pub(crate) fn describe(error: &(dyn StdError + 'static)) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

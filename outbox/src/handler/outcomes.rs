@@ -1,18 +1,18 @@
-//! Results of handlers that take many messages: one for all of them, or one for each.
+//! The results of batch handlers: one for the whole batch, or one per message.
 
 use super::{Decision, Failed, IntoOutcome, Outcome, error::BoxError, outcome::decide};
 
-/// The result of one call with many messages.
+/// The result of one call of a batch handler.
 #[derive(Debug)]
 pub enum Outcomes {
-    /// The same for all.
+    /// One outcome that applies to every message.
     OfAll(Outcome),
-    /// By position.
+    /// One outcome per message, in the order of the batch.
     OfEach(Vec<Outcome>),
 }
 
 impl Outcomes {
-    /// One outcome for each of so many messages.
+    /// Returns one outcome per message, for a batch of `messages` messages.
     pub(crate) fn of_each(self, messages: usize) -> Vec<Outcome> {
         let failed = match self {
             Self::OfEach(outcomes) if outcomes.len() == messages => return outcomes,
@@ -22,7 +22,7 @@ impl Outcomes {
             )),
             Self::OfAll(Outcome(Err(mut failed))) => {
                 if messages > 1 && failed.decision == Decision::Cancel {
-                    // One of them may be to blame. It is given up once it is alone.
+                    // A single message may have caused the error, so none is dead-lettered until it fails in a batch of its own.
                     failed.decision = Decision::Retry;
                 }
                 failed
@@ -38,8 +38,8 @@ impl Outcomes {
     }
 }
 
-/// What a handler with `batch` may return: `()` or `Result<(), E>` for all of its messages, or a list with an outcome for
-/// each.
+/// A type that a handler with `batch` can return: `()` or `Result<(), E>` for the whole batch, or a `Vec` with one result per
+/// message.
 #[diagnostic::on_unimplemented(
     message = "a handler with `batch` can't return `{Self}`",
     label = "neither one outcome for all messages nor a list with one for each",
@@ -48,7 +48,7 @@ impl Outcomes {
     note = "in place of returning `Committed`, take `outbox::Batch<M>`, call `item.delivery.settle_in(&mut tx)` for each item, and commit"
 )]
 pub trait IntoOutcomes {
-    /// Converts it for the relay.
+    /// Converts the return value into outcomes for the relay.
     #[doc(hidden)]
     fn into_outcomes(self) -> Outcomes;
 }
@@ -77,16 +77,16 @@ where
     }
 }
 
-/// A result whose errors an `on_error` function decides about.
+/// The result of a batch handler whose errors can be passed to an `on_error` function.
 #[diagnostic::on_unimplemented(
     message = "`on_error` can't decide about `{Self}`",
     label = "neither `Result<(), E>` nor `Vec<Result<(), E>>`"
 )]
 pub trait Decided {
-    /// The error.
+    /// The error type.
     type Error;
 
-    /// Asks the function.
+    /// Calls `on_error` for each error, and returns the outcomes.
     fn decided(self, on_error: fn(&Self::Error) -> Decision) -> Outcomes;
 }
 
@@ -114,7 +114,7 @@ mod tests {
     use super::{Decision, IntoOutcomes};
     use crate::HandlerError;
 
-    /// The decisions of a call with three messages, and the last text.
+    /// Returns the decisions for a batch of three messages, and the last error text.
     fn of_three(returned: impl IntoOutcomes) -> (Vec<Option<Decision>>, String) {
         let outcomes = returned.into_outcomes().of_each(3);
         let failed = outcomes.into_iter().map(|outcome| outcome.0.err());
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn one_result_speaks_for_all() {
+    fn single_result_applies_to_every_message() {
         assert_eq!(of_three(()).0, [None; 3]);
         let minute = Duration::from_secs(60);
         let busy = Err(HandlerError::retry_after(minute, "busy"));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn no_message_is_given_up_for_what_another_may_have_done() {
+    fn dead_letter_error_for_a_whole_batch_retries_its_messages() {
         let refused = || Err::<(), _>(HandlerError::dead_letter("refused"));
         let (all, text) = of_three(refused());
         assert_eq!(

@@ -12,8 +12,8 @@ use sqlx::Pool;
 
 /// The handlers of one relay that have called [`Delivery::begin`](super::Delivery::begin).
 ///
-/// The relay can't check this when it is built: the pool is somewhere in the application's state, and only a call shows which
-/// handler uses it.
+/// The relay can't check this when it is built, because the pool is somewhere in the application's state. Only a call to `begin`
+/// reveals which handler uses which pool.
 #[derive(Debug, Default)]
 pub(crate) struct PoolDemand {
     /// For each pool, the concurrency of each handler that uses it.
@@ -21,7 +21,7 @@ pub(crate) struct PoolDemand {
     has_warned: AtomicBool,
 }
 
-/// A handler's part in its relay's [`PoolDemand`].
+/// One handler's contribution to its relay's [`PoolDemand`].
 #[derive(Debug)]
 pub(crate) struct PoolUser {
     pub(crate) demand: Arc<PoolDemand>,

@@ -1,4 +1,4 @@
-//! Effects that happen exactly once: the handler's own transaction settles its message.
+//! Exactly-once effects: the handler settles its message in its own transaction.
 
 use std::{
     fmt,
@@ -16,11 +16,15 @@ use crate::{
 };
 
 impl Delivery {
-    /// Settles the message as part of the transaction open on `tx`, in the outbox's own database: what else is written there
-    /// happens exactly once. Do it first there, then commit, and return.
+    /// Settles the message (records it as handled) in the transaction `tx`, so that the transaction's other writes happen exactly
+    /// once.
     ///
-    /// A handler that returns without the commit has failed, and is tried again; one that fails after the commit has
-    /// succeeded. [`begin`](Self::begin) leaves nothing to forget.
+    /// The transaction must be in the outbox's own database. Call this method first in the transaction, then do your work,
+    /// commit, and return.
+    ///
+    /// The commit decides the outcome. If the handler returns without committing, the attempt has failed and the message is
+    /// retried. If the handler fails after the commit, the attempt has succeeded. To have the compiler check that you commit, use
+    /// [`begin`](Self::begin).
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -47,14 +51,17 @@ impl Delivery {
     /// # fn main() {}
     /// ```
     ///
-    /// In a unit test, on a delivery of [`Delivery::test`], it does nothing.
+    /// On a delivery created by [`Delivery::test`], this method does nothing.
     ///
     /// # Errors
     ///
-    /// [`Error::is_lease_lost`] if another relay has the message, if it was settled before, or if it stands in another
-    /// database: roll back. [`Error::is_retryable`] at the isolation levels of Postgres above READ COMMITTED, if the lease
-    /// was renewed since the transaction had begun to read; not if this comes first. See
-    /// [`Outbox::publish`](crate::Outbox::publish) for the others.
+    /// [`Error::is_lease_lost`] if another relay has claimed the message, if the message is already settled, or if it is stored
+    /// in a different database. Roll the transaction back.
+    ///
+    /// [`Error::is_retryable`] on Postgres at isolation levels above READ COMMITTED, if the lease was renewed after the
+    /// transaction's first read. Calling this method first in the transaction avoids that.
+    ///
+    /// For other errors, see [`Outbox::publish`](crate::Outbox::publish).
     pub fn settle_in<'t, Via, T: Enlist<Via> + ?Sized>(&self, tx: &'t mut T) -> Publishing<'t, ()> {
         let (delivery, enlisted) = (self.clone(), tx.enlist());
         Box::pin(async move {
@@ -84,8 +91,10 @@ impl Delivery {
         })
     }
 
-    /// Begins a transaction in which the message is settled, as [`settle_in`](Self::settle_in) does. Its
-    /// [`commit`](DeliveryTransaction::commit) returns what a handler can return, so that one who forgets it does not compile.
+    /// Begins a transaction and settles the message in it, as [`settle_in`](Self::settle_in) does.
+    ///
+    /// The transaction's [`commit`](DeliveryTransaction::commit) returns a [`Committed`]. If you make that the handler's return
+    /// type, a handler that forgets to commit does not compile.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -130,12 +139,13 @@ impl Delivery {
     }
 }
 
-/// A handler's transaction in which its message is settled; see [`Delivery::begin`]. Dropped without
+/// A transaction that settles the handler's message; see [`Delivery::begin`]. If you drop it without calling
 /// [`commit`](Self::commit), it is rolled back.
 pub struct DeliveryTransaction<DB: sqlx::Database>(Transaction<'static, DB>);
 
 impl<DB: sqlx::Database> DeliveryTransaction<DB> {
-    /// Lends the sqlx transaction, for a function that takes one. Its statements commit together with the message.
+    /// Borrows the underlying sqlx transaction, so that you can pass it to a function that takes one. Statements that you run on
+    /// it commit atomically with the settling of the message.
     ///
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
@@ -154,13 +164,15 @@ impl<DB: sqlx::Database> DeliveryTransaction<DB> {
         &mut self.0
     }
 
-    /// Commits what the handler did, and that its message is handled: both, or neither.
+    /// Commits the handler's writes and settles the message, atomically.
     ///
     /// # Errors
     ///
-    /// The database's. If only its answer was lost, the message is not delivered again.
+    /// Returns the database's error. If the commit succeeded and only the database's response was lost, the message is not
+    /// delivered again.
     pub async fn commit(self) -> Result<Committed, sqlx::Error> {
-        // Postgres answers the COMMIT of a transaction that has failed as if all were well. So the relay looks for itself.
+        // Postgres reports no error for the COMMIT of an aborted transaction, so the relay checks for itself whether the message
+        // was settled.
         self.0.commit().await?;
         Ok(Committed(()))
     }
@@ -194,10 +206,11 @@ impl<DB: EnlistedDatabase> Enlist for DeliveryTransaction<DB> {
     }
 }
 
-/// That a handler's effects and its message were committed together; only
-/// [`DeliveryTransaction::commit`] makes one. A handler that returns it can't forget to.
+/// Proof that a handler committed the transaction that settles its message.
+///
+/// Only [`DeliveryTransaction::commit`] creates this value, so a handler that returns it can't forget to commit.
 #[derive(Debug)]
-#[must_use = "the handler returns it"]
+#[must_use = "return it from the handler"]
 pub struct Committed(());
 
 #[diagnostic::do_not_recommend]

@@ -1,4 +1,4 @@
-//! Calls a handler with many messages, and answers for each of them.
+//! Calls a batch handler, and reports a result for each message.
 
 use std::panic::AssertUnwindSafe;
 
@@ -11,14 +11,14 @@ use super::{
 };
 use crate::{Message, decode::decode};
 
-/// What a handler with `batch` takes first, made of a [`Batch`].
+/// The first argument of a handler with `batch`, converted from a [`Batch`].
 #[diagnostic::on_unimplemented(
     message = "a handler with `batch` can't take `{Self}`",
     label = "neither `Vec<M>` nor `outbox::Batch<M>`",
     note = "take `Vec<M>`, or `outbox::Batch<M>` for the delivery of each message; or remove `batch`"
 )]
 pub trait Batched: From<Batch<Self::Message>> {
-    /// The message.
+    /// The message type.
     type Message: Message;
 }
 
@@ -30,7 +30,7 @@ impl<M: Message> Batched for Vec<M> {
     type Message = M;
 }
 
-/// What a handler with `batch` takes after its messages.
+/// An argument that a handler with `batch` can take after its messages.
 #[diagnostic::on_unimplemented(
     message = "a handler with `batch` can't take `{Self}` as an argument",
     label = "belongs to one message, and there are many",
@@ -38,7 +38,7 @@ impl<M: Message> Batched for Vec<M> {
     note = "after its messages such a handler takes `outbox::State<T>` only"
 )]
 pub trait FromState<S>: Send {
-    /// Takes the value from the relay's state.
+    /// Extracts the value from the relay's state.
     fn from_state(state: &S) -> Self;
 }
 
@@ -48,20 +48,20 @@ impl<S, T: FromRef<S> + Send> FromState<S> for State<T> {
     }
 }
 
-/// The call of a handler or a sink. It answers for each message on its own.
+/// A running call of a batch handler or a sink. It reports the result of each message separately.
 pub type Answering = BoxFuture<'static, ()>;
 
-/// Who waits for the outcomes of a handler's call.
+/// Sends the outcomes of a batch handler's call to the relay.
 #[derive(Debug)]
 pub struct Answers {
-    /// The messages that the handler gets.
+    /// The indexes, within the call, of the messages that the handler receives.
     numbers: Vec<usize>,
-    /// None without a message.
+    /// `None` if the call has no messages.
     to: Option<mpsc::UnboundedSender<Answer>>,
 }
 
 impl Answers {
-    /// Runs the handler, unless no message is left for it.
+    /// Runs the handler and reports its outcomes. Skips the handler if no message could be decoded.
     pub fn of(self, handler: impl Future<Output = Outcomes> + Send + 'static) -> Answering {
         Box::pin(async move {
             let (false, Some(to)) = (self.numbers.is_empty(), self.to) else {
@@ -77,12 +77,12 @@ impl Answers {
     }
 }
 
-/// The messages that can be decoded. Each of the others has its answer.
+/// Decodes the messages of a call. A message that can't be decoded is reported to the relay at once and left out of the batch.
 pub(crate) fn decoded<M: Message>(messages: Vec<Handed>) -> (Batch<M>, Answers) {
     let mut numbers = Vec::with_capacity(messages.len());
     let to = messages.first().map(|message| message.answers.clone());
     let items = messages.into_iter().filter_map(|handed| {
-        // It runs the user's code: `Deserialize` and the rules.
+        // Decoding can panic, because it runs the user's code: `Deserialize` and the validation rules.
         let decoding = || decode(handed.version, &handed.payload);
         let why = match std::panic::catch_unwind(AssertUnwindSafe(decoding)) {
             Ok(Ok(message)) => {

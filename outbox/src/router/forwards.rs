@@ -1,4 +1,4 @@
-//! Topics that a program learns of while it runs, and where their messages go.
+//! Forwards for topics that are known only at run time.
 
 use std::{
     collections::{HashMap, HashSet, hash_map},
@@ -16,9 +16,10 @@ use crate::{
     sink::Exit,
 };
 
-/// Where the messages of each topic go, for a program that learns of its topics while it runs: from a configuration, or
-/// from [`Outbox::stats`](crate::Outbox::stats). [`Relay::forwarding`](crate::Relay::forwarding) takes it in place of a
-/// router, and without what the compiler checks of one.
+/// Maps topics to sinks, for a program that knows its topics only at run time, for example from a configuration file or from
+/// [`Outbox::stats`](crate::Outbox::stats).
+///
+/// Pass it to [`Relay::forwarding`](crate::Relay::forwarding) instead of a router. A router's compile-time checks do not apply.
 ///
 /// ```
 /// # async fn example<K: outbox::Sink>(pool: sqlx::SqlitePool, broker: K) -> Result<(), outbox::Error> {
@@ -37,7 +38,7 @@ pub struct Forwards<K: 'static> {
 }
 
 impl<K: Sink> Forwards<K> {
-    /// No topic yet.
+    /// Creates an empty set of forwards.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -46,12 +47,12 @@ impl<K: Sink> Forwards<K> {
         }
     }
 
-    /// Hands the messages of these versions of a topic to a sink, as they were published. They have to be JSON. The name
-    /// of the topic stays in memory for as long as the program runs.
+    /// Forwards the given versions of a topic to a sink. Payloads are passed on as they were published, and must be JSON. The
+    /// topic's name stays in memory until the program exits.
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for a text that no topic can be, and for a topic that has a sink already.
+    /// [`Error::is_config`] if `topic` is not a valid topic name, or if the topic already has a sink.
     pub fn topic(
         mut self,
         topic: &str,
@@ -67,12 +68,13 @@ impl<K: Sink> Forwards<K> {
         Ok(self)
     }
 
-    /// The same for an ordered topic: the sink gets one message of a key at a time, in their order, whoever published them.
-    /// A dead letter holds up its key. See [Order](crate::docs::order).
+    /// Like [`topic`](Self::topic), for an ordered topic. The sink receives the messages of each key one at a time and in order,
+    /// regardless of who published them. A dead letter blocks its key. See [Order](crate::docs::order).
     ///
     /// # Errors
     ///
-    /// As of [`topic`](Self::topic), for more than 100 versions, and for a topic of more than 235 bytes.
+    /// [`Error::is_config`] in the same cases as [`topic`](Self::topic), if `versions` is empty or has more than 100 versions, or
+    /// if the topic is longer than 235 bytes.
     ///
     /// ```
     /// # fn example<K: outbox::Sink>(broker: K) -> Result<outbox::Forwards<K>, outbox::Error> {
@@ -94,7 +96,7 @@ impl<K: Sink> Forwards<K> {
         let (oldest, newest) = versions.into_inner();
         if newest.checked_sub(oldest).is_none_or(|more| more >= 100) {
             return Err(Error::config(format!(
-                "topic `{topic}` can't be served in versions {oldest} to {newest}: one to a hundred are possible"
+                "invalid version range {oldest} to {newest} for topic `{topic}`: the range must contain 1 to 100 versions"
             )));
         }
         let info = HandlerInfo {
@@ -114,7 +116,7 @@ impl<K: Sink> Forwards<K> {
         match self.sinks.entry(topic) {
             hash_map::Entry::Vacant(entry) => entry.insert(sink),
             hash_map::Entry::Occupied(_) => {
-                return Err(Error::config(format!("topic `{topic}` has a sink already")));
+                return Err(Error::config(format!("topic `{topic}` already has a sink")));
             }
         };
         Ok((topic, name))
@@ -140,7 +142,7 @@ impl<K: Sink> Forwards<K> {
     };
 }
 
-/// The same text, kept for ever, once.
+/// Interns a string: each distinct value is leaked once and reused afterwards.
 pub(crate) fn kept(topic: &str) -> &'static str {
     static KEPT: Mutex<Option<HashSet<&'static str>>> = Mutex::new(None);
     let mut all = KEPT.lock().unwrap_or_else(PoisonError::into_inner);

@@ -11,12 +11,12 @@ use crate::{
     sink::Exit,
 };
 
-/// The handlers of a relay whose state is `S`; made by [`router!`](crate::router!).
+/// The handlers of a relay with state `S`. Create it with [`router!`](crate::router!).
 #[derive(Debug)]
 pub struct Router<S: 'static = ()> {
     entries: &'static [Entry<S>],
     joined: &'static [Router<S>],
-    /// All handlers, those of joined routers included.
+    /// All handlers, including those of joined routers.
     pub(crate) handlers: &'static [HandlerInfo],
 }
 
@@ -28,11 +28,11 @@ impl<S> Clone for Router<S> {
 
 impl<S> Copy for Router<S> {}
 
-/// The facts about a handler that a router reads. [`#[outbox::handler]`](macro@crate::handler)
-/// implements it for a marker type with the function's name.
+/// The metadata that a router needs about a handler. [`#[outbox::handler]`](macro@crate::handler) implements this trait for a
+/// marker type that has the function's name.
 ///
-/// No signature names the type of the message, so that a function can take a message that is less
-/// visible than itself.
+/// The message type appears in no signature of this trait, so a function can take a message type that is less visible than the
+/// function itself.
 #[diagnostic::on_unimplemented(
     message = "not an outbox handler",
     label = "this is not a handler, or not found",
@@ -40,12 +40,12 @@ impl<S> Copy for Router<S> {}
     note = "another router is joined with two dots: `router![..billing::ROUTES]`"
 )]
 pub trait Handler: Send + Sync + 'static {
-    /// The marker itself.
+    /// The marker type itself.
     type This: Handler;
 
-    /// Its topic, its name and its place in the source.
+    /// The handler's topic, name and source location.
     const INFO: HandlerInfo;
-    /// The settings of its attribute, which override those of the relay's builder.
+    /// The settings from the handler's attribute, which override those of the relay's builder.
     const POLICY: Policy;
 }
 
@@ -57,13 +57,13 @@ pub trait Handler: Send + Sync + 'static {
     note = "another router is joined with two dots: `router![..billing::ROUTES]`"
 )]
 pub trait Handle<S>: Handler {
-    /// Decodes the payload, takes the function's other arguments from the delivery, and calls it.
+    /// Decodes the payload, extracts the function's other arguments from the delivery and the state, and calls the function.
     fn start(payload: Raw<'_>, delivery: Delivery, state: &S) -> Started {
         let _ = (payload, delivery, state);
         unreachable!("a handler with `batch` takes many messages")
     }
 
-    /// The same for a handler whose policy has a `batch`: with many messages, each of which gets an answer.
+    /// Like `start`, for a handler with `batch`: calls the function with several messages and reports a result for each.
     fn start_many(messages: Vec<Handed>, state: &S) -> Answering {
         let _ = (messages, state);
         unreachable!("a handler without `batch` takes one message")
@@ -76,7 +76,7 @@ pub struct Entry<S: 'static> {
     pub(crate) promise: HandlerInfo,
     pub(crate) policy: Policy,
     pub(crate) work: Work<S>,
-    /// The oldest version that it serves. The newest is that of the promise.
+    /// The oldest version that the entry serves. The newest is in `promise`.
     pub(crate) oldest: u32,
 }
 
@@ -88,12 +88,12 @@ impl<S> Clone for Entry<S> {
 
 impl<S> Copy for Entry<S> {}
 
-/// What a relay does with messages.
+/// How a relay delivers the messages of an entry.
 #[derive(Debug)]
 pub(crate) enum Work<S: 'static> {
-    /// Calls a handler with each.
+    /// Calls a handler once per message.
     One(Start<S>),
-    /// Makes calls with several, which answer for each of them.
+    /// Calls a batch handler or a sink with several messages, and receives a result for each.
     Many(Callee<S>),
 }
 
@@ -105,10 +105,10 @@ impl<S> Clone for Work<S> {
 
 impl<S> Copy for Work<S> {}
 
-/// Starts the handler with a payload of any version that it reads.
+/// Starts the handler with a payload of any version that the handler can read.
 pub(crate) type Start<S> = fn(Raw<'_>, Delivery, &S) -> Started;
 
-/// Who is called with several messages of one topic and version.
+/// A batch handler or a sink, which is called with several messages of one topic and version.
 #[derive(Debug)]
 pub(crate) enum Callee<S: 'static> {
     Handler(fn(Vec<Handed>, &S) -> Answering),
@@ -156,7 +156,7 @@ impl<S: 'static> Entry<S> {
         }
     }
 
-    /// The versions of the topic that it serves.
+    /// The versions of the topic that the entry serves.
     pub(crate) fn versions(&self) -> RangeInclusive<u32> {
         self.oldest..=self.promise.lineage.version
     }
@@ -177,7 +177,7 @@ impl<S: 'static> Router<S> {
         }
     }
 
-    /// All handlers, those of joined routers included.
+    /// All handlers, including those of joined routers.
     pub(crate) fn entries(&self) -> Vec<&'static Entry<S>> {
         let mut all: Vec<_> = self.entries.iter().collect();
         for router in self.joined {
@@ -208,7 +208,7 @@ mod tests {
     static ROUTER: Router<u8> = crate::router![..JOINED, first; requires First, Second];
 
     #[test]
-    fn a_router_has_the_handlers_of_those_it_joins() {
+    fn router_includes_handlers_of_joined_routers() {
         let mut names: Vec<_> = ROUTER
             .entries()
             .iter()

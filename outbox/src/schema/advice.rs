@@ -1,17 +1,17 @@
-//! Advice for breaking changes of a message, the cheapest remedy first.
+//! Suggests fixes for breaking changes to a message, the cheapest fix first.
 
 use super::{Change, Schema};
 
-/// The kind of a change, by which a remedy is chosen.
+/// The kind of a change, which determines the suggested fix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
-    /// A field or a variant is new.
+    /// A field or a variant was added.
     Added(Part),
-    /// A field or a variant is gone.
+    /// A field or a variant was removed.
     Removed(Part),
-    /// A rule, such as `minimum`.
+    /// A validation rule changed, such as `minimum`.
     Rule,
-    /// A description or the like, which does not change payloads.
+    /// An annotation changed, such as a description. Payloads are not affected.
     Annotation,
     Other,
 }
@@ -19,7 +19,7 @@ pub(super) enum Step {
 /// A field or a variant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Part {
-    /// Its name in payloads.
+    /// The name of the field or variant in payloads.
     pub(super) name: String,
     /// The path of the struct or enum that it belongs to.
     pub(super) whole: String,
@@ -27,8 +27,7 @@ pub(super) struct Part {
     pub(super) kind: Option<String>,
 }
 
-/// What to do about breaking changes of `schema`. `has_successor` says whether the next version has
-/// a file.
+/// Returns advice on how to fix breaking changes to `schema`. `has_successor` is whether the next version has a schema file.
 pub(super) fn advice(
     schema: &Schema,
     changes: &[Change],
@@ -53,34 +52,33 @@ pub(super) fn advice(
             .iter()
             .all(|change| matches!(change.step, Step::Rule | Step::Annotation));
         let repair = match only_rules {
-            true => "give it back its rules",
+            true => "restore its validation rules",
             false => "undo these changes",
         };
         let successor = match has_successor {
             true => String::new(),
-            false => format!("What is new belongs in version {next}:\n{attribute}\n"),
+            false => format!("Put the changes in version {next}:\n{attribute}\n"),
         };
         return format!(
-            "Messages of version {version} may still be stored, so `{title}` has to stay as it was: {repair}.\n\
+            "Messages of version {version} may still be stored, so `{title}` must not change: {repair}.\n\
              {successor}{unpublished}"
         );
     }
     let new_version = format!(
-        "keep the type as it was, under a name such as `{old}`, and write the new one with\n{attribute}"
+        "keep the old type under a name such as `{old}`, and declare the new one with\n{attribute}"
     );
     match remedies(changes) {
         Some(remedies) => format!(
-            "This can't be accepted as it is. To stay at version {version}:\n{}Otherwise {new_version}\n{unpublished}",
+            "These changes can't be accepted as they are. To stay at version {version}:\n{}Otherwise {new_version}\n{unpublished}",
             remedies.concat()
         ),
         None => {
-            format!("This can't be accepted at version {version}: {new_version}\n{unpublished}")
+            format!("These changes can't be accepted at version {version}: {new_version}\n{unpublished}")
         }
     }
 }
 
-/// The serde attributes that make all changes compatible, a line each; `None` if a change needs a
-/// new version.
+/// Returns the serde attributes that make all changes compatible, one per line, or `None` if a change needs a new version.
 fn remedies(changes: &[Change]) -> Option<Vec<String>> {
     let renames = renames(changes);
     let mut remedies: Vec<_> = renames.iter().map(Rename::remedy).collect();
@@ -96,7 +94,7 @@ fn remedies(changes: &[Change]) -> Option<Vec<String>> {
         match &change.step {
             Step::Added(Part { kind: Some(_), .. }) if change.forward.is_none() => {
                 remedies.push(format!(
-                    "  `{}`: `#[serde(default)]`, or an `Option`, since rows already written lack it\n",
+                    "  `{}`: add `#[serde(default)]` or make it an `Option`, because rows already written lack this field\n",
                     change.path
                 ));
             }
@@ -106,7 +104,7 @@ fn remedies(changes: &[Change]) -> Option<Vec<String>> {
     Some(remedies)
 }
 
-/// A removed part and an added one that may be the same under a new name.
+/// A removed field or variant, and an added one that may be the same under a new name.
 struct Rename<'c> {
     from: &'c Change,
     to: &'c Change,
@@ -114,13 +112,12 @@ struct Rename<'c> {
     new: &'c str,
 }
 
-/// The fields and variants that may only have a new name.
+/// Finds the fields and variants that may only have been renamed.
 fn renames(changes: &[Change]) -> Vec<Rename<'_>> {
     let mut renames: Vec<Rename<'_>> = Vec::new();
     for to in changes {
         let Step::Added(new) = &to.step else { continue };
-        // All variants of an enum share a path. With more than two changes there, the breaking one
-        // is not known.
+        // All variants of an enum share one path. If that path has more than two changes, it is unclear which one is breaking.
         if new.kind.is_none() && changes.iter().filter(|one| one.path == to.path).count() > 2 {
             continue;
         }
@@ -154,7 +151,7 @@ impl Rename<'_> {
     }
 }
 
-/// Hints at renamed optional fields. That breaks no reader, but the values are lost.
+/// Returns hints for optional fields that appear to be renamed. Such a rename breaks no reader, but the fields' values are lost.
 pub(super) fn lost(changes: &[Change]) -> String {
     let renames = renames(changes);
     renames.iter().map(Rename::remedy).collect()

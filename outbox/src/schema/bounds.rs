@@ -1,4 +1,4 @@
-//! Comparison of ranges: numbers and lengths that one side may write and the other refuses.
+//! Compares ranges, to find numbers and lengths that the writer may produce and the reader rejects.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{compatibility::Incompatibility, normalize::Normalized};
 
-/// A schema that only this value satisfies, as far as bounds go.
+/// Returns `schema` with its bounds narrowed to exactly this value, or to its length.
 pub(super) fn bounds_of(schema: &Normalized, value: &Value) -> Normalized {
     let mut bounds = schema.clone();
     let mut within = |least: &str, most: &str, size: Value| {
@@ -22,7 +22,7 @@ pub(super) fn bounds_of(schema: &Normalized, value: &Value) -> Normalized {
     bounds
 }
 
-/// The numbers and lengths that may be written and are refused when read.
+/// Finds the bounds of the reader that the writer may violate.
 pub(super) fn bounds(reader: &Normalized, writer: &Normalized, path: &str) -> Vec<Incompatibility> {
     let mut problems = Vec::new();
     let (read, written) = (Range::of(reader), Range::of(writer));
@@ -31,7 +31,7 @@ pub(super) fn bounds(reader: &Normalized, writer: &Normalized, path: &str) -> Ve
     {
         problems.push(Incompatibility::new(
             path,
-            format!("less than {least} may be written, and is not read"),
+            format!("the writer may produce values below {least}, which the reader rejects"),
         ));
     }
     if let Some(most) = read.most
@@ -39,7 +39,7 @@ pub(super) fn bounds(reader: &Normalized, writer: &Normalized, path: &str) -> Ve
     {
         problems.push(Incompatibility::new(
             path,
-            format!("more than {most} may be written, and is not read"),
+            format!("the writer may produce values above {most}, which the reader rejects"),
         ));
     }
     let size = |schema: &Normalized, keyword: &str| schema.get(keyword).and_then(Value::as_u64);
@@ -51,13 +51,13 @@ pub(super) fn bounds(reader: &Normalized, writer: &Normalized, path: &str) -> Ve
         if let Some(read) = size(reader, least)
             && read > size(writer, least).unwrap_or(0)
         {
-            let why = format!("less than {read} {what} may be written, and are not read");
+            let why = format!("the writer may produce fewer than {read} {what}, which the reader rejects");
             problems.push(Incompatibility::new(path, why));
         }
         if let Some(read) = size(reader, most)
             && size(writer, most).is_none_or(|written| written > read)
         {
-            let why = format!("more than {read} {what} may be written, and are not read");
+            let why = format!("the writer may produce more than {read} {what}, which the reader rejects");
             problems.push(Incompatibility::new(path, why));
         }
     }
@@ -70,7 +70,7 @@ struct Range {
     most: Option<Bound>,
 }
 
-/// Whole numbers are compared exactly, because a float can't represent all large ones.
+/// One end of a range. Integers are compared exactly, because a float can't represent every large integer.
 #[derive(Clone, Copy)]
 enum Bound {
     Whole(i128),

@@ -1,4 +1,4 @@
-//! The difference between two schemas of a message, field by field, and whom each change breaks.
+//! Compares two schemas of a message field by field, and determines what each change breaks.
 
 use std::fmt;
 
@@ -14,36 +14,36 @@ use super::{
     },
 };
 
-/// One thing that changed between two schemas of a message.
+/// One difference between two schemas of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Change {
-    /// The field, such as `lines[].quantity`; empty for the whole message.
+    /// The path of the field, such as `lines[].quantity`. Empty if the change concerns the whole message.
     pub path: String,
-    /// What changed.
+    /// A description of the change.
     pub what: String,
-    /// Why the newer code can't read what the older code has written. Such a change breaks rows
-    /// already written.
+    /// If the change is not backward compatible, the reason why the newer code can't read what the older code wrote. Such a
+    /// change breaks rows that are already stored.
     pub backward: Option<String>,
-    /// Why the older code can't read what the newer code writes. Such a change breaks readers that
-    /// are not deployed yet.
+    /// If the change is not forward compatible, the reason why the older code can't read what the newer code writes. Such a
+    /// change breaks readers that have not been upgraded yet.
     pub forward: Option<String>,
     pub(super) step: Step,
 }
 
 impl Change {
-    /// The schemas differ, but accept the same payloads.
+    /// The change to report when two schemas differ but accept the same payloads.
     pub(super) fn of_structure() -> Self {
         Self {
             path: String::new(),
-            what: "only how the schema is put together changed".to_owned(),
+            what: "only the structure of the schema changed".to_owned(),
             backward: None,
             forward: None,
             step: Step::Annotation,
         }
     }
 
-    /// Whether it breaks stored rows or other readers.
+    /// Whether the change breaks stored rows or readers that have not been upgraded.
     #[must_use]
     pub fn is_breaking(&self) -> bool {
         self.backward.is_some() || self.forward.is_some()
@@ -72,11 +72,11 @@ impl fmt::Display for Change {
     }
 }
 
-/// What changed from the older to the newer.
+/// Lists the changes from the older schema to the newer one.
 pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
     let mut changes = Vec::new();
-    // First the differences in what is read, which say whether a field is optional; then those that
-    // only concern writing.
+    // Compare the read schemas first, because they show whether a field is optional. Then add the differences that affect only
+    // writing.
     for (old, new) in [(&older.reads, &newer.reads), (&older.writes, &newer.writes)] {
         let told: Vec<_> = changes
             .iter()
@@ -111,8 +111,8 @@ pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
     changes
 }
 
-/// Adds an incompatibility to the change that causes it: the one of its field, or of the nearest
-/// field around it.
+/// Attaches an incompatibility to the change that causes it: the change of the same field, or else of the nearest enclosing
+/// field.
 fn put(
     changes: &mut Vec<Change>,
     problem: Incompatibility,
@@ -152,7 +152,7 @@ fn is_within(path: &str, whole: &str) -> bool {
 struct Search<'s> {
     old: &'s Value,
     new: &'s Value,
-    /// The pairs that are being compared, because a type may contain itself.
+    /// The pairs that are currently being compared. This stops the recursion when a type contains itself.
     open: Vec<(Value, Value)>,
     found: Vec<(String, String, Step)>,
 }
@@ -180,7 +180,7 @@ impl Search<'_> {
         self.open.pop();
     }
 
-    /// Compares the alternatives that stand for the same variant or type.
+    /// Pairs up the alternatives that represent the same variant or type, and compares them.
     fn alternatives(&mut self, old: &[Normalized], new: &[Normalized], path: &str) {
         let key = |schema: &Normalized, root: &Value| {
             let word = type_of(schema).unwrap_or("anything").to_owned();
@@ -216,10 +216,10 @@ impl Search<'_> {
                 // `keywords` reports these.
                 (Some(Value::Bool(false)), _) | (_, Some(Value::Bool(false))) => {}
                 (None, Some(_)) if keyword == "additionalProperties" => {
-                    self.note(path, "is a map now");
+                    self.note(path, "became a map");
                 }
                 (Some(_), None) if keyword == "additionalProperties" => {
-                    self.note(path, "is no map any more");
+                    self.note(path, "changed from a map to another type");
                 }
                 (old, new) => {
                     let at = format!("{path}{at}");
@@ -259,8 +259,8 @@ impl Search<'_> {
                 continue;
             };
             match (requires(old, name), requires(new, name)) {
-                (true, false) => self.note(&at, "may be left out now"),
-                (false, true) => self.note(&at, "has to be there now"),
+                (true, false) => self.note(&at, "became optional"),
+                (false, true) => self.note(&at, "became required"),
                 _ => {}
             }
             self.schema(was, is, &at);
@@ -282,7 +282,7 @@ impl Search<'_> {
     fn keywords(&mut self, old: &Normalized, new: &Normalized, path: &str) {
         if is_closed(old) != is_closed(new) {
             let verb = if is_closed(new) { "refused" } else { "ignored" };
-            self.note(path, format!("unknown fields are {verb} now"));
+            self.note(path, format!("unknown fields are {verb} by the new schema"));
         }
         if let (Some(was), Some(is)) = (listed(old), listed(new)) {
             for value in was.iter().filter(|value| !is.contains(value)) {
@@ -317,7 +317,7 @@ impl Search<'_> {
                     false => Step::Other,
                 };
                 (
-                    format!("{keyword} was {}, is {}", shown(was), shown(is)),
+                    format!("{keyword} changed from {} to {}", shown(was), shown(is)),
                     step,
                 )
             };
@@ -338,7 +338,7 @@ const STRUCTURE: &[&str] = &[
     "unevaluatedProperties",
 ];
 
-/// Whether a keyword stands for a rule that a message gives itself, and not for a type.
+/// Whether a keyword comes from one of the message's validation rules rather than from a type.
 fn is_rule(keyword: &str, values: [Option<&Value>; 2]) -> bool {
     match keyword {
         "format" => values.into_iter().flatten().all(|format| {
@@ -382,7 +382,7 @@ fn entries<'s>(
     entries.into_iter().flatten()
 }
 
-/// The type of a field, for a message.
+/// The type of a field, as shown in the description of a change.
 fn kind(schema: &Value, root: &Value) -> String {
     let mut names: Vec<_> = normalize(schema, root)
         .iter()

@@ -1,4 +1,4 @@
-//! Compatibility of two schemas: finds what one side writes and the other can't read.
+//! Checks two schemas for compatibility, by finding values that the writer may produce and the reader can't read.
 //!
 //! A difference in a keyword that this module does not know counts as incompatible.
 
@@ -12,10 +12,10 @@ use super::{
     },
 };
 
-/// Something that may be written and can't be read.
+/// A case in which the writer may produce a value that the reader can't read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Incompatibility {
-    /// The field, such as `lines[].quantity`.
+    /// The path of the field, such as `lines[].quantity`.
     pub(super) path: String,
     pub(super) why: String,
 }
@@ -29,7 +29,7 @@ impl Incompatibility {
     }
 }
 
-/// All that a writer by `writer` may write and a reader by `reader` refuses.
+/// Finds every case in which the schema `writer` allows a value that the schema `reader` rejects.
 pub(super) fn incompatibilities(reader: &Value, writer: &Value) -> Vec<Incompatibility> {
     let mut search = Search {
         reader,
@@ -42,7 +42,7 @@ pub(super) fn incompatibilities(reader: &Value, writer: &Value) -> Vec<Incompati
 struct Search<'s> {
     reader: &'s Value,
     writer: &'s Value,
-    /// The pairs that are being compared, because a type may contain itself.
+    /// The pairs that are currently being compared. This stops the recursion when a type contains itself.
     open: Vec<(Value, Value)>,
 }
 
@@ -82,7 +82,7 @@ impl Search<'_> {
                 None => all.push(Incompatibility::new(
                     path,
                     format!(
-                        "{} may be written, and is not read",
+                        "the writer may produce {}, which the reader rejects",
                         name_of(writer, self.writer)
                     ),
                 )),
@@ -92,7 +92,7 @@ impl Search<'_> {
         all
     }
 
-    /// Whether both alternatives stand for the same variant or type.
+    /// Whether both alternatives represent the same variant or type.
     fn is_akin(&self, reader: &Normalized, writer: &Normalized) -> bool {
         let types = match (type_of(reader), type_of(writer)) {
             (Some(read), Some(written)) => takes(read, written),
@@ -127,7 +127,7 @@ impl Search<'_> {
             return vec![Incompatibility::new(
                 path,
                 format!(
-                    "any {written} may be written, and only {} is read",
+                    "the writer may produce any {written}, but the reader accepts only {}",
                     read.join(", ")
                 ),
             )];
@@ -136,13 +136,13 @@ impl Search<'_> {
             (Some(read), None) => {
                 return vec![Incompatibility::new(
                     path,
-                    format!("anything may be written, and only {read} is read"),
+                    format!("the writer may produce any value, but the reader accepts only {read}"),
                 )];
             }
             (Some(read), Some(written)) if !takes(read, written) => {
                 return vec![Incompatibility::new(
                     path,
-                    format!("{written} is written, and {read} is read"),
+                    format!("the writer produces {written}, but the reader expects {read}"),
                 )];
             }
             _ => {}
@@ -195,8 +195,8 @@ impl Search<'_> {
         let mut problems = Vec::new();
         for name in required(reader).filter(|name| !requires(writer, name)) {
             let why = match property(writer, name) {
-                Some(_) => "it has to be there, and may be left out",
-                None => "it has to be there, and is not written",
+                Some(_) => "the reader requires this field, but the writer may omit it",
+                None => "the reader requires this field, but the writer never includes it",
             };
             problems.push(Incompatibility::new(&below(path, name), why.to_owned()));
         }
@@ -207,7 +207,7 @@ impl Search<'_> {
                 None => problems.extend(self.unnamed(reader, written, &at)),
             }
         }
-        // Maps have fields of any name. A struct writes only the fields that it names.
+        // A map can have fields of any name, whereas a struct writes only the fields that it declares.
         for (pattern, written) in patterns(writer) {
             let at = below(path, "*");
             let read = patterns(reader).find(|(theirs, _)| *theirs == pattern);
@@ -231,7 +231,7 @@ impl Search<'_> {
         problems
     }
 
-    /// A field that the reader does not name.
+    /// Checks a written field that the reader does not declare.
     fn unnamed(
         &mut self,
         reader: &Normalized,
@@ -240,11 +240,11 @@ impl Search<'_> {
     ) -> Vec<Incompatibility> {
         // The names are not matched against the pattern, so this counts as incompatible.
         if patterns(reader).next().is_some() {
-            let why = "it is written, and only names of a pattern are read";
+            let why = "the writer includes this field, but the reader accepts only names that match a pattern";
             return vec![Incompatibility::new(path, why.to_owned())];
         }
         if is_closed(reader) {
-            let why = "it is written, and unknown fields are refused";
+            let why = "the writer includes this field, but the reader rejects unknown fields";
             return vec![Incompatibility::new(path, why.to_owned())];
         }
         match reader.get("additionalProperties") {
@@ -268,20 +268,20 @@ fn patterns(schema: &Normalized) -> impl Iterator<Item = (&String, &Value)> {
     patterns.into_iter().flatten()
 }
 
-/// Whether a reader of the one type accepts values of the other.
+/// Whether a reader of type `read` accepts values of type `written`.
 fn takes(read: &str, written: &str) -> bool {
     read == written || (read, written) == ("number", "integer")
 }
 
-/// Why the reader refuses a value; `None` if it accepts it.
+/// Returns the reason why the reader rejects a value, or `None` if it accepts the value.
 fn refused(reader: &Normalized, value: &Value) -> Option<String> {
     let shown = text(value);
     if let Some(read) = values(reader) {
         let known = read.contains(&value);
-        return (!known).then(|| format!("`{shown}` may be written, and is not read"));
+        return (!known).then(|| format!("the writer may produce `{shown}`, which the reader rejects"));
     }
     if let Some(read) = type_of(reader).filter(|read| !is_of(value, read)) {
-        return Some(format!("`{shown}` is written, and {read} is read"));
+        return Some(format!("the writer produces `{shown}`, but the reader expects {read}"));
     }
     let one = Normalized::from_iter([("const".to_owned(), value.clone())]);
     bounds(reader, &bounds_of(&one, value), "")
@@ -330,12 +330,13 @@ const KNOWN: &[&str] = &[
     "unevaluatedProperties",
 ];
 
-/// Whether a keyword does not change which payloads are valid.
+/// Whether a keyword is an annotation, which has no effect on which payloads are valid.
 pub(super) fn is_annotation(keyword: &str) -> bool {
     ANNOTATIONS.contains(&keyword) || keyword.starts_with("x-")
 }
 
-/// The reader's other keywords. Only a writer with the same keyword is known to be compatible.
+/// Checks the reader's remaining keywords. A writer is known to be compatible only if it has the same keyword with the same
+/// value.
 fn same(reader: &Normalized, writer: &Normalized, path: &str) -> Vec<Incompatibility> {
     let asked = reader.iter().filter(|(keyword, asked)| {
         !KNOWN.contains(&keyword.as_str())
@@ -349,12 +350,12 @@ fn same(reader: &Normalized, writer: &Normalized, path: &str) -> Vec<Incompatibi
                 // `bounds` compares the formats of numbers.
                 "format" if type_of(reader) != Some("string") => return None,
                 "format" => match writer.get("format") {
-                    Some(written) => format!("{} is written, and {asked} is read", text(written)),
-                    None => format!("any string may be written, and only {asked} is read"),
+                    Some(written) => format!("the writer produces {}, but the reader expects {asked}", text(written)),
+                    None => format!("the writer may produce any string, but the reader accepts only {asked}"),
                 },
-                "pattern" => format!("only what matches {asked} is read, and other may be written"),
+                "pattern" => format!("the writer may produce strings that do not match {asked}, which the reader rejects"),
                 other => format!(
-                    "whether all that is written can be read is not known: {other} is {asked}"
+                    "compatibility can't be determined, because the reader sets {other} to {asked}"
                 ),
             };
             Some(Incompatibility::new(path, why))

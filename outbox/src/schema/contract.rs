@@ -1,27 +1,27 @@
-//! The generated test of a message whose schema another team owns.
+//! The test that the macro generates for a message whose schema another team owns.
 
 use std::path::Path;
 
 use super::{Schema, compatibility::incompatibilities};
 use crate::Message;
 
-/// The use of a message in a program.
+/// How a program uses a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It may publish it and handle it.
+    /// The program may both publish and handle the message.
     Both,
-    /// It only handles it.
+    /// The program only handles the message.
     Reader,
-    /// It only publishes it.
+    /// The program only publishes the message.
     Publisher,
 }
 
-/// Fails unless the message can read everything that the schema's owner publishes, and publishes
-/// only what the owner reads.
+/// Checks that the message type can read everything that the schema's owner publishes, and that it publishes only payloads that
+/// the owner can read.
 ///
 /// # Panics
 ///
-/// The message lists the differences, field by field.
+/// If the type and the schema are incompatible. The panic message lists the differences field by field.
 #[track_caller]
 pub fn check<M: Message>(crate_folder: &str, file: &str, role: Role) {
     if let Err(text) = agree::<M>(Path::new(crate_folder), file, role) {
@@ -56,12 +56,12 @@ fn agree<M: Message>(folder: &Path, file: &str, role: Role) -> Result<(), String
     }
     if role != Role::Reader {
         tell(
-            "can't be published so",
+            "can't be published",
             incompatibilities(theirs.reads(), ours.writes()),
         );
     }
     if told.is_empty() {
         return Ok(());
     }
-    Err(format!("`{}` does not agree with {file}:\n{told}", M::PATH))
+    Err(format!("`{}` is not compatible with {file}:\n{told}", M::PATH))
 }

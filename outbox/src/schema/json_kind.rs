@@ -1,4 +1,4 @@
-//! The JSON kinds of Rust types, for compile-time checks of another team's message.
+//! Maps Rust types to kinds of JSON value, to check a message against another team's schema at compile time.
 
 use std::{
     borrow::Cow,
@@ -21,7 +21,7 @@ const ARRAY: u8 = 32;
 const OBJECT: u8 = 64;
 const ANY: u8 = 0x7f;
 
-/// A type whose kinds of JSON are known.
+/// A type for which the possible kinds of JSON value are known.
 pub trait JsonKind {
     /// The kinds, one bit each.
     const KINDS: u8;
@@ -89,8 +89,8 @@ impl<K, V, S> JsonKind for HashMap<K, V, S> {
     const KINDS: u8 = OBJECT;
 }
 
-/// Gives the kinds of `T` as `KINDS`: those of `JsonKind` if `T` implements it, or else
-/// [`UnknownKinds`].
+/// Exposes the kinds of `T` as `KINDS`. The constant comes from `JsonKind` if `T` implements it, and from [`UnknownKinds`]
+/// otherwise.
 #[derive(Debug)]
 pub struct KindsOf<T>(PhantomData<T>);
 
@@ -99,7 +99,7 @@ impl<T: JsonKind> KindsOf<T> {
     pub const KINDS: u8 = T::KINDS;
 }
 
-/// The kinds of a type without `JsonKind`.
+/// The fallback for a type that does not implement `JsonKind`.
 pub trait UnknownKinds {
     /// Any kind.
     const KINDS: u8 = ANY;
@@ -107,18 +107,18 @@ pub trait UnknownKinds {
 
 impl<T> UnknownKinds for KindsOf<T> {}
 
-/// Gives by `IS_OPTION` whether `T` is an `Option`.
+/// Exposes whether `T` is an `Option`, as `IS_OPTION`.
 #[derive(Debug)]
 pub struct Optional<T>(PhantomData<T>);
 
 impl<T> Optional<Option<T>> {
-    /// It is.
+    /// The type is an `Option`.
     pub const IS_OPTION: bool = true;
 }
 
-/// `IS_OPTION` of all other types.
+/// The fallback for types other than `Option`.
 pub trait UnknownOption {
-    /// It is none.
+    /// The type is not an `Option`.
     const IS_OPTION: bool = false;
 }
 
@@ -127,29 +127,29 @@ impl<T> UnknownOption for Optional<T> {}
 /// A field of a message whose schema another team owns.
 #[derive(Debug)]
 pub struct Field {
-    /// Its name in the schema.
+    /// The field's name in the schema.
     pub name: &'static str,
-    /// The message: `orders.placed v1`.
+    /// The message's topic and version, such as `orders.placed v1`.
     pub of: &'static str,
-    /// The kinds that its owner publishes.
+    /// The kinds that the schema's owner publishes.
     pub written: u8,
-    /// The publisher may leave it out, and the Rust field has no default.
+    /// Whether the publisher may omit the field while the Rust field has no default.
     pub may_be_absent: bool,
-    /// The kinds that its owner reads.
+    /// The kinds that the schema's owner reads.
     pub read: u8,
-    /// Readers require it.
+    /// Whether readers require the field.
     pub wanted: bool,
     /// Whether the program reads the message.
     pub reads: bool,
-    /// Whether the program publishes it.
+    /// Whether the program publishes the message.
     pub publishes: bool,
     /// The kinds of the field's type.
     pub kinds: u8,
-    /// Whether its type is an `Option`.
+    /// Whether the field's type is an `Option`.
     pub is_option: bool,
 }
 
-/// Panics unless the field's type fits the schema.
+/// Panics unless the field's type is compatible with the schema.
 #[track_caller]
 pub const fn assert_field_kind(field: Field) {
     let text = ConstString::new()

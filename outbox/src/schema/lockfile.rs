@@ -1,5 +1,5 @@
-//! The test that the macro generates for each message. The type has to match its schema file, and
-//! committed samples have to be readable.
+//! The test that the macro generates for each message. The type must match its schema file, and the committed samples must still
+//! decode.
 
 use std::{
     fs, io,
@@ -9,14 +9,14 @@ use std::{
 use super::{Change, Schema, advice, compatibility::incompatibilities, file};
 use crate::{Message, decode::decode};
 
-/// The environment variable by which the test writes files.
+/// The environment variable that makes the test write its files.
 const ACCEPT: &str = "OUTBOX_SCHEMA";
 
-/// Fails unless the message's schema equals its file, and each sample beside it can be read.
+/// Checks that the message's schema matches its schema file, and that each sample next to that file can be decoded.
 ///
 /// # Panics
 ///
-/// The message says what changed and what to do.
+/// If a check fails. The panic message says what changed and what to do.
 #[track_caller]
 pub fn check<M: Message>(crate_folder: &str) {
     let accept = match std::env::var(ACCEPT).as_deref() {
@@ -32,10 +32,10 @@ pub fn check<M: Message>(crate_folder: &str) {
     }
 }
 
-/// The files of one topic.
+/// The schema and sample files of one topic.
 struct Lockfile {
     folder: PathBuf,
-    /// The folder for messages, relative to the package.
+    /// The folder as shown in error messages, relative to the package.
     shown: String,
     accept: bool,
 }
@@ -68,8 +68,8 @@ impl Lockfile {
         Ok(())
     }
 
-    /// Checks that the message can read what it writes. serde has attributes that apply to one side
-    /// only.
+    /// Checks that the message type can read what it writes. That can fail because some serde attributes apply only to
+    /// serializing or only to deserializing.
     fn read_back(schema: &Schema) -> Result<(), String> {
         let problems = incompatibilities(schema.reads(), schema.writes());
         if problems.is_empty() {
@@ -80,14 +80,14 @@ impl Lockfile {
             .map(|problem| format!("  `{}`: {}\n", problem.path, problem.why))
             .collect();
         Err(format!(
-            "message `{}` ({schema}) can't be read as it is written; is there a default missing, or a name that serde reads \
-             and writes in different ways?\n{}",
+            "message `{}` ({schema}) can't read the payloads that it writes; check for a missing default, or a field that \
+             serde serializes and deserializes under different names:\n{}",
             schema.title(),
             told.concat()
         ))
     }
 
-    /// Compares the type with its file.
+    /// Compares the type with its schema file.
     fn hold(&self, schema: &Schema) -> Result<(), String> {
         let file = format!("v{}.json", schema.version());
         let title = schema.title();
@@ -121,7 +121,7 @@ impl Lockfile {
             .map(|change| format!("  {change}\n"))
             .collect();
         let told = format!(
-            "message `{title}` ({schema}) is not what {} says:\n{}",
+            "message `{title}` ({schema}) does not match {}:\n{}",
             self.at(&file),
             told.concat()
         );
@@ -148,7 +148,7 @@ impl Lockfile {
         }
         if !self.accept {
             return Err(format!(
-                "message `{}` ({schema}) has no sample: {} is missing; to have one made up, run `{COMMAND}`, or write a \
+                "message `{}` ({schema}) has no sample: {} is missing; to generate one, run `{COMMAND}`, or write a \
                  real payload there, and commit it",
                 schema.title(),
                 self.at(&file)
@@ -159,7 +159,7 @@ impl Lockfile {
         text.push('\n');
         if let Err(why) = decode::<M>(M::VERSION, &text) {
             return Err(format!(
-                "no sample of `{}` ({schema}) can be made up from its schema: {why}; write one by hand, into {}",
+                "no sample of `{}` ({schema}) can be generated from its schema: {why}; write one by hand in {}",
                 schema.title(),
                 self.at(&file)
             ));
@@ -167,7 +167,7 @@ impl Lockfile {
         self.write(&file, &text)
     }
 
-    /// Decodes a sample with the present code.
+    /// Decodes the committed sample of a version with the current code.
     fn golden<M: Message>(&self, version: u32) -> Result<(), String> {
         let file = sample(version);
         // An earlier version has a test of its own, which reports a missing sample.

@@ -26,24 +26,24 @@ pub use schemars::{self, JsonSchema};
 
 pub use self::{catalogue::Catalogue, changes::Change};
 
-/// The JSON Schema of a message: what is written, and what is read.
+/// The JSON Schema of a message, in two forms: one for the payloads that it writes, and one for the payloads that it can read.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Schema {
     topic: String,
     version: u32,
-    /// The schema of what is published.
+    /// The schema of published payloads.
     writes: Value,
-    /// The schema of what can be read. Fields with a default may be left out.
+    /// The schema of readable payloads, in which fields with a default may be omitted.
     reads: Value,
 }
 
-/// The keywords of a file for the topic, the version, and the difference of what can be read.
+/// The schema file's keywords for the topic, the version, and the patch that turns the write schema into the read schema.
 const TOPIC: &str = "x-outbox-topic";
 const VERSION: &str = "x-outbox-version";
 const READS: &str = "x-outbox-reads";
 
 impl Schema {
-    /// The schema of `M`; `None` of a message with `schema = false`.
+    /// Returns the schema of `M`, or `None` if the message is declared with `schema = false`.
     #[must_use]
     pub fn of<M: Message>() -> Option<Self> {
         Self::of_message(&MessageInfo::of::<M>())
@@ -75,27 +75,28 @@ impl Schema {
         &self.topic
     }
 
-    /// The version of its shape.
+    /// The message's version.
     #[must_use]
     pub fn version(&self) -> u32 {
         self.version
     }
 
-    /// The JSON Schema (draft 2020-12) of what is published.
+    /// The JSON Schema (draft 2020-12) of the payloads that the message publishes.
     #[must_use]
     pub fn writes(&self) -> &Value {
         &self.writes
     }
 
-    /// The JSON Schema of what can be read, in which fields with a default may be left out.
+    /// The JSON Schema of the payloads that the message can read. Fields with a default may be omitted from them.
     #[must_use]
     pub fn reads(&self) -> &Value {
         &self.reads
     }
 
-    /// The text of its file: the schema of what is published. If the schema of what can be read
-    /// differs, `x-outbox-reads` has the difference as a merge patch (RFC 7396). The same schema
-    /// always gives the same text.
+    /// Returns the contents of the schema file.
+    ///
+    /// The file holds the schema of published payloads. If the schema of readable payloads differs, `x-outbox-reads` holds the
+    /// difference as a merge patch (RFC 7396). The same schema always produces the same text.
     #[must_use]
     pub fn to_json(&self) -> String {
         let mut file = self.writes.as_object().cloned().unwrap_or_default();
@@ -110,18 +111,18 @@ impl Schema {
         text
     }
 
-    /// Reads a file that [`to_json`](Self::to_json) has written.
+    /// Parses the contents of a schema file, as produced by [`to_json`](Self::to_json).
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for an invalid text; the error says what is wrong.
+    /// [`Error::is_config`] if the text is not a valid schema file. The error says what is wrong.
     pub fn from_json(text: &str) -> Result<Self, Error> {
-        let wrong = |what: &str| Error::config(format!("this is no schema of a message: {what}"));
-        // A caller that reads the file itself may pass its byte-order mark.
+        let wrong = |what: &str| Error::config(format!("not a valid message schema: {what}"));
+        // A caller that reads the file itself may leave the byte-order mark in the text.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let file: Value = serde_json::from_str(text).map_err(|error| wrong(&error.to_string()))?;
         let Value::Object(mut file) = file else {
-            return Err(wrong("it is no JSON object"));
+            return Err(wrong("the top level is not a JSON object"));
         };
         let topic = file.remove(TOPIC);
         let topic = topic.as_ref().and_then(Value::as_str);
@@ -134,7 +135,7 @@ impl Schema {
         sort(&mut writes);
         let mut reads = match patch {
             Some(patch @ Value::Object(_)) => patched(writes.clone(), &patch),
-            Some(_) => return Err(wrong("`x-outbox-reads` is no JSON object")),
+            Some(_) => return Err(wrong("`x-outbox-reads` is not a JSON object")),
             None => writes.clone(),
         };
         sort(&mut reads);
@@ -146,7 +147,7 @@ impl Schema {
         })
     }
 
-    /// The changes from this schema to a newer one, field by field, and whom each of them breaks.
+    /// Lists the changes from this schema to a newer one, field by field, with what each change breaks.
     ///
     /// ```
     /// use outbox::schema::Schema;
@@ -177,8 +178,8 @@ impl Schema {
         changes::changes(self, newer)
     }
 
-    /// A generated payload that satisfies the schema. It may break rules that no JSON Schema can
-    /// express, such as those of a `validate` function.
+    /// Generates a payload that satisfies the schema. The payload may violate rules that JSON Schema can't express, such as those
+    /// in a `validate` function.
     #[must_use]
     pub fn sample(&self) -> Value {
         sample::sample(&self.writes)
@@ -196,8 +197,8 @@ impl fmt::Display for Schema {
     }
 }
 
-/// The merge patch from one value to the other. `null` in a patch removes a field, so a default of
-/// `null` can't be expressed; `sort` has removed those.
+/// Computes the merge patch that turns `from` into `to`. In a patch, `null` removes a field, so a default of `null` can't be
+/// expressed. `sort` has already removed such defaults.
 fn patch(from: &Value, to: &Value) -> Value {
     let (Value::Object(from), Value::Object(to)) = (from, to) else {
         return to.clone();
@@ -223,7 +224,7 @@ fn sort(schema: &mut Value) {
             map.retain(|keyword, value| keyword != "default" || !value.is_null());
             for (keyword, value) in map {
                 match (keyword.as_str(), value) {
-                    // These are values, in which order and `null` have a meaning.
+                    // These keywords hold literal values, in which order and `null` are significant.
                     ("const" | "default" | "examples", _) => {}
                     ("enum" | "required", Value::Array(names)) => {
                         names.sort_by_key(Value::to_string);
@@ -237,7 +238,7 @@ fn sort(schema: &mut Value) {
     }
 }
 
-/// The keywords that come first in each object of a file; the others follow by name.
+/// The order of the known keywords in each object of a schema file. Other keywords are sorted by name, after `items`.
 const ORDER: [&str; 14] = [
     "$schema",
     TOPIC,

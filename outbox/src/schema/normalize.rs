@@ -8,10 +8,10 @@ use serde_json::{Map, Value};
 /// One alternative. It has no `$ref`, `allOf`, `anyOf` or `oneOf`, and at most one type.
 pub(super) type Normalized = Map<String, Value>;
 
-/// The maximum depth of references. A deeper chain refers to itself.
+/// The maximum depth of references. A deeper chain is assumed to be cyclic.
 const DEEPEST: u32 = 32;
 
-/// The alternatives that a schema accepts. Without any, it accepts nothing.
+/// Returns the alternatives that a schema accepts. An empty list means that the schema accepts nothing.
 pub(super) fn normalize(schema: &Value, root: &Value) -> Vec<Normalized> {
     alternatives(schema, root, 0)
 }
@@ -152,7 +152,7 @@ fn asked_of(keyword: &str) -> Option<&'static [&'static str]> {
     }
 }
 
-/// The types of the keyword `type`, which is one name or a list.
+/// The type names in the keyword `type`, which holds one name or a list.
 fn words(types: &Value) -> Vec<&str> {
     match types {
         Value::Array(types) => types.iter().filter_map(Value::as_str).collect(),
@@ -160,7 +160,7 @@ fn words(types: &Value) -> Vec<&str> {
     }
 }
 
-/// Whether a value has this type of JSON Schema.
+/// Whether a value has the JSON Schema type named `word`.
 pub(super) fn is_of(value: &Value, word: &str) -> bool {
     match value {
         Value::Null => word == "null",
@@ -210,14 +210,14 @@ pub(super) fn required(schema: &Normalized) -> impl Iterator<Item = &str> {
     names.into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// Whether the schema refuses fields that it does not name.
+/// Whether the schema rejects fields that it does not declare.
 pub(super) fn is_closed(schema: &Normalized) -> bool {
     ["additionalProperties", "unevaluatedProperties"]
         .iter()
         .any(|keyword| schema.get(*keyword) == Some(&Value::Bool(false)))
 }
 
-/// The name of an alternative for a message: the tag of a variant, or its type.
+/// The display name of an alternative: its values, the tag of its variant, or its type.
 pub(super) fn name_of(schema: &Normalized, root: &Value) -> String {
     if let Some(values) = values(schema) {
         let values: Vec<_> = values
@@ -256,7 +256,7 @@ pub(super) fn tag(schema: &Normalized, root: &Value) -> Option<String> {
     })
 }
 
-/// A value for a message: a string without its quotes.
+/// Formats a value for display. A string is shown without quotes.
 pub(super) fn text(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::normalize::{Normalized, normalize, properties, requires, type_of, values};
 
-/// The maximum depth of a type that contains itself.
+/// The maximum depth to which a recursive type is expanded.
 const DEEPEST: u32 = 6;
 
 pub(super) fn sample(schema: &Value) -> Value {

@@ -1,4 +1,4 @@
-//! Deliveries and time, in the hand of a test.
+//! Lets a test control deliveries and time.
 
 use std::{
     fmt,
@@ -18,62 +18,64 @@ use crate::{
     store::{Store, testing::Standing},
 };
 
-/// Delivers the messages of a test, when the test says so; made from the [`Relay`] that the application
-/// would run, with its outbox, handlers, state and settings. See the [module](super) for an example.
+/// Delivers messages on demand in a test.
 ///
-/// Handlers run, and settle, as in production. No relay needs to run beside it; one that does takes
-/// messages away from it.
+/// Create it from the [`Relay`] that your application would run, so that it uses the same outbox, handlers, state and settings.
+/// See the [module](super) for an example.
+///
+/// Handlers run and messages are settled as in production. You do not need a running relay. If one does run, it competes with the
+/// kit for messages.
 pub struct Kit<S: 'static = ()> {
     relay: Relay<S>,
     losses: Arc<Losses>,
 }
 
-/// How often [`Kit::settle`] looks for more at most.
+/// The maximum number of delivery rounds in [`Kit::settle`].
 const ROUNDS: u64 = 100;
 
-const LOOKING: &str = "looking at a message";
+const LOOKING: &str = "reading a message's state";
 
-/// What became of one delivery; see [`Kit::deliver_one`].
+/// The result of one delivery; see [`Kit::deliver_one`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outcome {
-    /// The handler succeeded, and that is recorded.
+    /// The handler succeeded, and the message is settled.
     Delivered,
-    /// The attempt failed and will be repeated.
+    /// The attempt failed, and the message will be retried.
     Failed {
-        /// What the handler, or the relay, said.
+        /// The error text, from the handler or from the relay.
         error: String,
         /// How long until the next attempt is due, by the database's clock.
         due_in: Duration,
     },
-    /// What the handler needs is [unavailable](crate::HandlerError::unavailable): no attempt is counted.
+    /// A dependency of the handler is [unavailable](crate::HandlerError::unavailable). The call does not count as an attempt.
     Unavailable {
         /// How long the message waits, by the database's clock.
         due_in: Duration,
     },
-    /// The message is a dead letter: by this attempt, or it was one already and no handler ran.
+    /// The message is a dead letter. Either this attempt dead-lettered it, or it was already a dead letter and no handler ran.
     Dead {
         /// The last error.
         reason: String,
     },
-    /// The lease was lost, so that nothing is recorded: the message will be delivered again.
+    /// The lease was lost, so the outcome was not recorded. The message will be delivered again.
     LeaseLost,
-    /// Nothing was done: the message is delayed or in backoff, a relay holds a lease on it, or (with a
-    /// zero) a transaction has it locked.
+    /// No handler ran, because the message is delayed or in backoff, a relay holds a lease on it, or a transaction has locked it.
+    /// For a locked message, `due_in` is zero.
     NotDue {
-        /// How long until it is due or the lease is over, by the database's clock.
+        /// How long until the message is due or its lease expires, by the database's clock.
         due_in: Duration,
     },
-    /// No message of this id waits: it was delivered or removed, or its transaction did not commit.
+    /// No message with this id is waiting. It was delivered or removed, or its transaction did not commit.
     Gone,
 }
 
-/// The longest lease of a run in which one is to be lost: half of it passes before a renewal finds out.
+/// The maximum lease length while a lease loss is pending. It is short because the relay notices the loss only at the renewal,
+/// halfway through the lease.
 const SHORT_LEASE: Duration = Duration::from_secs(1);
 
 impl<S: Send + Sync + 'static> Kit<S> {
-    /// Takes over a relay that does not run. Where the test has no use for a random part of backoffs,
-    /// build it with `.jitter(0.0)`.
+    /// Creates a kit from a relay that is not running. For deterministic backoffs, build the relay with `.jitter(0.0)`.
     ///
     /// ```no_run
     /// use outbox::{Relay, testing::Kit};
@@ -91,7 +93,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
         }
     }
 
-    /// Delivers everything that is due, and waits for it; see [`Relay::drain`].
+    /// Delivers every message that is due, and waits for the deliveries to finish; see [`Relay::drain`].
     ///
     /// ```no_run
     /// # async fn example(kit: outbox::testing::Kit, id: uuid::Uuid) -> Result<(), outbox::Error> {
@@ -108,15 +110,17 @@ impl<S: Send + Sync + 'static> Kit<S> {
         self.rigged(None, false).drain().await
     }
 
-    /// Delivers until nothing is left to do: what is due, what handlers publish meanwhile, and failed messages again, at once
-    /// instead of after their backoff, until they are handled or dead. Returns the counts of all of it.
+    /// Delivers messages until none is left to deliver, and returns the total counts.
     ///
-    /// Messages with a delay stay: [`advance`](Self::advance) moves the clock. So do those of a paused topic, and of topics that
-    /// the relay does not serve.
+    /// This covers the messages that are due and those that handlers publish along the way. Failed messages are retried
+    /// immediately, without their backoff, until they are handled or dead-lettered.
+    ///
+    /// Delayed messages are not delivered until you move the clock with [`advance`](Self::advance). Messages of paused topics,
+    /// and of topics that the relay does not serve, are not delivered either.
     ///
     /// ```no_run
     /// # async fn example(kit: outbox::testing::Kit) -> Result<(), outbox::Error> {
-    /// // An order was placed: its handler publishes an invoice, whose handler mails it.
+    /// // The order's handler publishes an invoice, and the invoice's handler mails it.
     /// let counts = kit.settle().await?;
     /// assert_eq!((counts.delivered, counts.dead), (2, 0));
     /// # Ok(())
@@ -125,8 +129,8 @@ impl<S: Send + Sync + 'static> Kit<S> {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] if there is more to deliver after 100 rounds, such as where a handler publishes what it handles. See
-    /// [`Relay::drain`] for the others.
+    /// [`Error::is_config`] if messages are still left after 100 rounds, for example because a handler publishes to the topic
+    /// that it handles. For other errors, see [`Relay::drain`].
     pub async fn settle(&self) -> Result<Counts, Error> {
         let mut all = Counts::default();
         let ended = self.relay.store().testing().end_backoffs().await;
@@ -144,14 +148,14 @@ impl<S: Send + Sync + 'static> Kit<S> {
         let mut topics: Vec<_> = due.map(|count| format!("`{}`", count.topic)).collect();
         topics.dedup();
         Err(Error::config(format!(
-            "after {ROUNDS} rounds of deliveries there are still messages of topic {}: does a handler publish what it handles, \
-             or fail for ever?",
+            "messages of topic {} are still due after {ROUNDS} rounds of deliveries; check whether a handler publishes to \
+             its own topic or never stops failing",
             topics.join(" and ")
         )))
     }
 
-    /// Delivers this message and no other, whatever else is due, and waits for it; a pause of its topic
-    /// does not stop it.
+    /// Delivers only this message, even if others are due, and waits for the outcome. The message is delivered even if its topic
+    /// is paused.
     ///
     /// ```no_run
     /// use outbox::testing::Outcome;
@@ -167,9 +171,10 @@ impl<S: Send + Sync + 'static> Kit<S> {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] if the relay has no handler for the message's topic and version;
-    /// [`Error::is_connection`], [`Error::is_timeout`] and, on SQLite while another transaction writes,
-    /// [`Error::is_retryable`]; [`Error::is_schema_mismatch`] without the table.
+    /// [`Error::is_config`] if the relay has no handler for the message's topic and version, if the topic is ordered, or if the
+    /// message has not yet been fanned out to the topic's subscribers. [`Error::is_retryable`] on SQLite while another
+    /// transaction is writing. [`Error::is_schema_mismatch`] if the table is missing. Also [`Error::is_connection`] and
+    /// [`Error::is_timeout`].
     pub async fn deliver_one(&self, id: Uuid) -> Result<Outcome, Error> {
         let store = self.relay.store().testing();
         let Some(before) = store.look(id).await.context(LOOKING)? else {
@@ -184,14 +189,15 @@ impl<S: Send + Sync + 'static> Kit<S> {
             .position(|route| route.topic == before.topic && route.version == before.version);
         if is_in_order(&before.topic) {
             return Err(Error::config(
-                "the message is one of an ordered topic, where one alone could pass others of its key; deliver all that is \
-                 due by the relay's `drain`",
+                "can't deliver a single message of an ordered topic, because it could overtake earlier messages of its key; \
+                 use `drain` to deliver all due messages",
             ));
         }
         let fenced = is_fenced(self.relay.store().admin(), &before.topic).await;
         if fenced.context(LOOKING)? {
             return Err(Error::config(format!(
-                "several handlers have the messages of topic `{}`, each for itself; deliver to all of them by `drain`",
+                "can't deliver a single message of topic `{}`, because the topic has subscribers; use `drain` to deliver \
+                 to all of them",
                 before.topic
             )));
         }
@@ -227,25 +233,26 @@ impl<S: Send + Sync + 'static> Kit<S> {
                 due_in: after.due_in(),
             }
         } else {
-            // Another relay was faster, unless the message is dead.
+            // Either the message was dead-lettered, or another relay claimed it first.
             after.nothing_to_do().unwrap_or(Outcome::NotDue {
                 due_in: Duration::ZERO,
             })
         })
     }
 
-    /// Delivers this message twice, as if the lease of the first delivery had been lost right after its
-    /// handler ended: what a handler has to bear at any time, since delivery is at least once. Returns what
-    /// became of the second delivery, or of the first where there was none to lose.
+    /// Delivers this message twice, as if the first delivery had lost its lease right after the handler finished.
     ///
-    /// The second is another attempt: after `max_attempts` of 1 the message is dead instead.
+    /// Delivery is at least once, so this can happen to any handler at any time. Use this method to test that a handler is
+    /// idempotent. It returns the outcome of the second delivery, or that of the first call if there was no lease to lose.
+    ///
+    /// The second delivery counts as another attempt. If `max_attempts` is 1, the message is dead-lettered instead.
     ///
     /// ```no_run
     /// use outbox::testing::Outcome;
     ///
     /// # async fn example(kit: outbox::testing::Kit, id: uuid::Uuid) -> Result<(), outbox::Error> {
     /// assert_eq!(kit.deliver_twice(id).await?, Outcome::Delivered);
-    /// // … the receipt was written once …
+    /// // Assert here that the receipt was written only once.
     /// # Ok(())
     /// # }
     /// ```
@@ -263,14 +270,15 @@ impl<S: Send + Sync + 'static> Kit<S> {
         }
     }
 
-    /// Loses the lease of the next delivery of this message by this kit, as if its relay had been paused:
-    /// the outcome is not recorded, and the message is delivered again by the delivery after it. That is
-    /// told by [`Counts::lease_lost`] and [`Outcome::LeaseLost`].
+    /// Makes this kit's next delivery of the message lose its lease, as if the relay's process had stalled.
     ///
-    /// A handler that ends soon runs to its end, and the loss is found when its outcome is to be recorded.
-    /// One that still runs when half of its lease is over hears of the loss by
-    /// [`Delivery::cancellation`](crate::Delivery::cancellation), and its future is dropped. So that a test
-    /// need not wait long, leases last 1 s at most while one is to be lost, whatever the relay's builder said.
+    /// The outcome is not recorded, so the following delivery handles the message again. The loss is reported as
+    /// [`Counts::lease_lost`] and [`Outcome::LeaseLost`].
+    ///
+    /// A fast handler runs to completion, and the relay detects the loss when it tries to settle the message. If a handler is
+    /// still running halfway through its lease, [`Delivery::cancellation`](crate::Delivery::cancellation) fires and the handler's
+    /// future is dropped. To keep tests fast, leases last at most 1 s while a loss is pending, regardless of the relay's
+    /// settings.
     ///
     /// ```no_run
     /// use outbox::testing::Outcome;
@@ -286,21 +294,22 @@ impl<S: Send + Sync + 'static> Kit<S> {
         self.losses.add(id);
     }
 
-    /// Moves the clock forward, for this outbox: all times in its tables (due times, backoffs, leases, when
-    /// messages were published and settled, when relays were last seen) become earlier by this much, in one
-    /// transaction. What is left of a delay, and the age of everything, is then as it will be after that
-    /// time. Rounded up to milliseconds on SQLite.
+    /// Simulates the passing of time for this outbox.
     ///
-    /// The database's clock and the process's are as they were: what is published afterwards is published
-    /// now, and timeouts of running handlers don't pass. No time becomes earlier than 1970. Messages of a
-    /// transaction that is still open are not moved. A relay that runs meanwhile finds that its leases have
-    /// expired, and notices what has become due at its next poll.
+    /// In one transaction, this method subtracts `by` from all timestamps in the outbox's tables: due times, backoffs, leases,
+    /// publish and settle times, and relay heartbeats. Remaining delays and ages are then what they would be after that much
+    /// time. On SQLite, `by` is rounded up to whole milliseconds.
+    ///
+    /// The clocks of the database and the process do not change. Messages that you publish afterwards get the real current time,
+    /// and the timeouts of running handlers are not affected. No timestamp is moved to before 1970. Messages in a transaction
+    /// that is still open are not changed. If a relay is running, it finds that its leases have expired, and it picks up newly
+    /// due messages at its next poll.
     ///
     /// ```no_run
     /// use std::time::Duration;
     ///
     /// # async fn example(kit: outbox::testing::Kit, id: uuid::Uuid) -> Result<(), outbox::Error> {
-    /// kit.advance(Duration::from_secs(3_600)).await?; // past a delay of an hour
+    /// kit.advance(Duration::from_secs(3_600)).await?; // skip a delay of one hour
     /// kit.drain().await?;
     /// # Ok(())
     /// # }
@@ -308,19 +317,19 @@ impl<S: Send + Sync + 'static> Kit<S> {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for more than 100 years; [`Error::is_connection`]; [`Error::is_schema_mismatch`]
-    /// without the tables; [`Error::is_retryable`] on SQLite while another transaction writes.
+    /// [`Error::is_config`] if `by` is more than 100 years. [`Error::is_schema_mismatch`] if the tables are missing.
+    /// [`Error::is_retryable`] on SQLite while another transaction is writing. Also [`Error::is_connection`].
     pub async fn advance(&self, by: Duration) -> Result<(), Error> {
         if by > LONGEST_DELAY {
             return Err(Error::config(format!(
-                "the clock can't be moved by {by:?}; give at most 100 years"
+                "can't advance the clock by {by:?}: the maximum is 100 years"
             )));
         }
         let advanced = self.relay.store().testing().advance(by).await;
-        advanced.context("moving the clock")
+        advanced.context("advancing the clock")
     }
 
-    /// The relay for one run.
+    /// Builds the relay for one run, on a `Rigged` store.
     fn rigged(&self, only: Option<Only>, retries_at_once: bool) -> Relay<S> {
         let store: Arc<dyn Store> = Arc::new(Arc::new(Rigged {
             store: Arc::clone(self.relay.store()),
@@ -338,7 +347,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
 }
 
 impl Standing {
-    /// What to say of a row of which nothing can be delivered now.
+    /// The outcome to report if the row can't be delivered at the moment, or `None` if it can.
     fn nothing_to_do(&self) -> Option<Outcome> {
         match self.state {
             MessageState::Dead => Some(Outcome::Dead {
@@ -352,7 +361,7 @@ impl Standing {
         }
     }
 
-    /// Until it can be claimed, or reclaimed.
+    /// The time until the row can be claimed or reclaimed.
     fn due_in(&self) -> Duration {
         let due_in = if self.state == MessageState::Pending && self.unsettled == 0 {
             self.due_in

@@ -1,5 +1,5 @@
-//! A kit for the tests of an application, against its real database.
-// The page's programs need this feature to compile.
+//! Helpers for testing an application against its real database.
+// The examples on this page need the `sqlite` feature to compile.
 #![cfg_attr(
     any(not(doctest), feature = "sqlite"),
     doc = include_str!("../../docs/start/testing.md")

@@ -1,4 +1,4 @@
-//! A sink that keeps what it gets, in place of a broker.
+//! A sink that records messages instead of sending them to a broker.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -17,47 +17,47 @@ use crate::{
     sink::Exit,
 };
 
-/// Gets what a relay would have sent to its sinks, and takes all of it; see
-/// [`RelayBuilder::record_forwards`]. Clones share their record.
+/// Records and acknowledges every message that a relay would have sent to its sinks; see [`RelayBuilder::record_forwards`].
+/// Clones share the same list of messages.
 #[derive(Clone, Default)]
 pub struct Recording(Arc<Mutex<Vec<Sent>>>);
 
-/// A message as a sink gets it.
+/// A recorded message, as a sink would have received it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Sent {
-    /// Its id.
+    /// The message's id.
     pub id: Uuid,
-    /// Its topic.
+    /// The message's topic.
     pub topic: &'static str,
-    /// The version of its payload.
+    /// The version of the payload.
     pub version: u32,
-    /// Its key.
+    /// The message's key, if it has one.
     pub key: Option<String>,
-    /// Its headers, by name.
+    /// The message's headers, by name.
     pub headers: BTreeMap<String, String>,
-    /// Its payload: JSON.
+    /// The payload, as JSON.
     pub payload: String,
 }
 
 impl Recording {
-    /// An empty record.
+    /// Creates an empty recording.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// All that was sent, in that order.
+    /// Returns all recorded messages, in the order in which they were sent.
     #[must_use]
     pub fn sent(&self) -> Vec<Sent> {
         locked(&self.0).clone()
     }
 
-    /// The messages of type `M` that were sent, in that order.
+    /// Returns the recorded messages of type `M`, in the order in which they were sent.
     ///
     /// # Errors
     ///
-    /// [`Error::is_invalid`] for one of its topic that is no message of this type.
+    /// [`Error::is_invalid`] if a recorded message of `M`'s topic can't be decoded as `M`.
     pub fn messages<M: Message>(&self) -> Result<Vec<M>, Error> {
         let sent = self.sent().into_iter();
         let sent = sent.filter(|sent| sent.topic == M::TOPIC);
@@ -87,7 +87,7 @@ impl Recording {
         }
     }
 
-    /// Stands in for the sinks of these entries, in relays with this state.
+    /// Replaces the sinks of these entries with this recording, for relays that use this state.
     fn replace_sinks<S: 'static>(&self, state: &Arc<S>, entries: &mut [Entry<S>]) {
         locked(&RECORDINGS).insert(Arc::as_ptr(state).addr(), self.clone());
         for entry in entries {
@@ -102,7 +102,8 @@ impl Recording {
     }
 }
 
-/// By the address of the state that their relays have: an entry of a router is made of functions, which can hold nothing.
+/// The recordings, keyed by the address of their relay's state. This is a global because a router entry consists of function
+/// pointers, which can't capture a recording.
 static RECORDINGS: LazyLock<Mutex<HashMap<usize, Recording>>> = LazyLock::new(Mutex::default);
 
 fn record<S>(state: &S, messages: Vec<Outgoing>) -> BoxFuture<'static, ()> {
@@ -123,8 +124,8 @@ impl Sink for Recording {
 }
 
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
-    /// Hands all that the router forwards to this recording in place of its sinks: they are not called, not even to see
-    /// whether they can be reached. Handlers run as ever.
+    /// Sends all forwarded messages to this recording instead of to their sinks. The sinks are never called, not even to check
+    /// that they are reachable. Handlers run as usual.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "payments.settled")]

@@ -1,6 +1,6 @@
-//! A store that loses leases when it is told to, and shows its relay one message only if it is told so.
+//! A store wrapper for the test kit. It loses leases on demand, and can restrict its relay to a single message.
 //!
-//! It changes rows as another relay would; what becomes of them is left to the real store.
+//! The wrapper changes rows the way another relay would, and leaves everything else to the real store.
 
 use std::{
     collections::HashSet,
@@ -29,7 +29,7 @@ use crate::{
     },
 };
 
-/// The messages whose next lease is to be lost.
+/// The ids of the messages that will lose their next lease.
 #[derive(Debug, Default)]
 pub(super) struct Losses(Mutex<HashSet<Uuid>>);
 
@@ -51,26 +51,26 @@ impl Losses {
     }
 }
 
-/// See the module.
+/// Wraps the real store for one run of the kit's relay.
 pub(super) struct Rigged {
     pub(super) store: Arc<dyn Store>,
     pub(super) losses: Arc<Losses>,
     pub(super) only: Option<Only>,
-    /// Failed messages are due at once, without a backoff.
+    /// Whether failed messages become due immediately, without a backoff.
     pub(super) retries_at_once: bool,
 }
 
-/// The only message that is there to be claimed.
+/// The only message that the relay may claim.
 pub(super) struct Only {
     pub(super) id: Uuid,
-    /// Its route's position.
+    /// The index of the message's route.
     pub(super) route: usize,
-    /// A probe has told of it: each run of a relay gets it once.
+    /// Whether a probe has already reported the message. Each run of the relay receives it only once.
     pub(super) told: AtomicBool,
 }
 
 impl Rigged {
-    /// Loses the leases on these rows that are to be lost.
+    /// Expires the lease of each of these rows that is marked to lose it.
     async fn lose(&self, ids: Vec<Uuid>) -> Result<(), sqlx::Error> {
         let lost: Vec<_> = {
             let losses = self.losses.ids();
@@ -81,7 +81,7 @@ impl Rigged {
             self.losses.forget(id);
         }
         if !lost.is_empty() {
-            // Past the deadline that such a row has now, so that the next drain finds it expired.
+            // Wait until the rows' new lease deadline has passed, so that the next drain sees the leases as expired.
             tokio::time::sleep(Duration::from_millis(3)).await;
         }
         Ok(())
@@ -180,7 +180,7 @@ impl Claims for RiggedSession {
         let Some(only) = &self.rigged.only else {
             return self.session.probe(routes, watermarks, cutoff).await;
         };
-        // As an expired one, whatever it is: `reclaim` can do all that there is to do with it.
+        // Report the message as having an expired lease, whatever its state, because `reclaim` below handles every case.
         let mut probe = Probe::default();
         if !only.told.swap(true, Ordering::Relaxed) {
             probe.leased.push((only.route, probe.now));

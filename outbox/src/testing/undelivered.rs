@@ -1,4 +1,4 @@
-//! What waits in an outbox, as a transaction sees it.
+//! Reads the undelivered messages of an outbox, as a transaction sees them.
 
 use std::{collections::BTreeMap, ops::Deref, time::Duration};
 
@@ -18,22 +18,22 @@ use crate::{
 
 /// A message that no relay has delivered yet; see [`undelivered`].
 ///
-/// Derefs to the message and compares with it: `assert_eq!(undelivered, [OrderPlaced { id: 7 }])`.
+/// It dereferences to the message, and you can compare it with one: `assert_eq!(undelivered, [OrderPlaced { id: 7 }])`.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Undelivered<M> {
     /// The message, decoded from its row.
     pub message: M,
-    /// Its id.
+    /// The message's id.
     pub id: Uuid,
-    /// Its key.
+    /// The message's key, if it has one.
     pub key: Option<String>,
-    /// Its headers, by name.
+    /// The message's headers, by name.
     pub headers: BTreeMap<String, String>,
-    /// Its dedup key.
+    /// The message's dedup key, if it has one.
     pub dedup_key: Option<String>,
-    /// How long after its publish it is due, to the millisecond; zero is at once. After a failed attempt,
-    /// how long after its publish the next one is due.
+    /// The time from publishing until the message is due, rounded to milliseconds. Zero means that it is due immediately. After a
+    /// failed attempt, this is the time from publishing until the next attempt is due.
     pub delay: Duration,
 }
 
@@ -51,16 +51,16 @@ impl<M: PartialEq> PartialEq<M> for Undelivered<M> {
     }
 }
 
-/// The messages of type `M` that no relay has delivered yet, as the transaction sees them, in the order in which they were
-/// published: `testing::undelivered::<OrderPlaced>(&mut tx).await?`. They are in the default [`Outbox`];
-/// [`undelivered_in`] looks into another.
+/// Returns the messages of type `M` that no relay has delivered yet, in the order in which they were published.
 ///
-/// Those of this transaction are among them, before its commit, and so are those that were committed before it. Those that
-/// another transaction has not committed are not. They are due, delayed, in backoff or in a handler; dead letters and delivered
-/// rows that are kept don't count. Nothing is changed or locked.
+/// Call it as `testing::undelivered::<OrderPlaced>(&mut tx).await?`. It reads the default [`Outbox`]. To read another outbox, use
+/// [`undelivered_in`].
 ///
-/// `tx` is what a message can be published on. A transaction that joins by an adapter is handed over as
-/// `&mut tx.enlist()?`.
+/// The result is what `tx` can see: its own uncommitted messages and previously committed ones, but not the uncommitted messages
+/// of other transactions. It includes messages that are due, delayed, in backoff or in flight. It excludes dead letters and
+/// retained delivered rows. The function changes and locks nothing.
+///
+/// `tx` can be any transaction that you can publish in. If the transaction needs an adapter, pass `&mut tx.enlist()?`.
 ///
 /// ```no_run
 /// # #[outbox::message(topic = "orders.placed")]
@@ -77,16 +77,16 @@ impl<M: PartialEq> PartialEq<M> for Undelivered<M> {
 ///
 /// # Errors
 ///
-/// [`Error::is_invalid`] for a row that is no message of this type, with its id and the path of the field;
-/// [`Error::is_not_in_transaction`]; [`Error::is_schema_mismatch`] without the table; [`Error::is_timeout`] past
-/// the outbox's publish timeout, 30 s by default; [`Error::is_connection`].
+/// [`Error::is_invalid`] if a row can't be decoded as `M`; the error names the message's id and the path of the field.
+/// [`Error::is_schema_mismatch`] if the table is missing. [`Error::is_timeout`] if the read takes longer than the outbox's
+/// publish timeout, which is 30 s by default. Also [`Error::is_not_in_transaction`] and [`Error::is_connection`].
 pub fn undelivered<'t, M: Message>(
     tx: &'t mut (impl Enlist + ?Sized),
 ) -> Publishing<'t, Vec<Undelivered<M>>> {
     undelivered_in(&Outbox::default(), tx)
 }
 
-/// The name of [`undelivered`] in the first version.
+/// An alias of [`undelivered`], kept for compatibility.
 #[doc(hidden)]
 pub fn published<'t, M: Message>(
     tx: &'t mut (impl Enlist + ?Sized),
@@ -94,7 +94,7 @@ pub fn published<'t, M: Message>(
     undelivered(tx)
 }
 
-/// The name of [`undelivered_in`] in the first version.
+/// An alias of [`undelivered_in`], kept for compatibility.
 #[doc(hidden)]
 pub fn published_to<'t, M: Message>(
     outbox: &Outbox,
@@ -103,7 +103,7 @@ pub fn published_to<'t, M: Message>(
     undelivered_in(outbox, tx)
 }
 
-/// The same as [`undelivered`], of messages in this outbox.
+/// Like [`undelivered`], but reads the given outbox.
 ///
 /// ```no_run
 /// # #[outbox::message(topic = "orders.placed")]
@@ -154,7 +154,7 @@ fn read<M: Message>(outbox: &Outbox, mut row: Waiting) -> Result<Undelivered<M>,
     }
     let headers = row.headers.as_deref().map(serde_json::from_str);
     let mut headers = headers.unwrap_or(Ok(BTreeMap::new())).map_err(|_| {
-        // serde's text would quote a value.
+        // serde's error would quote a header value.
         unreadable("headers are not a JSON object of strings".to_owned())
     })?;
     headers.remove(REPLACES);
@@ -164,7 +164,7 @@ fn read<M: Message>(outbox: &Outbox, mut row: Waiting) -> Result<Undelivered<M>,
         id: row.id,
         key: row.key,
         dedup_key: row.dedup_key,
-        // The databases read their clocks for the due time and for the publish one after the other.
+        // Round, because the database reads its clock separately for the due time and the publish time.
         delay: Duration::from_millis(u64::try_from((row.delay + 500) / 1_000).unwrap_or(0)),
     })
 }

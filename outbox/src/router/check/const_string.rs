@@ -1,4 +1,4 @@
-//! A string that is built while the program compiles, for the message of a panic.
+//! A string that is built at compile time, for the message of a const panic.
 
 /// A string of at most [`CAPACITY`](Self::CAPACITY) bytes that `const` code can build.
 pub(crate) struct ConstString {
@@ -7,7 +7,7 @@ pub(crate) struct ConstString {
 }
 
 impl ConstString {
-    /// Enough for two topics and two places in the source; a longer text is cut.
+    /// Enough for two topics and two source locations. Longer text is truncated.
     const CAPACITY: usize = 2048;
 
     pub(crate) const fn new() -> Self {
@@ -49,13 +49,13 @@ impl ConstString {
         rest.and_character(DIGITS, number % 10)
     }
 
-    /// Ends the compilation with this text.
+    /// Fails the compilation with this text.
     #[track_caller]
     pub(crate) const fn panic(&self) -> ! {
         let (text, _) = self.bytes.split_at(self.length);
         match std::str::from_utf8(text) {
             Ok(text) => panic!("{}", text),
-            // Only a text that was cut within a character.
+            // This happens only if the text was truncated in the middle of a character.
             Err(_) => {
                 panic!("a compile-time check of outbox failed; its message is too long to show")
             }

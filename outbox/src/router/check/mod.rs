@@ -1,7 +1,7 @@
 //! Compile-time checks of routers, handlers and messages.
 //!
-//! The macros call them in `const _` items, so that a broken rule is a compile error. The user
-//! reads the message of the panic.
+//! The macros call these checks in `const _` items, so a violated rule is a compile error. The panic message is the error that
+//! the user sees.
 
 mod const_string;
 mod table;
@@ -22,41 +22,41 @@ use crate::{
 pub(crate) use self::const_string::ConstString;
 pub use self::table::{Part, Table, count, flatten, slots};
 
-/// What the compile-time checks know about a handler. It does not depend on the type of the state.
+/// The metadata of a handler that the compile-time checks use. It does not depend on the state type.
 #[derive(Debug, Clone, Copy)]
 pub struct HandlerInfo {
     pub(crate) topic: &'static str,
     /// The message and its earlier versions.
     pub(crate) lineage: Lineage,
     pub(crate) order: Order,
-    /// The name by which it has the messages of the topic for itself.
+    /// The subscriber name, if the handler receives its own copy of each message of the topic.
     pub(crate) subscriber: Option<&'static str>,
-    /// No handler of the message is without such a name.
+    /// Whether the message is declared with `subscribers`, which requires every handler to have a subscriber name.
     pub(crate) all_have_names: bool,
     pub(crate) name: &'static str,
-    /// Its place in the source, as `file:line`.
+    /// The source location, as `file:line`.
     pub(crate) at: &'static str,
-    /// What a catalogue lists of the message; `None` if the handler did not compile.
+    /// The message's metadata for a catalogue. `None` if the handler did not compile, or if the topic has no message type.
     #[cfg(feature = "schema")]
     pub(crate) message: Option<MessageInfo>,
-    /// Whether it can read a payload of a version; `None` if it reads any.
+    /// Checks that the handler can decode a payload of a given version. `None` if it accepts any payload.
     #[cfg(feature = "schedule")]
     pub(crate) reads: Option<Read>,
 }
 
-/// Reads a payload of a version, and says why if it can't.
+/// Decodes a payload of the given version, and returns the reason if that fails.
 #[cfg(feature = "schedule")]
 pub(crate) type Read = fn(u32, &str) -> Result<(), Undecodable>;
 
-/// The message a handler takes. The type that implements it is private, as the message may be.
+/// Names the message type that a handler takes. The implementing type is private, because the message type may be private too.
 pub trait Payload {
-    /// The message.
+    /// The message type.
     type Message: Message;
 }
 
-/// The messages that a handler takes together; implemented in place of [`Payload`].
+/// Names the messages that a batch handler takes. The macro implements it instead of [`Payload`].
 pub trait PayloadOfMany {
-    /// The type of its first argument.
+    /// The type of the handler's first argument.
     type Taken: Batched;
 }
 
@@ -85,14 +85,14 @@ impl HandlerInfo {
         }
     }
 
-    /// The same for one of several subscribers to the topic, if this is its name.
+    /// Sets the handler's subscriber name, if it has one.
     #[must_use]
     pub const fn subscribed(mut self, subscriber: Option<&'static str>) -> Self {
         self.subscriber = subscriber;
         self
     }
 
-    /// What forwards messages of a topic that no type describes.
+    /// A forward for a topic that has no message type.
     pub(crate) const fn of_topic(
         topic: &'static str,
         version: u32,
@@ -114,7 +114,7 @@ impl HandlerInfo {
         }
     }
 
-    /// A handler that did not compile. Its topic is one that no message has.
+    /// A placeholder for a handler that did not compile. Its topic matches no message.
     #[must_use]
     pub const fn unknown(name: &'static str, topic: &'static str) -> Self {
         Self {
@@ -141,7 +141,7 @@ impl HandlerInfo {
         at < name.len()
     }
 
-    /// The path of its message; empty if that is not known.
+    /// The path of the handler's message type, or an empty string if it is unknown.
     const fn message_path(&self) -> &'static str {
         self.lineage.path
     }
@@ -186,8 +186,7 @@ pub const fn assert_declared_topic<H: Handler>(message: &str, topic: &str) {
     }
 }
 
-/// Panics unless the message's topic follows the grammar. The macro checks a literal itself; this
-/// is for constants.
+/// Panics unless the message's topic is a valid topic name. The macro checks literals itself, so this check is for constants.
 #[track_caller]
 pub const fn assert_valid_topic<M: Message>() {
     let topic = M::TOPIC;
@@ -212,7 +211,7 @@ pub const fn assert_valid_topic<M: Message>() {
         .panic()
 }
 
-/// Panics unless the message that `M` names by `from` is the previous version of the same topic.
+/// Panics unless the message that `M` names in `from` is the previous version of the same topic.
 #[track_caller]
 pub const fn assert_previous_version<M: Successor>(earlier: &str) {
     let (topic, of_earlier) = (M::TOPIC, <M::Earlier as Message>::TOPIC);
@@ -257,7 +256,7 @@ pub const fn assert_previous_version<M: Successor>(earlier: &str) {
     }
 }
 
-/// Whether two texts are equal; `==` is not `const`.
+/// Whether two strings are equal. `==` is not available in `const` code.
 const fn same(a: &str, b: &str) -> bool {
     let (a, b) = (a.as_bytes(), b.as_bytes());
     if a.len() != b.len() {

@@ -1,7 +1,7 @@
-//! A hash table from topics to handlers, filled while the program compiles.
+//! A hash table from topics to handlers, built at compile time.
 //!
-//! Topics are compared by a hash first and found by open addressing. Comparing the texts of some
-//! hundred topics pairwise takes so long that the compiler refuses it.
+//! The table uses open addressing and compares hashes before strings. Comparing a few hundred topics pairwise as strings would
+//! exceed the compiler's limit on const evaluation.
 
 use super::{ConstString, HandlerInfo, Required, same};
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
 /// One entry of a router's list: a handler, or a joined router with all its handlers.
 #[derive(Debug, Clone, Copy)]
 pub struct Part {
-    /// Its place in the list. Entries that `#[cfg]` removes are counted.
+    /// The entry's position in the list, counting entries that `#[cfg]` removes.
     place: usize,
     handlers: Handlers,
 }
@@ -26,7 +26,7 @@ enum Handlers {
 }
 
 impl Part {
-    /// The handler at this place.
+    /// A handler at position `place`.
     #[must_use]
     pub const fn handler(place: usize, handler: HandlerInfo) -> Self {
         Self {
@@ -35,7 +35,7 @@ impl Part {
         }
     }
 
-    /// The router joined at this place.
+    /// A joined router at position `place`.
     #[must_use]
     pub const fn joined<S>(place: usize, router: &'static Router<S>) -> Self {
         Self {
@@ -44,7 +44,7 @@ impl Part {
         }
     }
 
-    /// What is forwarded at this place.
+    /// The forwards at position `place`.
     #[must_use]
     pub const fn forwards(place: usize, infos: &'static [HandlerInfo]) -> Self {
         Self {
@@ -61,7 +61,7 @@ impl Part {
     }
 }
 
-/// How many handlers the parts have together.
+/// The total number of handlers in the parts.
 #[must_use]
 pub const fn count(parts: &[Part]) -> usize {
     let (mut count, mut at) = (0, 0);
@@ -90,8 +90,7 @@ pub const fn flatten<const N: usize>(parts: &[Part]) -> [HandlerInfo; N] {
     all
 }
 
-/// The number of slots for a table of these parts. At least one slot stays free, so that a search
-/// ends.
+/// The number of slots for a table of these parts. At least one slot stays free, so that every lookup terminates.
 #[must_use]
 pub const fn slots(parts: &[Part]) -> usize {
     (count(parts) * 2 + 1).next_power_of_two()
@@ -108,13 +107,13 @@ pub struct Table<const N: usize> {
 struct Slot {
     key: u64,
     place: usize,
-    /// Its number within its part.
+    /// The handler's index within its part.
     number: usize,
     handler: HandlerInfo,
 }
 
 impl<const N: usize> Table<N> {
-    /// The table of these parts. Of two handlers for one topic and subscriber the first is kept.
+    /// Builds the table. If two handlers have the same topic and subscriber, the first one is kept.
     #[must_use]
     pub const fn new(parts: &'static [Part]) -> Self {
         let mut slots = [None; N];
@@ -141,10 +140,10 @@ impl<const N: usize> Table<N> {
         Self { slots, parts }
     }
 
-    /// Panics if a handler of the part at `place` serves a topic that has a handler already.
+    /// Panics if a handler of the part at `place` has the same topic and subscriber as an earlier handler.
     #[track_caller]
     pub const fn check(&self, place: usize) {
-        // A part's index is at most its place; it is smaller if `#[cfg]` removed entries before it.
+        // A part's index is at most its `place`. It is smaller if `#[cfg]` removed earlier entries.
         let mut at = if place < self.parts.len() {
             place
         } else {
@@ -179,7 +178,7 @@ impl<const N: usize> Table<N> {
     #[track_caller]
     pub const fn require(&self, required: Required, message: &str) {
         let Some(Slot { handler, .. }) = self.get(required.topic, None) else {
-            // The missing handler may be one that did not compile, which has an error already.
+            // The missing handler may be one that did not compile, and the compiler has already reported that.
             if self.has_unknown() {
                 return;
             }
@@ -200,8 +199,7 @@ impl<const N: usize> Table<N> {
         {
             return;
         }
-        // If another handler takes the message, the topic has two handlers, and `check` has
-        // reported that.
+        // If another handler takes the message, the topic has two handlers, which `check` has already reported.
         if self.takes(required.path) {
             return;
         }
@@ -215,9 +213,9 @@ impl<const N: usize> Table<N> {
             .and("`");
         let Some(path) = served else {
             let repair = if required.version > handler.lineage.version {
-                "have it take that one"
+                "change the handler to take that version"
             } else {
-                "name that one by `from`"
+                "convert from that version with `from`"
             };
             text.and(" and can't read version ")
                 .and_number(required.version as usize)
@@ -247,8 +245,7 @@ impl<const N: usize> Table<N> {
         self.takes("")
     }
 
-    /// Whether a handler takes the message of this path. The path is empty for a handler that did
-    /// not compile.
+    /// Whether any handler takes the message type with this path. The path is empty for a handler that did not compile.
     const fn takes(&self, message: &str) -> bool {
         let mut at = 0;
         while at < self.parts.len() {
@@ -265,13 +262,14 @@ impl<const N: usize> Table<N> {
         false
     }
 
-    /// The handler of the topic: that of this subscriber, or any.
+    /// Looks up the topic's handler for the given subscriber, or any handler of the topic if `subscriber` is `None`.
     const fn get(&self, topic: &str, subscriber: Option<Option<&str>>) -> Option<Slot> {
         self.slots[find(&self.slots, hash_64(topic), topic, subscriber)]
     }
 }
 
-/// The slot of this topic, and of this subscriber if one is given; or the free slot for it.
+/// Returns the slot that matches the topic, and the subscriber if one is given. If none matches, returns the free slot to insert
+/// into.
 const fn find<const N: usize>(
     slots: &[Option<Slot>; N],
     key: u64,
@@ -288,7 +286,7 @@ const fn find<const N: usize>(
     at
 }
 
-/// Whether the handler is this subscriber; any is, if none is asked for.
+/// Whether the handler matches `subscriber`. `None` matches any handler, and `Some(None)` matches an unnamed one.
 const fn is(handler: HandlerInfo, subscriber: Option<Option<&str>>) -> bool {
     match (subscriber, handler.subscriber) {
         (None, _) | (Some(None), None) => true,
@@ -297,14 +295,14 @@ const fn is(handler: HandlerInfo, subscriber: Option<Option<&str>>) -> bool {
     }
 }
 
-/// Panics if the handler can't have the messages of its topic as one of several, or can only have them so.
+/// Panics if the handler lacks a subscriber name that its message requires, or if its subscriber name is too long.
 #[track_caller]
 const fn check_subscriber(handler: HandlerInfo) {
     let Some(name) = handler.subscriber else {
         if handler.all_have_names {
             ConstString::new()
                 .and_handler(handler)
-                .and(" has no name, and its message is for `subscribers`\nname it: ")
+                .and(" has no subscriber name, but its message is declared with `subscribers`\nname it: ")
                 .and_naming(handler)
                 .panic();
         }
@@ -313,11 +311,11 @@ const fn check_subscriber(handler: HandlerInfo) {
     let (longest, most) = match handler.order {
         Order::None => (
             MAX_TOPIC,
-            " has a name that is too long: it has at most 254 bytes together with its topic",
+            " has a subscriber name that is too long: name and topic together may have at most 254 bytes",
         ),
         _ => (
             LONGEST,
-            " has a name that is too long: it has at most 234 bytes together with its topic, which is ordered",
+            " has a subscriber name that is too long: name and ordered topic together may have at most 234 bytes",
         ),
     };
     if handler.topic.len() + 1 + name.len() > longest {
@@ -333,18 +331,18 @@ impl ConstString {
             && same(first.message_path(), second.message_path())
         {
             return self.and(
-                "\nboth are the same handler, by two ways into this router: list it, or join its router",
+                "\nthe same handler is included twice: either list it or join its router, not both",
             );
         }
         let known = !first.message_path().is_empty() && !second.message_path().is_empty();
         if known && versions.0 != versions.1 {
             return self
-                .and("\nthey take its versions ")
+                .and("\nthey take versions ")
                 .and_number(versions.0 as usize)
                 .and(" and ")
                 .and_number(versions.1 as usize)
                 .and(
-                    ": keep the one of the newest, which gets the earlier ones as well by `from`",
+                    ": keep the handler of the newest version; `from` converts earlier versions for it",
                 );
         }
         if known && !same(first.message_path(), second.message_path()) {
@@ -370,7 +368,7 @@ impl ConstString {
         }
     }
 
-    /// The syntax that gives a handler or a forward a subscriber's name.
+    /// Appends the syntax that sets the subscriber name of a handler or a forward.
     const fn and_naming(self, handler: HandlerInfo) -> Self {
         match handler.is_forward() {
             true => self

@@ -81,8 +81,7 @@ fn message(listed: &Listed, schemas: &mut Map<String, Value>) -> Value {
     message
 }
 
-/// Moves the definitions of a schema to the document's own, because `#` in a reference means the
-/// whole document.
+/// Moves a schema's definitions to the document's `components`, because `#` in a reference means the whole document.
 fn hoist(listed: &Listed, payload: &mut Value, schemas: &mut Map<String, Value>) {
     let prefix = listed.name();
     let Some(payload) = payload.as_object_mut() else {
@@ -104,7 +103,7 @@ fn hoist(listed: &Listed, payload: &mut Value, schemas: &mut Map<String, Value>)
     }
 }
 
-/// Changes all references to the new places of the definitions.
+/// Rewrites all references to point to the moved definitions.
 fn point(schema: &mut Value, prefix: &str) {
     match schema {
         Value::Object(map) => {
@@ -129,7 +128,7 @@ fn redirect(target: &mut String, prefix: &str) {
     }
 }
 
-/// The name with only those characters that AsyncAPI allows.
+/// Replaces the characters that AsyncAPI does not allow in a name with `_`.
 fn plain(name: &str) -> String {
     let plain = |c: char| match c {
         c if c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_') => c,

@@ -9,7 +9,7 @@ use crate::schema::{
     write,
 };
 
-/// The maximum depth of a type that contains itself.
+/// The maximum depth to which a recursive type is expanded.
 const DEEPEST: usize = 6;
 
 pub(super) fn page(catalogue: &Catalogue) -> String {
@@ -83,7 +83,7 @@ fn section(listed: &Listed) -> String {
     text
 }
 
-/// The rows of all fields and of the fields within them.
+/// The table rows for all fields, including nested ones.
 fn fields(schema: &Normalized, root: &Value, path: &str, depth: usize) -> Vec<String> {
     let mut rows = Vec::new();
     for (name, field) in properties(schema) {
@@ -110,7 +110,7 @@ fn fields(schema: &Normalized, root: &Value, path: &str, depth: usize) -> Vec<St
     rows
 }
 
-/// The rows of the fields within a field.
+/// The table rows for the fields nested in a field.
 fn within(schema: &Normalized, root: &Value, path: &str, depth: usize) -> Vec<String> {
     if depth > DEEPEST {
         return Vec::new();
@@ -151,7 +151,7 @@ fn rules(schema: &Normalized) -> Vec<String> {
         .collect()
 }
 
-/// Escapes a text for a cell of a table.
+/// Escapes text for a table cell.
 fn cell(text: &str) -> String {
     text.replace('|', "\\|").replace('\n', " ")
 }

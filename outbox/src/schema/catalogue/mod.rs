@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::Schema;
 use crate::{Message, Router, message::MessageInfo};
 
-/// The messages of a service, for people and for tools.
+/// A list of the messages that a service publishes and handles, which you can render as Markdown or as an AsyncAPI document.
 ///
 /// ```
 /// use outbox::schema::Catalogue;
@@ -45,17 +45,17 @@ pub struct Catalogue {
     listed: Vec<Listed>,
 }
 
-/// A message and its use in the service.
+/// A message, and how the service uses it.
 #[derive(Debug, Clone)]
 struct Listed {
     message: MessageInfo,
-    /// The names of its handlers, and by which they subscribe, if there are several.
+    /// The name of each handler, with its subscriber name if it has one.
     handlers: Vec<(&'static str, Option<&'static str>)>,
     published: bool,
 }
 
 impl Listed {
-    /// The name of its type.
+    /// The name of the message's type.
     fn title(&self) -> String {
         self.schema().map_or_else(
             || self.message.topic.to_owned(),
@@ -72,7 +72,7 @@ impl Listed {
         Schema::of_message(&self.message)
     }
 
-    /// Its JSON Schema in draft 7, on which AsyncAPI's schemas are based.
+    /// The message's JSON Schema in draft 7, on which AsyncAPI's schemas are based.
     fn draft_7(&self) -> Option<Value> {
         let settings = SchemaSettings::draft07().for_serialize();
         let schema = (self.message.json_schema)(settings.into_generator())?;
@@ -81,7 +81,7 @@ impl Listed {
 }
 
 impl Catalogue {
-    /// An empty catalogue of the service with this name and version.
+    /// Creates an empty catalogue for the service with this name and version.
     pub fn new(title: impl Into<String>, version: impl Into<String>) -> Self {
         Self {
             title: title.into(),
@@ -90,7 +90,7 @@ impl Catalogue {
         }
     }
 
-    /// Adds the messages that a router and the routers it joins handle.
+    /// Adds the messages that a router handles, including those of the routers that it joins.
     #[must_use]
     pub fn router<S>(mut self, router: &Router<S>) -> Self {
         for entry in router.entries() {
@@ -128,16 +128,15 @@ impl Catalogue {
         &mut self.listed[place]
     }
 
-    /// An [AsyncAPI 3.0](https://www.asyncapi.com/docs/reference/specification/v3.0.0) document: a
-    /// channel for each topic, an operation for each handler and each message that is published,
-    /// and the schemas.
+    /// Renders an [AsyncAPI 3.0](https://www.asyncapi.com/docs/reference/specification/v3.0.0) document. It has a channel for
+    /// each topic, an operation for each handler and each published message, and the schemas.
     #[must_use]
     pub fn asyncapi(&self) -> Value {
         asyncapi::document(self)
     }
 
-    /// A page in Markdown: for each message its topic, version, key, fields with their rules,
-    /// handlers and an example.
+    /// Renders a Markdown page that lists each message with its topic, version, key, fields and their rules, handlers, and an
+    /// example.
     #[must_use]
     pub fn markdown(&self) -> String {
         markdown::page(self)
