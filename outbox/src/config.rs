@@ -1,4 +1,4 @@
-//! The configured handle of one outbox: where its table is and within which limits it is used.
+//! The configuration of one outbox: its table and its limits.
 
 use std::{
     sync::{Arc, LazyLock},
@@ -11,27 +11,27 @@ use crate::{
     store::{Prepared, Settings, Signature, Table},
 };
 
-/// One outbox: its table, limits and modes. Cheap to clone; holds no connection.
+/// The configuration of one outbox: its table, limits and modes. It is cheap to clone and holds no connection.
 ///
-/// `Outbox::default()` is what the short forms use: table `public.outbox` on Postgres, `outbox`
-/// elsewhere.
+/// Short forms such as `message.publish(tx)` use `Outbox::default()`, whose table is `public.outbox` on Postgres and `outbox` on other
+/// databases.
 #[derive(Debug, Clone)]
 pub struct Outbox {
     prepared: Prepared,
-    /// Of the person on whose behalf it is used, if there is one.
+    /// Identifies the operator on whose behalf the outbox is used, if any.
     signature: Option<Arc<Signature>>,
 }
 
 impl Default for Outbox {
     fn default() -> Self {
-        // Rendering the statements costs a few microseconds; the default's never change.
+        // Rendering the statements takes a few microseconds, and those of the default outbox never change.
         static DEFAULT: LazyLock<Outbox> = LazyLock::new(|| Outbox::with(Settings::default()));
         DEFAULT.clone()
     }
 }
 
 impl Outbox {
-    /// Configures an outbox.
+    /// Returns a builder that configures an outbox.
     ///
     /// ```
     /// use outbox::Outbox;
@@ -53,7 +53,7 @@ impl Outbox {
         }
     }
 
-    /// An outbox with the same settings in another table.
+    /// Returns an outbox with the same settings and another table.
     pub(crate) fn in_table(&self, table: Table) -> Self {
         Self::with(Settings {
             table,
@@ -90,10 +90,13 @@ pub struct OutboxBuilder {
 }
 
 impl OutboxBuilder {
-    /// The table, as `table` or `schema.table`. Each name: letters of any script, digits, `_` and `-`, not starting
-    /// with a digit; it is quoted in all SQL. The table's name has at most 50 bytes, since indexes
-    /// and control tables are named after it. On MySQL and MariaDB a schema is a database. On SQLite a schema other
-    /// than `main` is refused when the outbox is used. Default: `public.outbox` on Postgres, `outbox` elsewhere.
+    /// Sets the table, as `table` or `schema.table`. Default: `public.outbox` on Postgres, `outbox` on other databases.
+    ///
+    /// Each name may contain letters of any script, digits, `_` and `-`, and must not start with a digit. Names are quoted in all SQL.
+    /// The table name is limited to 50 bytes, because indexes and control tables are named after it.
+    ///
+    /// On MySQL and MariaDB, the schema is a database. On SQLite, any schema other than `main` causes an error when you use the
+    /// outbox.
     ///
     /// ```
     /// let outbox = outbox::Outbox::builder().table("billing.outbox").build()?;
@@ -104,7 +107,7 @@ impl OutboxBuilder {
         self
     }
 
-    /// The largest payload in bytes of JSON. Default: 1 MiB.
+    /// Sets the maximum size of a payload, in bytes of JSON. Default: 1 MiB.
     ///
     /// ```
     /// let outbox = outbox::Outbox::builder().max_payload(64 * 1024).build()?;
@@ -115,7 +118,7 @@ impl OutboxBuilder {
         self
     }
 
-    /// The limit on all headers of one message together, in bytes of JSON. Headers that outbox adds, such as the trace context,
+    /// Sets the maximum total size of a message's headers, in bytes of JSON. Headers that the library adds, such as the trace context,
     /// count too. Default: 1 MiB.
     ///
     /// ```
@@ -127,7 +130,7 @@ impl OutboxBuilder {
         self
     }
 
-    /// How long a publish waits for the database. Default: 30 s.
+    /// Sets how long a publish waits for the database. Default: 30 s.
     ///
     /// ```
     /// use std::time::Duration;
@@ -140,14 +143,14 @@ impl OutboxBuilder {
         self
     }
 
-    /// Postgres only. For connections through a pooler in transaction mode, such as PgBouncer: no
-    /// prepared statement outlives its transaction. Default: false.
+    /// Enable this if you connect to Postgres through a pooler in transaction mode, such as PgBouncer. No prepared statement then
+    /// outlives its transaction. It has no effect on other databases. Default: false.
     ///
     /// ```no_run
     /// use outbox::{Outbox, Relay};
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// // The relay and the publishers use the same one.
+    /// // The relay and the publishers must use the same outbox.
     /// let outbox = Outbox::builder().transaction_pooling(true).build()?;
     /// let relay = Relay::builder(pool, router).outbox(&outbox).build().await?;
     /// # Ok(())
@@ -158,19 +161,20 @@ impl OutboxBuilder {
         self
     }
 
-    /// The name of [`transaction_pooling`](Self::transaction_pooling) in the first version.
+    /// A former name of [`transaction_pooling`](Self::transaction_pooling), kept for compatibility.
     #[doc(hidden)]
     pub fn pooler(self, pooler: bool) -> Self {
         self.transaction_pooling(pooler)
     }
 
-    /// Whether relays may notice a commit before their next poll. On MySQL and MariaDB an idle one looks a few times in
-    /// the second after each publish, if that was to a clone of the same [`Outbox`] in the same process: it sees the
-    /// publish, though not the commit. On SQLite it looks every 20 ms whether the file has changed. On Postgres a
-    /// publishing transaction asks by an advisory lock whether a relay that
-    /// [listens](crate::RelayBuilder::listener) waits to be woken, and notifies it then.
-    /// A transaction that has notified can't be prepared (two-phase commit), and one that is prepared
-    /// keeps the lock. Default: true.
+    /// Sets whether relays can notice a commit before their next poll. Default: true.
+    ///
+    /// * On Postgres, a publishing transaction uses an advisory lock to check whether a relay with a
+    ///   [listener](crate::RelayBuilder::listener) is waiting, and notifies the relay if so. This affects two-phase commit: a
+    ///   transaction that has sent a notification can't be prepared, and a prepared transaction keeps the lock.
+    /// * On MySQL and MariaDB, an idle relay polls a few times during the second after each publish, because it learns of the publish
+    ///   but not of the commit. This works only if the publisher uses a clone of the same [`Outbox`] in the same process.
+    /// * On SQLite, a relay checks every 20 ms whether the file has changed.
     ///
     /// ```
     /// let outbox = outbox::Outbox::builder().wake(false).build()?; // transactions can be prepared
@@ -181,11 +185,13 @@ impl OutboxBuilder {
         self
     }
 
-    /// Asks the server at each publish whether a transaction is open, for code that ends
-    /// transactions by plain SQL behind sqlx's back. It costs a round trip, but for most single messages on MariaDB.
-    /// SQLite has no such question.
-    /// Default: false on Postgres; true on MySQL and MariaDB, where each `CREATE`, `ALTER` or `TRUNCATE` ends the
-    /// transaction that it stands in.
+    /// Asks the server at each publish whether a transaction is open. Enable this if your code ends transactions with plain SQL, which
+    /// sqlx does not notice.
+    ///
+    /// The check costs a round trip, except for most single messages on MariaDB. It is not available on SQLite.
+    ///
+    /// Default: false on Postgres. True on MySQL and MariaDB, where every `CREATE`, `ALTER` or `TRUNCATE` ends the current
+    /// transaction.
     ///
     /// ```
     /// let outbox = outbox::Outbox::builder().strict(true).build()?;
@@ -196,10 +202,11 @@ impl OutboxBuilder {
         self
     }
 
-    /// For messages that a reader of the database's stream of changes delivers, such as Debezium, and no relay: they
-    /// are written as delivered, so that no relay claims them and nothing but their INSERT stands in the
-    /// stream. A [retention](crate::Retention), or [`Outbox::purge`], removes them. They can't be delayed, and
-    /// wake nobody. Default: false. The page [`change_data_capture`](crate::change_data_capture) has the rest.
+    /// Enable this if a change data capture tool, such as Debezium, delivers the messages instead of a relay. Default: false.
+    ///
+    /// Messages are inserted in the `delivered` state, so no relay claims them and only their INSERT appears in the change stream.
+    /// They can't be delayed, and they send no notification. Remove them with a [retention](crate::Retention) setting or with
+    /// [`Outbox::purge`]. See [`change_data_capture`](crate::change_data_capture).
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -216,9 +223,12 @@ impl OutboxBuilder {
         self
     }
 
-    /// Where the relays of this outbox run, such as `prod`. The tables keep the name that they get first, and relays with another
-    /// one leave their messages alone: a restored copy does not send. Default: the variable `OUTBOX_ENVIRONMENT` of the relay's
-    /// process, or no name and no check. The page [After a restore](crate::docs::after_a_restore) has the rest.
+    /// Names the environment in which this outbox's relays run, such as `prod`.
+    ///
+    /// The tables store the first name that they are given, and a relay with a different name does not deliver their messages. This
+    /// prevents a restored copy of the database from sending messages. See [After a restore](crate::docs::after_a_restore).
+    ///
+    /// Default: the variable `OUTBOX_ENVIRONMENT` of the relay's process. If that is not set either, nothing is checked.
     ///
     /// ```
     /// let outbox = outbox::Outbox::builder().environment("prod").build()?;
@@ -229,8 +239,10 @@ impl OutboxBuilder {
         self
     }
 
-    /// Encrypts the payload of each message that is published to this outbox; its relays decrypt it. `message.publish(tx)` goes to
-    /// the default outbox, which has no seal. Default: none. The page [Sealed payloads](crate::docs::sealing) has the rest.
+    /// Seals (encrypts) the payload of every message that is published to this outbox. The outbox's relays decrypt it. Default: no
+    /// seal.
+    ///
+    /// `message.publish(tx)` uses the default outbox, which has no seal. See [Sealed payloads](crate::docs::sealing).
     ///
     /// ```
     /// # fn example(keys: impl outbox::Seal) -> Result<(), outbox::Error> {
@@ -243,7 +255,7 @@ impl OutboxBuilder {
         self
     }
 
-    /// The outbox.
+    /// Validates the settings and returns the outbox.
     ///
     /// ```
     /// let refused = outbox::Outbox::builder().table("drop table").build();
@@ -252,25 +264,25 @@ impl OutboxBuilder {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for a table name that is no identifier, for limits of zero, for the name of an environment that is empty,
-    /// and for a seal with `captured(true)`.
+    /// [`Error::is_config`] if the table name is not a valid identifier, a limit is zero, the environment's name is empty or contains
+    /// control characters, or a seal is combined with `captured(true)`.
     pub fn build(mut self) -> Result<Outbox, Error> {
         if let Some(name) = &self.table {
             self.settings.table = Table::parse(name)?;
         }
         if self.settings.max_payload == 0 {
             return Err(Error::config(
-                "`max_payload` is 0 bytes: no message fits; give at least 2",
+                "`max_payload` is 0 bytes, so no message would fit; set it to at least 2",
             ));
         }
         if self.settings.max_headers == 0 {
             return Err(Error::config(
-                "`max_headers` is 0 bytes: no header would fit; give a larger limit, or `usize::MAX` for none",
+                "`max_headers` is 0 bytes, so no header would fit; set a larger limit, or `usize::MAX` for no limit",
             ));
         }
         if self.settings.publish_timeout.is_zero() {
             return Err(Error::config(
-                "`publish_timeout` is zero: no publish could succeed; give at least 1 ms",
+                "`publish_timeout` is zero, so no publish could succeed; set it to at least 1 ms",
             ));
         }
         if let Some(name) = &self.settings.environment {
@@ -278,22 +290,23 @@ impl OutboxBuilder {
         }
         if self.settings.captured && self.settings.seal.is_some() {
             return Err(Error::config(
-                "an outbox with `captured(true)` can't have a seal: no relay would open its payloads; remove one of the two",
+                "an outbox with `captured(true)` can't have a seal, because no relay would decrypt its payloads; remove \
+                 one of the two settings",
             ));
         }
         if self.settings.captured {
-            // No relay waits for them.
+            // No relay waits for captured messages.
             self.settings.wake = false;
         }
         Ok(Outbox::with(self.settings))
     }
 }
 
-/// Refuses what can't be the name of an environment.
+/// Checks that `name` is a valid environment name.
 pub(crate) fn check_environment(name: &str) -> Result<(), Error> {
     match name.trim().is_empty() || name.contains(char::is_control) {
         true => Err(Error::config(format!(
-            "{name:?} can't be the name of an environment; give a word, such as `prod`"
+            "{name:?} is not a valid environment name; use a word such as `prod`"
         ))),
         false => Ok(()),
     }

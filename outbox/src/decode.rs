@@ -1,4 +1,4 @@
-//! From a row's payload back to a message, with the path of whatever is wrong.
+//! Decodes a row's payload into a message. Errors name the path of the offending field.
 
 use std::fmt;
 
@@ -7,9 +7,10 @@ use serde_path_to_error::Segment;
 
 use crate::{Message, handler::Raw};
 
-/// Why a payload is not a message of its type. Its text names fields and types; of the payload's own
-/// content only a map's keys that look like a field's name can stand in the path, and what the type's
-/// own `Deserialize` says.
+/// The reason why a payload can't be decoded as its message type.
+///
+/// The text names fields and types. Payload content can reach it in only two ways: as a map key in the path, if the key looks like a
+/// field name, and in an error from the type's own `Deserialize`.
 #[derive(Debug)]
 pub struct Undecodable(String);
 
@@ -27,11 +28,13 @@ impl Undecodable {
     }
 }
 
-/// Decodes a payload of this version, or an earlier one, and validates it. The rules run again here, since a
-/// row can come from an older build or from plain SQL; those of an earlier version run before it is lifted.
+/// Decodes and validates a payload of the current version or an earlier one.
+///
+/// Validation runs again here, because the row may come from an older publisher or from plain SQL. A payload of an earlier version is
+/// also validated by that version's rules before it is converted.
 pub(crate) fn decode<M: Message>(version: u32, payload: &str) -> Result<M, Undecodable> {
     let message: M = if version == M::VERSION {
-        // To keep the path of each field at hand costs more than the decoding: it is asked for only when needed.
+        // Tracking the path of each field costs more than the decoding itself, so it is done only after a failure.
         serde_json::from_str(payload).or_else(|_| decode_with_path(payload))?
     } else {
         M::from_earlier(version, payload)?
@@ -49,7 +52,7 @@ pub(crate) fn decode<M: Message>(version: u32, payload: &str) -> Result<M, Undec
     Ok(message)
 }
 
-/// Checks the payload of a message that no type describes.
+/// Checks that the payload of an untyped message is JSON.
 pub(crate) fn is_json(row: Raw<'_>) -> Result<(), Undecodable> {
     let checked = serde_json::from_str::<serde::de::IgnoredAny>(row.payload);
     checked
@@ -57,11 +60,11 @@ pub(crate) fn is_json(row: Raw<'_>) -> Result<(), Undecodable> {
         .map_err(|error| Undecodable(format!("payload can't be decoded: {}", reason(&error))))
 }
 
-/// How many lists and objects may stand in each other in what serde_json reads: it gives up at the 128th.
+/// The deepest nesting of arrays and objects that serde_json reads. It fails at level 128.
 pub(crate) const DEEPEST: usize = 127;
 
-/// Whether a payload that is deeper than that can be read all the same: a `RawValue`, or what the message leaves out, may
-/// be of any depth. The payload is JSON, so that no other fault of syntax can be found in it.
+/// Whether `M` can be decoded from a payload that is nested deeper than `DEEPEST`. A `RawValue` or an ignored field may have any
+/// depth. The payload is known to be JSON, so a syntax error can only mean the recursion limit.
 pub(crate) fn reads<M: Message>(payload: &str) -> bool {
     serde_json::from_str::<M>(payload).map_or_else(|error| !error.is_syntax(), |_| true)
 }
@@ -75,15 +78,15 @@ fn decode_with_path<M: Message>(payload: &str) -> Result<M, Undecodable> {
             path => Undecodable(format!("payload can't be decoded: `{path}`: {reason}")),
         }
     })?;
-    // More than one value is no message.
+    // Reject anything that follows the first value.
     deserializer
         .end()
         .map_err(|error| Undecodable(format!("payload can't be decoded: {}", reason(&error))))?;
     Ok(message)
 }
 
-/// The path of what is wrong. A field's name and a map's key look alike here, so that whatever could
-/// not be the name of a field is left out.
+/// Formats the path of the offending field. Field names and map keys are indistinguishable here, so any segment that could not be a
+/// field name is masked.
 fn path(path: &serde_path_to_error::Path) -> String {
     let mut text = String::new();
     for segment in path.iter() {
@@ -101,7 +104,7 @@ fn path(path: &serde_path_to_error::Path) -> String {
     text
 }
 
-/// A map's key, if it could be the name of a field; it may be anything else, and then is not told.
+/// Returns a map key if it could be a field name, and `*` otherwise, because the key may be sensitive data.
 pub(crate) fn as_name(key: &str) -> &str {
     let is_name = !key.is_empty()
         && key.len() <= 64
@@ -112,8 +115,8 @@ pub(crate) fn as_name(key: &str) -> &str {
     if is_name { key } else { "*" }
 }
 
-/// serde quotes the value it stumbled over (`invalid type: string "4111…", expected u64`). A
-/// payload must not reach a log or the error column, so what was found is left out.
+/// Describes a decoding error without the offending value. serde quotes that value (`invalid type: string "4111…", expected u64`), and
+/// payload content must not reach a log or the `errors` column.
 fn reason(error: &serde_json::Error) -> String {
     let text = error.to_string();
     if error.classify() != Category::Data {
@@ -126,9 +129,9 @@ fn reason(error: &serde_json::Error) -> String {
         .rsplit_once(" at line ")
         .map_or(text.as_str(), |(text, _)| text);
     match text.split_once([':', ' ']).map(|(first, _)| first) {
-        // "missing field `x`", "duplicate field `x`": names of the type's own fields.
+        // "missing field `x`" and "duplicate field `x`" contain only the type's own field names.
         Some("missing" | "duplicate") => text.to_owned(),
-        // The quoted value may itself contain anything, ", expected " included: the last one is serde's.
+        // The quoted value may itself contain ", expected ". The last occurrence is serde's.
         Some("invalid") => match text.rsplit_once(", expected ") {
             Some((_, expected)) => format!("expected {expected}"),
             None => "invalid value".to_owned(),
@@ -138,7 +141,7 @@ fn reason(error: &serde_json::Error) -> String {
             Some((_, expected)) => format!("unknown name, expected {expected}"),
             None => "unknown name".to_owned(),
         },
-        // A text of the type's own `Deserialize`; what it says is its author's choice.
+        // This text comes from the type's own `Deserialize`, whose author decides what it reveals.
         _ => text.to_owned(),
     }
 }

@@ -8,10 +8,10 @@ use crate::{
     subscriber,
 };
 
-/// Why an operation failed.
+/// The error type of this library.
 ///
-/// Opaque on purpose: the predicates say what a caller can act on, [`source`](StdError::source)
-/// leads to the driver's error. No error text contains a payload, a header's value or a password.
+/// It is deliberately opaque. Use the `is_*` methods to decide what to do, and [`source`](StdError::source) to get the driver's error.
+/// No error text contains a payload, a header value or a password.
 pub struct Error(Box<Kind>);
 
 #[derive(Debug, thiserror::Error)]
@@ -27,9 +27,9 @@ pub(crate) enum Kind {
         invalid: Invalid,
     },
     #[error("{0}")]
-    /// What an inbox was asked can't be.
+    /// An invalid argument to an inbox method.
     Inbox(&'static str),
-    #[error("the corrected payload is refused: {0}")]
+    #[error("the corrected payload was rejected: {0}")]
     Correction(Invalid),
     #[error("message for topic `{topic}` can't be sealed: {source}")]
     Seal { topic: String, source: SealError },
@@ -57,8 +57,8 @@ pub(crate) enum Kind {
         limit: usize,
     },
     #[error(
-        "message for topic `{topic}` has {bytes} bytes, and the server takes {limit} in one packet; \
-         publish a reference to the data, or raise the server's `max_allowed_packet`"
+        "message for topic `{topic}` has {bytes} bytes, but the server accepts at most {limit} in one packet; publish a \
+         reference to the data, or raise the server's `max_allowed_packet`"
     )]
     TooLargeForServer {
         topic: &'static str,
@@ -82,8 +82,8 @@ pub(crate) enum Kind {
         after: std::time::Duration,
     },
     #[error(
-        "the message is not this delivery's any more: another relay has it, it was settled before, or it stands in another \
-         database; roll the transaction back"
+        "this delivery does not hold the message's lease: another relay claimed the message, it is already settled, or \
+         it is stored in another database; roll the transaction back"
     )]
     LeaseLost,
     #[error("{0}")]
@@ -102,8 +102,8 @@ pub(crate) enum Kind {
         source: DriverError,
     },
     #[error(
-        "publishing: a row was not written, though none with its id or dedup key is there; \
-         look for a trigger on the outbox's table that skips it"
+        "publishing: a row was not written, although no row has the same id or dedup key; check whether a trigger on the \
+         outbox table skips it"
     )]
     Skipped,
     #[cfg(feature = "testing")]
@@ -124,7 +124,7 @@ impl Error {
         &self.0
     }
 
-    /// Refuses a text that names neither a topic nor one of its subscribers.
+    /// Checks that `text` names a topic or a subscriber of a topic.
     pub(crate) fn check_topic_or_subscriber(text: &str) -> Result<(), Self> {
         match text.contains('@') {
             true => Self::check_subscriber(text),
@@ -132,18 +132,18 @@ impl Error {
         }
     }
 
-    /// Refuses a text that names no subscriber of a topic.
+    /// Checks that `text` names a subscriber of a topic.
     pub(crate) fn check_subscriber(text: &str) -> Result<(), Self> {
         match subscriber::is_place(text) {
             true => Ok(()),
             false => Err(Self::config(format!(
-                "{text:?} is not a subscriber: give the topic and the name, as `orders.placed@mailer`; the one without a \
-                 name is `orders.placed@`"
+                "{text:?} is not a subscriber: write the topic and the name, as in `orders.placed@mailer`, or \
+                 `orders.placed@` for the unnamed handler"
             ))),
         }
     }
 
-    /// Refuses a text that no topic can be.
+    /// Checks that `topic` is a valid topic name.
     pub(crate) fn check_topic(topic: &str) -> Result<(), Self> {
         crate::topic::check(topic).map_err(|_| {
             Self::config(format!(
@@ -160,7 +160,7 @@ impl Error {
         Self::new(Kind::Schema(text.into()))
     }
 
-    /// The driver's own error, if it is one.
+    /// Returns the underlying sqlx error, if there is one.
     #[cfg(feature = "schedule")]
     pub(crate) fn into_driver(self) -> Result<sqlx::Error, Self> {
         match *self.0 {
@@ -169,7 +169,7 @@ impl Error {
         }
     }
 
-    /// The same error of the driver, with other words for what was being done.
+    /// Replaces the description of the failed operation, if this is an sqlx error.
     #[cfg(feature = "postgres")]
     pub(crate) fn while_doing(self, doing: &'static str) -> Self {
         match *self.0 {
@@ -178,7 +178,7 @@ impl Error {
         }
     }
 
-    /// What an adapter says of a connection on which no transaction is open; see [`Enlist`](crate::Enlist).
+    /// Creates the error that an [`Enlist`](crate::Enlist) adapter returns when its connection has no open transaction.
     ///
     /// ```
     /// assert!(outbox::Error::not_in_transaction().is_not_in_transaction());
@@ -188,13 +188,13 @@ impl Error {
         Self::new(Kind::NotInTransaction)
     }
 
-    /// The message of a delivery that was to be settled is not that delivery's any more; see
+    /// Returns true if a delivery could not be settled because it does not hold the message's lease. See
     /// [`Delivery::settle_in`](crate::Delivery::settle_in).
     ///
     /// ```no_run
     /// # async fn example(delivery: outbox::Delivery, tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
     /// match delivery.settle_in(tx).await {
-    ///     Err(error) if error.is_lease_lost() => println!("another relay has it: roll back"),
+    ///     Err(error) if error.is_lease_lost() => println!("the lease is lost: roll back"),
     ///     settled => settled?,
     /// }
     /// # Ok(())
@@ -205,7 +205,7 @@ impl Error {
         matches!(*self.0, Kind::LeaseLost)
     }
 
-    /// The connection is not inside a transaction; nothing was sent to the database.
+    /// Returns true if the connection has no open transaction. The message was not sent to the database.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -224,9 +224,10 @@ impl Error {
         matches!(*self.0, Kind::NotInTransaction)
     }
 
-    /// The message breaks its own rules, or can't be stored and read as it is; nothing was written to the
-    /// database. The broken rules are in [`invalid`](Self::invalid). From the test kit: a row is no
-    /// message of its type.
+    /// Returns true if a message failed validation, or could not be stored and read back unchanged. Nothing was written to the
+    /// database. [`invalid`](Self::invalid) returns the details.
+    ///
+    /// It is also true if an inbox rejects an argument, and if the test kit can't decode a row as its message type.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -234,7 +235,7 @@ impl Error {
     /// # struct OrderPlaced { id: i64 }
     /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
     /// match (OrderPlaced { id: 42 }).publish(tx).await {
-    ///     Err(error) if error.is_invalid() => println!("422: {error}"), // the transaction is usable
+    ///     Err(error) if error.is_invalid() => println!("422: {error}"), // the transaction is still usable
     ///     published => println!("{:?}", published?),
     /// }
     /// # Ok(())
@@ -253,8 +254,8 @@ impl Error {
         }
     }
 
-    /// The broken rules with the paths of their fields; `None` for other errors, and for a message
-    /// whose `Serialize` failed.
+    /// Returns the validation failures, with the paths of their fields. Returns `None` for other errors, including a failure of the
+    /// message's `Serialize`.
     ///
     /// ```
     /// fn answer(error: &outbox::Error) -> Option<String> {
@@ -270,8 +271,8 @@ impl Error {
         }
     }
 
-    /// The payload or the headers exceed the outbox's limit, or the message exceeds the packet size of MySQL or MariaDB.
-    /// Nothing was sent to the database.
+    /// Returns true if the payload or the headers exceed the outbox's limit, or the message exceeds the packet size of MySQL or
+    /// MariaDB. The message was not sent to the database.
     ///
     /// ```
     /// /// The status of an HTTP response.
@@ -291,7 +292,7 @@ impl Error {
         )
     }
 
-    /// The database did not answer in time. At publish: roll the transaction back.
+    /// Returns true if the database did not answer in time. If a publish times out, roll the transaction back.
     ///
     /// ```
     /// /// After a timeout the statement may still reach the server: the transaction has to be rolled back.
@@ -304,8 +305,8 @@ impl Error {
         matches!(*self.0, Kind::Timeout { .. } | Kind::PublishTimeout { .. })
     }
 
-    /// The same transaction may succeed when it is run again from its start: a serialization
-    /// failure, a deadlock, a lock that was not to be had in time, a busy SQLite file, another migrator.
+    /// Returns true if the transaction may succeed when you run it again from the start. The cause is a serialization failure, a
+    /// deadlock, a lock timeout, a busy SQLite file, or a concurrent migration.
     ///
     /// ```no_run
     /// # #[cfg(feature = "sqlite")]
@@ -313,7 +314,7 @@ impl Error {
     /// # #[outbox::message(topic = "orders.placed")] struct OrderPlaced { id: i64 }
     /// loop {
     ///     let mut tx = pool.begin_with("BEGIN IMMEDIATE").await?;
-    ///     // The business rows are written again as well.
+    ///     // Write your business rows here, so that they are retried too.
     ///     match (OrderPlaced { id: 42 }).publish(&mut tx).await {
     ///         Ok(_) => break tx.commit().await?,
     ///         Err(error) if error.is_retryable() => tx.rollback().await?,
@@ -336,7 +337,7 @@ impl Error {
         }
     }
 
-    /// The outbox's tables are missing, or of a version that this build can't use.
+    /// Returns true if the outbox's tables are missing, or have a table format that this build can't use.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -360,7 +361,7 @@ impl Error {
         }
     }
 
-    /// The database can't be reached, or the connection broke.
+    /// Returns true if the database is unreachable or the connection broke.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -382,7 +383,7 @@ impl Error {
         }
     }
 
-    /// What MySQL says of a savepoint that has gone with its statement, outside of a transaction.
+    /// Whether MySQL reports an unknown savepoint. Outside a transaction, a savepoint ends with the statement that created it.
     pub(crate) fn is_unknown_savepoint(&self) -> bool {
         let code = match &*self.0 {
             Kind::Driver { source, .. } => source.code(),
@@ -391,7 +392,7 @@ impl Error {
         matches!(code, Some("1305" | "42000"))
     }
 
-    /// Nobody answers, or not yet: what a start may wait for.
+    /// Whether the server is unreachable or not ready yet, which a starting relay can wait out.
     pub(crate) fn is_down(&self) -> bool {
         match &*self.0 {
             Kind::Timeout { .. } => true,
@@ -402,8 +403,8 @@ impl Error {
         }
     }
 
-    /// A setting is out of its range, a delay too long to be stored, a MySQL or MariaDB too old or in need of TLS, or a
-    /// SQLite file may only be read.
+    /// Returns true if the configuration is at fault. For example: a setting is out of range, a delay is too long to store, a seal
+    /// failed to encrypt, the MySQL or MariaDB server is too old or requires TLS, or the SQLite file is read-only.
     ///
     /// ```
     /// let refused = outbox::Outbox::builder().max_payload(0).build();
@@ -421,7 +422,7 @@ impl Error {
     }
 }
 
-/// Names what was being done when the driver failed.
+/// Adds a description of the failed operation to a driver error.
 pub(crate) trait Context<T> {
     fn context(self, doing: &'static str) -> Result<T, Error>;
 }
@@ -432,7 +433,7 @@ impl<T> Context<T> for Result<T, sqlx::Error> {
     }
 }
 
-/// The same text as `Display`: a driver's own `Debug` prints the server's detail, which quotes rows.
+/// Prints the same text as `Display`. A driver's own `Debug` would print the server's error detail, which quotes rows.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "outbox::Error({self})")
@@ -446,9 +447,9 @@ impl fmt::Display for Error {
             Kind::Database { doing, source } if wants_encryption(source) => {
                 return write!(
                     f,
-                    "{doing}: the server takes this password only encrypted, and the connection has no TLS; \
-                     build `outbox` with `tls-rustls` or `tls-native-tls` and don't disable `ssl-mode`, or build it \
-                     with `mysql-rsa`, whose crate `rsa` has the open advisory RUSTSEC-2023-0071"
+                    "{doing}: the server requires an encrypted password, and the connection has no TLS; enable the \
+                     `outbox` feature `tls-rustls` or `tls-native-tls` and don't disable `ssl-mode`, or enable \
+                     `mysql-rsa`, whose dependency `rsa` has the open advisory RUSTSEC-2023-0071"
                 );
             }
             Kind::Database { doing, .. } | Kind::Driver { doing, .. }
@@ -460,8 +461,8 @@ impl fmt::Display for Error {
                 "if that is the outbox's table, run `outbox::migrate(&pool)` first"
             }
             Kind::Database { source, .. } if crate::store::is_stale_statement(source) => {
-                "if a pooler such as PgBouncer stands before the database, \
-                 use an outbox of `Outbox::builder().transaction_pooling(true)`"
+                "if you connect through a pooler such as PgBouncer, configure the outbox with \
+                 `Outbox::builder().transaction_pooling(true)`"
             }
             Kind::Database { source, .. } if crate::store::is_replica(source) => {
                 "if the server is a read-only replica, promote it or connect to the primary"
@@ -472,7 +473,7 @@ impl fmt::Display for Error {
     }
 }
 
-/// Removes the " at line 1371" that sqlx appends to errors of Postgres. That is a line in the server's C source, not in the user's.
+/// Removes the " at line 1371" that sqlx appends to Postgres errors. It refers to the server's C source, not to the user's code.
 pub(crate) fn without_line(text: &str) -> &str {
     match text.rsplit_once(" at line ") {
         Some((before, line)) if line.parse::<u32>().is_ok() => before,
@@ -480,7 +481,7 @@ pub(crate) fn without_line(text: &str) -> &str {
     }
 }
 
-/// MySQL sends a key for the password, and sqlx is built without the means to use it.
+/// Whether MySQL asked for an RSA-encrypted password, and sqlx was built without RSA support.
 fn wants_encryption(error: &sqlx::Error) -> bool {
     matches!(error, sqlx::Error::Configuration(text) if text.to_string().starts_with("RSA auth backend disabled"))
 }

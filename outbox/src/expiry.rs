@@ -1,20 +1,25 @@
-//! Messages that expire: what a publisher says of it, and how the row has it among its headers.
+//! Message expiry, and its encoding in a header of the row.
 //!
-//! `600` is ten minutes from the publish on. `3600+600` counts from an hour after it, and `@1767225600+600` from that time,
-//! in seconds since 1970: from when the message is first due. `600 delete` says what becomes of it. A redrive turns the
-//! header into `never`, and a reschedule what stands before the `+`.
+//! The time counts from when the message is first due. All numbers are seconds:
+//!
+//! * `600` expires ten minutes after the publish.
+//! * `3600+600` counts from an hour after the publish.
+//! * `@1767225600+600` counts from that Unix time.
+//! * `600 delete` deletes the expired message instead of dead-lettering it.
+//!
+//! A redrive replaces the time limit with `never`. A reschedule rewrites the part before the `+`.
 
 use std::time::{Duration, SystemTime};
 
 use crate::store::{DbTime, Due};
 
-/// The header. It is between publishers and relays: no handler and no sink sees it.
+/// The name of the header. It is internal to publishers and relays: handlers and sinks never see it.
 pub(crate) const EXPIRES: &str = "outbox-expires";
 
-/// What follows the time in the header of a message that is deleted once it has expired.
+/// The suffix of the header's value for a message that is deleted when it expires.
 const DELETE: &str = " delete";
 
-/// For how long a message may be tried, from when it is first due, and what becomes of it then.
+/// How long after it is first due a message may still be attempted, and whether it is deleted when it expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expires {
     pub(crate) after: Duration,
@@ -22,13 +27,13 @@ pub struct Expires {
 }
 
 impl Expires {
-    /// `expires = "10m"`, with `then = "delete"` or without.
+    /// Corresponds to `expires = "10m"`, with or without `then = "delete"`.
     #[must_use]
     pub const fn new(after: Duration, deletes: bool) -> Self {
         Self { after, deletes }
     }
 
-    /// Reads what stands behind the `+` of the header's value; `None` for a message that does not expire any more.
+    /// Parses the part of the header's value after the `+`. Returns `None` if the expiry was lifted.
     pub(crate) fn read(value: &str) -> Result<Option<Self>, Unreadable> {
         let after = value.split_once('+').map_or(value, |(_, after)| after);
         if after == "never" {
@@ -41,7 +46,7 @@ impl Expires {
         Ok(Some(Self::new(seconds(after)?, deletes)))
     }
 
-    /// The header's value for a message that is due then.
+    /// Formats the header's value for a message with this due time.
     pub(crate) fn header(self, due: Due) -> String {
         let from = match due {
             Due::In(Duration::ZERO) => String::new(),
@@ -59,18 +64,18 @@ impl Expires {
 /// When a message expires, by the database's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Expiry {
-    /// When it was first due.
+    /// When the message was first due.
     pub(crate) due_at: DbTime,
     pub(crate) expires: Expires,
 }
 
-/// A header that says nothing.
+/// The header's value is malformed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Unreadable;
 
 impl Expiry {
-    /// Reads the header's value; `None` for a message that does not expire any more. `due_at` is when the row became due this
-    /// time, which is never before it was first due.
+    /// Parses the header's value. Returns `None` if the expiry was lifted. `due_at` is the row's current due time, which is never
+    /// earlier than its first.
     pub(crate) fn read(
         value: &str,
         created_at: DbTime,
@@ -87,7 +92,7 @@ impl Expiry {
         }))
     }
 
-    /// Why the message is a dead letter: the same for all that had this long.
+    /// The error text of the dead letter. It is the same for all messages with the same time limit.
     pub(crate) fn reason(self) -> String {
         let after = self.expires.after;
         format!("expired: it was due for {after:?} without being handled")
@@ -141,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_says_no_time_is_refused() {
+    fn a_malformed_header_is_rejected() {
         for value in [
             "", "soon", "-1", "NaN", "inf", "10m", "600 drop", "+", "@+600", "1+2+3",
         ] {
@@ -150,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reason_says_how_long_it_had() {
+    fn the_reason_names_the_time_limit() {
         let expiry = read("0.5", CREATED).ok().flatten().map(Expiry::reason);
         let expected = "expired: it was due for 500ms without being handled";
         assert_eq!(expiry.as_deref(), Some(expected));

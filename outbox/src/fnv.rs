@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_keep_to_the_published_test_vectors() {
+    fn hashes_match_the_published_test_vectors() {
         assert_eq!((hash_32(""), hash_32("foobar")), (0x811c_9dc5, 0xbf9c_f968));
         let expected = (0xcbf2_9ce4_8422_2325, 0x8594_4171_f739_67e8);
         assert_eq!((hash_64(""), hash_64("foobar")), expected);

@@ -1,26 +1,26 @@
-//! Where the messages of an ordered topic stand in the table, by their keys.
+//! The names under which the messages of an ordered topic are stored.
 //!
-//! Each key belongs to one of sixteen lanes: `accounts.changed/07`. A key that is held up by a message that failed has a
-//! line of its own beside its lane: `accounts.changed/07k0123456789abcdef`. No topic has a `/`, so that neither can be
-//! taken for one, and relays that know nothing of lanes leave them alone.
+//! Each key belongs to one of 16 lanes, such as `accounts.changed/07`. A key that is blocked by a failed message gets its own queue
+//! (`line` in the code), named after its lane: `accounts.changed/07k0123456789abcdef`. A topic can't contain `/`, so these names never
+//! collide with a topic, and older relays that don't support lanes ignore them.
 
 use crate::fnv::hash_64;
 
-/// Whether the messages of a key are delivered one after the other.
+/// Whether the messages of a key are delivered in order, one at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
-    /// In no order.
+    /// Unordered.
     None,
-    /// In order; a dead letter holds up its key until a person decides.
+    /// Ordered. A dead letter blocks its key until an operator resolves it.
     Hold,
-    /// In order; what comes after a dead letter goes on.
+    /// Ordered. The key's later messages continue after a dead letter.
     Pass,
 }
 
-/// How many lanes a topic has. For ever: with another number, keys would change their lane while messages wait.
+/// The number of lanes of a topic. It must never change, or keys would move to other lanes while their messages are pending.
 pub(crate) const LANES: usize = 16;
 
-/// The longest topic that can be ordered: the names of its lines have to fit into the column.
+/// The maximum length of an ordered topic's name. The names of its keys' queues must fit into the column.
 pub(crate) const LONGEST: usize = 255 - "/00k0123456789abcdef".len();
 
 /// A key of an ordered topic.
@@ -28,51 +28,51 @@ pub(crate) const LONGEST: usize = 255 - "/00k0123456789abcdef".len();
 pub(crate) struct LaneKey(u64);
 
 impl LaneKey {
-    /// For ever, and the same on every platform; a message without a key has the empty one.
+    /// Hashes a key. The result must be the same in every release and on every platform. A missing key counts as the empty key.
     pub(crate) fn of(key: Option<&str>) -> Self {
         Self(hash_64(key.unwrap_or_default()))
     }
 
-    /// The number of its lane.
+    /// The number of the key's lane.
     pub(crate) fn lane(self) -> usize {
-        // The low bits alone depend on the low bits of the key's bytes.
+        // The hash's low bits depend only on the low bits of the key's bytes, so mix in the high half.
         ((self.0 >> 32 ^ self.0) & 0xf) as usize
     }
 
-    /// Where it waits while it is held up.
+    /// The name of the queue in which the key's messages wait while the key is blocked.
     pub(crate) fn line(self, topic: &str) -> String {
         format!("{}k{:016x}", lane(topic, self.lane()), self.0)
     }
 
-    /// The key that waits in this line.
+    /// Returns the key that this queue belongs to, or `None` if the name is not that of a queue.
     pub(crate) fn of_line(line: &str) -> Option<Self> {
         let (_, hash) = line.split_once('/')?.1.split_once('k')?;
         u64::from_str_radix(hash, 16).ok().map(Self)
     }
 }
 
-/// The lane of this number.
+/// The name of the topic's lane with this number.
 pub(crate) fn lane(topic: &str, number: usize) -> String {
     format!("{topic}/{number:02}")
 }
 
-/// Whether this is a lane or a line, and no topic itself.
+/// Whether this names a lane or a key's queue, rather than a topic.
 pub(crate) fn is_in_order(place: &str) -> bool {
     place.contains('/')
 }
 
-/// Whether this is a lane, and no line beside one.
+/// Whether this names a lane, rather than a key's queue or a topic.
 #[cfg(feature = "postgres")]
 pub(crate) fn is_lane(place: &str) -> bool {
     is_in_order(place) && LaneKey::of_line(place).is_none()
 }
 
-/// The number of the lane in which messages stand, or beside which they wait.
+/// The lane number in the name of a lane or of a key's queue.
 pub(crate) fn number_at(place: &str) -> Option<&str> {
     place.split_once('/')?.1.get(..2)
 }
 
-/// The topic whose messages stand here.
+/// Strips the suffix of a lane or a key's queue from a name.
 pub(crate) fn topic_of(place: &str) -> &str {
     place.split_once('/').map_or(place, |(topic, _)| topic)
 }
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_has_its_lane_for_ever() {
+    fn the_lane_of_a_key_never_changes() {
         for (key, lane, line) in [
             (None, 1, "a/01kcbf29ce484222325"),
             (Some("a"), 0, "a/00kaf63dc4c8601ec8c"),

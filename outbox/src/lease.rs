@@ -1,4 +1,4 @@
-//! A lease: until when a delivery of a message is the only one.
+//! The lease of a claimed message: the period in which no other relay may deliver it.
 
 use std::{
     fmt,
@@ -11,24 +11,24 @@ use std::{
 
 use tokio::sync::Notify;
 
-/// One lease, as its relay and its handler see it. Cheap to clone.
+/// One lease, shared by the relay and the handler. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Lease {
-    /// Those of one claim share an allocation.
+    /// The leases of one claim share an allocation.
     of_claim: Arc<[Held]>,
     number: usize,
 }
 
 #[derive(Debug)]
 struct Held {
-    /// A monotonic instant taken before the claim, or the renewal, was sent: never later than the one in the row,
-    /// whatever the clocks say.
+    /// Computed from a monotonic instant taken before the claim or renewal was sent. It is therefore never later than the deadline in
+    /// the row, even if the clocks differ.
     deadline: Mutex<Instant>,
-    /// A renewal has found the row in other hands.
+    /// A renewal found that this relay does not hold the row any more.
     taken: AtomicBool,
-    /// Its handler has settled the row in a transaction of its own, which holds the row as long as it is open.
+    /// The handler settled the row in its own transaction, which locks the row until it ends.
     in_tx: AtomicBool,
-    /// The outcome is on its way to the database.
+    /// The outcome is being written to the database.
     settling: AtomicBool,
     told: Notify,
 }
@@ -53,7 +53,7 @@ impl Lease {
         }
     }
 
-    /// One for each row of a claim.
+    /// Creates a lease for each row of a claim.
     pub(crate) fn of_claim(rows: usize, deadline: Instant) -> impl Iterator<Item = Self> {
         let all: Arc<[_]> = (0..rows).map(|_| Held::until(deadline)).collect();
         (0..rows).map(move |number| Self {
@@ -70,7 +70,7 @@ impl Lease {
         *self.locked()
     }
 
-    /// Moves the deadline on, never back. A lease that is over stays over: its handler has been told already.
+    /// Extends the deadline, and never shortens it. An expired lease stays expired, because its handler has already been notified.
     pub(crate) fn extend(&self, deadline: Instant) {
         let mut current = self.locked();
         if *current > now() {
@@ -107,7 +107,7 @@ impl Lease {
         self.held().taken.load(Ordering::Acquire) || self.deadline() <= now
     }
 
-    /// Waits until the lease is over: past its deadline as the last renewal left it, or taken.
+    /// Waits until the lease is lost, or its most recent deadline has passed.
     pub(crate) async fn over(&self) {
         loop {
             let told = self.held().told.notified();
@@ -136,7 +136,7 @@ impl fmt::Debug for Lease {
     }
 }
 
-/// The time by tokio's clock, which a test can pause.
+/// The current time on tokio's clock, which a test can pause.
 fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }

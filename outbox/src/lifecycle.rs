@@ -1,4 +1,4 @@
-//! The life of a message as pure functions: what may follow what, and why.
+//! The state transitions of a message, as pure functions.
 //!
 //! ```text
 //! publish → pending ──claim──→ processing ──settle──→ (deleted | delivered | pending | dead)
@@ -11,22 +11,22 @@ use std::{fmt, time::Duration};
 
 use crate::handler::Decision;
 
-/// What state a message is in.
+/// The state of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum MessageState {
-    /// Waits to be delivered: now, at its due time, or after a backoff.
+    /// Waiting to be delivered: immediately, at its due time, or after a backoff.
     Pending,
     /// Claimed by a relay that holds a lease on it.
     Processing,
-    /// Handled; kept only if the relay was told to keep such rows.
+    /// Handled successfully. The row is kept only if the relay's retention keeps delivered messages.
     Delivered,
-    /// Given up; a person decides what becomes of it.
+    /// Dead-lettered. The message is not attempted again unless an operator redrives it.
     Dead,
 }
 
 impl MessageState {
-    /// The text in the table's `state` column.
+    /// Returns the value that is stored in the table's `state` column.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -50,41 +50,41 @@ impl fmt::Display for MessageState {
     }
 }
 
-/// The longest delay: a century. Past that, a database's time type overflows.
+/// The longest delay: 100 years. Much longer delays would overflow a database's time type.
 pub(crate) const LONGEST_DELAY: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// How often a message is tried, and how far apart.
+/// The retry policy: the number of attempts, and the backoff between them.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Retry {
     pub(crate) max_attempts: u32,
     pub(crate) base: Duration,
     pub(crate) cap: Duration,
-    /// Which part of the delay is random: 0 none, 1 all of it.
+    /// The fraction of the delay that is random, from 0 (none) to 1 (all).
     pub(crate) jitter: f64,
 }
 
 /// What a relay does with a message whose earlier claims ended without a settle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reclaim {
-    /// Run it among others.
+    /// Run it alongside other messages.
     Run,
-    /// Run it with no other row claimed by this process: it may be what killed the last one.
+    /// Run it in isolation, with no other row claimed by this process. It may have crashed the previous process.
     Alone,
-    /// Its attempts are used up.
+    /// Dead-letter it, because it has no attempts left.
     Dead,
 }
 
 impl Retry {
-    /// How many claims in a row may end without a settle before a message is run alone.
+    /// The number of consecutive claims that may end without a settle before the message gets an isolated run.
     fn suspicion(&self) -> u32 {
         self.max_attempts.saturating_sub(1).clamp(1, 2)
     }
 
-    /// Decides about a message at a claim, by what the row says *before* that claim.
+    /// Decides what to do with a claimed message, from the row's counters *before* that claim.
     ///
-    /// A process that dies takes an attempt from everything it had in flight. So before such a
-    /// message may be given up it gets a run of its own, where no other message can be to blame: past
-    /// `max_attempts` too, if its last attempt was shared. Only `max_attempts = 1` leaves no room.
+    /// A crash costs every in-flight message an attempt. Before such a message is dead-lettered, it therefore gets an isolated run, in
+    /// which no other message can be the cause. It gets that run even beyond `max_attempts` if its last attempt was not isolated. The
+    /// only exception is `max_attempts = 1`.
     pub(crate) fn reclaim(&self, attempts: u32, unsettled: u32) -> Reclaim {
         let used_up = attempts >= self.max_attempts;
         let ran_alone = unsettled > self.suspicion() || self.max_attempts == 1;
@@ -97,14 +97,14 @@ impl Retry {
         }
     }
 
-    /// The row's `unsettled` after a claim that runs it alone: above the threshold, so that the next
-    /// claim knows.
+    /// The row's `unsettled` after a claim for an isolated run. It exceeds the threshold, so the next claim can see that the run was
+    /// isolated.
     pub(crate) fn unsettled_alone(&self, unsettled: u32) -> u32 {
         unsettled.max(self.suspicion()).saturating_add(1)
     }
 
-    /// How many messages a handler that takes `batch` of them gets together at this attempt: a quarter of those at the one
-    /// before. A failure of all does not say whose fault it was, so the last attempt is a message's own.
+    /// The batch size for this attempt, given the handler's `batch`. Each attempt uses a quarter of the previous size. A failed batch
+    /// does not show which message caused the failure, so a message runs alone on its last attempt.
     pub(crate) fn company(&self, attempt: u32, batch: usize) -> usize {
         if attempt >= self.max_attempts {
             return 1;
@@ -113,8 +113,7 @@ impl Retry {
         batch.checked_shr(halved).unwrap_or(0).max(1)
     }
 
-    /// What follows a failed attempt: the delay before the next one, or `None` to give up.
-    /// `random` is uniform in 0..1.
+    /// Returns the delay before the next attempt, or `None` to dead-letter the message. `random` is uniform in 0..1.
     pub(crate) fn after_failure(
         &self,
         attempt: u32,
@@ -169,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn jitter_takes_its_part_of_the_delay() {
+    fn jitter_shortens_the_delay_by_at_most_its_fraction() {
         let retry = Retry {
             jitter: 0.5,
             ..RETRY
@@ -182,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn company_gets_smaller_until_a_message_is_alone() {
+    fn batches_shrink_until_a_message_is_alone() {
         let companies = |max_attempts, batch| {
             let retry = Retry {
                 max_attempts,
@@ -205,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_is_shared_until_a_message_has_run_alone() {
+    fn a_crash_dead_letters_only_after_an_isolated_run() {
         let retry = |max_attempts| Retry {
             max_attempts,
             ..RETRY
@@ -223,7 +222,7 @@ mod tests {
             Reclaim::Dead
         );
         assert_eq!(retry(1).reclaim(1, 1), Reclaim::Dead);
-        // Nine failures of its own, then a neighbour's crash: one more run, alone.
+        // Nine failures of its own, then a crash caused by another message: it gets one isolated run.
         assert_eq!(retry(10).reclaim(10, 1), Reclaim::Alone);
         assert_eq!(
             retry(10).reclaim(11, retry(10).unsettled_alone(1)),

@@ -9,45 +9,44 @@ use crate::{Publish, decode::Undecodable, expiry::Expires, lane::Order, version:
 
 /// A type that can be published and handled.
 ///
-/// [`#[outbox::message]`](macro@crate::message) implements it. The functions take no receiver, so
-/// that they can't clash with methods of the type itself, such as `garde::Validate::validate`.
+/// Implement it with [`#[outbox::message]`](macro@crate::message). Its functions take no receiver, so that they can't clash with the
+/// type's other methods, such as `garde::Validate::validate`.
 ///
-/// An implementation by hand needs one of [`Publish`] as well, whose `publication` is
-/// [`Publication::new(self)`](crate::Publication::new).
+/// If you implement it by hand, also implement [`Publish`], and return [`Publication::new(self)`](crate::Publication::new) from
+/// `publication`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an outbox message",
     label = "this type has no topic",
     note = "annotate the type with `#[outbox::message(topic = \"...\")]`, above its derives",
     note = "an enum with `#[derive(outbox::Event)]` is not a message itself: name the messages that it wraps, with one handler for each",
-    note = "a handler takes its message first; what else it needs, such as `State` and `Delivery`, stands after it",
-    note = "it takes many at once, as `Vec<M>` or `outbox::Batch<M>`, with `#[outbox::handler(batch = 100)]`"
+    note = "the message must be a handler's first parameter; put other parameters, such as `State` and `Delivery`, after it",
+    note = "to handle a batch, as `Vec<M>` or `outbox::Batch<M>`, write `#[outbox::handler(batch = 100)]`"
 )]
 pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The name by which a relay finds the handler: 1 to 255 bytes of lowercase ASCII letters,
     /// digits, `-`, `_` and `.`.
     const TOPIC: &'static str;
 
-    /// The version of the payload's shape, from 1 up.
+    /// The version of the payload's structure, starting at 1.
     const VERSION: u32;
 
-    /// The type's path, by which a router distinguishes two messages of one topic. It is empty in
-    /// an implementation by hand.
+    /// The type's path, which a router uses to distinguish two message types of one topic. It is empty in a manual implementation.
     #[doc(hidden)]
     const PATH: &'static str = "";
 
-    /// Whether the messages of a key are delivered one after the other: `ordered`.
+    /// Whether the messages of a key are delivered in order. Set by `ordered`.
     #[doc(hidden)]
     const ORDER: Order = Order::None;
 
-    /// For how long it may be tried: `expires`.
+    /// How long the message may be attempted. Set by `expires`.
     #[doc(hidden)]
     const EXPIRES: Option<Expires> = None;
 
-    /// All its handlers are subscribers with names: `subscribers`.
+    /// Whether all handlers of the topic must be named subscribers. Set by `subscribers`.
     #[doc(hidden)]
     const SUBSCRIBERS: bool = false;
 
-    /// A field is its tenant: `#[outbox(tenant)]`.
+    /// Whether a field is marked `#[outbox(tenant)]`.
     #[doc(hidden)]
     const HAS_TENANT: bool = false;
 
@@ -55,9 +54,10 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     #[doc(hidden)]
     const EARLIER: Option<&'static Lineage> = None;
 
-    /// What the message is about, such as a customer's id: at most 1,024 bytes. Handlers and
-    /// operators see it, and change data capture can use it as the broker's partition key. A relay
-    /// delivers in its order if the topic is [`ordered`](crate::docs::order).
+    /// Returns the message's key, which identifies what the message is about, such as a customer id. It is limited to 1,024 bytes.
+    ///
+    /// Handlers and operators can see the key, and change data capture can use it as the broker's partition key. If the topic is
+    /// [`ordered`](crate::docs::order), messages with the same key are delivered in order.
     ///
     /// ```
     /// use outbox::Message;
@@ -72,15 +72,15 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     /// ```
     fn key(this: &Self) -> Option<Cow<'_, str>>;
 
-    /// Its tenant, by a name that no other trait of the type has.
+    /// Returns the message's tenant. The prefix avoids a clash with methods of the type's other traits.
     #[doc(hidden)]
     fn outbox_tenant(_this: &Self) -> Option<Cow<'_, str>> {
         None
     }
 
-    /// Checks the message against its rules.
+    /// Checks the message against its validation rules.
     ///
-    /// The publisher calls it before any SQL, and the relay before the handler.
+    /// The publisher calls this before it sends any SQL, and the relay calls it again before it runs the handler.
     ///
     /// ```
     /// use outbox::Message;
@@ -98,16 +98,16 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     /// ```
     fn validate(this: &Self) -> Result<(), Invalid>;
 
-    /// The names of the fields that the key is made of; empty without a key.
+    /// The names of the fields that form the key. Empty if there is no key.
     #[cfg(feature = "schema")]
     #[doc(hidden)]
     const KEY: &'static str = "";
 
-    /// False for another team's message that the program only handles: `role = reader`.
+    /// False for another team's message that this program only handles. Set by `role = reader`.
     #[doc(hidden)]
     const IS_PUBLISHED: bool = true;
 
-    /// The JSON Schema of the message, made by this generator.
+    /// Generates the JSON Schema of the message.
     #[cfg(feature = "schema")]
     #[doc(hidden)]
     fn json_schema(_: schemars::SchemaGenerator) -> Option<schemars::Schema> {
@@ -121,7 +121,7 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     }
 }
 
-/// The facts about a message's type that a catalogue lists.
+/// The properties of a message type that a catalogue lists.
 #[cfg(feature = "schema")]
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MessageInfo {
@@ -129,9 +129,9 @@ pub(crate) struct MessageInfo {
     pub(crate) version: u32,
     /// The oldest version that this build still reads.
     pub(crate) oldest: u32,
-    /// The fields that the key is made of; empty without one.
+    /// The fields that form the key. Empty if there is no key.
     pub(crate) key: &'static str,
-    /// The messages of one key are delivered in their order.
+    /// Whether the messages of a key are delivered in order.
     pub(crate) is_ordered: bool,
     pub(crate) json_schema: fn(schemars::SchemaGenerator) -> Option<schemars::Schema>,
 }
@@ -157,7 +157,7 @@ impl MessageInfo {
     note = "name a function that makes the key: `#[outbox(key = path::to_fn)]`, `fn(&Field) -> String`"
 )]
 pub trait Key {
-    /// The key's text; `None` for a message without one.
+    /// Returns the key as text, or `None` if the message has no key.
     ///
     /// ```
     /// use std::borrow::Cow;
@@ -234,7 +234,7 @@ key_by_display!(
     i8, i16, i32, i64, i128, isize, u8, u16, u32, u64, u128, usize, Uuid
 );
 
-/// The broken rules of a message.
+/// The validation failures of a message.
 ///
 /// ```
 /// use outbox::Invalid;
@@ -248,9 +248,8 @@ pub struct Invalid {
 }
 
 impl Invalid {
-    /// One broken rule. `path` names the field (`lines[2].quantity`); it is empty if the rule
-    /// concerns the whole message. Don't put the field's value into `reason`, because it is logged
-    /// and stored.
+    /// Creates a single validation failure. `path` names the field, such as `lines[2].quantity`. Leave it empty if the rule concerns
+    /// the whole message. Don't put the field's value into `reason`, because it is logged and stored.
     ///
     /// ```
     /// let invalid = outbox::Invalid::new("lines[2].quantity", "is 0; order at least 1");
@@ -262,12 +261,12 @@ impl Invalid {
         }
     }
 
-    /// The broken rules as (path of the field, reason).
+    /// Returns each failure as a pair of the field's path and the reason.
     ///
     /// ```
     /// let invalid = outbox::Invalid::new("quantity", "is 0");
     /// for (field, reason) in invalid.fields() {
-    ///     println!("{field}: {reason}"); // for the answer to a client
+    ///     println!("{field}: {reason}"); // for example, in a response to a client
     /// }
     /// ```
     pub fn fields(&self) -> impl Iterator<Item = (&str, &str)> {

@@ -1,9 +1,8 @@
-//! What is counted for a metrics system, under the names that `docs/operate/observability.md` explains. Without the
-//! feature `metrics` all of this does nothing.
+//! Reports the metrics that `docs/operate/observability.md` describes. Without the feature `metrics`, these functions do nothing.
 
 #![cfg_attr(
     not(feature = "metrics"),
-    expect(unused_variables, reason = "nobody counts")
+    expect(unused_variables, reason = "the feature `metrics` is off")
 )]
 
 use std::time::Duration;
@@ -15,7 +14,7 @@ pub(crate) fn published(topic: &'static str) {
     metrics::counter!("outbox_published_total", "topic" => topic).increment(1);
 }
 
-/// How late a handler starts, from when its message was due.
+/// Records the time from when a message was due to the start of its handler.
 pub(crate) fn started(topic: &'static str, late: impl FnOnce() -> Duration) {
     #[cfg(feature = "metrics")]
     metrics::histogram!("outbox_due_to_start_seconds", "topic" => topic).record(late());
@@ -36,7 +35,7 @@ pub(crate) fn dead_lettered(topic: &'static str) {
     metrics::counter!("outbox_dead_total", "topic" => topic).increment(1);
 }
 
-/// A message was deleted, since it was too late for an attempt.
+/// Counts a message that was deleted because it expired.
 pub(crate) fn expired(topic: &'static str) {
     #[cfg(feature = "metrics")]
     metrics::counter!("outbox_expired_total", "topic" => topic).increment(1);
@@ -52,26 +51,26 @@ pub(crate) fn panicked(topic: &'static str) {
     metrics::counter!("outbox_panics_total", "topic" => topic).increment(1);
 }
 
-/// A handler found that what it needs is away.
+/// Counts a handler's report that its dependency is unavailable.
 pub(crate) fn unavailable(topic: &'static str) {
     #[cfg(feature = "metrics")]
     metrics::counter!("outbox_unavailable_total", "topic" => topic).increment(1);
 }
 
-/// A recurring message was not published for these ticks.
+/// Counts ticks for which no recurring message was published.
 #[cfg(feature = "schedule")]
 pub(crate) fn missed(topic: &'static str, ticks: usize) {
     #[cfg(feature = "metrics")]
     metrics::counter!("outbox_missed_ticks_total", "topic" => topic).increment(ticks as u64);
 }
 
-/// An operation of a relay's failed at its database.
+/// Counts a failed database operation of a relay.
 pub(crate) fn failed(operation: &'static str) {
     #[cfg(feature = "metrics")]
     metrics::counter!("outbox_store_errors_total", "operation" => operation).increment(1);
 }
 
-/// An operation of a relay's lost a race for a lock, and is run again.
+/// Counts a database operation that is retried after a deadlock or a lock timeout.
 #[cfg(feature = "mysql")]
 pub(crate) fn repeated(operation: &'static str) {
     #[cfg(feature = "metrics")]
@@ -83,7 +82,7 @@ pub(crate) fn listener_reconnected() {
     metrics::counter!("outbox_listener_reconnects_total").increment(1);
 }
 
-/// A handler that runs, from when this is made to when it is dropped.
+/// Measures a running handler, from the creation of this guard until it is dropped.
 pub(crate) struct Handling {
     #[cfg(feature = "metrics")]
     topic: &'static str,
@@ -114,63 +113,63 @@ impl Drop for Handling {
     }
 }
 
-/// What was found in the table of this outbox. `outbox stats --prometheus` says the same by the same names.
+/// Sets the gauges for this outbox's table. `outbox stats --prometheus` prints the same gauges under the same names.
 pub(crate) fn backlog(stats: &Stats, place: &str) {
     #[cfg(feature = "metrics")]
     backlog::set(stats, place);
 }
 
-/// Says what the names mean, to a recorder that was installed before.
+/// Registers the descriptions of the metrics. The recorder must already be installed.
 pub(crate) fn describe() {
     #[cfg(feature = "metrics")]
     {
         use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
         describe_counter!("outbox_published_total", "messages written by a publish");
         describe_counter!("outbox_delivered_total", "messages handled and settled");
-        describe_counter!("outbox_retried_total", "failed attempts to be repeated");
-        let unavailable = "handler calls that found what they need unavailable";
+        describe_counter!("outbox_retried_total", "failed attempts that will be retried");
+        let unavailable = "handler calls that reported an unavailable dependency";
         describe_counter!("outbox_unavailable_total", unavailable);
-        describe_counter!("outbox_dead_total", "messages given up");
-        let expired = "messages deleted unhandled, since they had expired";
+        describe_counter!("outbox_dead_total", "messages dead-lettered");
+        let expired = "messages deleted unhandled because they expired";
         describe_counter!("outbox_expired_total", expired);
-        describe_counter!("outbox_lease_lost_total", "deliveries whose lease ran out");
+        describe_counter!("outbox_lease_lost_total", "deliveries that lost their lease");
         #[cfg(feature = "schedule")]
         {
             let missed = "ticks for which no recurring message was published";
             describe_counter!("outbox_missed_ticks_total", missed);
         }
         describe_counter!("outbox_panics_total", "handlers that panicked");
-        describe_counter!("outbox_store_errors_total", "operations that failed");
+        describe_counter!("outbox_store_errors_total", "failed database operations of relays");
         describe_counter!(
             "outbox_store_repeats_total",
-            "operations run again after a lost race for a lock"
+            "database operations retried after a deadlock or a lock timeout"
         );
-        describe_counter!("outbox_listener_reconnects_total", "listeners replaced");
-        describe_gauge!("outbox_in_flight", "handlers that run");
+        describe_counter!("outbox_listener_reconnects_total", "reconnections of notification listeners");
+        describe_gauge!("outbox_in_flight", "handlers currently running");
         describe_gauge!("outbox_messages", "rows at the last `Outbox::stats`");
         let held_up =
-            "keys of ordered topics that wait for a failed message at the last `Outbox::stats`";
+            "keys of ordered topics that are blocked by a failed message, at the last `Outbox::stats`";
         describe_gauge!("outbox_held_up_keys", held_up);
         let oldest = "age of the oldest due message at the last `Outbox::stats`";
         describe_gauge!("outbox_oldest_due_seconds", Unit::Seconds, oldest);
         let failing = "failed messages that wait for another attempt at the last `Outbox::stats`";
         describe_gauge!("outbox_failing_messages", failing);
-        let failing = "for how long the first of them has been failing";
+        let failing = "how long the oldest failing message has been failing";
         describe_gauge!("outbox_oldest_failing_seconds", Unit::Seconds, failing);
-        let unrouted = "1 if messages wait that no live relay serves, at the last `Outbox::stats`";
+        let unrouted = "1 if there are pending messages that no live relay serves, at the last `Outbox::stats`";
         describe_gauge!("outbox_unrouted", unrouted);
         describe_gauge!(
             "outbox_relays",
-            "relays that live, at the last `Outbox::stats`"
+            "live relays at the last `Outbox::stats`"
         );
         let handling = "how long handlers ran";
         describe_histogram!("outbox_handler_seconds", Unit::Seconds, handling);
-        let late = "from when a message was due to its handler's start";
+        let late = "time from when a message was due to the start of its handler";
         describe_histogram!("outbox_due_to_start_seconds", Unit::Seconds, late);
     }
 }
 
-/// Gauges of what is in the table.
+/// Gauges for the contents of the table.
 #[cfg(feature = "metrics")]
 mod backlog {
     use std::{
@@ -182,12 +181,12 @@ mod backlog {
 
     use crate::{RouteStats, Stats};
 
-    /// The topics and versions that had rows at the last look, by outbox.
+    /// For each outbox, the topics and versions that had rows at the last update.
     static COUNTED: Mutex<BTreeMap<String, BTreeSet<(String, u32)>>> = Mutex::new(BTreeMap::new());
 
     const STATES: [&str; 4] = ["pending", "processing", "delivered", "dead"];
 
-    /// The figures of one topic and version. They are zero once it has no rows.
+    /// The gauge values of one topic and version. They are zero once it has no rows.
     #[derive(Default)]
     struct Figures {
         oldest_due: f64,
@@ -195,7 +194,7 @@ mod backlog {
         failing_for: f64,
         held_up: u64,
         is_unrouted: bool,
-        /// In each of the states.
+        /// The number of rows in each of `STATES`.
         rows: [u64; 4],
     }
 
@@ -212,7 +211,7 @@ mod backlog {
             let mut counted = COUNTED.lock().unwrap_or_else(PoisonError::into_inner);
             counted.insert(place.to_owned(), now.clone())
         };
-        // A gauge that nobody sets keeps its value, and an alert on it would never end.
+        // Reset the routes that have no rows left. Otherwise their gauges would keep the last value, and alerts would never clear.
         for (topic, version) in before.unwrap_or_default().difference(&now) {
             Figures::default().set(topic, *version);
         }

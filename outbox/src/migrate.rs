@@ -1,4 +1,4 @@
-//! Setting the tables up, and checking that they are what this build needs.
+//! Creates and updates the tables, and checks that this build can use them.
 
 use crate::{
     Error, MigrationScript, Outbox,
@@ -9,7 +9,7 @@ use crate::{
 ///
 /// ```no_run
 /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-/// outbox::migrate(pool).await?; // at each start, before the relay is built
+/// outbox::migrate(pool).await?; // at every startup, before you build the relay
 /// # Ok(())
 /// # }
 /// ```
@@ -40,11 +40,15 @@ pub async fn check(pool: &impl DatabasePool) -> Result<(), Error> {
 }
 
 impl Outbox {
-    /// Creates or updates this outbox's tables, and its schema where that is missing: all of it in one
-    /// transaction, or nothing, but for indexes that Postgres makes before it while publishers go on; on MySQL and
-    /// MariaDB one statement after the other, and what was cut off is finished by the next call. Any number of processes may do so at once, and relays and publishers may go on
-    /// meanwhile: where a lock is not to be had within 300 ms it lets them through and tries again. The history
-    /// stands in a table of its own, apart from the application's migrations.
+    /// Creates or updates this outbox's tables, and creates its schema if that is missing.
+    ///
+    /// On Postgres and SQLite, all changes are made in one transaction. The exception is indexes that Postgres builds concurrently
+    /// beforehand, while publishing continues. On MySQL and MariaDB, each statement commits by itself, and the next call completes an
+    /// interrupted migration.
+    ///
+    /// Any number of processes can call this at once, and relays and publishers can keep running. If the migration can't get a lock
+    /// within 300 ms, it lets them proceed and tries again. The migration history has its own table, separate from your application's
+    /// migrations.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -56,15 +60,15 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_schema_mismatch`] if the tables are newer than this build can work with;
-    /// [`Error::is_retryable`] if a lock was not to be had within 10 s, or on Postgres a transaction that began before was
-    /// open for so long; [`Error::is_connection`].
+    /// * [`Error::is_schema_mismatch`] if the table format is too new for this build.
+    /// * [`Error::is_retryable`] if a lock was not granted within 10 s or, on Postgres, an older transaction stayed open that long.
+    /// * [`Error::is_connection`] if the database is unreachable.
     pub async fn migrate(&self, pool: &impl DatabasePool) -> Result<(), Error> {
         store::reach(self.prepared(), pool)?.migrate().await
     }
 
-    /// Makes the table of an [inbox](crate::Inbox) beside this outbox, if it is not there. It needs no tables but its own: a
-    /// service that only receives calls this and no other migration.
+    /// Creates the [inbox](crate::Inbox) table that belongs to this outbox, if it does not exist. The inbox needs no other table, so a
+    /// service that only receives messages needs no other migration.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -75,13 +79,14 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_retryable`] if another migrator has been at it for 2 s; [`Error::is_connection`].
+    /// [`Error::is_retryable`] if another migration is still running after 2 s. [`Error::is_connection`] if the database is
+    /// unreachable.
     pub async fn migrate_inbox(&self, pool: &impl DatabasePool) -> Result<(), Error> {
         store::reach(self.prepared(), pool)?.migrate_inbox().await
     }
 
-    /// Checks that this role may purge the [inbox](crate::Inbox), if there is one: a relay that may not goes on without it, and
-    /// the inbox grows.
+    /// Checks that the pool's role has the privileges to purge the [inbox](crate::Inbox), if there is one. A relay that lacks them
+    /// keeps running without purging, and the inbox grows.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -94,12 +99,12 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] with the GRANT that is missing, on Postgres.
+    /// On Postgres, [`Error::is_config`] if a privilege is missing. The error includes the GRANT to run.
     pub async fn check_inbox(&self, pool: &impl DatabasePool) -> Result<(), Error> {
         store::reach(self.prepared(), pool)?.check_inbox().await
     }
 
-    /// The SQL of [`migrate_inbox`](Self::migrate_inbox), for an operator who applies it by hand.
+    /// Returns the SQL that [`migrate_inbox`](Self::migrate_inbox) runs, so that you can apply it by hand.
     ///
     /// ```no_run
     /// # fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -110,14 +115,16 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for a schema on SQLite.
+    /// [`Error::is_config`] if the table name includes a schema on SQLite.
     pub fn inbox_script(&self, pool: &impl DatabasePool) -> Result<String, Error> {
         Ok(store::reach(self.prepared(), pool)?.inbox_script())
     }
 
-    /// The SQL of each version of this outbox's tables, oldest first: for an operator who applies it by hand, or by
-    /// a migration tool of their own, each in one transaction. It is what [`migrate`](Self::migrate) runs, which
-    /// then finds nothing left to do. Nothing is asked of the database: a pool made by `connect_lazy` will do.
+    /// Returns the SQL of each migration of this outbox's tables, oldest first, so that you can apply it by hand or with your own
+    /// migration tool. Run each script in one transaction.
+    ///
+    /// This is the SQL that [`migrate`](Self::migrate) runs, so `migrate` has nothing to do afterwards. The database is not contacted,
+    /// and a pool from `connect_lazy` is enough.
     ///
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
@@ -131,7 +138,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for a schema on SQLite.
+    /// [`Error::is_config`] if the table name includes a schema on SQLite.
     pub fn migration_scripts(
         &self,
         pool: &impl DatabasePool,
@@ -139,11 +146,11 @@ impl Outbox {
         Ok(store::reach(self.prepared(), pool)?.migration_scripts())
     }
 
-    /// The SQL by which a program in any language publishes a message to this outbox: an INSERT with what is
-    /// required, and on Postgres the statement that wakes relays which listen, unless
-    /// [`wake(false)`](crate::OutboxBuilder::wake) says that none are. Topic and payload are examples; what else
-    /// may be given stands in [`plain_sql`](crate::plain_sql). Nothing is asked of the database: a pool made by
-    /// `connect_lazy` will do.
+    /// Returns SQL with which a program in any language can publish a message to this outbox.
+    ///
+    /// The SQL is an INSERT of the required columns, with an example topic and payload. On Postgres it also notifies listening relays,
+    /// unless you set [`wake(false)`](crate::OutboxBuilder::wake). See [`plain_sql`](crate::plain_sql) for the optional columns. The
+    /// database is not contacted, and a pool from `connect_lazy` is enough.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -154,13 +161,13 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for a schema on SQLite.
+    /// [`Error::is_config`] if the table name includes a schema on SQLite.
     pub fn plain_sql(&self, pool: &impl DatabasePool) -> Result<String, Error> {
         Ok(store::reach(self.prepared(), pool)?.plain_sql())
     }
 
-    /// Checks that this outbox's tables are there, that this build can work with them, and on Postgres that row-level
-    /// security does not hide them from the pool's role.
+    /// Checks that this outbox's tables exist and that this build can use them. On Postgres, it also checks that row-level security
+    /// does not hide their rows from the pool's role.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -174,7 +181,8 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_schema_mismatch`] or [`Error::is_config`] with what to do; [`Error::is_connection`].
+    /// [`Error::is_schema_mismatch`] or [`Error::is_config`] if the check fails. The error says what to do. [`Error::is_connection`]
+    /// if the database is unreachable.
     pub async fn check(&self, pool: &impl DatabasePool) -> Result<(), Error> {
         let store = store::reach(self.prepared(), pool)?;
         store.check_row_security(Uses::default()).await?;

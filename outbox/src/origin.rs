@@ -1,10 +1,10 @@
-//! One of the many outboxes that a relay serves.
+//! Identifies one of the many outboxes that a relay serves.
 
 use std::{fmt, sync::Arc};
 
 use crate::store::Table;
 
-/// The outbox that a message comes from, where a relay serves [many](crate::docs::many_outboxes). Cheap to clone.
+/// The outbox that a message comes from, when a relay serves [many outboxes](crate::docs::many_outboxes). Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin(Arc<(Option<String>, Table)>);
 
@@ -13,19 +13,20 @@ impl Origin {
         Self(Arc::new((database, table)))
     }
 
-    /// The name that [`Outboxes::in_database`](crate::Outboxes::in_database) was given; `None` for the database of the relay's pool.
+    /// The name that you passed to [`Outboxes::in_database`](crate::Outboxes::in_database), or `None` for the database of the relay's
+    /// pool.
     #[must_use]
     pub fn database(&self) -> Option<&str> {
         self.0.0.as_deref()
     }
 
-    /// The schema; `None` for a table that was named without one.
+    /// The schema, or `None` if the table was named without one.
     #[must_use]
     pub fn schema(&self) -> Option<&str> {
         self.0.1.schema()
     }
 
-    /// The table's own name.
+    /// The name of the table, without its schema.
     #[must_use]
     pub fn table(&self) -> &str {
         self.0.1.name()
@@ -36,7 +37,7 @@ impl Origin {
     }
 }
 
-/// As `database/schema.table`, without the parts that it lacks.
+/// Formats as `database/schema.table`, omitting the parts that are absent.
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(database) = self.database() {

@@ -1,4 +1,4 @@
-//! The items that expansions of the macros use, and no others. Not part of the public API.
+//! The items that macro expansions use. Not part of the public API.
 
 pub use core::{
     iter::IntoIterator,
@@ -48,23 +48,23 @@ pub use crate::schema::{
 #[cfg(feature = "schema")]
 pub use schemars;
 
-/// The supertraits of a message. They bound the stub of a generic message, which is an error.
+/// The supertraits of a message. They bound the stub impl that accompanies the compile error for a generic message.
 pub trait Plain: serde::Serialize + serde::de::DeserializeOwned + Send + Sync + 'static {}
 
 impl<T: serde::Serialize + serde::de::DeserializeOwned + Send + Sync + 'static> Plain for T {}
 
-/// The type of a router's entry that is no type, such as a plain function.
+/// A placeholder for a router entry that does not name a type, such as a plain function.
 #[derive(Debug)]
 pub enum NotAHandler {}
 
 /// The return type of an `#[outbox(key = path)]` function.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` can't be the key of a message",
-    label = "returns no text",
-    note = "a key's function returns a `String`, or what turns into one: `fn(&Field) -> String`"
+    label = "does not convert into a `String`",
+    note = "a key function must return a `String`, or a type that converts into one: `fn(&Field) -> String`"
 )]
 pub trait IntoKey {
-    /// The key's text.
+    /// Converts the value into the key's text.
     fn into_key(self) -> String;
 }
 
@@ -80,7 +80,7 @@ pub fn key<'k>(key: impl IntoKey) -> Option<Cow<'k, str>> {
     Some(Cow::Owned(key.into_key()))
 }
 
-/// Turns the result of a `validate = path` function into broken rules.
+/// Converts the result of a `validate = path` function into validation failures.
 pub fn validated<E: std::fmt::Display>(result: Result<(), E>) -> Result<(), Invalid> {
     result.map_err(|error| Invalid::new("", error.to_string()))
 }
@@ -90,7 +90,7 @@ pub fn validated<E: std::fmt::Display>(result: Result<(), E>) -> Result<(), Inva
     feature = "garde",
     diagnostic::on_unimplemented(
         message = "the garde rules of `{Self}` can't be run",
-        label = "`{Self}` has no `Validate` of garde 0.23 without a context",
+        label = "`{Self}` does not implement garde 0.23's `Validate` with `Context = ()`",
         note = "if garde reports an error of its own, correct that first",
         note = "outbox runs the rules of `garde` 0.23; depend on that version"
     )
@@ -104,7 +104,7 @@ pub fn validated<E: std::fmt::Display>(result: Result<(), E>) -> Result<(), Inva
     )
 )]
 pub trait Rules {
-    /// Runs them.
+    /// Runs the rules.
     fn check(&self) -> Result<(), Invalid>;
 }
 
@@ -122,7 +122,7 @@ pub fn decode<P: Payload>(row: Raw<'_>) -> Result<P::Message, Undecodable> {
     crate::decode::decode(row.version, row.payload)
 }
 
-/// Decodes and validates the messages of a handler that takes many.
+/// Decodes and validates the messages of a batch handler.
 #[must_use]
 pub fn decode_many<P: PayloadOfMany>(messages: Vec<Handed>) -> (P::Taken, Answers) {
     let (batch, answers) = decoded(messages);
@@ -139,14 +139,14 @@ pub fn run_on_any_thread(future: impl Future<Output = Outcome> + Send + 'static)
     Ok(Box::pin(future))
 }
 
-/// The return type of a handler that is no `async fn`.
+/// The return type of a handler that is not an `async fn`.
 #[diagnostic::on_unimplemented(
     message = "a handler must be an `async fn`",
     label = "`{Self}` is not a future",
-    note = "write `async` before `fn`; without it the function has to return its future: `impl Future<Output = ()> + Send`, or a boxed one that is `Send`"
+    note = "write `async` before `fn`, or return a future: `impl Future<Output = ()> + Send`, or a boxed future that is `Send`"
 )]
 pub trait Asynchronous<O = Outcome> {
-    /// Awaits it.
+    /// Returns a future that resolves to the handler's outcome.
     fn outcome(self) -> Pin<Box<dyn Future<Output = O> + Send>>;
 }
 
@@ -172,7 +172,7 @@ where
     }
 }
 
-/// The handler that a router's entry names.
+/// Returns the description of the handler that a router entry names.
 #[must_use]
 pub const fn handler_info<H: Handler>() -> HandlerInfo {
     H::INFO

@@ -1,4 +1,4 @@
-//! How long settled messages stay, and deleting them chunk by chunk.
+//! How long settled messages are kept, and purging them in chunks.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use crate::{
     subscriber::is_of_topic,
 };
 
-/// How long settled messages stay in the table. A row ages from the moment it settled.
+/// How long settled messages are kept in the table. A row's age counts from when it was settled.
 ///
-/// By default delivered rows are deleted at once, dead letters and the notes on discarded ones stay for ever, and an
-/// [inbox](crate::Inbox), where there is one, remembers for 30 days.
+/// By default, delivered messages are deleted immediately. Dead letters, the notes on discarded messages and the journal are kept
+/// indefinitely. An [inbox](crate::Inbox), if you have one, keeps its ids for 30 days.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[must_use]
 pub struct Retention {
@@ -22,11 +22,11 @@ pub struct Retention {
     pub(crate) journal: Option<Duration>,
 }
 
-/// How long an inbox remembers by default. Some brokers keep messages for longer, which the manual warns of.
+/// The default retention of an inbox. Some brokers keep messages for longer, and the manual warns about that.
 pub(crate) const INBOX: Duration = Duration::from_secs(30 * 86_400);
 
 impl Retention {
-    /// The default.
+    /// Returns the default retention.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -43,7 +43,7 @@ impl Retention {
         Self::default()
     }
 
-    /// Keeps delivered rows for this long. Default: they are deleted at once.
+    /// Keeps delivered messages for this long. Default: they are deleted immediately.
     ///
     /// ```
     /// use std::time::Duration;
@@ -55,8 +55,7 @@ impl Retention {
         self
     }
 
-    /// Deletes dead letters after this long, whether or not an operator has looked at them. Default: they
-    /// stay.
+    /// Deletes dead letters after this long, whether or not an operator has looked at them. Default: they are kept indefinitely.
     ///
     /// ```
     /// use std::time::Duration;
@@ -68,7 +67,7 @@ impl Retention {
         self
     }
 
-    /// Deletes the notes on discarded messages after this long. Default: they stay.
+    /// Deletes the notes on discarded messages after this long. Default: they are kept indefinitely.
     ///
     /// ```
     /// use std::time::Duration;
@@ -80,8 +79,10 @@ impl Retention {
         self
     }
 
-    /// Has an [inbox](crate::Inbox) forget what was handled this long ago: if it comes again after that, it is handled
-    /// again. Choose an age above the time for which your broker keeps messages; some keep them indefinitely. Default: 30 days.
+    /// Deletes ids from the [inbox](crate::Inbox) after this long. Default: 30 days.
+    ///
+    /// A message that arrives again after its id was deleted is handled again. Choose an age that is longer than your broker keeps
+    /// messages, and note that some brokers keep them indefinitely.
     ///
     /// ```
     /// use std::time::Duration;
@@ -93,7 +94,7 @@ impl Retention {
         self
     }
 
-    /// Deletes entries of the [journal](crate::Outbox::journal) after this long. Default: they stay.
+    /// Deletes [journal](crate::Outbox::journal) entries after this long. Default: they are kept indefinitely.
     ///
     /// ```
     /// use std::time::Duration;
@@ -117,35 +118,35 @@ impl Retention {
     }
 }
 
-/// The most rows that one statement changes.
+/// The maximum number of rows that one statement changes.
 pub(crate) const CHUNK: u64 = 200;
 
-/// How long to leave the database to others after a chunk that took this long.
+/// How long to pause after a chunk that took this long, to limit the load on the database.
 pub(crate) fn rest(took: Duration) -> Duration {
     took * 3
 }
 
-/// What one chunk came to.
+/// The result of purging one chunk.
 pub(crate) struct Step {
     pub(crate) changed: u64,
-    /// Nothing is left.
+    /// Whether the purge is complete.
     pub(crate) over: bool,
 }
 
-/// What is left to purge, kind by kind and route by route.
+/// A purge in progress: the remaining targets, one for each kind and route.
 pub(crate) struct Purging {
     left: Vec<PurgeTarget>,
 }
 
 impl Purging {
-    /// Finds out what there may be to purge.
+    /// Lists the targets that may have rows to purge.
     pub(crate) async fn begin(
         session: &mut dyn Session,
         ages: Retention,
         topic: Option<&str>,
     ) -> Result<Self, sqlx::Error> {
         let now = session.now().await?;
-        // The last ones come first.
+        // Targets are processed from the end of the list.
         let mut left = Vec::new();
         if let Some(age) = ages.journal
             && topic.is_none()
@@ -170,7 +171,7 @@ impl Purging {
         ] {
             let Some(age) = age else { continue };
             for (found, version) in session.settled_routes(settled).await? {
-                // A dead letter in a line holds up its key: it waits for a person.
+                // A dead letter in a key's queue blocks that key, so it is left for an operator to resolve.
                 let holds_up = settled == Settled::Dead && LaneKey::of_line(&found).is_some();
                 if !holds_up && topic.is_none_or(|topic| is_of_topic(topic, topic_of(&found))) {
                     left.push(PurgeTarget {
@@ -206,7 +207,7 @@ impl Purging {
         Ok(counted)
     }
 
-    /// Purges at most `limit` rows of one kind and route. By hand, it has an entry in the journal.
+    /// Purges at most `limit` rows of one kind and route. `entry` is the journal entry of a purge that an operator started.
     pub(crate) async fn step(
         &mut self,
         session: &mut dyn Session,
@@ -216,7 +217,7 @@ impl Purging {
         let mut changed = 0;
         if let Some(target) = self.left.last() {
             changed = session.purge(target, limit, entry).await?;
-            // What is locked is left for the next time.
+            // A short chunk finishes the target. Any locked rows are left for the next purge.
             if changed < limit {
                 self.left.pop();
             }

@@ -1,7 +1,8 @@
-//! Sealed payloads: the application's cipher, and the form in which a row holds its result.
+//! Sealed (encrypted) payloads: the application's cipher, and the format in which a row stores its output.
 //!
-//! The payload of such a row is `{"outbox-sealed":"name of the key","base64":"…"}`. Its version has a tag, so that relays without
-//! a seal don't claim it. In a lane it has none: there the payload alone tells, and released relays claim nothing.
+//! The payload of a sealed row is `{"outbox-sealed":"name of the key","base64":"…"}`. The row has a version tag, so that relays
+//! without a seal don't claim it. Rows in a lane have no tag and are recognized by their payload alone. Relays of format 2 never claim
+//! from lanes.
 
 use std::{
     fmt,
@@ -14,10 +15,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Error, error::Kind};
 
-/// A cipher of the application's, by which payloads stand in the table only encrypted; given to
-/// [`OutboxBuilder::seal`](crate::OutboxBuilder::seal). The page [Sealed payloads](crate::docs::sealing) has a whole one.
+/// Your application's cipher, which seals (encrypts) payloads before they are stored. Pass it to
+/// [`OutboxBuilder::seal`](crate::OutboxBuilder::seal). [Sealed payloads](crate::docs::sealing) has a complete implementation.
 ///
-/// Both functions run on the thread of their caller, so they keep their keys in memory and ask no server.
+/// Both functions run on the caller's thread, so keep the keys in memory and don't make network calls.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` can't seal payloads",
     label = "not a seal",
@@ -28,23 +29,23 @@ pub trait Seal: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The publish fails with the error, and writes nothing.
+    /// If you return an error, the publish fails with that error and writes nothing.
     fn seal(&self, topic: &str, payload: &[u8]) -> Result<Sealed, SealError>;
 
-    /// Decrypts what [`seal`](Self::seal) has returned for this topic.
+    /// Decrypts a payload that [`seal`](Self::seal) returned for this topic.
     ///
     /// # Errors
     ///
-    /// After [`SealError::missing_key`] the message waits. After [`SealError::failed`] it is a dead letter.
+    /// If you return [`SealError::missing_key`], the message waits. If you return [`SealError::failed`], it is dead-lettered.
     fn open(&self, topic: &str, sealed: Sealed) -> Result<Vec<u8>, SealError>;
 }
 
 /// An encrypted payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sealed {
-    /// The name of the key, never the key itself: operators see it. 1 to 255 bytes without control characters.
+    /// The name of the key: 1 to 255 bytes without control characters. Operators can see it, so never put the key itself here.
     pub key_name: String,
-    /// All else that it takes to decrypt the payload, such as nonce, ciphertext and tag.
+    /// Everything else that is needed to decrypt the payload, such as the nonce, the ciphertext and the authentication tag.
     pub bytes: Vec<u8>,
 }
 
@@ -57,7 +58,7 @@ pub struct SealError {
 }
 
 impl SealError {
-    /// This process does not have the key. A relay counts no attempt, and the topic is unavailable.
+    /// Reports that this process does not have the key. A relay treats the topic as unavailable, and does not count the attempt.
     #[must_use]
     pub fn missing_key() -> Self {
         Self {
@@ -66,7 +67,7 @@ impl SealError {
         }
     }
 
-    /// The cipher refuses the payload. The reason is logged and stored, so it must hold no key and no payload.
+    /// Reports that the cipher rejected the payload. The reason is logged and stored, so it must not contain a key or a payload.
     pub fn failed(reason: impl fmt::Display) -> Self {
         Self {
             is_missing_key: false,
@@ -75,7 +76,7 @@ impl SealError {
     }
 }
 
-/// How a sealed payload begins. The statements that take rows out of their lanes know it, too.
+/// The prefix of every sealed payload. The SQL statements that move rows out of their lanes also depend on it.
 const BEGINNING: &str = r#"{"outbox-sealed":"#;
 
 const LONGEST_NAME: usize = 255;
@@ -91,13 +92,13 @@ pub(crate) fn looks_sealed(payload: &str) -> bool {
     payload.starts_with(BEGINNING)
 }
 
-/// The name of the key with which a payload is sealed.
+/// Returns the name of the key with which a payload is sealed.
 pub(crate) fn key_name(payload: &str) -> Option<String> {
     let stored = looks_sealed(payload).then(|| serde_json::from_str::<Stored>(payload));
     Some(stored?.ok()?.key_name)
 }
 
-/// The seal of an outbox. It does not take unwind safety from the types that hold it.
+/// The seal of an outbox. `AssertUnwindSafe` keeps the types that contain it unwind safe.
 #[derive(Clone)]
 pub(crate) struct Sealer(Arc<AssertUnwindSafe<Box<dyn Seal>>>);
 
@@ -106,7 +107,7 @@ impl Sealer {
         Self(Arc::new(AssertUnwindSafe(Box::new(seal))))
     }
 
-    /// The payload as its row holds it.
+    /// Seals a payload, and returns it in its stored format.
     pub(crate) fn seal(&self, topic: &str, payload: &str) -> Result<String, Error> {
         let stored = caught(|| self.0.seal(topic, payload.as_bytes())).and_then(stored);
         stored.map_err(|source| {
@@ -128,7 +129,7 @@ fn stored(Sealed { key_name, bytes }: Sealed) -> Result<String, SealError> {
     serde_json::to_string(&Stored { key_name, base64 }).map_err(SealError::failed)
 }
 
-/// The JSON in a sealed payload. Without a seal, its key is missing.
+/// Decrypts a sealed payload into its JSON. If the outbox has no seal, the error counts as a missing key.
 pub(crate) fn open(
     sealer: Option<&Sealer>,
     topic: &str,
@@ -144,12 +145,12 @@ pub(crate) fn open(
         Some(sealer) => caught(|| sealer.0.open(topic, sealed)),
         None => Err(SealError {
             is_missing_key: true,
-            text: "the outbox has no seal; give it one by `Outbox::builder().seal(..)`".to_owned(),
+            text: "the outbox has no seal; set one with `Outbox::builder().seal(..)`".to_owned(),
         }),
     };
     let text = |bytes| {
         String::from_utf8(bytes)
-            .map_err(|_| SealError::failed("what the seal returns is not UTF-8"))
+            .map_err(|_| SealError::failed("the decrypted payload is not UTF-8"))
     };
     opened.and_then(text).map_err(|error| SealError {
         text: format!("the payload that is sealed with key {key_name:?} can't be opened: {error}"),
@@ -157,7 +158,8 @@ pub(crate) fn open(
     })
 }
 
-/// A panic counts as a missing key, since `keys[name]` is its likeliest cause. Its text is left out: it may quote a key.
+/// Catches a panic of the seal and reports it as a missing key, because `keys[name]` is the likeliest cause. The panic's text is
+/// omitted, because it may quote a key.
 fn caught<T>(call: impl FnOnce() -> Result<T, SealError>) -> Result<T, SealError> {
     catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|_| {
         Err(SealError {

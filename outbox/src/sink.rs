@@ -1,4 +1,4 @@
-//! Messages that leave the process: a sink hands them to a broker, and says of each what became of it.
+//! Forwarding: a sink sends messages to a broker and reports the outcome of each.
 
 use std::{collections::BTreeMap, fmt, future::Future, marker::PhantomData, time::SystemTime};
 
@@ -15,11 +15,12 @@ use crate::{
     },
 };
 
-/// Where messages go that leave the process: a broker, or another service. The router forwards the messages of a
-/// topic to a sink in the relay's state by `PaymentSettled => Broker`.
+/// Sends messages to a destination outside the process, such as a broker or another service.
 ///
-/// A message is delivered when the sink says so by [`Outgoing::ack`], and never otherwise: one that is dropped without
-/// an answer, by `?`, a panic or a timeout, is a failed attempt and is sent again.
+/// The router entry `PaymentSettled => Broker` forwards the messages of that topic to the `Broker` sink in the relay's state.
+///
+/// A message counts as delivered only when the sink calls [`Outgoing::ack`]. If it is dropped without an outcome, for example by `?`,
+/// a panic or a timeout, the attempt fails and the message is sent again.
 ///
 /// ```
 /// use outbox::{Outgoing, Sink};
@@ -56,15 +57,15 @@ use crate::{
 #[diagnostic::on_unimplemented(
     message = "messages can't be forwarded to `{Self}`",
     label = "not a sink",
-    note = "implement `outbox::Sink` for it, or take one of a crate such as `outbox-http`"
+    note = "implement `outbox::Sink` for it, or use a sink from a crate such as `outbox-http`"
 )]
 pub trait Sink: Clone + Send + Sync + 'static {
-    /// The most messages of one call; asked once, when the relay is built. Default: one.
+    /// The maximum number of messages in one call to `deliver`. The relay reads it once, when it is built. Default: 1.
     fn batch(&self) -> usize {
         1
     }
 
-    /// What [`Forwards`](crate::Forwards) calls it in logs and traces. Default: the name of its type.
+    /// The name that [`Forwards`](crate::Forwards) uses for this sink in logs and traces. Default: the name of its type.
     fn name(&self) -> String {
         let name = std::any::type_name::<Self>();
         name.rsplit("::").next().unwrap_or(name).to_owned()
@@ -84,62 +85,64 @@ pub trait Sink: Clone + Send + Sync + 'static {
         async { Ok(()) }
     }
 
-    /// Hands on messages of one topic, and answers for each as soon as it knows. The relay drops a call that takes longer
-    /// than the [handler timeout](crate::RelayBuilder::handler_timeout), or the entry's own `timeout`.
+    /// Sends messages of one topic. Report the outcome of each message as soon as you know it.
+    ///
+    /// The relay cancels a call that takes longer than the [handler timeout](crate::RelayBuilder::handler_timeout), or than the router
+    /// entry's own `timeout`.
     fn deliver(&self, messages: Vec<Outgoing>) -> impl Future<Output = ()> + Send;
 }
 
-/// A message on its way out; see [`Sink`].
-#[must_use = "a message that is dropped without an answer is a failed attempt"]
+/// A message that a [`Sink`] has to send. Report its outcome with `ack`, `fail`, `unavailable` or `unanswered`.
+#[must_use = "dropping a message without reporting its outcome counts as a failed attempt"]
 pub struct Outgoing(Handed);
 
 impl Outgoing {
-    /// The message's id, the same at every attempt: what a broker or a receiver finds duplicates by.
+    /// The message's id. It is the same on every attempt, so a broker or a receiver can use it to detect duplicates.
     pub fn id(&self) -> Uuid {
         self.0.delivery.id()
     }
 
-    /// Its topic.
+    /// The message's topic.
     pub fn topic(&self) -> &'static str {
         self.0.delivery.topic()
     }
 
-    /// The version of its payload.
+    /// The version of the payload.
     pub fn version(&self) -> u32 {
         self.0.version
     }
 
-    /// The outbox that the message comes from, if its relay serves [many](crate::docs::many_outboxes).
+    /// The outbox that the message comes from, if the relay serves [many outboxes](crate::docs::many_outboxes).
     pub fn origin(&self) -> Option<&crate::Origin> {
         self.0.delivery.origin()
     }
 
-    /// Its key; see [`Message::key`].
+    /// The message's key. See [`Message::key`].
     pub fn key(&self) -> Option<&str> {
         self.0.delivery.key()
     }
 
-    /// Its payload as it was published: JSON.
+    /// The JSON payload, as it was published.
     pub fn payload(&self) -> &str {
         &self.0.payload
     }
 
-    /// All headers that the publisher attached, those of its trace included.
+    /// All headers that the publisher attached, including the trace context.
     pub fn headers(&self) -> &BTreeMap<String, String> {
         self.0.delivery.headers()
     }
 
-    /// When it was published, by the database's clock.
+    /// When the message was published, by the database's clock.
     pub fn created_at(&self) -> SystemTime {
         self.0.delivery.created_at()
     }
 
-    /// The number of this attempt, from 1 up.
+    /// The number of this attempt, starting at 1.
     pub fn attempt(&self) -> u32 {
         self.0.delivery.attempt()
     }
 
-    /// The broker has it.
+    /// Reports that the destination has accepted the message.
     ///
     /// ```
     /// async fn send(messages: Vec<outbox::Outgoing>) {
@@ -153,8 +156,10 @@ impl Outgoing {
         self.answer(Ok(()));
     }
 
-    /// The broker does not have it, and the error says what follows, as in a handler: another attempt, a dead letter,
-    /// or, where the broker is [unavailable](HandlerError::unavailable), a wait for the whole topic.
+    /// Reports that the destination did not accept the message.
+    ///
+    /// As in a handler, the error decides what happens next: the message is retried or dead-lettered or, if the destination is
+    /// [unavailable](HandlerError::unavailable), the whole topic waits.
     ///
     /// ```
     /// use outbox::{HandlerError, Outgoing};
@@ -172,7 +177,8 @@ impl Outgoing {
         self.answer(Err(error.into()));
     }
 
-    /// The broker can't be reached, or takes nothing: [`fail`](Self::fail) with [`HandlerError::unavailable`].
+    /// Reports that the destination can't be reached or accepts no messages. This is short for [`fail`](Self::fail) with
+    /// [`HandlerError::unavailable`].
     ///
     /// ```
     /// fn give_up(messages: Vec<outbox::Outgoing>) {
@@ -185,8 +191,10 @@ impl Outgoing {
         self.answer(Err(HandlerError::unavailable(why.to_string())));
     }
 
-    /// The broker did not answer in time, and may have the message or not. If it has answered for another one in the
-    /// second half of that time, this is a failed attempt; otherwise the broker is [unavailable](Self::unavailable).
+    /// Reports that the destination did not answer in time, so it may or may not have the message.
+    ///
+    /// If the destination answered for another message during the second half of the wait, this counts as a failed attempt. Otherwise
+    /// the destination counts as [unavailable](Self::unavailable).
     ///
     /// ```
     /// use std::time::Duration;
@@ -218,36 +226,36 @@ impl fmt::Debug for Outgoing {
     }
 }
 
-/// How a router's entry `Message => Sink(..)` forwards. The macro implements it for a type of its own.
+/// The options of a router entry `Message => Sink(..)`. The macro generates a type for each entry and implements this for it.
 pub trait Way: 'static {
-    /// The entry as it is written.
+    /// The entry's source text.
     const NAME: &'static str;
-    /// Its place in the source, as `file:line`.
+    /// The entry's source location, as `file:line`.
     const AT: &'static str;
-    /// The topic, if one is written in place of a message.
+    /// The topic, if the entry names a topic instead of a message type.
     const TOPIC: &'static str;
-    /// Its settings.
+    /// The entry's settings.
     const POLICY: Policy;
-    /// The name by which it has the messages of the topic for itself.
+    /// The subscriber name under which the entry receives its own copy of each message.
     const SUBSCRIBER: Option<&'static str> = None;
 }
 
-/// What a router can forward: a message, an event, or a [`Topic`].
+/// A type that a router can forward: a message, an event, or a [`Topic`].
 #[diagnostic::on_unimplemented(
     message = "`{Self}` can't be forwarded",
     label = "neither a message nor an event of messages",
     note = "annotate the type with `#[outbox::message(topic = \"...\")]`, or, if it is an enum of messages, with `#[derive(outbox::Event)]`"
 )]
 pub trait Leaves<W> {
-    /// What the checks of the router have to know.
+    /// The descriptions that the router's compile-time checks need.
     const INFOS: &'static [HandlerInfo];
 }
 
-/// The same with a sink and a router's state.
+/// Like `Leaves`, for the sink `K` and the router state `S`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` can't be forwarded to `{K}`",
     label = "`{K}` is not a sink in this router's state",
-    note = "implement `outbox::Sink` for `{K}`, and hand it out from the state: `#[derive(outbox::FromRef)]`"
+    note = "implement `outbox::Sink` for `{K}`, and make it a field of a state with `#[derive(outbox::FromRef)]`"
 )]
 pub trait LeavesBy<K, S: 'static, W> {
     /// An entry for each topic.
@@ -257,24 +265,24 @@ pub trait LeavesBy<K, S: 'static, W> {
 /// A message, as a variant of an event.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` can't be forwarded as part of an event",
-    label = "not a message; each variant of an event that is forwarded wraps one"
+    label = "not a message; every variant of a forwarded event must wrap a message"
 )]
 pub trait Variant<W> {
     /// See [`Leaves::INFOS`].
     const INFO: HandlerInfo;
 }
 
-/// The same with a sink and a router's state.
+/// Like `Variant`, for the sink `K` and the router state `S`.
 pub trait VariantBy<K, S: 'static, W> {
     /// See [`LeavesBy::ENTRIES`].
     const ENTRY: Entry<S>;
 }
 
-/// Messages of the topic that `W` names, which no type describes: written by plain SQL, in version 1.
+/// The untyped messages of the topic that `W` names. They are published with plain SQL and have version 1.
 #[derive(Debug)]
 pub struct Topic<W>(PhantomData<fn() -> W>);
 
-/// Names the message of an entry.
+/// A marker for the message type of an entry.
 struct Leaving<M>(PhantomData<fn() -> M>);
 
 impl<M: Message> Payload for Leaving<M> {
@@ -297,7 +305,7 @@ impl<M: Message, K: Sink + FromRef<S>, S: 'static, W: Way> VariantBy<K, S, W> fo
     const ENTRY: Entry<S> = Entry::forward(
         <M as Variant<W>>::INFO,
         W::POLICY,
-        // What breaks its own rules must not reach others.
+        // An invalid message must not be forwarded.
         Exit::of::<K>(|row| decode::<M>(row.version, row.payload).map(drop)),
     );
 }
@@ -320,9 +328,10 @@ impl<K: Sink + FromRef<S>, S: 'static, W: Way> LeavesBy<K, S, W> for Topic<W> {
     )];
 }
 
-/// Lets a router forward an event: `[attributes] [parameters] [type] [bounds] messages`. What it asks of the messages is
-/// checked only where a router does so, since each bound names a type that the event does not. So whatever can be
-/// published may stand in an event.
+/// Makes an event forwardable by a router. The input is `[attributes] [parameters] [type] [bounds] messages`.
+///
+/// Each bound names a type parameter that the event does not have, so the compiler checks the bounds only where a router forwards the
+/// event. An event can therefore wrap anything that can be published.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __leaves {
@@ -354,7 +363,7 @@ macro_rules! __leaves {
     };
 }
 
-/// The entries of `X => K` in a router.
+/// Returns the router entries for `X => K`.
 #[must_use]
 pub const fn forwards<X, K, S: 'static, W>() -> Router<S>
 where
@@ -363,10 +372,10 @@ where
     Router::new(X::ENTRIES, &[], X::INFOS)
 }
 
-/// How a relay hands messages to a sink in its state.
+/// The functions through which a relay calls a sink in its state.
 #[derive(Debug)]
 pub(crate) struct Exit<S> {
-    /// Asked for each topic.
+    /// Returns the batch size for a topic.
     pub(crate) batch: fn(&S, &'static str) -> usize,
     pub(crate) check: fn(&S, &'static str) -> BoxFuture<'static, Result<(), HandlerError>>,
     pub(crate) examine: fn(Raw<'_>) -> Result<(), Undecodable>,

@@ -1,19 +1,18 @@
-//! Where the messages of a topic stand that has several subscribers: each has a place of its own, such as
-//! `orders.placed@mailer`, and the handler without a name has `orders.placed@`.
+//! The names under which the copies for a topic's subscribers are stored (`place` in the code). Each subscriber has its own, such as
+//! `orders.placed@mailer`. The unnamed handler has `orders.placed@`.
 //!
-//! No topic has an `@`, so that neither can be taken for the other, and relays that know of no subscribers leave these places
-//! alone.
+//! A topic can't contain `@`, so these names never collide with a topic, and older relays that don't support subscribers ignore them.
 
 use crate::topic::{self, MAX_TOPIC};
 
-/// Why a topic with subscribers is paused: for relays that would take its messages from them. For ever, since relays know
-/// the pause by it.
+/// The reason of the fan-out guard: the pause that stops older relays from claiming a topic's messages before its subscribers get
+/// their copies. Relays recognize the pause by this text, so it must never change.
 pub(crate) const FENCE: &str = "delivered to subscribers";
 
-/// The header of a copy that has the id of the published message.
+/// The header in which a copy carries the id of the published message.
 pub(crate) const MESSAGE_ID: &str = "outbox-message-id";
 
-/// Where the messages for this subscriber stand that are published to a topic, or to one of its lanes.
+/// The name under which this subscriber's copies are stored, for messages published to a topic or to one of its lanes.
 pub(crate) fn place(published: &str, name: &str) -> String {
     match published.split_once('/') {
         Some((topic, lane)) => format!("{topic}@{name}/{lane}"),
@@ -21,17 +20,17 @@ pub(crate) fn place(published: &str, name: &str) -> String {
     }
 }
 
-/// The topic that they were published to.
+/// Strips the subscriber suffix from a name, leaving the topic that the messages were published to.
 pub(crate) fn published_to(place: &str) -> &str {
     place.split_once('@').map_or(place, |(topic, _)| topic)
 }
 
-/// Whether messages that stand here are of this topic: its own, or those of one of its subscribers.
+/// Whether `place` is this topic or one of its subscribers.
 pub(crate) fn is_of_topic(topic: &str, place: &str) -> bool {
     topic == place || topic == published_to(place)
 }
 
-/// Whether a text is the place of a subscriber.
+/// Whether `text` is a valid `topic@subscriber` name.
 pub(crate) fn is_place(text: &str) -> bool {
     let is_word = |word| topic::check(word).is_ok();
     text.split_once('@').is_some_and(|(topic, name)| {
@@ -44,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_tells_its_topic() {
+    fn a_subscriber_name_contains_its_topic() {
         for (name, expected) in [("mailer", "orders.placed@mailer"), ("", "orders.placed@")] {
             let place = place("orders.placed", name);
             assert_eq!(place, expected);

@@ -1,18 +1,20 @@
-//! Carrying the publisher's trace to the delivery, in the message's headers. Without the feature
-//! `opentelemetry` all of this does nothing.
+//! Carries the publisher's trace context to the delivery, in the message's headers. Without the feature `opentelemetry`, these
+//! functions do nothing.
 //!
-//! The names are those of the W3C, `traceparent` and `tracestate`, if the program has set OpenTelemetry's
-//! propagator of that name; another propagator brings its own.
+//! The header names come from the propagator that the program has installed. OpenTelemetry's W3C propagator uses `traceparent` and
+//! `tracestate`.
 
 #![cfg_attr(
     not(feature = "opentelemetry"),
-    expect(unused_variables, reason = "nobody traces")
+    expect(unused_variables, reason = "the feature `opentelemetry` is off")
 )]
 
 use std::collections::BTreeMap;
 
-/// Adds the context of the current span. What the publisher has set is kept, and stays whole: if any header of a trace is
-/// among it, no other trace adds one. `tracestate` means nothing, or something wrong, beside another's `traceparent`.
+/// Adds the context of the current span to the headers, without overwriting any that the publisher set.
+///
+/// If the publisher set any trace header, no other trace header is added, because a `tracestate` is meaningless or wrong next to the
+/// `traceparent` of another trace.
 pub(crate) fn inject(headers: &mut BTreeMap<String, String>) {
     #[cfg(feature = "opentelemetry")]
     {
@@ -28,29 +30,29 @@ pub(crate) fn inject(headers: &mut BTreeMap<String, String>) {
         };
         let mut added = told(&current);
         if !headers.is_empty() {
-            // Without the baggage, which goes along with any trace.
+            // Find the headers of the trace itself. Baggage is excluded, because it is valid with any trace.
             let span = current.span().span_context().clone();
             let trace = told(&Context::new().with_remote_span_context(span));
             let given = |name: &String| carrier::find(headers, name).is_some();
             let traced = trace.keys().any(given);
             added.retain(|name, _| !(given(name) || traced && trace.contains_key(name)));
         }
-        // A propagator may bring names that say nothing, such as an empty `tracestate`.
+        // A propagator may emit headers without a value, such as an empty `tracestate`.
         headers.extend(added.into_iter().filter(|(_, value)| !value.is_empty()));
     }
 }
 
-/// Makes a delivery's span a part of the trace that the headers tell of, if they do.
+/// Makes a delivery's span part of the trace in the headers, if they contain one.
 pub(crate) fn adopt(span: &tracing::Span, headers: &BTreeMap<String, String>) {
     #[cfg(feature = "opentelemetry")]
     if let Some(context) = published(headers) {
         use tracing_opentelemetry::OpenTelemetrySpanExt as _;
-        // Refused only where no layer of OpenTelemetry's sees the span.
+        // This fails only if no OpenTelemetry layer sees the span.
         let _ = span.set_parent(context);
     }
 }
 
-/// Links a span that is about several messages with the trace of one of them, if its headers tell of it.
+/// Links the span of a batch to the trace in one message's headers, if they contain one.
 pub(crate) fn link(span: &tracing::Span, headers: &BTreeMap<String, String>) {
     #[cfg(feature = "opentelemetry")]
     if let Some(context) = published(headers) {
@@ -60,7 +62,7 @@ pub(crate) fn link(span: &tracing::Span, headers: &BTreeMap<String, String>) {
     }
 }
 
-/// The publisher's context, if the headers tell of it.
+/// Extracts the publisher's context from the headers, if they contain one.
 #[cfg(feature = "opentelemetry")]
 fn published(headers: &BTreeMap<String, String>) -> Option<opentelemetry::Context> {
     use opentelemetry::trace::TraceContextExt as _;
@@ -77,7 +79,7 @@ mod carrier {
 
     use opentelemetry::propagation::{Extractor, Injector};
 
-    /// What a propagator tells of a context.
+    /// Collects the headers that a propagator injects.
     #[derive(Default)]
     pub(super) struct Told(pub(super) BTreeMap<String, String>);
 
@@ -87,7 +89,7 @@ mod carrier {
         }
     }
 
-    /// The value of this header. A name that was taken over from a request may be written in capitals.
+    /// Looks up a header, ignoring case, because a name that was copied from a request may contain capitals.
     pub(super) fn find<'h>(
         headers: &'h BTreeMap<String, String>,
         name: &str,

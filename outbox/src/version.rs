@@ -37,7 +37,7 @@ impl Lineage {
         }
     }
 
-    /// A version of a topic that no type describes. Its path is one that no message has.
+    /// The lineage of one version of an untyped topic. The topic serves as its path, which can't equal the path of a message type.
     pub(crate) const fn of_topic(topic: &'static str, version: u32) -> Self {
         Self {
             version,
@@ -56,12 +56,12 @@ impl Lineage {
         at.version
     }
 
-    /// Whether one of the versions has a tenant.
+    /// Whether any of the versions has a tenant.
     pub(crate) fn has_tenants(&self) -> bool {
         self.has_tenant || self.earlier.is_some_and(Self::has_tenants)
     }
 
-    /// The message of this version, by its path.
+    /// The path of the message type that has this version.
     pub(crate) const fn path_of(&self, version: u32) -> Option<&'static str> {
         let mut at = self;
         while at.version != version {
@@ -85,9 +85,9 @@ pub trait Successor: Message {
 
 /// A message that converts into the next version.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` does not turn into `{M}`",
+    message = "`{Self}` can't be converted into `{M}`",
     label = "stored messages of this version could not be read",
-    note = "write `impl From<{Self}> for {M}`; or, if none are stored any more, `from = none`"
+    note = "write `impl From<{Self}> for {M}`, or use `from = none` if no messages of this version are stored any more"
 )]
 pub trait Upcast<M> {
     /// Converts the message.

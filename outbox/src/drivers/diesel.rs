@@ -1,4 +1,4 @@
-//! Transactions of diesel, which blocks.
+//! Support for transactions of diesel, a blocking driver.
 
 use diesel_2::{
     QueryableByName, RunQueryDsl as _,
@@ -14,7 +14,7 @@ use crate::{Dialect, DriverError, EnlistBlocking, EnlistedBlocking, Error};
 
 macro_rules! diesel {
     ($backend:ty, $dialect:ident) => {
-        /// Any connection to this database, one of a pool as well: diesel lends the same in a transaction and outside of one.
+        /// Implemented for every connection to this database, including pooled ones, because diesel has no separate transaction type.
         impl<C: LoadConnection<Backend = $backend>> EnlistBlocking<$backend> for C {
             fn enlist_blocking(&mut self) -> Result<EnlistedBlocking<'_>, Error> {
                 let status = C::TransactionManager::transaction_manager_status_mut(self);
@@ -26,7 +26,7 @@ macro_rules! diesel {
                         return self.batch_execute(sql).map(|()| Vec::new());
                     };
                     let query = diesel_2::sql_query(sql).bind::<Text, _>(parameter);
-                    // Where there is no answer, diesel has to know.
+                    // diesel must use `execute` instead of `load` for a statement that returns no rows.
                     if Dialect::$dialect == Dialect::Mysql && !sql.starts_with("SELECT") {
                         return query.execute(self).map(|_| Vec::new());
                     }
@@ -62,7 +62,7 @@ where
     }
 }
 
-/// Diesel keeps no SQLSTATE, and names but a few of them.
+/// Converts a diesel error. diesel does not keep the SQLSTATE, and has error kinds for only a few codes.
 pub(super) fn refused(error: Refused) -> DriverError {
     let code = match &error {
         Refused::DatabaseError(DatabaseErrorKind::SerializationFailure, _) => Some("40001"),

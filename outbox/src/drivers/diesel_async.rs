@@ -1,4 +1,4 @@
-//! Transactions of diesel-async.
+//! Support for transactions of diesel-async.
 
 use diesel_2::{mysql::Mysql, pg::Pg, result::Error as Refused, sql_types::Text};
 use diesel_async_0_10::{AsyncConnection, RunQueryDsl as _, TransactionManager as _};
@@ -11,7 +11,7 @@ use crate::{
 
 macro_rules! diesel_async {
     ($backend:ty, $dialect:ident, $open:ident) => {
-        /// Any connection to this database, one of a pool as well: diesel lends the same in a transaction and outside of one.
+        /// Implemented for every connection to this database, including pooled ones, because diesel has no separate transaction type.
         impl<C: AsyncConnection<Backend = $backend>> Enlist<$backend> for C {
             fn enlist(&mut self) -> Result<Enlisted<'_>, Error> {
                 let status = C::TransactionManager::transaction_manager_status_mut(self);

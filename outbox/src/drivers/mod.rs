@@ -1,6 +1,6 @@
-//! The transactions of other drivers, each by a feature that names the driver and its version.
+//! Support for the transactions of other drivers. Each has a feature that names the driver and its version.
 //!
-//! All that a driver has to do is to run one statement with one text: see [`Driver`](crate::Driver).
+//! A driver only has to run one statement with one text parameter. See [`Driver`](crate::Driver).
 
 #[cfg(feature = "diesel-2")]
 mod diesel;

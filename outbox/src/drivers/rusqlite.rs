@@ -1,4 +1,4 @@
-//! Transactions of rusqlite, which blocks.
+//! Support for transactions of rusqlite, a blocking driver.
 
 use rusqlite_0_43::{Connection, Error as Refused, Savepoint, Transaction};
 

@@ -1,4 +1,4 @@
-//! Transactions of SeaORM.
+//! Support for transactions of SeaORM.
 
 macro_rules! sea_orm {
     ($feature:literal, $sea_orm:ident, $module:ident, $query_all:ident) => {
@@ -16,7 +16,7 @@ macro_rules! sea_orm {
                 }
             }
 
-            /// Inside of `db.transaction(|tx| ...)`, which lends the transaction: `order.publish(&mut &*tx)`.
+            /// For use inside `db.transaction(|tx| ...)`, which passes a shared reference: `order.publish(&mut &*tx)`.
             impl Enlist for &DatabaseTransaction {
                 fn enlist(&mut self) -> Result<Enlisted<'_>, Error> {
                     Ok(Enlisted::by(dialect(self)?, self))
@@ -28,7 +28,7 @@ macro_rules! sea_orm {
                     DbBackend::MySql => Dialect::Mysql,
                     DbBackend::Postgres => Dialect::Postgres,
                     DbBackend::Sqlite => Dialect::Sqlite,
-                    #[allow(unreachable_patterns, reason = "one of the versions may get more")]
+                    #[allow(unreachable_patterns, reason = "some SeaORM versions may add backends")]
                     other => {
                         return Err(Error::config(format!("outbox does not work on {other:?}")))
                     }

@@ -1,4 +1,4 @@
-//! Transactions of sqlx 0.8, whose types are others than those of today's sqlx.
+//! Support for transactions of sqlx 0.8, whose types differ from those of the sqlx version that the library uses.
 
 use sqlx_0_8::{
     ColumnIndex, Database, Decode, Encode, Error as Refused, Executor, IntoArguments, Row as _,

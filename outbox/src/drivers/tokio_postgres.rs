@@ -1,4 +1,4 @@
-//! Transactions of tokio-postgres, and of deadpool-postgres, which wrap them.
+//! Support for transactions of tokio-postgres, and for deadpool-postgres's wrapper around them.
 
 use tokio_postgres_0_7::{Error as Refused, Transaction, types::Type};
 

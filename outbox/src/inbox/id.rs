@@ -1,15 +1,15 @@
-//! What tells one message from another.
+//! The id by which an inbox recognizes a message.
 
 use uuid::Uuid;
 
 use super::spellings::Spellings;
 use crate::{Delivery, Error, error::Kind};
 
-/// The id of a message, as an [`Inbox`](crate::Inbox) takes it: a `Uuid`, a text, a `&Delivery`, or an `Option` of a header's
-/// text, which has to be there.
+/// The id of a message in an [`Inbox`](crate::Inbox). You can pass a `Uuid`, a string, a `&Delivery`, or an `Option<&str>` such as a
+/// header's value. The inbox returns an error for `None`.
 ///
-/// The spellings of a UUID are one id: upper or lower case, with or without hyphens, in braces, or after `urn:uuid:`. Any other text
-/// is compared byte by byte.
+/// All spellings of a UUID count as the same id: upper or lower case, with or without hyphens, in braces, or after `urn:uuid:`. Any
+/// other text is compared byte by byte.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MessageId(Option<String>);
 
@@ -26,7 +26,7 @@ impl MessageId {
             Some(id) if id.is_empty() => "the message's id is empty",
             Some(id) if id.len() > LONGEST => "the message's id is longer than 1,024 bytes",
             Some(id) if id.contains('\0') => {
-                "the message's id has a NUL, which Postgres does not store"
+                "the message's id contains a NUL character, which Postgres can't store"
             }
             Some(id) => return Ok(id),
         };

@@ -1,4 +1,4 @@
-//! Messages that may come more than once, from a broker, another database or a client, and are handled once.
+//! The inbox deduplicates messages that may arrive more than once from a broker, another database or a client.
 
 #[cfg(feature = "axum-0_8")]
 mod axum;
@@ -22,11 +22,14 @@ use crate::{
     topic,
 };
 
-/// What a consumer has handled before: a row for each message, written in the consumer's own transaction.
+/// Records which messages a consumer has handled, so that it can skip duplicates. Each message gets a row, which is written in the
+/// consumer's own transaction.
 ///
-/// A message that comes twice at the same time waits for the first one's end. It is needed where
-/// [`Delivery::settle_in`](crate::Delivery::settle_in) can't be: where the effect is in another database than the message's
-/// outbox. [`Outbox::migrate_inbox`] makes its table; it remembers for 30 days, see
+/// Use an inbox when you can't use [`Delivery::settle_in`](crate::Delivery::settle_in), because the handler writes to a different
+/// database than the one that holds the outbox. If a message arrives twice at the same time, the second transaction waits for the
+/// first to end.
+///
+/// [`Outbox::migrate_inbox`] creates the table. Ids are kept for 30 days by default. See
 /// [`Retention::inbox`](crate::Retention::inbox).
 ///
 /// ```no_run
@@ -40,7 +43,7 @@ use crate::{
 /// if BILLING.receive(id, &mut tx).await?.is_first() {
 ///     sqlx::query("UPDATE accounts SET cents = cents - 100 WHERE id = 42").execute(&mut *tx).await?;
 /// }
-/// tx.commit().await?; // and then acknowledge it
+/// tx.commit().await?; // then acknowledge the message
 /// # Ok(())
 /// # }
 /// ```
@@ -54,51 +57,52 @@ pub struct Inbox {
 #[derive(Debug)]
 #[must_use = "a message that was handled before must not be handled again"]
 pub enum Received {
-    /// Handle it, in the same transaction.
+    /// The message is new. Handle it in the same transaction.
     First,
-    /// It was handled before, and that has committed: acknowledge it.
+    /// A committed transaction has already handled the message. Acknowledge it without handling it again.
     Again(Earlier),
 }
 
 impl Received {
-    /// Whether to handle it.
+    /// Returns true if the message is new, and you should handle it.
     pub fn is_first(&self) -> bool {
         matches!(self, Self::First)
     }
 }
 
-/// What came of a message when it was handled.
+/// The stored result of the first time that a message was handled.
 #[derive(Debug)]
 pub struct Earlier(Option<String>);
 
 impl Earlier {
-    /// The answer that was [kept](Inbox::keep), if one was.
+    /// Returns the result that you stored with [`keep`](Inbox::keep), if any.
     ///
     /// # Errors
     ///
-    /// If it is no `T`.
+    /// Fails if the stored result can't be deserialized as a `T`.
     pub fn result<T: DeserializeOwned>(&self) -> Result<Option<T>, serde_json::Error> {
         self.0.as_deref().map(serde_json::from_str).transpose()
     }
 }
 
-/// Whether a message of a key comes after all that were received of it.
+/// Whether a message is newer than all messages that were received for its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "an older message must not overwrite what a newer one has written"]
 pub enum Freshness {
-    /// It is the newest so far.
+    /// The message is the newest so far.
     Newer,
-    /// It was received before, or one that was published after it.
+    /// This message, or one that was published after it, has already been received.
     Older,
 }
 
 impl Inbox {
-    /// The inbox of this consumer. Each consumer of a database gets each message once. The name is made like a topic's: 1 to
-    /// 255 lowercase ASCII letters, digits, `-`, `_` or `.`.
+    /// Creates the inbox of this consumer. Consumers that share a database are independent: each handles a message once.
+    ///
+    /// The name follows the rules for topics: 1 to 255 lowercase ASCII letters, digits, `-`, `_` or `.`.
     ///
     /// # Panics
     ///
-    /// For another name. In a `static` that is a compile error.
+    /// Panics if the name is invalid. In a `static`, this is a compile error.
     #[must_use]
     pub const fn new(consumer: &'static str) -> Self {
         assert!(
@@ -111,7 +115,7 @@ impl Inbox {
         }
     }
 
-    /// The same beside the tables of this outbox.
+    /// Returns an inbox for the same consumer that uses the inbox table of `outbox` instead of the default outbox's.
     #[must_use]
     pub fn beside(&self, outbox: &Outbox) -> Self {
         Self {
@@ -124,16 +128,18 @@ impl Inbox {
         self.outbox.clone().unwrap_or_default()
     }
 
-    /// Notes in the transaction open on `tx` that this consumer handles the message, and says whether it is the first time.
-    /// Who asks while another transaction handles the same message waits until that one ends.
+    /// Records in the transaction `tx` that this consumer handles the message, and returns whether this is the first time. If another
+    /// transaction is handling the same message, the call waits until that transaction ends.
     ///
-    /// The id is a `Uuid`, the text of a broker's header, or a `&Delivery`.
+    /// The id can be a `Uuid`, the text of a broker's header, or a `&Delivery`.
     ///
     /// # Errors
     ///
-    /// [`Error::is_invalid`] for an id that is missing, empty or longer than 1,024 bytes. [`Error::is_retryable`] at an isolation
-    /// level above READ COMMITTED, if another transaction has handled it meanwhile. [`Error::is_schema_mismatch`] without the
-    /// table. See [`Outbox::publish`] for the others.
+    /// * [`Error::is_invalid`] if the id is missing, empty or longer than 1,024 bytes.
+    /// * [`Error::is_retryable`] if the isolation level is above READ COMMITTED and a concurrent transaction has handled the message.
+    /// * [`Error::is_schema_mismatch`] if the inbox table does not exist.
+    ///
+    /// See [`Outbox::publish`] for other errors.
     pub fn receive<'t, Via, T: Enlist<Via> + ?Sized>(
         &self,
         message: impl Into<MessageId>,
@@ -151,12 +157,13 @@ impl Inbox {
         })
     }
 
-    /// Keeps what this consumer answers to a message that it has received in the same transaction: who sends it again gets
-    /// the same answer from [`Earlier::result`].
+    /// Stores the result of a message that this consumer received in the same transaction. If the message arrives again,
+    /// [`Earlier::result`] returns that result.
     ///
     /// # Errors
     ///
-    /// [`Error::is_invalid`] if the message was not received, or the answer can't be JSON. See [`receive`](Self::receive).
+    /// [`Error::is_invalid`] if the message was not received, or the result can't be serialized as JSON. See
+    /// [`receive`](Self::receive) for other errors.
     pub fn keep<'t, Via, T: Enlist<Via> + ?Sized>(
         &self,
         message: impl Into<MessageId>,
@@ -178,15 +185,17 @@ impl Inbox {
             match answered(&outbox, ASKING_THE_INBOX, keep).await? {
                 true => Ok(()),
                 false => Err(Error::new(Kind::Inbox(
-                    "an answer can't be kept for a message that was not received before: call `receive` first",
+                    "can't keep a result for a message that was not received; call `receive` first",
                 ))),
             }
         })
     }
 
-    /// Notes how far a key has come, and says whether this message is the newest of it: for consumers behind a broker that
-    /// keeps no order. `position` is what [`Delivery::position`](crate::Delivery::position) or the header `outbox-position`
-    /// says, which messages of ordered topics have.
+    /// Records the latest position of a key, and returns whether this message is the newest for that key. Use it to skip stale
+    /// messages from a broker that does not preserve order.
+    ///
+    /// Take `position` from [`Delivery::position`](crate::Delivery::position) or from the header `outbox-position`. Only messages of
+    /// ordered topics have a position.
     ///
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
@@ -213,7 +222,7 @@ impl Inbox {
         position: impl Into<MessageId>,
         tx: &'t mut T,
     ) -> Publishing<'t, Freshness> {
-        // No consumer has such a name.
+        // A consumer's name can't contain `/`, so this name never collides with one.
         let (outbox, keys) = (self.outbox(), format!("{}/keys", self.consumer));
         let (key, position, enlisted) = (key.into(), position.into(), tx.enlist());
         Box::pin(async move {

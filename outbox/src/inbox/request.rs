@@ -1,4 +1,4 @@
-//! Requests of clients that carry an `Idempotency-Key`.
+//! Client requests that carry an `Idempotency-Key`.
 
 use super::{Earlier, Inbox, MessageId, spellings::Spellings};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     store::{self, ASKING_THE_INBOX, Handled, On},
 };
 
-/// A request with an idempotency key; made by [`Inbox::request`].
+/// A request with an idempotency key. Create it with [`Inbox::request`].
 #[derive(Debug, Clone)]
 pub struct Request {
     inbox: Inbox,
@@ -18,20 +18,21 @@ pub struct Request {
 
 /// What to do with a request.
 #[derive(Debug)]
-#[must_use = "a request that was answered before must not be carried out again"]
+#[must_use = "a request that was already answered must not be processed again"]
 pub enum Requested {
-    /// Carry it out, and [keep](Inbox::keep) the answer, in the same transaction.
+    /// The request is new. Process it and [keep](Inbox::keep) the result, both in the same transaction.
     First,
-    /// Give the same answer again.
+    /// The request was already processed. Respond with the stored result.
     Again(Earlier),
-    /// The first one is still being carried out: 409. On Postgres; on the other databases who comes second waits.
+    /// The first request with this key is still in progress. Respond with 409. This occurs only on Postgres: on other databases, the
+    /// second request waits for the first.
     Running,
-    /// The key came with another request: 422.
+    /// The key was already used for a different request. Respond with 422.
     Different,
 }
 
 impl Inbox {
-    /// A request that a client sends again with the same key until it has an answer: `Idempotency-Key` of HTTP.
+    /// Describes a request that a client retries with the same key until it gets a response, as with HTTP's `Idempotency-Key`.
     ///
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
@@ -43,7 +44,7 @@ impl Inbox {
     /// let mut tx = pool.begin().await?;
     /// Ok(match REFUNDS.request(key).fingerprint(body).receive(&mut tx).await? {
     ///     Requested::First => {
-    ///         let answer = "refunded"; // and the refund itself, in `tx`
+    ///         let answer = "refunded"; // make the refund itself in `tx` too
     ///         REFUNDS.keep(key, &answer, &mut tx).await?;
     ///         tx.commit().await?;
     ///         (200, answer.to_owned())
@@ -64,18 +65,19 @@ impl Inbox {
 }
 
 impl Request {
-    /// What the request says: another one under the same key is refused as [`Requested::Different`].
+    /// Sets the content that identifies the request. A request with the same key and different content gets [`Requested::Different`].
     #[must_use]
     pub fn fingerprint(mut self, body: impl AsRef<[u8]>) -> Self {
         self.fingerprint = Some(fingerprint(body.as_ref()));
         self
     }
 
-    /// Notes in the transaction open on `tx` that the request is carried out, and says whether it is to be.
+    /// Records the request in the transaction `tx`, and returns whether you should process it.
     ///
     /// # Errors
     ///
-    /// See [`Inbox::receive`]. A request without a key is [`Error::is_invalid`](crate::Error::is_invalid): 400.
+    /// See [`Inbox::receive`]. A request without a key fails with [`Error::is_invalid`](crate::Error::is_invalid), to which you should
+    /// respond with 400.
     pub fn receive<'t, Via, T: Enlist<Via> + ?Sized>(
         self,
         tx: &'t mut T,
@@ -100,9 +102,9 @@ impl Request {
 
 /// The result of claiming an idempotency key.
 pub(super) enum Claim {
-    /// This transaction now has the key's row.
+    /// This transaction holds the key's row.
     Won,
-    /// Another open transaction has the key's row.
+    /// Another open transaction holds the key's row.
     Running,
     /// A request with this key has committed.
     Finished(Handled),

@@ -1,8 +1,8 @@
-//! The different texts that stand for one id.
+//! The different spellings of one id.
 //!
-//! A new row gets the canonical spelling, so that the primary key serializes concurrent arrivals. Earlier releases stored an id as
-//! it arrived, so a lookup tries the other spellings too. Those releases also look only for the text that arrived, so an id that
-//! arrives in another spelling gets a second row. Otherwise an old instance would apply a repeat again during a rolling deploy.
+//! A new row gets the canonical spelling, so that the primary key serializes concurrent arrivals. Older consumers store an id exactly
+//! as it arrived, so a lookup tries the other spellings too. They also look up only the text that arrived, so an id that arrives in a
+//! non-canonical spelling gets a second row. Otherwise an older consumer would handle a duplicate during a rolling deploy.
 
 use uuid::Uuid;
 
@@ -45,7 +45,7 @@ impl Spellings {
         Self { canonical, all }
     }
 
-    /// The spellings that have a row, best match first. If none has, the canonical spelling, so the list is never empty.
+    /// Returns the spellings that have a row, best match first. Falls back to the canonical spelling, so the list is never empty.
     pub(super) async fn rows(
         &self,
         outbox: &Outbox,
@@ -89,7 +89,7 @@ impl Spellings {
         store::receive(outbox.prepared(), on, consumer, self.sent(), fingerprint).await
     }
 
-    /// Stores a result in the rows of this id. Returns whether there is one.
+    /// Stores a result in the rows of this id. Returns whether any such row exists.
     pub(super) async fn keep(
         &self,
         outbox: &Outbox,

@@ -1,4 +1,4 @@
-//! Drivers that block: the library's futures hand out what is to be run, and a loop runs it. No runtime is needed.
+//! Support for blocking drivers. The library's futures yield each statement to a loop that runs it, so no async runtime is needed.
 
 use std::{
     fmt,
@@ -10,35 +10,35 @@ use std::{
 use super::{Enlisted, Publishing, Sqlx};
 use crate::{Answering, Dialect, Driver, DriverError, Error};
 
-/// Runs a statement as [`Driver::run`] does, and blocks.
+/// A blocking version of [`Driver::run`].
 type Run<'t> = dyn FnMut(&str, Option<&str>) -> Result<Vec<String>, DriverError> + 't;
 
-/// An open transaction of a driver that blocks; the same to [`blocking`] as [`Enlist`](crate::Enlist) is to a publish.
+/// An open transaction of a blocking driver. It is the counterpart of [`Enlist`](crate::Enlist) for use with [`blocking`].
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is not an open transaction of a driver that blocks",
+    message = "`{Self}` is not an open transaction of a blocking driver",
     label = "not an open transaction",
-    note = "`outbox` knows those of diesel 2 and rusqlite 0.43, each by a feature of its own: \
+    note = "`outbox` supports diesel 2 and rusqlite 0.43, each with its own feature: \
             `outbox = {{ version = \"..\", features = [\"diesel-2\"] }}` or `\"rusqlite-0_43\"`",
-    note = "with a driver that is async, call `publish(&mut tx).await?`"
+    note = "with an async driver, call `publish(&mut tx).await?`"
 )]
 pub trait EnlistBlocking<Via = Sqlx> {
-    /// The connection on which the transaction is open.
+    /// Returns the connection on which the transaction is open.
     ///
     /// # Errors
     ///
-    /// [`Error::is_not_in_transaction`] if none is open, for types that can't prove it.
+    /// [`Error::is_not_in_transaction`] if the type does not guarantee an open transaction, and none is open.
     fn enlist_blocking(&mut self) -> Result<EnlistedBlocking<'_>, Error>;
 }
 
-/// A connection of a driver that blocks, with an open transaction.
+/// A blocking driver's connection with an open transaction.
 pub struct EnlistedBlocking<'t> {
     dialect: Dialect,
     run: Box<Run<'t>>,
 }
 
 impl<'t> EnlistedBlocking<'t> {
-    /// A transaction that is open where `run` runs its statements, as [`Driver::run`] does, and blocks. Who calls this has seen
-    /// to it that it is.
+    /// Wraps a function that runs statements, like a blocking [`Driver::run`]. You must ensure that `run` executes them in an open
+    /// transaction.
     pub fn by(
         dialect: Dialect,
         run: impl FnMut(&str, Option<&str>) -> Result<Vec<String>, DriverError> + 't,
@@ -56,8 +56,7 @@ impl fmt::Debug for EnlistedBlocking<'_> {
     }
 }
 
-/// Runs one call of this library on the open transaction of a driver that blocks: all that takes a transaction can be called
-/// so.
+/// Runs one call of this library in the open transaction of a blocking driver. This works for every function that takes a transaction.
 ///
 /// ```
 /// # fn example(reminder: uuid::Uuid, conn: &mut impl outbox::EnlistBlocking) -> Result<(), outbox::Error> {
@@ -70,8 +69,10 @@ impl fmt::Debug for EnlistedBlocking<'_> {
 ///
 /// # Errors
 ///
-/// Those of the call. A driver that blocks can't be interrupted, and has to have limits of its own: the publish timeout
-/// is told after its answer.
+/// Returns the errors of the call.
+///
+/// A blocking driver can't be interrupted, so configure its own timeouts. The publish timeout can be reported only after the driver
+/// has returned, and does not apply outside a tokio runtime.
 pub fn blocking<Via, T: EnlistBlocking<Via> + ?Sized, O>(
     tx: &mut T,
     call: impl for<'a, 'd> FnOnce(&'a mut Enlisted<'d>) -> Publishing<'a, O>,
@@ -93,14 +94,14 @@ pub fn blocking<Via, T: EnlistBlocking<Via> + ?Sized, O>(
             }
             _ => {
                 return Err(Error::config(
-                    "`blocking` runs one call of outbox, and this waits for something else",
+                    "the future passed to `blocking` awaited something other than an outbox call; pass only one call of outbox",
                 ));
             }
         }
     }
 }
 
-/// Hands what is to be run out of the future.
+/// A driver that passes each statement from the future to the loop in `blocking`, and passes the result back.
 #[derive(Clone, Default)]
 struct Asking(Arc<Mutex<Asked>>);
 

@@ -1,4 +1,4 @@
-//! How deeply a payload is nested, and who could not read it: the relay, or the database that stores it.
+//! Checks that a payload is not nested too deeply for the relay or for the database.
 
 use crate::{
     Error, Invalid, Message, Outbox,
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl Depth {
-    /// That of a payload of `M`. What is read as a `RawValue`, or not at all, may be of any depth.
+    /// The depth of a payload of `M`. Parts that `M` ignores or reads as a `RawValue` may have any depth.
     pub(super) fn of<M: Message>(payload: &str, levels: usize) -> Self {
         Self {
             levels,
@@ -16,7 +16,7 @@ impl Depth {
         }
     }
 
-    /// That of a payload whose message is not known.
+    /// The depth of a payload whose message type is unknown.
     pub(super) fn of_any(levels: usize) -> Self {
         Self {
             levels,
@@ -24,7 +24,7 @@ impl Depth {
         }
     }
 
-    /// Holds it against the limits of the relay and of the database; tells the smaller one.
+    /// Checks the depth against the limits of the relay and the database. If it exceeds both, the error names the lower limit.
     pub(crate) fn check(self, database: Option<DepthLimit>) -> Result<(), String> {
         let database = database.filter(|(_, limit)| self.levels > *limit);
         let relay = (!self.is_readable).then_some(("a relay", DEEPEST));
@@ -32,15 +32,15 @@ impl Depth {
         match limits.min_by_key(|(_, limit)| *limit) {
             None => Ok(()),
             Some((reader, limit)) => Err(format!(
-                "is nested {} levels deep, and {reader} reads {limit} at most; put the inner part into a text, or into a \
-                 message of its own",
+                "is nested {} levels deep, and {reader} reads {limit} at most; encode the inner part as a string, or \
+                 publish it as a separate message",
                 self.levels
             )),
         }
     }
 }
 
-/// Refuses payloads that no relay could read, before any of them is written.
+/// Rejects payloads that are nested too deeply, before any of them is written.
 pub(super) async fn check(
     outbox: &Outbox,
     on: &mut On<'_>,

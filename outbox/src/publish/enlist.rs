@@ -13,20 +13,22 @@ pub struct Sqlx(());
 
 /// An open transaction that a message can join.
 ///
-/// Implemented for sqlx's `Transaction` and, with a check at run time, for its connections. The
-/// parameter `Via` lets another crate implement it for a transaction type of a third one: `impl
-/// Enlist<MyAdapter> for TheirTransaction`. The compiler infers it at the call.
+/// It is implemented for sqlx's `Transaction`, and for sqlx's connections, where a check at run time confirms that a transaction is
+/// open.
+///
+/// The `Via` parameter lets you implement this trait for a transaction type from another crate:
+/// `impl Enlist<MyAdapter> for TheirTransaction`. The compiler infers `Via` at the call site.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` would commit the message on its own",
     label = "not an open transaction",
     note = "begin a transaction and publish on it: `let mut tx = pool.begin().await?;`",
-    note = "your own statements belong on it as well (`.execute(&mut *tx)`), and `tx.commit().await?` \
-            after them: without it nothing is stored",
-    note = "a transaction of another driver (SeaORM, diesel, tokio-postgres, sqlx 0.8, rusqlite) joins by a feature of \
-            `outbox`, such as `sea-orm-2`"
+    note = "run your own statements in it too (`.execute(&mut *tx)`), then call `tx.commit().await?`; nothing is stored \
+            without the commit",
+    note = "for a transaction of another driver (SeaORM, diesel, tokio-postgres, sqlx 0.8, rusqlite), enable the \
+            matching feature of `outbox`, such as `sea-orm-2`"
 )]
 pub trait Enlist<Via = Sqlx>: Send {
-    /// The connection on which the transaction is open.
+    /// Returns the connection on which the transaction is open.
     ///
     /// ```
     /// use outbox::{Enlist, Enlisted, Error};
@@ -47,7 +49,7 @@ pub trait Enlist<Via = Sqlx>: Send {
     ///
     /// # Errors
     ///
-    /// [`Error::is_not_in_transaction`] if no transaction is open, for types that can't prove it.
+    /// [`Error::is_not_in_transaction`] if the type does not guarantee an open transaction, and none is open.
     fn enlist(&mut self) -> Result<Enlisted<'_>, Error>;
 }
 
@@ -55,22 +57,22 @@ pub trait Enlist<Via = Sqlx>: Send {
 #[derive(Debug)]
 pub struct Enlisted<'t>(pub(crate) On<'t>);
 
-/// A database whose feature is on, so that a message can join its transactions.
+/// A database whose feature is enabled, so that a message can join its transactions.
 ///
-/// The impl for sqlx's `Transaction` is generic over it. So only a transaction of another database
-/// gets an error that mentions features.
+/// The impl for sqlx's `Transaction` is generic over this trait, so the compile error mentions features only for a transaction of a
+/// database that is not enabled.
 #[doc(hidden)]
 #[diagnostic::on_unimplemented(
-    message = "`outbox` is not switched on for the database `{Self}`",
+    message = "the `outbox` feature for the database `{Self}` is not enabled",
     label = "a transaction of `{Self}`",
-    note = "outbox works on `sqlx::MySql`, `sqlx::Postgres` and `sqlx::Sqlite`, each by a feature of its own: \
+    note = "outbox supports `sqlx::MySql`, `sqlx::Postgres` and `sqlx::Sqlite`, each with its own feature: \
             `outbox = {{ version = \"..\", features = [\"postgres\"] }}`, `\"sqlite\"` or `\"mysql\"`"
 )]
 pub trait EnlistedDatabase: sqlx::Database {
     /// Wraps the connection. The caller has checked that a transaction is open on it.
     fn enlisted(connection: &mut Self::Connection) -> Enlisted<'_>;
 
-    /// Begins a transaction that writes.
+    /// Begins a write transaction.
     fn begin(
         pool: &Pool<Self>,
     ) -> impl Future<Output = Result<Transaction<'static, Self>, sqlx::Error>> + Send;
@@ -83,7 +85,7 @@ impl<DB: EnlistedDatabase> Enlist for Transaction<'_, DB> {
 }
 
 impl<'t> Enlisted<'t> {
-    /// A transaction that is open on a connection of another driver's. Who calls this has seen to it that it is.
+    /// Wraps a connection of another driver. You must ensure that a transaction is open on it.
     pub fn by(dialect: Dialect, driver: &'t mut dyn Driver) -> Self {
         let driver = Open::Any(driver);
         Self(On::Driver(Foreign { dialect, driver }))
@@ -97,7 +99,7 @@ impl<'t> Enlisted<'t> {
     }
 }
 
-/// So that what was enlisted can be used more than once.
+/// Lets you use an enlisted connection for more than one call.
 #[diagnostic::do_not_recommend]
 impl Enlist for Enlisted<'_> {
     fn enlist(&mut self) -> Result<Enlisted<'_>, Error> {
@@ -120,7 +122,7 @@ macro_rules! enlist {
 
         #[cfg(feature = $feature)]
         impl<'t> Enlisted<'t> {
-            #[doc = concat!("The ", $name, " connection on which the caller's transaction is open.")]
+            #[doc = concat!("Wraps the ", $name, " connection on which the caller's transaction is open.")]
             ///
             /// # Errors
             ///

@@ -1,4 +1,4 @@
-//! A message that has passed its checks and is ready to be a row.
+//! A message that has passed its checks and is ready to be inserted.
 
 use std::{
     borrow::Cow,
@@ -25,11 +25,11 @@ use crate::{
     store::{Depth, Due, Envelope, MessageVersion, Tag},
 };
 
-/// The longest key and dedup key in bytes. The latter stands in an index, whose entries are limited
-/// (in Postgres to about 2,700 bytes), and so will the former once messages are ordered by it.
+/// The maximum length of a key or a dedup key, in bytes. The dedup key is indexed, and index entries have a size limit (about 2,700
+/// bytes on Postgres).
 const LONGEST_KEY: usize = 1024;
 
-/// Refuses a time that no database may hold.
+/// Rejects a due time that is too far in the future to be stored.
 pub(crate) fn check_delay(due: Due) -> Result<(), Error> {
     let too_far = match due {
         Due::In(delay) => delay > LONGEST_DELAY,
@@ -39,13 +39,13 @@ pub(crate) fn check_delay(due: Due) -> Result<(), Error> {
     };
     if too_far {
         return Err(Error::config(
-            "a message can't be delayed by more than 100 years; give a shorter delay",
+            "a message can't be delayed by more than 100 years; use a shorter delay",
         ));
     }
     Ok(())
 }
 
-/// What a publication adds to its message.
+/// The options that a publication adds to its message.
 #[derive(Debug, Clone)]
 pub(crate) struct Addressed {
     pub(crate) id: Option<Uuid>,
@@ -58,8 +58,8 @@ pub(crate) struct Addressed {
 }
 
 impl Envelope {
-    /// Validates and serializes `message`; sends nothing anywhere. It is not read here if a reader takes it from the
-    /// database's stream of changes.
+    /// Validates and serializes `message`, without any I/O. `is_read_here` is false if change data capture delivers the message
+    /// instead of a relay.
     pub(crate) fn of<M: Message>(
         message: &M,
         mut addressed: Addressed,
@@ -70,8 +70,8 @@ impl Envelope {
         let invalid = |invalid| Error::new(Kind::Invalid { topic, invalid });
         if !M::IS_PUBLISHED {
             return Err(Error::config(format!(
-                "messages of `{topic}` are only handled here, by `role = reader`, and may lack fields; to publish \
-                 them, leave the role out"
+                "messages of `{topic}` can't be published, because their type has `role = reader` and may lack fields; \
+                 to publish them, remove the role"
             )));
         }
         let Contents {
@@ -86,7 +86,7 @@ impl Envelope {
         }
         if addressed.headers.contains_key(REPLACES) {
             return Err(Error::config(format!(
-                "the header `{REPLACES}` is outbox's own; write `.replace(tx)`"
+                "the header `{REPLACES}` is reserved for outbox; call `.replace(tx)` instead"
             )));
         }
         if addressed.replaces {
@@ -122,7 +122,7 @@ impl Envelope {
             addressed.due,
             addressed.dedup_key.as_deref(),
         )?;
-        // Shares are for relays.
+        // Only relays use shares, so a captured message gets none.
         let tenant = M::outbox_tenant(message).filter(|_| is_read_here);
         let version = version.tagged(topic, Tag::of(tenant.as_deref()))?;
 
@@ -153,13 +153,13 @@ impl Envelope {
             if looks_sealed(&self.payload) && lane::is_in_order(&self.place) {
                 let invalid = Invalid::new(
                     "outbox-sealed",
-                    "is outbox's own name; give the field another one",
+                    "is a name reserved for outbox; rename the field",
                 );
                 return Err(Error::new(Kind::Invalid { topic, invalid }));
             }
             return Ok(self);
         };
-        // A row needs room for the tag in a lane, too: it may leave it.
+        // Check that the version has room for the tag even in a lane, because the row may be moved out of the lane later.
         let version = MessageVersion::new(topic, self.version.number())?;
         let version = version.tagged(topic, self.version.tag().sealed())?;
         if !lane::is_in_order(&self.place) {
@@ -170,14 +170,14 @@ impl Envelope {
     }
 }
 
-/// For how long the message may be tried.
+/// Returns the message's expiry, if it has one.
 fn expires<M: Message>(
     addressed: &Addressed,
     is_read_here: bool,
 ) -> Result<Option<Expires>, Error> {
     if addressed.headers.contains_key(EXPIRES) {
         return Err(Error::config(format!(
-            "the header `{EXPIRES}` is outbox's own; write `.expires_in(duration)`"
+            "the header `{EXPIRES}` is reserved for outbox; call `.expires_in(duration)` instead"
         )));
     }
     let deletes = M::EXPIRES.is_some_and(|expires| expires.deletes);
@@ -190,23 +190,23 @@ fn expires<M: Message>(
     };
     if !is_read_here {
         return Err(Error::config(
-            "a message of an outbox with `captured(true)` can't expire: its reader takes it at once",
+            "a message of an outbox with `captured(true)` can't expire, because change data capture reads it immediately",
         ));
     }
     if after.is_zero() {
         return Err(Error::config(
-            "a message can't expire as soon as it is due; give a longer time than zero",
+            "a message can't expire as soon as it is due; use a duration greater than zero",
         ));
     }
     if after > LONGEST_DELAY {
         return Err(Error::config(
-            "a message can't expire after more than 100 years; give a shorter time, or none",
+            "a message can't expire after more than 100 years; use a shorter duration, or no expiry",
         ));
     }
     Ok(expires)
 }
 
-/// Where the message stands in the table. One that is ordered has nothing by which it could leave its place.
+/// Returns the topic or lane under which the message is stored. For an ordered topic, rejects options that could break the order.
 fn place<M: Message>(
     key: Option<&str>,
     due: Due,
@@ -223,18 +223,18 @@ fn place<M: Message>(
     };
     if topic.len() > lane::LONGEST {
         return refused(&format!(
-            "their topic may have {} bytes at most",
+            "the topic's name is limited to {} bytes",
             lane::LONGEST
         ));
     }
     if due != Due::In(Duration::ZERO) {
         return refused(
-            "none can be delayed, since the next ones of its key would have to wait as well",
+            "they can't be delayed, because later messages with the same key would have to wait too",
         );
     }
     if dedup_key.is_some() {
         return refused(
-            "they take no dedup key; give the publication an `id`, which is unique as well",
+            "they can't have a dedup key; set an `id` on the publication instead, which also prevents duplicates",
         );
     }
     match key {
@@ -243,13 +243,13 @@ fn place<M: Message>(
             Ok(Cow::Owned(lane))
         }
         None => {
-            let invalid = Invalid::new("key", "is missing, by which the message has its order");
+            let invalid = Invalid::new("key", "is required, because the topic is ordered");
             Err(Error::new(Kind::Invalid { topic, invalid }))
         }
     }
 }
 
-/// The payload of a message that keeps its rules.
+/// The serialized payload of a valid message.
 pub(crate) struct Contents {
     pub(crate) payload: String,
     pub(crate) depth: Depth,
@@ -264,7 +264,7 @@ impl Contents {
         M::validate(message).map_err(invalid)?;
 
         let written = json::write(message);
-        // A number that JSON lacks is written as `null`, and as a map's key it is an error.
+        // serde_json writes infinity and NaN as `null`, and fails on them as map keys. Search for them only in those two cases.
         if !matches!(&written, Ok(written) if !written.noticed.null) {
             finite::check(message).map_err(invalid)?;
         }
@@ -295,12 +295,12 @@ impl Contents {
     }
 }
 
-/// How deep a text is nested that can be a payload; if it can't, why.
+/// Checks that a text can be stored as a payload. Returns its depth, or the reason why it can't.
 pub(crate) fn check_json(json: &str, limit: usize) -> Result<Depth, String> {
     if json.len() > limit {
         return Err(format!("has {} bytes, the limit is {limit}", json.len()));
     }
-    // serde's text has the line and the column, and quotes nothing.
+    // serde's error names the line and the column, and quotes no content.
     serde_json::from_str::<IgnoredAny>(json).map_err(|error| format!("is not JSON: {error}"))?;
     let noticed = Noticed::of(json);
     if noticed.nul {
@@ -316,13 +316,13 @@ const LONE_SURROGATE: &str = "contains a lone surrogate (an escape from \\ud800 
                               valid Unicode; remove it, or complete the pair";
 
 const NUL: &str =
-    "contains the character U+0000, which no text in Postgres can hold; remove it or encode it";
+    "contains the character U+0000, which Postgres can't store in text; remove it or encode it";
 
 fn nul(path: &str) -> Invalid {
     Invalid::new(path, NUL)
 }
 
-/// The path of the first string that holds U+0000; only computed for the error.
+/// Returns the path of the first string that contains U+0000. It is computed only for the error.
 fn path_of_nul(json: &str) -> String {
     fn find(value: &Value, path: &mut Vec<String>) -> bool {
         let found = |step: String, holds: bool, value: &Value, path: &mut Vec<String>| {

@@ -1,6 +1,6 @@
-//! Where a message has a number that JSON lacks: serde_json writes infinity and NaN as `null`, and says nothing.
+//! Finds infinity and NaN in a message. JSON can't represent them, and serde_json silently writes them as `null`.
 //!
-//! Only a message that was written with a `null` is looked at, by a serializer that writes nothing.
+//! The search uses a serializer that writes nothing. It runs only if the message's JSON contains a `null`, or serialization failed.
 
 use std::fmt;
 
@@ -14,20 +14,20 @@ use serde::{
 
 use crate::{Invalid, decode::as_name};
 
-/// The first number that is not finite, as a broken rule.
+/// Reports the first number that is not finite as a validation failure.
 pub(super) fn check<T: Serialize + ?Sized>(value: &T) -> Result<(), Invalid> {
     match value.serialize(Look) {
         Err(Stop::Found { path, reason }) => Err(Invalid::new(path, reason)),
-        // It was written before, so that an error of its own is none of JSON's.
+        // The message was already serialized once, and the caller reports any other error from that pass.
         Ok(()) | Err(Stop::Other) => Ok(()),
     }
 }
 
 const NUMBER: &str =
-    "is infinite or not a number, which JSON can't hold; give a finite number, or none";
-const KEY: &str = "has a key that is infinite or not a number; give finite ones";
+    "is infinite or not a number, which JSON can't represent; use a finite number, or omit the value";
+const KEY: &str = "has a key that is infinite or not a number; use finite keys";
 
-/// Ends the look. The path grows from its end, on the way back to the message.
+/// Ends the search. The path is built from its last segment to its first, as the error propagates.
 #[derive(Debug)]
 enum Stop {
     Found { path: String, reason: &'static str },
@@ -54,7 +54,7 @@ impl Stop {
 
 impl fmt::Display for Stop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a look for numbers ended")
+        f.write_str("the search for non-finite numbers stopped")
     }
 }
 
@@ -76,7 +76,7 @@ fn finite(is_finite: bool) -> Result<(), Stop> {
     }
 }
 
-/// Holds a map's key against the rule.
+/// Checks that a map key is finite.
 fn key<K: Serialize + ?Sized>(key: &K) -> Result<(), Stop> {
     key.serialize(Look).map_err(|stop| match stop {
         Stop::Found { .. } => Stop::Found {
@@ -87,7 +87,7 @@ fn key<K: Serialize + ?Sized>(key: &K) -> Result<(), Stop> {
     })
 }
 
-/// A map's key as a part of a path.
+/// Formats a map key as a segment of a path.
 fn shown<K: Serialize + ?Sized>(key: &K) -> String {
     let text = match serde_json::to_value(key) {
         Ok(serde_json::Value::String(text)) => text,
@@ -98,13 +98,13 @@ fn shown<K: Serialize + ?Sized>(key: &K) -> String {
 
 struct Look;
 
-/// The inside of a list or an object.
+/// The serializer's state inside an array or an object.
 #[derive(Default)]
 struct Inside {
     variant: Option<&'static str>,
-    /// The place of the next item.
+    /// The index of the next item.
     next: usize,
-    /// The key of the next value, where the two are given one by one.
+    /// The key of the next value, if keys and values are serialized in separate calls.
     key: String,
 }
 
@@ -172,7 +172,7 @@ impl Serializer for Look {
         finite(number.is_finite())
     }
 
-    /// A text holds no number, so that it need not be made.
+    /// A string contains no number, so formatting it is skipped.
     fn collect_str<T: fmt::Display + ?Sized>(self, _: &T) -> Result<(), Stop> {
         Ok(())
     }
@@ -288,7 +288,7 @@ impl SerializeMap for Inside {
         value: &T,
     ) -> Result<(), Stop> {
         key(given)?;
-        // The key's text is only made for an error.
+        // The key is formatted only for an error.
         value.serialize(Look).map_err(|stop| match stop {
             Stop::Found { .. } => stop.under(&shown(given)),
             Stop::Other => stop,

@@ -1,4 +1,4 @@
-//! A message written as JSON, and what is noticed on the way: each costs less here than a look at the finished text.
+//! Serializes a message as JSON and records properties of the output along the way, which is cheaper than scanning the finished text.
 
 use std::io::{self, Write};
 
@@ -12,18 +12,18 @@ pub(super) struct Written {
     pub(super) noticed: Noticed,
 }
 
-/// What a text of JSON holds.
+/// The properties of a JSON text that the publisher checks.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Noticed {
-    /// How many lists and objects stand in each other, at the deepest place.
+    /// The deepest nesting of arrays and objects.
     pub(super) depth: usize,
-    /// `null` was written: for nothing, or for a number that JSON lacks.
+    /// A `null` was written, either for an absent value or for infinity or NaN.
     pub(super) null: bool,
-    /// A string holds U+0000.
+    /// A string contains U+0000.
     pub(super) nul: bool,
-    /// A string has half of a UTF-16 surrogate pair as an escape. Only JSON that is passed in as text can have one.
+    /// A string contains an escape for half of a UTF-16 surrogate pair. This can occur only in JSON that is passed in as text.
     pub(super) lone_surrogate: bool,
-    /// How many lists and objects are open.
+    /// The number of arrays and objects that are currently open.
     level: usize,
 }
 
@@ -32,13 +32,13 @@ pub(super) fn write<T: Serialize + ?Sized>(value: &T) -> Result<Written, serde_j
     let mut bytes = Vec::with_capacity(128);
     let mut noticed = Noticed::default();
     value.serialize(&mut Serializer::with_formatter(&mut bytes, &mut noticed))?;
-    // serde_json writes whole strings; the check of them is quick.
+    // serde_json writes valid UTF-8, and checking that is cheap.
     let json = String::from_utf8(bytes).map_err(serde::ser::Error::custom)?;
     Ok(Written { json, noticed })
 }
 
 impl Noticed {
-    /// Looks at a text that was written before. Of one that is no JSON, all of this means nothing.
+    /// Scans a text that is already serialized. The result is meaningless if the text is not JSON.
     pub(super) fn of(json: &str) -> Self {
         let mut noticed = Self::default();
         noticed.look(json);
@@ -58,7 +58,7 @@ impl Noticed {
                         (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => r"ud83d\udc1a".len(),
                         (unit, _) => {
                             self.lone_surrogate |= matches!(unit, Some(0xd800..=0xdfff));
-                            // What is escaped ends no string.
+                            // Skip the escaped character, so that an escaped quote does not end the string.
                             1
                         }
                     };
@@ -122,7 +122,7 @@ impl Formatter for &mut Noticed {
         CompactFormatter.end_object(to)
     }
 
-    /// A `RawValue`: JSON that the message brings as a text.
+    /// Called for a `RawValue`, which is JSON that the message carries as text.
     fn write_raw_fragment<W: Write + ?Sized>(
         &mut self,
         to: &mut W,
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_is_that_of_serde_json() {
+    fn the_output_equals_that_of_serde_json() {
         let raw = RawValue::from_string(r#"{"a": [[1], "\\\"[[[\u0000"]}"#.to_owned());
         let raw = raw.expect("JSON");
         let value = json!({"e": [], "n": null, "t": "a\0\n\"ü", "f": 0.1, "l": [1, [2, {}]]});
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_tells_what_was_noticed_while_it_was_written() {
+    fn scanning_and_writing_find_the_same_properties() {
         for (value, depth, nul) in [
             (json!(7), 0, false),
             (json!([]), 1, false),

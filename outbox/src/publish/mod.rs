@@ -1,8 +1,7 @@
-//! Publishing: a message becomes a row inside the transaction that the caller already has open.
+//! Publishing inserts a message as a row, in the transaction that the caller already has open.
 //!
-//! The order is always the same: validate and serialize, then enlist in the transaction, then one
-//! INSERT per chunk. Nothing is written before every message of the call has passed
-//! its checks, so a bad one never aborts the caller's transaction.
+//! The steps are always the same: validate and serialize, enlist in the transaction, then send one INSERT per chunk. Nothing is
+//! written until every message of the call has passed its checks, so an invalid message never aborts the caller's transaction.
 
 mod blocking;
 mod depth;
@@ -39,23 +38,22 @@ use crate::{
     store::{self, Envelope},
 };
 
-/// The future of a publish: boxed, so that one mistake at the call prints one error, and `Send`.
+/// The future that a publish returns. It is `Send`, and it is boxed so that a mistake at the call site causes only one compile error.
 pub type Publishing<'t, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 't>>;
 
-/// What can be published: a message; an event, which publishes the message of its variant; a
-/// [`Publication`], which is a message with options; and references, boxes and `Arc`s of these.
+/// A value that can be published: a message, an event (which publishes the message in its variant), a [`Publication`] (a message with
+/// options), or a reference, `Box` or `Arc` of one of these.
 ///
-/// Implemented by [`#[outbox::message]`](macro@crate::message) and by
-/// [`#[derive(outbox::Event)]`](derive@crate::Event), which also add these as methods of the type, so
-/// that the trait need not be imported. With `methods = false` they don't, for types whose own methods
-/// go by the same names.
+/// [`#[outbox::message]`](macro@crate::message) and [`#[derive(outbox::Event)]`](derive@crate::Event) implement this trait. They also
+/// add inherent methods with the same names, so you don't need to import it. If your type already has methods with those names, turn
+/// them off with `methods = false`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an outbox message",
     label = "can't be published: this type has no topic",
     note = "annotate the type with `#[outbox::message(topic = \"...\")]`, or, if it is an enum of messages, with `#[derive(outbox::Event)]`"
 )]
 pub trait Publish {
-    /// A publication with options: delay, dedup key, headers, id, another outbox.
+    /// Returns a publication on which you can set options, such as a delay, a dedup key, headers, an id or another outbox.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -69,8 +67,7 @@ pub trait Publish {
     /// ```
     fn publication(&self) -> Publication<'_>;
 
-    /// Writes the message into the outbox as part of the transaction open on `tx`, with the default
-    /// [`Outbox`].
+    /// Writes the message to the default [`Outbox`], as part of the transaction `tx`.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -93,7 +90,7 @@ pub trait Publish {
         self.publication().publish(tx)
     }
 
-    /// Writes many messages, in chunks of one statement each. The result is in the order of `messages`.
+    /// Writes many messages, with one statement per chunk. The results are in the same order as `messages`.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -108,7 +105,7 @@ pub trait Publish {
     ///
     /// # Errors
     ///
-    /// See [`Outbox::publish`]. Nothing is written if one of them is invalid.
+    /// See [`Outbox::publish`]. If any message is invalid, nothing is written.
     fn publish_all<'t, 'm, Via, T: Enlist<Via> + ?Sized>(
         messages: impl IntoIterator<Item = &'m Self>,
         tx: &'t mut T,
@@ -119,8 +116,8 @@ pub trait Publish {
         Outbox::default().publish_all(messages, tx)
     }
 
-    /// [`publish`](Self::publish) for a driver that blocks, such as diesel's and rusqlite's; it needs no runtime. For all else
-    /// there is [`blocking`](crate::blocking).
+    /// Like [`publish`](Self::publish), for a blocking driver such as diesel or rusqlite. It needs no async runtime. For other
+    /// operations, use [`blocking`](crate::blocking).
     ///
     /// ```
     /// use outbox::Publish as _;
@@ -147,7 +144,7 @@ pub trait Publish {
         blocking(tx, |tx| self.publication().publish(tx))
     }
 
-    /// [`publish_all`](Self::publish_all) for a driver that blocks.
+    /// Like [`publish_all`](Self::publish_all), for a blocking driver.
     ///
     /// ```
     /// use outbox::Publish as _;
@@ -197,9 +194,9 @@ impl<P: Publish + ?Sized> Publish for Arc<P> {
 }
 
 impl Outbox {
-    /// Writes `message`, or the one that an event wraps, into this outbox as part of the transaction
-    /// open on `tx`. The transaction is neither begun nor committed here, and no second connection is
-    /// used.
+    /// Writes `message` to this outbox, as part of the transaction `tx`. For an event, it writes the message that the event wraps.
+    ///
+    /// This neither begins nor commits the transaction, and uses no other connection.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -214,14 +211,22 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// Before anything is written: [`Error::is_not_in_transaction`],
-    /// [`Error::is_invalid`], [`Error::is_too_large`], [`Error::is_config`] for a delay of more than
-    /// 100 years. A message is invalid by its own rules, by a number that is infinite or NaN, which JSON lacks, and by
-    /// more than 127 lists and objects in each other (100 on MySQL, 31 on MariaDB before 12.2). After that, the transaction must be rolled
-    /// back: [`Error::is_timeout`] past the publish timeout, [`Error::is_schema_mismatch`] without
-    /// the table, [`Error::is_retryable`] where the same transaction may succeed when run again,
-    /// [`Error::is_connection`]. In a transaction in which a statement failed before, Postgres refuses
-    /// this one as well, with its own error as the source.
+    /// These errors occur before anything is written:
+    ///
+    /// * [`Error::is_not_in_transaction`] if the connection has no open transaction.
+    /// * [`Error::is_invalid`] if the message fails its validation rules, contains infinity or NaN (which JSON can't represent), or
+    ///   nests arrays and objects more than 127 levels deep (100 on MySQL, 31 on MariaDB before 12.2).
+    /// * [`Error::is_too_large`] if the payload or the headers exceed a size limit.
+    /// * [`Error::is_config`] if an option is invalid, such as a delay of more than 100 years.
+    ///
+    /// After these errors, you must roll the transaction back:
+    ///
+    /// * [`Error::is_timeout`] if the publish timeout elapsed.
+    /// * [`Error::is_schema_mismatch`] if the table does not exist.
+    /// * [`Error::is_retryable`] if the transaction may succeed when you run it again.
+    /// * [`Error::is_connection`] if the connection broke.
+    ///
+    /// If an earlier statement in the transaction failed, Postgres rejects the publish too, and its error is the source.
     pub fn publish<'t, Via, P: Publish + ?Sized, T: Enlist<Via> + ?Sized>(
         &self,
         message: &P,
@@ -230,9 +235,10 @@ impl Outbox {
         message.publication().to(self).publish(tx)
     }
 
-    /// Writes many messages in chunks of one statement each: events, publications mixed in type and
-    /// options, or messages of one type, by value or by reference. The result is in their order. All go
-    /// to this outbox, whatever [`Publication::to`] says.
+    /// Writes many messages, with one statement per chunk. The results are in the same order as `messages`.
+    ///
+    /// You can pass events, messages of one type, or publications with different types and options, by value or by reference. All of
+    /// them go to this outbox, even if [`Publication::to`] names another.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -250,7 +256,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// See [`publish`](Self::publish). Nothing is written if one of them is invalid.
+    /// See [`publish`](Self::publish). If any message is invalid, nothing is written.
     pub fn publish_all<'t, Via, P: Publish, T: Enlist<Via> + ?Sized>(
         &self,
         messages: impl IntoIterator<Item = P>,
@@ -280,13 +286,13 @@ fn write<'t>(
     })
 }
 
-/// Waits for the database no longer than the publish timeout.
+/// Applies the publish timeout to a database operation.
 pub(crate) async fn answered<T>(
     outbox: &Outbox,
     doing: &'static str,
     answer: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
-    // A driver that blocks has no runtime to keep the time, and other runtimes none of tokio's.
+    // The timer needs tokio, which may be absent with a blocking driver or another async runtime.
     if Handle::try_current().is_err() {
         return answer.await;
     }

@@ -1,4 +1,4 @@
-//! A message with its options, on its way into the outbox.
+//! A message together with its publish options.
 
 use std::{
     collections::BTreeMap,
@@ -16,8 +16,9 @@ use crate::{
     trace_context,
 };
 
-/// A message with options. Made by `message.publication()`; carries no message type, so that one
-/// batch can mix them.
+/// A message together with its publish options. Create it with `message.publication()`.
+///
+/// The message's type is erased, so one batch can contain publications of different types.
 #[derive(Clone)]
 #[must_use = "a publication does nothing until it is published"]
 pub struct Publication<'m> {
@@ -53,7 +54,7 @@ impl<M: Message> AnyMessage for M {
 }
 
 impl<'m> Publication<'m> {
-    /// The message without options. `message.publication()` is the same, and reads better.
+    /// Creates a publication without options. `message.publication()` is the usual way to write this.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -82,8 +83,8 @@ impl<'m> Publication<'m> {
         }
     }
 
-    /// Delivers this long after the publish (not after the transaction's start) at the earliest, by
-    /// the database's clock. At most 100 years.
+    /// Delays delivery by at least this long, up to 100 years. The delay counts from the publish, not from the start of the
+    /// transaction, and uses the database's clock.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -102,8 +103,8 @@ impl<'m> Publication<'m> {
         self
     }
 
-    /// Delivers at this time at the earliest; a time in the past means at once. Takes a `SystemTime`
-    /// and what turns into one, such as chrono's `DateTime`.
+    /// Delays delivery until this time. If the time is in the past, the message is due immediately. You can pass a `SystemTime` or any
+    /// type that converts into one, such as chrono's `DateTime`.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -122,9 +123,13 @@ impl<'m> Publication<'m> {
         self
     }
 
-    /// Gives the message up if no attempt has begun this long after it was first due, by the database's clock: it becomes a
-    /// dead letter whose reason begins with `expired`, or is deleted if its type says `then = "delete"`. More than zero, and at
-    /// most 100 years. Default: the time of `#[outbox::message(expires = "10m")]`, or never. The page [Publish](crate::docs::publishing) says more.
+    /// Sets how long after it is first due the message expires, by the database's clock. No attempt starts after that time. The
+    /// duration must be greater than zero and at most 100 years.
+    ///
+    /// An expired message becomes a dead letter whose reason begins with `expired`, or is deleted if its type has `then = "delete"`.
+    /// See [Publish](crate::docs::publishing).
+    ///
+    /// Default: the duration in `#[outbox::message(expires = "10m")]`, or no expiry if the type has none.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -143,9 +148,11 @@ impl<'m> Publication<'m> {
         self
     }
 
-    /// Publishes only if no message of this topic with the same dedup key is in the table; otherwise
-    /// the result is [`Fate::Duplicate`](crate::Fate::Duplicate). A delivered message that was deleted
-    /// (the default) does not count; a dead one does. At most 1,024 bytes.
+    /// Publishes only if the table has no message of this topic with the same dedup key. Otherwise the result is
+    /// [`Fate::Duplicate`](crate::Fate::Duplicate). The key is limited to 1,024 bytes.
+    ///
+    /// A dead letter still counts as a duplicate. A delivered message does not count once it is deleted, which by default is
+    /// immediately.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -165,8 +172,7 @@ impl<'m> Publication<'m> {
         self
     }
 
-    /// Attaches a header; a second one of the same name replaces the first. Headers do not count
-    /// towards the payload's size limit.
+    /// Attaches a header, replacing any earlier header with the same name. Headers do not count towards the payload's size limit.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -183,7 +189,7 @@ impl<'m> Publication<'m> {
         self
     }
 
-    /// Gives the message this id instead of a new UUIDv7: publishing the same id again is a
+    /// Gives the message this id instead of a new UUIDv7. If the table already has a message with this id, the result is
     /// [`Fate::Duplicate`](crate::Fate::Duplicate).
     ///
     /// ```no_run
@@ -191,7 +197,7 @@ impl<'m> Publication<'m> {
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
     /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
-    /// // Chosen before the transaction, so that running it again after a lost answer publishes no second message.
+    /// // Choose the id before the transaction, so that a retry after an unconfirmed commit publishes no second message.
     /// let id = uuid::Uuid::now_v7();
     /// OrderPlaced { id: 42 }.publication().id(id).publish(tx).await?;
     /// # Ok(())
@@ -202,7 +208,7 @@ impl<'m> Publication<'m> {
         self
     }
 
-    /// Replaces the key that the message's type gives it. At most 1,024 bytes.
+    /// Overrides the key that the message's type defines. The key is limited to 1,024 bytes.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -236,7 +242,7 @@ impl<'m> Publication<'m> {
         self
     }
 
-    /// Writes the message as part of the transaction open on `tx`.
+    /// Writes the message as part of the transaction `tx`.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -266,7 +272,7 @@ impl<'m> Publication<'m> {
         })
     }
 
-    /// The message as it is written into this outbox.
+    /// Builds the envelope for this outbox, and seals it if the outbox has a seal.
     pub(super) fn envelope(self, outbox: &Outbox) -> Result<Envelope, Error> {
         self.unsealed(outbox)?.sealed(outbox)
     }
@@ -276,7 +282,7 @@ impl<'m> Publication<'m> {
         let settings = outbox.settings();
         if settings.captured && self.addressed.due != Due::In(Duration::ZERO) {
             return Err(Error::config(
-                "a message of an outbox with `captured(true)` can't be delayed: its reader takes it at once",
+                "a message of an outbox with `captured(true)` can't be delayed, because change data capture reads it immediately",
             ));
         }
         let envelope =

@@ -1,4 +1,4 @@
-//! Replacements: a message takes the place of the one with its dedup key, unless that one was tried.
+//! Replacing: a message overwrites the pending message with the same dedup key, unless that message has already been attempted.
 
 use std::{collections::BTreeMap, slice, time::Duration};
 
@@ -12,30 +12,31 @@ use crate::{
     store::{self, Due, Envelope, On, Predecessor},
 };
 
-/// The header of a message that `replace` has published: how often it was replaced while it was [`LATE`]. No handler and no
-/// sink sees it.
+/// The header of a message that `replace` published. It counts the replacements since the message became [`LATE`]. Handlers and sinks
+/// never see it.
 pub(crate) const REPLACES: &str = "outbox-replaces";
 
-/// Claims skip a locked row, so replacements that overlap could keep it from every relay. A message that has been due for this long
-/// takes [`MOST_LATE`] more, and is then left to the relays.
+/// Claims skip locked rows, so overlapping replacements could keep a message from every relay indefinitely. Once a message has been
+/// due for this long, it accepts only [`MOST_LATE`] more replacements, and is then left to the relays.
 const LATE: Duration = Duration::from_secs(5);
 const MOST_LATE: u32 = 100;
 
-/// What became of a message that was to [replace](Publication::replace) another one.
+/// The result of [`replace`](Publication::replace).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Replacement {
-    /// No message had the dedup key; a row was written.
+    /// No message had the dedup key, so a new message was written.
     New {
         /// The id of the new message.
         id: Uuid,
     },
-    /// A message that was never tried has the new payload now, and keeps its id and its due time.
+    /// A message that had not been attempted yet received the new payload. It keeps its id and its due time.
     Replaced {
-        /// The id of that message.
+        /// The id of the existing message.
         id: Uuid,
     },
-    /// It was too late to change the message with the dedup key. That one goes on without the key, and a row was written.
+    /// It was too late to change the message with the dedup key. That message continues without its dedup key, and a new message was
+    /// written.
     Added {
         /// The id of the new message.
         id: Uuid,
@@ -45,7 +46,7 @@ pub enum Replacement {
 }
 
 impl Replacement {
-    /// The id of the message that has the new payload.
+    /// Returns the id of the message that has the new payload.
     #[must_use]
     pub fn id(self) -> Uuid {
         match self {
@@ -55,8 +56,10 @@ impl Replacement {
 }
 
 impl Publication<'_> {
-    /// Writes the message in place of the one with its [dedup key](Self::dedup_key), as part of the transaction open on `tx`. If
-    /// there is none, or it was tried, this one is a message of its own. The page [Replace](crate::docs::replacing) says more.
+    /// Replaces the message that has the same [dedup key](Self::dedup_key), as part of the transaction `tx`.
+    ///
+    /// If there is no such message, or it has already been attempted, this one is published as a new message. See
+    /// [Replace](crate::docs::replacing).
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "carts.changed")]
@@ -71,8 +74,8 @@ impl Publication<'_> {
     ///
     /// # Errors
     ///
-    /// See [`Outbox::publish`]. [`Error::is_config`], before anything is sent: without a dedup key, with an [id](Self::id), for an
-    /// ordered topic, and for an outbox with `captured(true)`.
+    /// [`Error::is_config`], before anything is sent, if the publication has no dedup key, has an [id](Self::id), is for an ordered
+    /// topic, or is for an outbox with `captured(true)`. See [`Outbox::publish`] for other errors.
     pub fn replace<'t, Via, T: Enlist<Via> + ?Sized>(
         self,
         tx: &'t mut T,
@@ -88,17 +91,17 @@ impl Publication<'_> {
     fn replacing(mut self, outbox: &Outbox) -> Result<Envelope, Error> {
         if self.addressed.dedup_key.is_none() {
             return Err(Error::config(
-                "`replace` finds the earlier message by its dedup key; give one: `.dedup_key(key).replace(tx)`",
+                "`replace` needs a dedup key to find the earlier message; write `.dedup_key(key).replace(tx)`",
             ));
         }
         if self.addressed.id.is_some() {
             return Err(Error::config(
-                "a replaced message keeps its id; leave `.id(..)` out, and read `Replacement::id`",
+                "a replaced message keeps its id; remove `.id(..)`, and get the id from `Replacement::id`",
             ));
         }
         if outbox.settings().captured {
             return Err(Error::config(
-                "a message of an outbox with `captured(true)` can't be replaced: its reader takes it at once",
+                "a message of an outbox with `captured(true)` can't be replaced, because change data capture reads it immediately",
             ));
         }
         self.addressed.replaces = true;
@@ -106,10 +109,10 @@ impl Publication<'_> {
     }
 }
 
-/// Tries the INSERT first: it waits for a transaction that writes the same key, and on MySQL a look for a missing key would lock
-/// the gap in which others insert.
+/// Inserts or replaces the message. The INSERT comes first for two reasons: it waits for a transaction that is writing the same key,
+/// and on MySQL a locking read of a missing key would lock the gap into which other transactions insert.
 async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Replacement, Error> {
-    /// How often a message that was in the way may be gone when it is looked for.
+    /// Limits the retries when the conflicting message disappears between the INSERT and the lookup.
     const ROUNDS: usize = 20;
     depth::check(outbox, &mut on, slice::from_ref(&new)).await?;
     let (outbox, id) = (outbox.prepared(), new.id);
@@ -137,7 +140,7 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
     Err(Error::new(Kind::Skipped))
 }
 
-/// How often the message was replaced while it was [`LATE`], this time included.
+/// The number of replacements since the message became [`LATE`], including this one.
 fn late_replacements(earlier: &Predecessor) -> u32 {
     if earlier.overdue < LATE {
         return 0;
@@ -147,7 +150,8 @@ fn late_replacements(earlier: &Predecessor) -> u32 {
     before.unwrap_or(0_u32).saturating_add(1)
 }
 
-/// The new headers, for a row that has the times of the earlier message. The new payload gets the whole of its time to expire in.
+/// Returns the new headers for a row that keeps the earlier message's timestamps. The expiry is extended so that the new payload gets
+/// its full time limit.
 fn headers_in_place_of(earlier: &Predecessor, new: &Envelope, late: u32) -> String {
     let mut headers = headers(new.headers.as_deref());
     headers.insert(REPLACES.to_owned(), late.to_string());
@@ -160,7 +164,7 @@ fn headers_in_place_of(earlier: &Predecessor, new: &Envelope, late: u32) -> Stri
     serde_json::json!(headers).to_string()
 }
 
-/// What plain SQL has written in another form counts as no headers.
+/// Parses the headers. Malformed headers, which plain SQL may have written, count as empty.
 fn headers(json: Option<&str>) -> BTreeMap<String, String> {
     let headers = json.and_then(|json| serde_json::from_str(json).ok());
     headers.unwrap_or_default()

@@ -1,4 +1,4 @@
-//! A time limit that is hardly ever reached, and so should cost next to nothing.
+//! A timeout that is optimized for the case in which it does not fire.
 
 use std::{
     cell::Cell,
@@ -10,12 +10,12 @@ use std::{
 use tokio::time::{Sleep, sleep};
 
 thread_local! {
-    /// The last timer that this thread had no more use for. tokio wakes one of its threads for a timer that ends before all others, as
-    /// that of each publish would in a program that has no others.
+    /// The last timer that this thread finished with, kept registered on purpose. tokio wakes one of its threads whenever a new timer
+    /// has the earliest deadline. In a program with no other timers, that would happen on every publish.
     static EARLIER: Cell<Option<Pin<Box<Sleep>>>> = const { Cell::new(None) };
 }
 
-/// The answer, unless it takes longer.
+/// Awaits `answer`, or returns `None` if it takes longer than `limit`.
 pub(super) async fn within<T>(
     limit: Duration,
     answer: Pin<&mut impl Future<Output = T>>,
@@ -26,9 +26,9 @@ pub(super) async fn within<T>(
         answer = answer => answer,
         () = &mut timer => return None,
     };
-    // From now on it neither wakes the caller's task nor keeps it.
+    // Replace the waker, so that the timer neither wakes the caller's task nor keeps it alive.
     let _ = timer.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-    // A thread that ends needs none.
+    // This fails only if the thread is exiting, and then the timer is not needed.
     let _ = EARLIER.try_with(|earlier| earlier.set(Some(timer)));
     Some(answer)
 }

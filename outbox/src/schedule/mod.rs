@@ -1,4 +1,4 @@
-//! Recurring messages: which ones, when, and what they are made of. The relay publishes them.
+//! Recurring messages: their schedules, and how a message is built from a tick. The relay publishes them.
 
 mod cron;
 mod replaced;
@@ -20,36 +20,36 @@ use crate::{
     store::{DbTime, Envelope, MessageVersion},
 };
 
-/// Messages that a relay publishes by the clock; made by [`schedule!`](crate::schedule!) for
+/// A list of recurring messages that a relay publishes. Create it with [`schedule!`](crate::schedule!), and pass it to
 /// [`RelayBuilder::schedule`](crate::RelayBuilder::schedule).
 #[derive(Debug, Clone, Default)]
 pub struct Schedule(Vec<Recurring>);
 
-/// One entry of the list.
+/// One entry of a schedule.
 #[derive(Debug, Clone, Copy)]
 pub struct Recurring {
     topic: &'static str,
-    /// None where only the topic is known.
+    /// `None` if the entry names a topic instead of a message type.
     make: Option<Make>,
     pattern: &'static str,
     zone: &'static str,
-    /// All missed ticks are published.
+    /// Whether all missed ticks are published, instead of only the latest.
     all: bool,
-    /// Its place in the source, as `file:line`.
+    /// The entry's source location, as `file:line`.
     at: &'static str,
 }
 
-/// Makes the message of a tick.
+/// Builds the message for a tick.
 type Make = fn(Tick, &Outbox) -> Result<Envelope, Error>;
 
-/// A message that can be made from a tick.
+/// A message that can be built from a tick.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` can't be made from a tick",
-    label = "a schedule has nothing but the time",
+    label = "a schedule provides only the time of the tick",
     note = "write `impl From<outbox::Tick> for {Self}`"
 )]
 pub trait FromTick {
-    /// Makes it.
+    /// Builds the message.
     fn from_tick(tick: Tick) -> Self;
 }
 
@@ -61,7 +61,7 @@ impl<M: From<Tick>> FromTick for M {
 }
 
 impl Schedule {
-    /// The list of these entries.
+    /// Creates a schedule from these entries.
     #[doc(hidden)]
     pub fn of(entries: impl Into<Vec<Recurring>>) -> Self {
         Self(entries.into())
@@ -71,14 +71,14 @@ impl Schedule {
         self.0.extend(other.0);
     }
 
-    /// Reads the patterns and the time zones. No two entries may be the same.
+    /// Parses the patterns and the time zones, and rejects duplicate entries.
     pub(crate) fn read(&self) -> Result<Vec<Scheduled>, Error> {
         let mut read: Vec<Scheduled> = Vec::new();
         for entry in &self.0 {
             let scheduled = entry.read()?;
             if let Some(other) = read.iter().find(|other| other.name == scheduled.name) {
                 let at = other.recurring.at;
-                return Err(entry.refused(&format!("it is listed at {at}, too; remove one")));
+                return Err(entry.refused(&format!("the same entry is also listed at {at}; remove one")));
             }
             read.push(scheduled);
         }
@@ -87,7 +87,7 @@ impl Schedule {
 }
 
 impl Recurring {
-    /// A message of this topic, whose only field `at` is the tick.
+    /// An entry for an untyped message of this topic. The payload has one field, `at`, which holds the tick.
     #[must_use]
     pub const fn topic(
         topic: &'static str,
@@ -106,7 +106,7 @@ impl Recurring {
         }
     }
 
-    /// A message of this type.
+    /// An entry for a message of type `M`.
     #[must_use]
     pub const fn message<M: Message + FromTick>(
         pattern: &'static str,
@@ -124,7 +124,7 @@ impl Recurring {
         let next = times.after(SystemTime::now().into());
         let (_, sample) = next.ok_or_else(|| {
             let why = format!(
-                "{:?} never comes; check its day and its month",
+                "{:?} never matches a date; check its day and its month",
                 self.pattern
             );
             self.refused(&why)
@@ -140,7 +140,7 @@ impl Recurring {
         })
     }
 
-    /// Its row among the duties of relays. No lane and no other duty begins with a slash.
+    /// The name of the entry's row in the `duties` table. The leading slash prevents collisions with lanes and maintenance locks.
     fn name(&self) -> String {
         const LONGEST: usize = 255 - "/schedule/0123456789abcdef/".len();
         let fields: Vec<_> = self.pattern.split_whitespace().collect();
@@ -162,15 +162,15 @@ impl Recurring {
     }
 }
 
-/// An entry that a relay can go by.
+/// A parsed entry, ready for a relay to use.
 pub(crate) struct Scheduled {
     pub(crate) name: String,
-    /// The row that says when the entry was added, or came back after another pattern had replaced it.
+    /// The name of the row that records when the entry was added, or was restored after another pattern had replaced it.
     pub(crate) enabled_name: String,
     /// Whether this relay has brought that row up to date.
     pub(crate) has_started: AtomicBool,
     times: Times,
-    /// A time that it will have.
+    /// An upcoming tick, used to check the message at startup.
     sample: Tick,
     recurring: Recurring,
 }
@@ -180,12 +180,12 @@ impl Scheduled {
         self.recurring.topic
     }
 
-    /// When it is due next.
+    /// Returns the time of the first tick after `time`.
     pub(crate) fn after(&self, time: DbTime) -> Option<DbTime> {
         self.times.after(time).map(|(at, _)| at)
     }
 
-    /// The ticks to publish after the last one. Those up to `replaced_until` were not missed, so they are not caught up on.
+    /// Returns the ticks to publish after `last`. Ticks up to `replaced_until` were covered by another pattern, so they are skipped.
     pub(crate) fn due(
         &self,
         last: DbTime,
@@ -194,11 +194,11 @@ impl Scheduled {
     ) -> Option<Due> {
         let from = replaced_until.map_or(last, |until| until.max(last));
         let due = self.times.due(from, now, self.recurring.all);
-        // The latest tick is always published, in case the other pattern was no replacement.
+        // The latest tick is always published, in case the other pattern was not a replacement.
         due.or_else(|| self.times.due(last, now, false))
     }
 
-    /// Warns of day fields that a crontab reads differently. Changing their meaning would change schedules that already run.
+    /// Warns about day fields that a crontab interprets differently. Changing their meaning would change schedules that already run.
     fn warn_of_day_fields(&self) {
         let fields: Vec<_> = self.recurring.pattern.split_whitespace().collect();
         let [_, _, day, _, weekday] = fields[..] else {
@@ -217,7 +217,7 @@ impl Scheduled {
         }
     }
 
-    /// Refuses a message that can't be made, or that its handler can't read.
+    /// Checks that the message can be built, and that its handlers can decode it.
     pub(crate) fn check<'h>(
         &self,
         handlers: impl Iterator<Item = &'h HandlerInfo>,
@@ -234,7 +234,7 @@ impl Scheduled {
             let Some(read) = handler.reads else {
                 continue;
             };
-            // A build that is to come may read a later one.
+            // This handler does not read that version, but a future deployment may.
             if self.recurring.make.is_some() && handler.lineage.path_of(version).is_none() {
                 continue;
             }
@@ -244,7 +244,7 @@ impl Scheduled {
                     Some(_) => "",
                 };
                 self.recurring.refused(&format!(
-                    "its handler `{}` can't read what is made from a tick, {payload}: {why}{repair}",
+                    "its handler `{}` can't decode the payload that is built from a tick, {payload}: {why}{repair}",
                     handler.name,
                 ))
             })?;
@@ -253,18 +253,18 @@ impl Scheduled {
             tracing::info!(
                 topic,
                 at = self.recurring.at,
-                "this relay publishes recurring messages for which it has no handler: another one has to deliver them"
+                "this relay publishes recurring messages for which it has no handler; another relay must deliver them"
             );
         }
         Ok(())
     }
 
-    /// Which one it is, for a log.
+    /// Describes the pattern and the time zone, for logs.
     pub(crate) fn times(&self) -> String {
         format!("{:?} in {}", self.recurring.pattern, self.recurring.zone)
     }
 
-    /// The message of a tick.
+    /// Builds the message for a tick, and seals it if the outbox has a seal.
     pub(crate) fn message(&self, tick: Tick, outbox: &Outbox) -> Result<Envelope, Error> {
         self.unsealed(tick, outbox)?.sealed(outbox)
     }
@@ -291,7 +291,7 @@ impl Scheduled {
         };
         let made = std::panic::catch_unwind(AssertUnwindSafe(|| make(tick, outbox)));
         made.unwrap_or_else(|panic| {
-            // It may panic as it is dropped.
+            // Dropping the panic's payload could panic again.
             std::mem::forget(panic);
             Err(self.recurring.refused("its `From<outbox::Tick>` panicked"))
         })

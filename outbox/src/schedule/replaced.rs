@@ -1,9 +1,9 @@
-//! Tells a pattern that was replaced for a while from a pattern whose relays were down.
+//! Distinguishes a pattern that was temporarily replaced from a pattern whose relays were down.
 //!
-//! Each pattern has two rows among the duties: `/schedule/HASH/TOPIC` says up to when its ticks are published, and
-//! `/enabled/HASH/TOPIC` says when it was enabled. Another pattern has replaced it if that pattern has the same topic, is not in this
-//! relay's schedule, and was enabled after the last tick. Patterns that run side by side in different services don't meet the last
-//! condition once each has had a tick.
+//! Each pattern has two rows in the `duties` table. `/schedule/HASH/TOPIC` records the time up to which its ticks are published, and
+//! `/enabled/HASH/TOPIC` records when it was enabled. Another pattern counts as its replacement if that pattern has the same topic, is
+//! not in this relay's schedule, and was enabled after the last tick. Patterns that run side by side in different services don't meet
+//! the last condition once each has had a tick.
 
 use super::Scheduled;
 use crate::store::{DbTime, LastTicks};
@@ -20,7 +20,7 @@ fn topic_in(name: &str) -> Option<&str> {
 }
 
 impl Scheduled {
-    /// The time up to which other patterns have published in this one's place. `listed` is the relay's whole schedule.
+    /// The time up to which other patterns have published instead of this one. `listed` is the relay's whole schedule.
     pub(crate) fn replaced_until(&self, listed: &[Self], ticks: &LastTicks) -> Option<DbTime> {
         let last = ticks.last.get(&self.name)?;
         let replacements = ticks.last.iter().filter(|(name, _)| {

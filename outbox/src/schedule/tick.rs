@@ -7,8 +7,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
 use crate::store::DbTime;
 
-/// A time of a [`Schedule`](crate::Schedule). As JSON it is a text with the offset of the schedule's time zone, which all
-/// libraries of dates can read: `"2027-01-15T06:00:00+01:00"`.
+/// One occurrence of a [`Schedule`](crate::Schedule). In JSON it is an RFC 3339 string with the offset of the schedule's time zone,
+/// such as `"2027-01-15T06:00:00+01:00"`.
 ///
 /// ```
 /// #[outbox::message(topic = "reports.daily")]
@@ -41,7 +41,7 @@ impl Tick {
         DbTime::from_micros(self.time.as_microsecond())
     }
 
-    /// When the message was due. It may be published later, such as after an outage.
+    /// Returns the scheduled time. The message may be published later than that, for example after an outage.
     ///
     /// ```
     /// use std::time::{Duration, SystemTime};
@@ -54,7 +54,7 @@ impl Tick {
         self.at().into()
     }
 
-    /// The day in the schedule's time zone, such as `2027-01-15`.
+    /// Returns the date in the schedule's time zone, such as `2027-01-15`.
     ///
     /// ```
     /// let tick: outbox::Tick = "2027-01-15T00:30:00+01:00".parse().expect("a time");
@@ -80,7 +80,7 @@ impl FromStr for Tick {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let time = text.parse().map_err(|_| {
             Self::Err::config(
-                "not the time of a tick; give one such as `2027-01-15T06:00:00+01:00`",
+                "not a valid tick; expected a time such as `2027-01-15T06:00:00+01:00`",
             )
         })?;
         Ok(Self {

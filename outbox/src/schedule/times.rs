@@ -1,4 +1,4 @@
-//! When a schedule is due: pure functions of its pattern, its time zone and two times.
+//! Computes when a schedule is due, as pure functions of its pattern, its time zone and a time range.
 
 use croner::{Cron, JobType, parser::FixedTimeRule};
 use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
@@ -6,43 +6,43 @@ use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
 use super::{Tick, cron};
 use crate::store::DbTime;
 
-/// More missed ticks than these are not counted.
+/// The limit up to which missed ticks are counted.
 const COUNTED: usize = 10_000;
 
-/// How many ticks are published together.
+/// The maximum number of ticks that are published together.
 const TOGETHER: usize = 1_000;
 
 /// The times of a schedule.
 #[derive(Debug, Clone)]
 pub(crate) struct Times {
     cron: Cron,
-    /// The same pattern, read so that a time which the clocks skip is moved to the end of the gap. `cron` drops such a time if
+    /// The same pattern, parsed so that a time which daylight saving skips is moved to the end of the gap. `cron` drops such a time if
     /// the pattern has a `*` or a step.
     past_gaps: Option<Cron>,
     zone: TimeZone,
 }
 
-/// What has become due.
+/// The ticks that have become due.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Due {
     /// Oldest first.
     pub(crate) ticks: Vec<Tick>,
-    /// How many older ones are left out.
+    /// The number of older ticks that are skipped.
     pub(crate) missed: usize,
-    /// Until when nothing is left.
+    /// The time up to which all ticks are either in `ticks` or skipped.
     pub(crate) until: DbTime,
 }
 
 impl Times {
-    /// Reads a pattern and the name of a time zone, or says what is wrong with them.
+    /// Parses a pattern and the name of a time zone. The error says what is wrong with them.
     pub(super) fn of(pattern: &str, zone: &str) -> Result<Self, String> {
         let cron = cron::parse(pattern)?;
         let zone = TimeZone::get(zone).map_err(|_| {
             format!(
-                "{zone:?} is not a time zone that is known here; give a name such as \"Europe/Berlin\" or \"UTC\""
+                "{zone:?} is not a time zone known to this process; use a name such as \"Europe/Berlin\" or \"UTC\""
             )
         })?;
-        // An hourly pattern loses nothing in a gap: each hour that passes has its ticks.
+        // An hourly pattern loses nothing in a daylight saving gap, because every hour that elapses has its ticks.
         let is_hourly = matches!(pattern.split_whitespace().nth(1), Some("*" | "*/1"));
         let past_gaps = (!is_hourly && cron.determine_job_type() != JobType::FixedTime)
             .then(|| cron::parse_with(pattern, FixedTimeRule::All))
@@ -54,14 +54,14 @@ impl Times {
         })
     }
 
-    /// The first tick after this time; none if the pattern names a day that does not come.
+    /// Returns the first tick after this time, or `None` if the pattern names a date that never occurs.
     pub(crate) fn after(&self, time: DbTime) -> Option<(DbTime, Tick)> {
         self.ticks(time)
             .next()
             .map(|tick| (time_of(&tick), Tick::of(&tick)))
     }
 
-    /// What has become due after one time, and until now: the latest, or all.
+    /// Returns the ticks after `last` and up to `now`: all of them, or only the latest.
     pub(crate) fn due(&self, last: DbTime, now: DbTime, all: bool) -> Option<Due> {
         let is_due = |tick: &ZonedDateTime| time_of(tick) <= now;
         let mut due = self.ticks(last).take_while(is_due);
@@ -85,7 +85,7 @@ impl Times {
             ticks.push(latest);
         }
         let latest = time_of(ticks.last()?);
-        // Not the time of the tick: the test kit moves what stands in the table back, and the tick would be due again.
+        // Prefer `now` to the tick's time: the test kit shifts stored times into the past, which would make the tick due again.
         let until = if ticks.len() < TOGETHER { now } else { latest };
         Some(Due {
             ticks: ticks.iter().map(Tick::of).collect(),
@@ -112,7 +112,7 @@ impl Times {
         std::iter::once(&self.cron).chain(&self.past_gaps)
     }
 
-    /// To the second: a tick is none's fraction.
+    /// Converts to the schedule's time zone and rounds down to the second, because ticks fall on whole seconds.
     fn local(&self, time: DbTime) -> ZonedDateTime {
         let second = Timestamp::from_second(time.micros().div_euclid(1_000_000));
         second
@@ -134,7 +134,7 @@ mod tests {
         DbTime::from_micros(time.as_microsecond())
     }
 
-    /// The ticks of a pattern in Berlin after one time, and until another.
+    /// Returns the ticks of a pattern in Berlin between two times.
     fn ticks(pattern: &str, after: &str, until: &str) -> Vec<String> {
         let times = Times::of(pattern, "Europe/Berlin").expect("a pattern");
         let due = times.due(time(after), time(until), true);
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_local_time_that_does_not_exist_gives_one_tick() {
-        // At 2:00 clocks go on to 3:00.
+        // At 2:00, the clocks jump forward to 3:00.
         let (before, after) = ("2027-03-28T00:00:00+01:00", "2027-03-29T00:00:00+02:00");
         for pattern in ["30 2 * * *", "30 2,14 * * *", "0 2 * * *"] {
             let ticks = ticks(pattern, before, after);
@@ -199,20 +199,20 @@ mod tests {
 
     #[test]
     fn a_local_time_that_comes_twice_gives_one_tick() {
-        // At 3:00 clocks go back to 2:00.
+        // At 3:00, the clocks go back to 2:00.
         let (before, after) = ("2027-10-31T00:00:00+02:00", "2027-11-01T00:00:00+01:00");
         for pattern in ["30 2 * * *", "30 2,14 * * *", "30 2-2 * * *"] {
             let ticks = ticks(pattern, before, after);
             assert_eq!(ticks[0], "2027-10-31T02:30:00+02:00", "{pattern}");
             assert_eq!(ticks.len(), 1 + usize::from(pattern.contains(',')));
         }
-        // Also if its relay looks between the two.
+        // This also holds if the relay checks between the two occurrences.
         let between = "2027-10-31T02:10:00+01:00";
         assert_eq!(ticks("30 2 * * *", between, after), [""; 0]);
     }
 
     #[test]
-    fn what_runs_each_hour_goes_by_the_hours_that_pass() {
+    fn an_hourly_pattern_ticks_once_per_elapsed_hour() {
         let day = |from, until| ticks("0 * * * *", from, until).len();
         assert_eq!(
             day("2027-03-28T00:00:00+01:00", "2027-03-29T00:00:00+02:00"),

@@ -6,7 +6,7 @@ use crate::{MessageId, inbox::spellings::Spellings};
 
 pub(super) const HEADER: &str = "idempotency-key";
 
-/// The request's key, within the keys of its client. `None` if the header is missing or unusable.
+/// Returns the request's key, scoped to its client. Returns `None` if the header is missing or unusable.
 pub(super) fn of(
     headers: &HeaderMap,
     client: Option<fn(&HeaderMap) -> String>,
@@ -16,7 +16,7 @@ pub(super) fn of(
     if key.is_empty() {
         return None;
     }
-    // A header has no line break, so no client can reach another client's keys.
+    // A header can't contain a line break, so no client can forge a key in another client's scope.
     let scope = client.map_or_else(String::new, |client| format!("\n{}", client(headers)));
     let Spellings {
         canonical,

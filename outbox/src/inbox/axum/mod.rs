@@ -28,12 +28,12 @@ use crate::{
     store::{self, Handled},
 };
 
-const DOING: &str = "carrying out a request";
+const DOING: &str = "processing a request";
 
-/// The largest request and answer.
+/// The maximum size of a request body or a response body, in bytes.
 const LARGEST: usize = 2 * 1024 * 1024;
 
-/// What [`idempotent`] works with: an inbox, and the pool of its database.
+/// The state of the [`idempotent`] middleware: an inbox, and the pool of its database.
 #[derive(Debug)]
 pub struct Idempotency<DB: sqlx::Database> {
     inbox: Inbox,
@@ -52,7 +52,7 @@ impl<DB: sqlx::Database> Clone for Idempotency<DB> {
 }
 
 impl<DB: sqlx::Database> Idempotency<DB> {
-    /// Requests are noted in this inbox.
+    /// Creates the state. Requests are recorded in `inbox`, using connections from `pool`.
     #[must_use]
     pub fn new(inbox: &Inbox, pool: Pool<DB>) -> Self {
         Self {
@@ -62,8 +62,8 @@ impl<DB: sqlx::Database> Idempotency<DB> {
         }
     }
 
-    /// Says by a request's headers whose it is: each client then has keys of its own. Without it, two clients that choose the same
-    /// key, and send the same request, get the same answer.
+    /// Sets a function that identifies the client from a request's headers, so that each client has its own keys. Without it, two
+    /// clients that send the same request with the same key get the same response.
     #[must_use]
     pub fn client(mut self, client: fn(&HeaderMap) -> String) -> Self {
         self.client = Some(client);
@@ -82,7 +82,7 @@ impl<DB: sqlx::Database> Clone for RequestTransaction<DB> {
 }
 
 impl<DB: sqlx::Database> RequestTransaction<DB> {
-    /// The transaction, for statements and publishes. Let go of it before the handler returns.
+    /// Locks the transaction, so that you can run statements and publish in it. Drop the guard before the handler returns.
     pub async fn lock(&self) -> MutexGuard<'_, Transaction<'static, DB>> {
         self.0.lock().await
     }
@@ -165,7 +165,7 @@ pub async fn idempotent<DB: EnlistedDatabase>(
         Ok(response) => response,
         Err(Refused::Because(status, why)) => (status, why).into_response(),
         Err(Refused::By(error)) => {
-            tracing::warn!("a request with an idempotency key was not carried out: {error}");
+            tracing::warn!("a request with an idempotency key failed: {error}");
             StatusCode::SERVICE_UNAVAILABLE.into_response()
         }
     }
@@ -187,11 +187,11 @@ impl Refused {
     );
     const RUNNING: Self = Self::Because(
         StatusCode::CONFLICT,
-        "the first request with this `Idempotency-Key` is still being carried out",
+        "the first request with this `Idempotency-Key` is still in progress",
     );
     const DIFFERENT: Self = Self::Because(
         StatusCode::UNPROCESSABLE_ENTITY,
-        "this `Idempotency-Key` came with another request",
+        "this `Idempotency-Key` was already used for a different request",
     );
 
     fn internal(why: &'static str) -> Self {
@@ -254,7 +254,7 @@ async fn commit<DB: EnlistedDatabase>(
 ) -> Result<Response, Refused> {
     let (parts, body) = response.into_parts();
     let body = to_bytes(body, LARGEST).await;
-    let body = body.map_err(|_| Refused::internal("the answer is too large to be kept"))?;
+    let body = body.map_err(|_| Refused::internal("the response is too large to be stored"))?;
     // A task that the handler spawned may still hold the transaction.
     let tx = Arc::into_inner(tx.0)
         .ok_or_else(|| Refused::internal("the request's transaction is still in use"))?;
@@ -268,7 +268,7 @@ async fn commit<DB: EnlistedDatabase>(
     let keep = key.keep(&outbox, &mut on, inbox.consumer, &stored);
     match answered(&outbox, DOING, keep).await {
         Ok(true) => tx.commit().await.context(DOING)?,
-        // Postgres can't commit after a failed statement. A 4xx promises no work, so the client still gets it.
+        // Postgres can't commit after a failed statement. A 4xx does not claim that work was done, so the client still gets it.
         _ if parts.status.is_client_error() => abandon(inbox, tx).await,
         Ok(false) => {
             return Err(Refused::Because(
@@ -281,7 +281,7 @@ async fn commit<DB: EnlistedDatabase>(
     Ok(Response::from_parts(parts, Body::from(body)))
 }
 
-/// Rolls back before the response leaves. A dropped transaction would still hold the key when a quick retry arrives.
+/// Rolls back before the response is sent. A dropped transaction could still hold the key when a quick retry arrives.
 async fn abandon<DB: EnlistedDatabase>(inbox: &Inbox, tx: Transaction<'static, DB>) {
     let rollback = async { tx.rollback().await.context(DOING) };
     // If the rollback fails, the transaction ends with its connection.
@@ -298,7 +298,7 @@ fn fingerprint_at(uri: &Uri, request: &request::Parts, body: &Bytes) -> String {
     fingerprint(&[line.as_bytes(), body].concat())
 }
 
-/// The stored response, if the row belongs to this request.
+/// Returns the stored response, if the row belongs to this request.
 fn replay(
     row: &Handled,
     fingerprint: &str,

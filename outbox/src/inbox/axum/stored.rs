@@ -25,7 +25,7 @@ const NOT_STORED: [&str; 14] = [
     "upgrade",
 ];
 
-/// The status, the `Content-Type`, the body and the other headers, as a JSON array. Earlier releases wrote the first three.
+/// The status, the `Content-Type`, the body and the other headers, as a JSON array. Legacy rows have only the first three.
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredResponse(
     u16,
@@ -49,12 +49,12 @@ impl StoredResponse {
         )
     }
 
-    /// Whether an earlier release stored it. Those fingerprinted the path without the prefix that `nest` strips.
+    /// Whether this is a legacy row. The fingerprint of such a row covers the path without the prefix that `nest` strips.
     pub(super) fn is_legacy(&self) -> bool {
         self.3.is_none()
     }
 
-    /// `None` if the row was altered and is no valid response.
+    /// Rebuilds the response. Returns `None` if the row was altered and is not a valid response.
     pub(super) fn replay(self) -> Option<Response> {
         let Self(status, content_type, body, others) = self;
         let mut response = Response::new(Body::from(body));
