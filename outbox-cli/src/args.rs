@@ -1,4 +1,4 @@
-//! The command line.
+//! The command-line arguments. Clap shows the doc comments in this module as help.
 
 mod dead;
 mod id;
@@ -15,7 +15,7 @@ pub(crate) use self::{
     look::{Erase, Find, Journal, Story},
 };
 
-/// See what is stuck in an outbox, and why, and let it go.
+/// Inspect and operate a transactional outbox.
 #[derive(Debug, Parser)]
 #[command(
     name = "outbox",
@@ -24,24 +24,24 @@ pub(crate) use self::{
     subcommand_required = true,
     arg_required_else_help = true,
     after_help = "\
-The database's URL comes from --database, or else from OUTBOX_DATABASE_URL or DATABASE_URL in
-the environment: postgres://user@host/database, mysql://user@host/database (MariaDB as well) or
-sqlite:path/to/file. A password belongs into the environment (in the URL there, in PGPASSWORD for
-Postgres, or in MYSQL_PWD for MySQL); it is never printed.
+The database URL comes from --database, OUTBOX_DATABASE_URL or DATABASE_URL, in that order. Use
+postgres://user@host/database, mysql://user@host/database (also for MariaDB) or sqlite:path/to/file.
+Pass the password through the environment: in the URL variable, in PGPASSWORD for Postgres, or in
+MYSQL_PWD for MySQL. The password is never printed.
 
-Messages of a topic are stuck?
-  outbox stats                                  how many wait, since when, and who serves them
-  outbox dead reasons --topic orders.placed     why they are dead, and how many for each reason
-  outbox dead list --topic orders.placed        which they are
-  outbox show ID                                the story of one message, whatever its state
-Once the cause is fixed, redrive the messages that it killed:
+If messages of a topic are stuck:
+  outbox stats                                  show the backlog, its age, and the live relays
+  outbox dead reasons --topic orders.placed     count dead letters by error
+  outbox dead list --topic orders.placed        list the dead letters
+  outbox show ID                                show the history of one message, in any state
+After you fix the cause, redrive the affected dead letters:
   outbox dead redrive --topic orders.placed --error timeout
 
 Exit codes:
-  0  done
-  1  database error, or tables that this build can't use
-  2  invalid arguments, or not confirmed
-  3  no matching message, or none in the state that the command needs"
+  0  success
+  1  database error, or missing or incompatible tables
+  2  invalid arguments, or the change was not confirmed
+  3  no matching message, or the message is not in the required state"
 )]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -52,29 +52,30 @@ pub(crate) struct Args {
     pub(crate) command: Command,
 }
 
-/// Where the outbox is.
+/// The database and table of the outbox.
 #[derive(Debug, Group)]
-#[command(next_help_heading = "Where the outbox is")]
+#[command(next_help_heading = "Database options")]
 pub(crate) struct Database {
-    /// The database's URL, without a password [env: OUTBOX_DATABASE_URL, DATABASE_URL]
+    /// Database URL, without a password [env: OUTBOX_DATABASE_URL, DATABASE_URL]
     #[arg(long, global = true, value_name = "URL")]
     pub(crate) database: Option<String>,
-    /// The outbox's table, as `table` or `schema.table` [default: outbox]
+    /// Outbox table, as `table` or `schema.table` [default: outbox]
     #[arg(long, global = true, value_name = "TABLE")]
     pub(crate) table: Option<String>,
-    /// The URL is that of a pooler in transaction mode, such as PgBouncer
+    /// Set this if the URL points to a transaction-mode pooler, such as PgBouncer
     #[arg(long, global = true)]
     pub(crate) pooler: bool,
 }
 
-/// Who changes something, for the journal.
+/// The operator name and reason that the journal records.
 #[derive(Debug, Group)]
-#[command(next_help_heading = "Who does it")]
+#[command(next_help_heading = "Journal options")]
 pub(crate) struct Who {
-    /// Your name: what you change stands in the journal under it, or is not done [env: OUTBOX_OPERATOR]
+    /// Operator name to record in the journal. With a name set, a change fails if its journal entry cannot be written [env:
+    /// OUTBOX_OPERATOR]
     #[arg(long = "as", global = true, value_name = "NAME")]
     pub(crate) name: Option<String>,
-    /// Why you do it, for the journal
+    /// Reason to record in the journal
     #[arg(long, global = true, value_name = "TEXT")]
     pub(crate) because: Option<String>,
 }
@@ -108,33 +109,34 @@ pub(crate) enum Command {
 
 /// Create or update the outbox's tables
 ///
-/// All in one transaction, or nothing. Any number of these may run at once, and so may relays and publishers.
+/// You can run several migrations at once, and while relays and publishers are running. On Postgres and SQLite, the migration runs in
+/// one transaction, except for indexes that Postgres builds or drops concurrently. On MySQL and MariaDB, each statement commits
+/// separately; if the migration is interrupted, run it again to finish it.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   outbox migrate
   outbox migrate --check && deploy
-  outbox migrate --print --from 1 | psql        what brings version 1 up to date, by hand")]
+  outbox migrate --print --from 1 | psql        upgrade from table format 1 manually")]
 pub(crate) struct Migrate {
-    /// Only say whether the tables are of a version that this command can use; exit code 1 if not
+    /// Only check that this command supports the table format; exit with code 1 if it does not
     #[arg(long, conflicts_with = "print")]
     pub(crate) check: bool,
-    /// Only print the SQL; nothing is asked of the database
+    /// Print the SQL without connecting to the database
     #[arg(long)]
     pub(crate) print: bool,
-    /// Only print what comes after this version
-    #[arg(long, requires = "print", value_name = "VERSION", default_value_t = 0)]
+    /// With --print, print only the migrations after table format N
+    #[arg(long, requires = "print", value_name = "N", default_value_t = 0)]
     pub(crate) from: u32,
-    /// The table of the inbox instead, for messages that come from elsewhere
+    /// Create the inbox table instead, which deduplicates messages from other services
     #[arg(long, conflicts_with_all = ["check", "from"])]
     pub(crate) inbox: bool,
 }
 
-/// Show how many messages wait, run, are kept and are dead
+/// Show message counts by topic and state, and the live relays
 ///
-/// Per topic and version: due (their time has come), scheduled (delayed, or in backoff), processing, delivered (and
-/// kept), dead, and for how long the oldest due one has been due. Then the relays that were seen within the
-/// last 30 s.
+/// For each topic and version, shows how many messages are due, scheduled (delayed or in backoff), processing, delivered (and
+/// retained) and dead, and how long the oldest due message has been due. Then lists the relays seen in the last 30 s.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -146,18 +148,18 @@ pub(crate) struct Stats {
     /// Print JSON
     #[arg(long)]
     pub(crate) json: bool,
-    /// Print what Prometheus reads: the library's gauges, such as for the textfile collector of node_exporter
+    /// Print the library's gauges in Prometheus text format, for example for the textfile collector of node_exporter
     #[arg(long, conflicts_with_all = ["json", "watch"])]
     pub(crate) prometheus: bool,
-    /// Print it again every so many seconds
+    /// Refresh the output at this interval
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) watch: Option<u64>,
-    /// Count all rows, not only up to 10,000 of a topic and state
+    /// Count all rows, instead of stopping at 10,000 per topic and state
     #[arg(long)]
     pub(crate) exact: bool,
 }
 
-/// Delete a message that still waits
+/// Delete a pending message
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -168,11 +170,11 @@ pub(crate) struct Cancel {
     pub(crate) message: Which,
 }
 
-/// Make a message that still waits due at another time
+/// Change when a pending message is due
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  outbox reschedule 01890a5d-ac96-774b-bcce-b302099a8057 --now      ends a backoff, too
+  outbox reschedule 01890a5d-ac96-774b-bcce-b302099a8057 --now      also ends a backoff
   outbox reschedule --topic reminders.due --dedup-key inv-42 --in 2h")]
 pub(crate) struct Reschedule {
     #[command(flatten)]
@@ -181,54 +183,54 @@ pub(crate) struct Reschedule {
     pub(crate) when: When,
 }
 
-/// When a message becomes due
+/// The new due time
 #[derive(Debug, Group)]
 #[group(required = true, multiple = false)]
 pub(crate) struct When {
-    /// So long from now
+    /// Make the message due after this delay, such as 10m or 2h
     #[arg(long, value_name = "TIME", value_parser = time::length)]
     pub(crate) r#in: Option<Duration>,
-    /// At once
+    /// Make the message due immediately
     #[arg(long)]
     pub(crate) now: bool,
 }
 
-/// Which message
+/// The message to change, by id or by topic and dedup key
 #[derive(Debug, Group)]
 #[group(required = true, multiple = true)]
 pub(crate) struct Which {
-    /// The message's id
+    /// Message id
     #[arg(value_parser = id::of_waiting, conflicts_with_all = ["topic", "dedup_key"])]
     pub(crate) id: Option<Uuid>,
-    /// The message's topic, for --dedup-key
+    /// Topic of the message; use with --dedup-key
     #[arg(long, requires = "dedup_key")]
     pub(crate) topic: Option<String>,
-    /// The key by which it was published only once
+    /// Dedup key that the message was published with
     #[arg(long, value_name = "KEY", requires = "topic")]
     pub(crate) dedup_key: Option<String>,
 }
 
-/// How a change of many messages is made
+/// Options of a bulk change
 #[derive(Debug, Clone, Group)]
-#[command(next_help_heading = "How")]
+#[command(next_help_heading = "Execution options")]
 pub(crate) struct How {
-    /// At most so many
+    /// Change at most this many messages
     #[arg(long)]
     pub(crate) limit: Option<u64>,
-    /// At most so many a second
+    /// Change at most N messages per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) per_second: Option<u32>,
-    /// Only say how many it would be
+    /// Report how many messages would be affected, without changing anything
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Don't ask before many are changed
+    /// Do not ask for confirmation
     #[arg(long, short)]
     pub(crate) yes: bool,
 }
 
-/// Delete rows that settled long ago
+/// Delete old delivered messages, dead letters and other records
 ///
-/// Rows that wait or run are never touched.
+/// Pending and in-flight messages are never deleted.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -238,38 +240,38 @@ Examples:
 pub(crate) struct Purge {
     #[command(flatten)]
     pub(crate) what: Settled,
-    /// Only of this topic
+    /// Only messages of this topic
     #[arg(long)]
     pub(crate) topic: Option<String>,
     #[command(flatten)]
     pub(crate) how: How,
 }
 
-/// What is old enough
+/// The kinds of rows to purge, each with its minimum age
 #[derive(Debug, Group)]
 #[group(required = true, multiple = true)]
 pub(crate) struct Settled {
-    /// What was delivered so long ago or longer, and kept
+    /// Delete retained messages that were delivered at least AGE ago
     #[arg(long, value_name = "AGE", value_parser = time::length)]
     pub(crate) delivered: Option<Duration>,
-    /// Dead letters that died so long ago or longer
+    /// Delete messages that were dead-lettered at least AGE ago
     #[arg(long, value_name = "AGE", value_parser = time::length)]
     pub(crate) dead: Option<Duration>,
-    /// Notes on what was discarded so long ago or longer, of all topics: not together with --topic
+    /// Delete the records of messages discarded at least AGE ago. Applies to all topics, so it cannot be combined with --topic
     #[arg(long, value_name = "AGE", value_parser = time::length, conflicts_with = "topic")]
     pub(crate) discarded: Option<Duration>,
-    /// Entries of the journal that were written so long ago or longer
+    /// Delete journal entries written at least AGE ago
     #[arg(long, value_name = "AGE", value_parser = time::length, conflicts_with = "topic")]
     pub(crate) journal: Option<Duration>,
-    /// What the consumers of the inbox handled so long ago or longer: if it comes again, it is handled again
+    /// Delete the inbox entries of messages handled at least AGE ago. If such a message arrives again, it is handled again
     #[arg(long, value_name = "AGE", value_parser = time::length, conflicts_with = "topic")]
     pub(crate) inbox: Option<Duration>,
 }
 
-/// Have no relay claim messages of a topic
+/// Stop relays from claiming messages of a topic
 ///
-/// Each relay follows within one of its poll intervals; what it has by then it delivers. Messages can be
-/// published all the same, and wait.
+/// Each relay notices the pause within one poll interval, and still delivers the messages that it has claimed by then. You can keep
+/// publishing to a paused topic; the messages wait until you resume it.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -278,14 +280,15 @@ Examples:
 pub(crate) struct Pause {
     #[command(flatten)]
     pub(crate) what: Topics,
-    /// Why; `outbox stats` shows it
+    /// Reason for the pause, shown by `outbox stats`
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
 }
 
-/// End a pause
+/// Resume a paused topic
 ///
-/// Relays go on with the topic within one of their poll intervals. What was paused by its name does not go on with --all.
+/// Relays resume the topic within one poll interval. --all only undoes `outbox pause --all`: topics that you paused by name stay
+/// paused.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -296,71 +299,74 @@ pub(crate) struct Resume {
     pub(crate) what: Topics,
 }
 
-/// One topic, or all of them
+/// One topic, or all topics
 #[derive(Debug, Group)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Topics {
-    /// The topic
+    /// Topic name
     pub(crate) topic: Option<String>,
-    /// All topics, those that get their first message later as well
+    /// All topics, including those that have no messages yet
     #[arg(long)]
     pub(crate) all: bool,
 }
 
-/// Give the tables to an environment, whose relays then deliver
+/// Assign the tables to an environment, so that its relays deliver from them
 ///
-/// Relays that have a name, by OUTBOX_ENVIRONMENT or in their code, leave the tables of another environment alone: a restored copy
-/// does not send. Those that wait are delivered once the tables are adopted, so look at them first.
+/// A relay that has an environment name (from OUTBOX_ENVIRONMENT or its code) does not deliver from tables that belong to another
+/// environment. This keeps a restored copy of a database from sending messages. Pending messages are delivered as soon as you adopt
+/// the tables, so review them first.
 #[derive(Debug, Group)]
 #[command(after_help = "Example: outbox adopt staging")]
 pub(crate) struct Adopt {
-    /// The environment's name
+    /// Environment name
     pub(crate) environment: String,
-    /// Don't ask before messages are delivered
+    /// Do not ask for confirmation when messages are pending
     #[arg(long, short)]
     pub(crate) yes: bool,
 }
 
-/// Show which keys of an ordered topic are held up, and why
+/// Show the blocked keys of an ordered topic, and why they are blocked
 ///
-/// A message that failed holds up the next ones of its key: until it is handled, or, once it is dead, until it is
-/// redriven, discarded or passed over.
+/// A failed message blocks the later messages of its key until it is handled. If it is dead-lettered, the key stays blocked until you
+/// redrive, discard or skip it (`outbox pass-over`).
 #[derive(Debug, Group)]
 #[command(after_help = "Example: outbox keys accounts.changed")]
 pub(crate) struct Keys {
-    /// The topic
+    /// Topic name
     pub(crate) topic: String,
     /// Print JSON
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// Let a key of an ordered topic go on behind its dead letter
+/// Skip the dead letter that blocks a key of an ordered topic
 ///
-/// The dead letter stays one, and can be redriven later: then it comes after those that were handled meanwhile.
+/// The skipped message remains a dead letter. If you redrive it later, it is delivered after the messages that were handled in the
+/// meantime.
 #[derive(Debug, Group)]
 #[command(after_help = "Example: outbox pass-over accounts.changed 42")]
 pub(crate) struct PassOver {
-    /// The topic
+    /// Topic name
     pub(crate) topic: String,
-    /// The key
+    /// The blocked key
     pub(crate) key: String,
 }
 
-/// Take the order from the messages of a topic that wait, for relays that know of none
+/// Make a topic's waiting messages unordered, so that older relays can deliver them
 ///
-/// For a rollback to relays of version 0.1. Stop the newer ones first, which would order them again.
+/// Use this before you roll back to relays that do not support ordered topics. Stop the newer relays first, because they would order
+/// the messages again.
 #[derive(Debug, Group)]
 #[command(after_help = "Example: outbox unorder accounts.changed")]
 pub(crate) struct Unorder {
-    /// The topic
+    /// Topic name
     pub(crate) topic: String,
 }
 
-/// Show who subscribes to which topics
+/// List the subscribers of each topic
 ///
-/// Where a topic has several subscribers, each has its messages for itself, as the topic `orders.placed@mailer`. The handler
-/// without a name has `orders.placed@`.
+/// When a topic has several subscribers, each gets its own copy of every message, stored under a name such as `orders.placed@mailer`.
+/// The copies for the unnamed handler are stored under `orders.placed@`.
 #[derive(Debug, Group)]
 pub(crate) struct Subscribers {
     /// Print JSON
@@ -368,74 +374,74 @@ pub(crate) struct Subscribers {
     pub(crate) json: bool,
 }
 
-/// End a subscription for good, or hand it over to a new name
+/// End a subscription, or transfer its messages to another subscriber
 ///
-/// The messages that wait for the subscriber are deleted, unless another one gets them. A service that still has the handler
-/// subscribes again when it starts.
+/// The subscriber's pending messages are deleted, unless you transfer them. A service that still has the handler subscribes again the
+/// next time it starts.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   outbox unsubscribe orders.placed@search --dry-run
-  outbox unsubscribe orders.placed@search --to finder     it has a new name
-  outbox unsubscribe orders.placed --all                  before you go back to relays of version 0.1")]
+  outbox unsubscribe orders.placed@search --to finder     rename the subscriber
+  outbox unsubscribe orders.placed --all                  before a rollback to older relays")]
 pub(crate) struct Unsubscribe {
-    /// The subscriber, as `topic@name`; with --all the topic
+    /// The subscriber, as `topic@name`; with --all, only the topic
     #[arg(value_name = "TOPIC@NAME")]
     pub(crate) subscriber: String,
-    /// Hand all that it has over to this name
+    /// Transfer all of the subscriber's messages to the subscriber with this name
     #[arg(long, value_name = "NAME", conflicts_with = "all")]
     pub(crate) to: Option<String>,
-    /// End all subscriptions to the topic: what waits for the handler without a name goes back to it
+    /// End all subscriptions to the topic, and move the unnamed handler's pending messages back to the topic
     #[arg(long)]
     pub(crate) all: bool,
-    /// Only say how many messages it would be
+    /// Report how many messages would be affected, without changing anything
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Don't ask before messages are deleted or moved
+    /// Do not ask for confirmation before deleting or moving messages
     #[arg(long, short)]
     pub(crate) yes: bool,
 }
 
-/// Give a subscriber again what is still kept of its topic
+/// Deliver a topic's stored messages to a subscriber again
 ///
-/// Each message once: what was delivered and kept, what is dead, and what still waits for others. What the subscriber has yet to
-/// handle it does not get twice. Ctrl-C stops it; what was given by then stays.
+/// Replays each stored message once: retained delivered messages, dead letters, and messages that are still pending for other
+/// subscribers. Messages that the subscriber has yet to handle are not duplicated. Ctrl-C stops the replay, but does not undo it.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   outbox replay orders.placed --to search --since 30d --dry-run
   outbox replay orders.placed --to search --since 30d --per-second 500")]
 pub(crate) struct Replay {
-    /// The topic
+    /// Topic name
     pub(crate) topic: String,
-    /// The subscriber's name
+    /// Name of the subscriber
     #[arg(long, value_name = "NAME")]
     pub(crate) to: String,
-    /// Only what was published so long ago or later
+    /// Only messages published within AGE
     #[arg(long, value_name = "AGE", value_parser = time::length)]
     pub(crate) since: Duration,
     #[command(flatten)]
     pub(crate) how: How,
 }
 
-/// Serve the page on which all of this can be seen and done, for you alone
+/// Serve the web interface on this machine, for your own use
 ///
-/// It listens on this machine only, and prints its address with a secret. A team mounts the crate `outbox-web` in a service,
-/// behind its login.
+/// The server accepts only local connections, and prints a URL that contains a secret. To share the interface with a team, mount the
+/// `outbox-web` crate in one of your services, behind its login.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   outbox --as ann web
   outbox --as ann web --port 8080")]
 pub(crate) struct Web {
-    /// The port [default: any free one]
+    /// Port to listen on [default: any free port]
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     pub(crate) port: u16,
 }
 
-/// Print the SQL by which a program in any language publishes
+/// Print the SQL for publishing messages from any language
 ///
-/// Nothing is asked of the database. What else a row may have stands in the library's page `plain_sql`.
+/// Does not connect to the database. The manual's page `plain-sql` describes the optional columns.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -443,17 +449,17 @@ Examples:
   outbox plain-sql --table msg.outbox")]
 pub(crate) struct PlainSql {}
 
-/// Forward messages to brokers, as a file says
+/// Forward messages to brokers, as configured in a file
 ///
-/// For services in any language: what they publish by SQL goes to Kafka, NATS, RabbitMQ, Redis, SNS, SQS or webhooks,
-/// without a program of yours. Ends at Ctrl-C or SIGTERM, once what is under way has its answer.
+/// Services in any language can publish with plain SQL, and this command forwards their messages to Kafka, NATS, RabbitMQ, Redis, SNS,
+/// SQS or webhooks. On Ctrl-C or SIGTERM, it waits for in-flight messages and then exits.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  outbox relay --config outbox.toml --dry-run   what would go where
+  outbox relay --config outbox.toml --dry-run   show each topic's destination
   outbox relay --config outbox.toml
 
-A file:
+Example configuration:
   [forward]
   \"orders.*\" = \"kafka.events\"
 
@@ -461,10 +467,10 @@ A file:
   config.bootstrap.servers = \"kafka:9092\"
   config.sasl.password = \"${KAFKA_PASSWORD}\"    # from the environment")]
 pub(crate) struct Relay {
-    /// What goes where
+    /// TOML file that maps topics to destinations
     #[arg(long, value_name = "FILE")]
     pub(crate) config: PathBuf,
-    /// Only say what would go where; nothing is sent
+    /// Print each topic's destination without sending anything
     #[arg(long)]
     pub(crate) dry_run: bool,
 }

@@ -1,4 +1,4 @@
-//! Changes of many messages: counted first, asked about, and told of while they go on.
+//! Bulk changes: count the messages, ask for confirmation, and show progress.
 
 use std::{
     io::{self, BufRead as _, IsTerminal as _, Write as _},
@@ -17,16 +17,16 @@ use crate::{
     show::{messages, print, tell},
 };
 
-/// What a change does, in words: `redrive`, `redriven`.
+/// The words that describe a change, such as `redrive` and `redriven`.
 pub(crate) struct Verb {
     pub(crate) does: &'static str,
     pub(crate) done: &'static str,
-    /// What comes of it.
+    /// A hint to print after the change.
     pub(crate) next: Option<&'static str>,
 }
 
 impl Verb {
-    /// Says to how many messages it was done, and what comes of it.
+    /// Prints how many messages were changed, followed by the hint.
     pub(crate) fn told(&self, count: u64) -> Result<(), Failure> {
         print(&format!("{} {}", messages(count), self.done))?;
         if let Some(next) = self.next {
@@ -36,7 +36,7 @@ impl Verb {
     }
 }
 
-/// Makes a change. `bulk` is called for the count, and again for the change.
+/// Runs a bulk change. `bulk` is called twice: to count the messages, and to change them.
 pub(crate) async fn run(verb: &Verb, how: &How, bulk: impl Fn() -> Bulk) -> Result<(), Failure> {
     let bulk = || match how.limit {
         Some(limit) => bulk().limit(limit),
@@ -78,11 +78,11 @@ pub(crate) async fn run(verb: &Verb, how: &How, bulk: impl Fn() -> Bulk) -> Resu
     }
 }
 
-/// Says how far a change came.
+/// Adds the number of messages already changed to the error that interrupted a change.
 pub(crate) fn interrupted(error: outbox::Error, done: u64, verb: &Verb) -> Failure {
     match error.into() {
         Failure::Failed(text) => Failure::Failed(format!(
-            "{text}; at least {} {} before that, nothing is half done, and the same command goes on with the rest",
+            "{text}; at least {} {} before the error, and no message is partly changed; run the command again to finish",
             messages(done),
             verb.done
         )),
@@ -90,14 +90,14 @@ pub(crate) fn interrupted(error: outbox::Error, done: u64, verb: &Verb) -> Failu
     }
 }
 
-/// Asks whether so many messages may be changed.
+/// Asks for confirmation to change `count` messages, unless `yes` is set.
 pub(crate) fn confirm(verb: &Verb, count: u64, yes: bool) -> Result<(), Failure> {
     if yes {
         return Ok(());
     }
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return Err(Failure::Usage(format!(
-            "this would {} {}, and there is no terminal to ask on; add --yes if that is right",
+            "this would {} {}, but there is no terminal to ask for confirmation; add --yes to confirm",
             verb.does,
             messages(count)
         )));
@@ -105,7 +105,7 @@ pub(crate) fn confirm(verb: &Verb, count: u64, yes: bool) -> Result<(), Failure>
     answer(&format!("{} {}", verb.does, messages(count)))
 }
 
-/// Asks on the terminal whether to do so.
+/// Asks a yes/no question on the terminal, and fails unless the answer is yes.
 pub(crate) fn answer(question: &str) -> Result<(), Failure> {
     let mut err = io::stderr();
     write!(err, "{question}? [y/N] ")?;
@@ -114,6 +114,6 @@ pub(crate) fn answer(question: &str) -> Result<(), Failure> {
     io::stdin().lock().read_line(&mut answer)?;
     match answer.trim() {
         "y" | "Y" | "yes" => Ok(()),
-        _ => Err(Failure::Usage("nothing was done".to_owned())),
+        _ => Err(Failure::Usage("not confirmed; nothing was changed".to_owned())),
     }
 }

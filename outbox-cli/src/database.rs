@@ -1,4 +1,4 @@
-//! From the command line to the outbox in its database.
+//! Builds the outbox and its connection pool from the command-line arguments.
 
 use std::{str::FromStr as _, time::Duration};
 
@@ -17,26 +17,26 @@ use crate::{
     url::{self, ENCODING, FORMS},
 };
 
-/// An outbox, and a pool of its database. Nothing is connected yet.
+/// An outbox and a pool for its database. The pool connects lazily.
 pub(crate) struct Database {
     pub(crate) outbox: Outbox,
     pub(crate) pool: Pool,
-    /// Who uses it, if they gave a name.
+    /// The operator's name, if one was given.
     #[cfg(feature = "web")]
     pub(crate) operator: Option<String>,
-    /// The URL is that of a pooler.
+    /// Whether the URL points to a pooler.
     #[cfg(feature = "relay")]
     pub(crate) is_pooled: bool,
     /// The outbox's table, if one was given.
     table: Option<String>,
-    /// What was read in the URL, for people.
+    /// The connection parameters parsed from the URL, for error messages.
     read: String,
 }
 
 pub(crate) enum Pool {
     Mysql(MySqlPool),
     Postgres(PgPool),
-    /// A primary of Postgres and its replicas, with their URL.
+    /// A Postgres primary and its replicas, with the URL that lists them.
     Replicated(
         DatabaseUrl,
         #[cfg_attr(
@@ -65,7 +65,7 @@ pub(crate) use each;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl Database {
-    /// Only where `may_be_new` a SQLite file that is not there is made, if its URL says so.
+    /// A missing SQLite file is created only if `may_be_new` is set and the URL asks for it.
     pub(crate) fn find(args: &args::Database, may_be_new: bool) -> Result<Self, Failure> {
         let mut outbox = Outbox::builder().pooler(args.pooler);
         if let Some(table) = &args.table {
@@ -88,7 +88,7 @@ impl Database {
         })
     }
 
-    /// The same, with a name for the journal.
+    /// Sets the operator name and reason for the journal.
     pub(crate) fn used_by(mut self, who: &args::Who) -> Self {
         let of_environment = || std::env::var("OUTBOX_OPERATOR").ok();
         let name = who.name.clone().or_else(of_environment);
@@ -105,13 +105,13 @@ impl Database {
         self
     }
 
-    /// Connects once: a pool would only say that it has waited.
+    /// Opens one connection directly to get the real error, because a pool would only report a timeout.
     pub(crate) async fn reach(&self) -> Result<(), Failure> {
         let connected = async {
             match &self.pool {
                 Pool::Mysql(pool) => pool.connect_options().connect().await?.close().await,
                 Pool::Postgres(pool) => pool.connect_options().connect().await?.close().await,
-                // The first call tells what each server says.
+                // The first query reports the error of each server.
                 Pool::Replicated(..) => Ok(()),
                 Pool::Sqlite(pool) => pool.connect_options().connect().await?.close().await,
             }
@@ -122,7 +122,7 @@ impl Database {
             Ok(Err(error)) => match (&self.pool, error.as_database_error()) {
                 (Pool::Mysql(_) | Pool::Postgres(_), Some(refusal)) => {
                     return Err(Failure::Failed(format!(
-                        "the server refuses: {}; {}",
+                        "the server refused the connection: {}; {}",
                         refusal.message(),
                         self.read
                     )));
@@ -137,18 +137,18 @@ impl Database {
             Err(_) => format!("no answer within {PATIENCE:?}"),
         };
         let hint = match self.pool {
-            Pool::Mysql(_) | Pool::Postgres(_) | Pool::Replicated(..) => "is the server there?",
+            Pool::Mysql(_) | Pool::Postgres(_) | Pool::Replicated(..) => "check that the server is running",
             Pool::Sqlite(_) => {
-                "is the path right? `outbox migrate` makes a file that is not there if `?mode=rwc` stands after its path"
+                "check the path; to create a new file, append `?mode=rwc` to the URL and run `outbox migrate`"
             }
         };
         Err(Failure::Failed(format!(
-            "the database can't be reached: {reason}; {}; {hint}",
+            "cannot connect to the database: {reason}; {}; {hint}",
             self.read
         )))
     }
 
-    /// Whether the tables are there, and of a version that this command can use.
+    /// Checks that the tables exist and that this command supports their format.
     pub(crate) async fn check(&self) -> Result<(), Failure> {
         let checked = each!(self, pool => self.outbox.check(pool).await);
         match (checked, &self.table) {
@@ -156,7 +156,7 @@ impl Database {
             (Err(error), Some(table)) if failure::lacks_tables(&error) => {
                 let table = word(table);
                 Err(Failure::Failed(format!(
-                    "the outbox's tables are missing: is `--table {table}` spelled right? if it is, run \
+                    "the outbox's tables are missing: check the spelling of `--table {table}`, or run \
                      `outbox migrate --table {table}` first"
                 )))
             }
@@ -167,7 +167,7 @@ impl Database {
 
 impl Pool {
     fn of(url: &str, pooler: bool, may_be_new: bool) -> Result<Self, Failure> {
-        const UNREADABLE: &str = "the database's URL can't be read";
+        const UNREADABLE: &str = "the database URL is invalid";
         match url.split_once(':').map_or("", |(scheme, _)| scheme) {
             "postgres" | "postgresql" if url::has_several_hosts(url) => {
                 let servers =
@@ -179,7 +179,7 @@ impl Pool {
                     .map_err(|_| Failure::Usage(format!("{UNREADABLE}; {FORMS}; {ENCODING}")))?;
                 let mut options = options.application_name("outbox command");
                 if pooler {
-                    // A setting of the session, which PgBouncer refuses.
+                    // PgBouncer rejects this session setting.
                     options = options.extra_float_digits(None);
                 }
                 let pool = PgPoolOptions::new().max_connections(2);
@@ -191,7 +191,7 @@ impl Pool {
                     .map_err(|_| Failure::Usage(format!("{UNREADABLE}; {FORMS}; {ENCODING}")))?;
                 if options.get_database().is_none() {
                     return Err(Failure::Usage(format!(
-                        "the URL names no database on its server; {FORMS}"
+                        "the URL has no database name; {FORMS}"
                     )));
                 }
                 // sqlx reads PGPASSWORD by itself, but not the variable of MySQL's own clients.
@@ -215,16 +215,16 @@ impl Pool {
                 Ok(Self::Sqlite(pool.connect_lazy_with(options)))
             }
             _ => Err(Failure::Usage(format!(
-                "the URL is of no database that an outbox can live in; {FORMS}"
+                "the database URL has an unsupported scheme; {FORMS}"
             ))),
         }
     }
 
-    /// What was read in the URL, the password left out.
+    /// Describes the connection parameters in the URL, without the password.
     fn read_in(&self, url: &str) -> String {
         match self {
             Self::Mysql(_) | Self::Postgres(_) if url::may_be_cut(url) => {
-                format!("an `@` stands after the URL's host, and {ENCODING}")
+                format!("the URL has an `@` after its host; {ENCODING}")
             }
             Self::Mysql(pool) => {
                 let options = pool.connect_options();
@@ -246,11 +246,11 @@ impl Pool {
                     None => options.get_host().to_owned(),
                 };
                 let user = options.get_username();
-                // The server's own default.
+                // Postgres defaults to the database named after the user.
                 let database = options.get_database().unwrap_or(user);
                 tried(&host, options.get_port(), database, user)
             }
-            Self::Replicated(..) => "it was tried with several hosts".to_owned(),
+            Self::Replicated(..) => "tried several hosts".to_owned(),
             Self::Sqlite(pool) => {
                 let options = pool.connect_options();
                 format!("the file is {}", options.get_filename().display())
@@ -260,5 +260,5 @@ impl Pool {
 }
 
 fn tried(host: &str, port: u16, database: &str, user: &str) -> String {
-    format!("it was tried with host {host}, port {port}, database {database}, user {user}")
+    format!("tried host {host}, port {port}, database {database}, user {user}")
 }

@@ -1,4 +1,4 @@
-//! How a command ends when it does not do what it was asked to.
+//! The command's errors and their exit codes.
 
 use std::{
     error::Error as _,
@@ -11,16 +11,16 @@ use sqlx::postgres::PgDatabaseError;
 
 use crate::{secrets, show::safe};
 
-/// Why a command ended early; each kind has its exit code.
+/// Why a command ended early. Each variant has its own exit code.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The database, or what is in it, is not as it should be.
+    /// The database returned an error, or its contents cannot be used.
     Failed(String),
-    /// The command line does not say what to do.
+    /// The arguments are invalid, or a change was not confirmed.
     Usage(String),
-    /// There is nothing of what was asked for.
+    /// Nothing matches the request.
     Nothing(String),
-    /// The reader of the output is gone.
+    /// Standard output was closed by its reader.
     Closed,
 }
 
@@ -34,7 +34,7 @@ impl Failure {
         }
     }
 
-    /// The same, by other words.
+    /// Rewrites the error text and keeps the variant.
     #[cfg(feature = "relay")]
     pub(crate) fn worded(mut self, words: impl FnOnce(&str) -> String) -> Self {
         if let Self::Failed(text) | Self::Usage(text) | Self::Nothing(text) = &mut self {
@@ -43,7 +43,7 @@ impl Failure {
         self
     }
 
-    /// Why it ended; nothing where nobody reads it.
+    /// The error text; empty for `Closed`.
     pub(crate) fn text(&self) -> &str {
         match self {
             Self::Failed(text) | Self::Usage(text) | Self::Nothing(text) => text,
@@ -51,17 +51,17 @@ impl Failure {
         }
     }
 
-    /// Says why, in one line.
+    /// Prints the error as one line on standard error.
     pub(crate) fn tell(&self) {
         let text = self.text();
         let red = Style::new().fg_color(Some(AnsiColor::Red.into())).bold();
         let text = safe(&secrets::without(text));
-        // The terminal may be gone.
+        // Ignore write errors: the terminal may be gone.
         let _ = writeln!(anstream::stderr(), "{red}error:{red:#} {text}");
     }
 }
 
-/// Tells what the command line lacks, or helps where help was asked for.
+/// Prints a usage error, or the help or version if that was requested.
 pub(crate) fn misread(error: &clap::Error) -> ExitCode {
     if error.use_stderr() {
         let text = secrets::without(&error.render().ansi().to_string());
@@ -72,7 +72,7 @@ pub(crate) fn misread(error: &clap::Error) -> ExitCode {
     u8::try_from(error.exit_code()).unwrap_or(2).into()
 }
 
-/// Whether the outbox's tables are not there at all, rather than of a version that can't be used.
+/// Whether the outbox's tables are missing, as opposed to having an unsupported table format.
 pub(crate) fn lacks_tables(error: &outbox::Error) -> bool {
     error.is_schema_mismatch() && error.to_string().contains("tables are missing")
 }
@@ -83,11 +83,12 @@ impl From<outbox::Error> for Failure {
             return Self::Failed(problem);
         }
         let mut text = error.to_string();
-        // The library speaks to programmers.
+        // The library's advice refers to its Rust API. Replace it with the command-line equivalent.
         for (theirs, ours) in WORDS {
             text = text.replace(theirs, ours);
         }
-        // A SQLite file that may only be read is called a setting as well; that error is the driver's.
+        // The library also classifies a read-only SQLite file as a configuration error. That error comes from the driver, and is not a
+        // usage error.
         let is_setting = error.is_config() && driver(&error).is_none();
         if is_setting || error.is_invalid() || error.is_too_large() {
             return Self::Usage(text);
@@ -152,12 +153,13 @@ pub(crate) fn tls_problem(error: &sqlx::Error) -> Option<String> {
     ))
 }
 
-/// The driver's error behind one of the library's.
+/// The driver error that caused a library error.
 fn driver(error: &outbox::Error) -> Option<&sqlx::Error> {
     error.source()?.downcast_ref()
 }
 
-/// The driver adds where in the server's own source an error was made, as if it were a line of the user's.
+/// Removes the line number that the driver appends to Postgres errors. It refers to the server's source code, but reads as if it were
+/// a line of the user's input.
 fn without_line(text: String, error: &sqlx::Error) -> String {
     let error = error.as_database_error();
     match error.and_then(|error| error.try_downcast_ref::<PgDatabaseError>()) {
@@ -170,7 +172,7 @@ impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Self::Closed,
-            _ => Self::Failed(format!("writing the output: {error}")),
+            _ => Self::Failed(format!("cannot write the output: {error}")),
         }
     }
 }

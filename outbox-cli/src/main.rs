@@ -1,4 +1,4 @@
-//! The operator's command: what is stuck in an outbox, why, and how it goes on.
+//! The `outbox` command: inspects and operates an outbox, and runs a relay that forwards messages to brokers.
 
 mod args;
 mod bulk;
@@ -27,18 +27,18 @@ fn main() -> ExitCode {
         Ok(args) => args,
         Err(error) => return failure::misread(&error),
     };
-    // A relay has work for all processors.
+    // Only a relay has enough work for several threads.
     let mut runtime = match args.command {
         Command::Relay(_) => Builder::new_multi_thread(),
         _ => Builder::new_current_thread(),
     };
     let ran = match runtime.enable_all().build() {
         Ok(runtime) => runtime.block_on(commands::run(args)),
-        Err(error) => Err(Failure::Failed(format!("the command can't start: {error}"))),
+        Err(error) => Err(Failure::Failed(format!("cannot start the async runtime: {error}"))),
     };
     match ran {
         Ok(()) => ExitCode::SUCCESS,
-        // The reader of the output has read enough.
+        // A closed pipe, as with `| head`, is not an error.
         Err(Failure::Closed) => ExitCode::SUCCESS,
         Err(failure) => {
             failure.tell();

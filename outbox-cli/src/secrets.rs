@@ -1,8 +1,8 @@
-//! URLs of databases hold passwords: none is printed, wherever on the command line it was put by mistake.
+//! Redacts database URLs from errors. They may contain passwords, and may have been passed in the wrong argument.
 
 use std::borrow::Cow;
 
-/// The text without any URL of the command line or the environment.
+/// Redacts every URL that appears in the arguments or the database variables of the environment.
 pub(crate) fn without(text: &str) -> String {
     let given = std::env::args_os().skip(1);
     let given = given.map(|arg| arg.to_string_lossy().into_owned());
@@ -15,7 +15,7 @@ fn hide(text: &str, given: impl Iterator<Item = String>) -> String {
     let mut secrets: Vec<_> = given
         .filter_map(|arg| secret(&arg).map(str::to_owned))
         .collect();
-    // One may be the beginning of another.
+    // Replace the longest first, because one URL may be a prefix of another.
     secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
     let mut text = Cow::Borrowed(text);
     for secret in &secrets {
@@ -26,7 +26,7 @@ fn hide(text: &str, given: impl Iterator<Item = String>) -> String {
     text.into_owned()
 }
 
-/// What may hold a password, in an argument such as `--flag=value` or `value`.
+/// Returns the value of an argument (`--flag=value` or `value`) if it may contain a password.
 fn secret(arg: &str) -> Option<&str> {
     let value = match arg.split_once('=') {
         Some((flag, value)) if flag.starts_with('-') => value,
@@ -34,7 +34,7 @@ fn secret(arg: &str) -> Option<&str> {
     };
     let holds =
         value.contains("://") || value.contains("password=") || value.starts_with("postgres");
-    // A word such as `postgres` is no URL.
+    // A bare word such as `postgres` is not a URL.
     let long = value.contains([':', '=', '@']);
     (holds && long).then_some(value)
 }
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_are_hidden_wherever_they_stand() {
+    fn urls_are_redacted_in_any_argument() {
         for arg in [
             "postgres://app:hunter2@host/db",
             "--pooler=postgres://app:hunter2@host/db",
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_urls_the_longer_is_hidden_whole() {
+    fn a_url_is_fully_redacted_when_another_is_its_prefix() {
         let args = ["postgres://a:b", "postgres://a:b@host"].map(str::to_owned);
         assert_eq!(hide("postgres://a:b@host", args.into_iter()), "<URL>");
     }

@@ -1,4 +1,4 @@
-//! What is printed: tables, ages, times, and texts that can't harm a terminal.
+//! Output formatting: tables, durations, times, and the escaping of terminal control characters.
 
 use std::{
     io::{self, Write as _},
@@ -9,7 +9,7 @@ use comfy_table::{ContentArrangement, Table, presets};
 
 use crate::failure::Failure;
 
-/// Prints a result.
+/// Prints a result on standard output.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
     let mut out = anstream::stdout().lock();
     out.write_all(text.as_bytes())?;
@@ -20,13 +20,13 @@ pub(crate) fn print(text: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Says how something went, to people.
+/// Prints a note for the operator on standard error.
 pub(crate) fn tell(text: &str) {
-    // The terminal may be gone.
+    // Ignore write errors: the terminal may be gone.
     let _ = writeln!(io::stderr(), "{}", safe(text));
 }
 
-/// Columns under a bold header.
+/// Formats aligned columns under a bold header.
 pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     table
@@ -51,7 +51,7 @@ pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
     text
 }
 
-/// A text with what steers a terminal, or turns the direction of writing, written out.
+/// Escapes control characters and the characters that change the text direction.
 pub(crate) fn safe(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for c in text.chars() {
@@ -64,7 +64,7 @@ pub(crate) fn safe(text: &str) -> String {
     safe
 }
 
-/// As [`safe`], for JSON, which stays the same JSON.
+/// Like [`safe`], but uses JSON escapes, so that valid JSON keeps its meaning.
 pub(crate) fn safe_json(json: &str) -> String {
     if serde_json::from_str::<serde::de::IgnoredAny>(json).is_err() {
         return safe(json);
@@ -72,10 +72,10 @@ pub(crate) fn safe_json(json: &str) -> String {
     let mut safe = String::with_capacity(json.len());
     for c in json.chars() {
         match c {
-            // Space between its parts: in its strings these are escaped.
+            // This is whitespace between tokens: inside JSON strings, these characters are already escaped.
             '\n' | '\t' => safe.push(c),
             '\r' => {}
-            // All of them have four digits or less.
+            // All of these code points fit in four hex digits.
             c if steers(c) => safe.push_str(&format!("\\u{:04x}", u32::from(c))),
             c => safe.push(c),
         }
@@ -89,12 +89,12 @@ pub(crate) fn steers(c: char) -> bool {
     c.is_control() || turns
 }
 
-/// Prints a result for programs.
+/// Prints a result as JSON.
 pub(crate) fn print_json(value: &serde_json::Value) -> Result<(), Failure> {
     print(&safe_json(&value.to_string()))
 }
 
-/// A word as a shell takes it: topics are plain ones, but plain SQL can write any.
+/// Quotes a word for the shell if needed. Valid topics never need it, but plain SQL can insert any topic.
 pub(crate) fn word(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-' | '@');
     if word.chars().all(plain) {
@@ -103,12 +103,12 @@ pub(crate) fn word(word: &str) -> String {
     safe(&format!("'{}'", word.replace('\'', "'\\''")))
 }
 
-/// The beginning of a long text, for a cell of a table.
+/// Truncates a text to fit a table cell.
 pub(crate) fn short(text: &str) -> String {
     cut(text, 80)
 }
 
-/// The first characters of a text that has more.
+/// Truncates a text to `longest` characters, and appends an ellipsis if it was longer.
 pub(crate) fn cut(text: &str, longest: usize) -> String {
     match text.char_indices().nth(longest) {
         None => text.to_owned(),
@@ -116,7 +116,7 @@ pub(crate) fn cut(text: &str, longest: usize) -> String {
     }
 }
 
-/// A length of time, in its two largest units.
+/// Formats a duration in its two largest units.
 pub(crate) fn age(age: Duration) -> String {
     const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];
     let mut left = age.as_secs();
@@ -135,22 +135,22 @@ pub(crate) fn age(age: Duration) -> String {
     text
 }
 
-/// How long ago a time was.
+/// Formats the time elapsed since `time`.
 pub(crate) fn ago(time: SystemTime) -> String {
     age(SystemTime::now().duration_since(time).unwrap_or_default())
 }
 
-/// A time, in UTC.
+/// Formats a time in UTC.
 pub(crate) fn time(time: SystemTime) -> String {
     humantime::format_rfc3339_millis(time).to_string()
 }
 
-/// So many messages, in words.
+/// Formats a count of messages, such as `1 message` or `2 messages`.
 pub(crate) fn messages(count: u64) -> String {
     counted(count, "message")
 }
 
-/// So many of a thing, in words.
+/// Formats a count with a singular or plural noun.
 pub(crate) fn counted(count: u64, thing: &str) -> String {
     match count {
         1 => format!("1 {thing}"),
@@ -158,7 +158,7 @@ pub(crate) fn counted(count: u64, thing: &str) -> String {
     }
 }
 
-/// A number with its thousands apart.
+/// Formats a number with thousands separators.
 pub(crate) fn thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_can_not_steer_a_terminal() {
+    fn control_characters_are_escaped() {
         assert_eq!(safe("a\u{1b}[31mred"), "a\\u{1b}[31mred");
         assert_eq!(safe("two\nlines\r\t"), "two\\nlines\\u{d}\\u{9}");
         assert_eq!(safe("\u{202e}gnp.exe"), "\\u{202e}gnp.exe");
@@ -201,14 +201,14 @@ mod tests {
     }
 
     #[test]
-    fn a_shell_takes_a_word_as_one() {
+    fn words_are_quoted_for_the_shell() {
         assert_eq!(word("orders.placed"), "orders.placed");
         assert_eq!(word("x; rm -r ~"), "'x; rm -r ~'");
         assert_eq!(word("a'b\u{1b}"), "'a'\\''b\\u{1b}'");
     }
 
     #[test]
-    fn json_stays_the_same_json() {
+    fn escaping_keeps_the_meaning_of_json() {
         let json = "{\n\t\"a\": \"\u{7f}\u{9b}31m\u{202e}\\n\",\r\n\"ü\": 1.50}";
         let shown = safe_json(json);
         assert_eq!(
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_their_thousands_apart() {
+    fn numbers_have_thousands_separators() {
         let numbers = [0, 999, 1_000, 1_234_567].map(thousands);
         assert_eq!(numbers, ["0", "999", "1,000", "1,234,567"]);
     }

@@ -1,23 +1,23 @@
-//! The database's URL. It may hold a password, so that it never stands in an error.
+//! Finds and checks the database URL. It may contain a password, so errors never quote it.
 
 use crate::failure::Failure;
 
-/// Where the database's URL stands in the environment, the first that does.
+/// The environment variables that may hold the database URL, in order of precedence.
 pub(crate) const VARIABLES: [&str; 2] = ["OUTBOX_DATABASE_URL", "DATABASE_URL"];
 
 pub(crate) const FORMS: &str =
-    "give postgres://user@host/database, mysql://user@host/database or sqlite:path/to/file";
+    "use postgres://user@host/database, mysql://user@host/database or sqlite:path/to/file";
 
 pub(crate) const ENCODING: &str =
-    "special characters in a user name or password have to be percent-encoded, such as %2F for /";
+    "special characters in a user name or password must be percent-encoded, such as %2F for /";
 
-/// The URL that was given by `--database`, or else the environment's.
+/// Returns the URL from `--database`, or else from the environment.
 pub(crate) fn url(given: Option<&str>) -> Result<String, Failure> {
     if let Some(url) = given {
         if holds_password(url) {
             return Err(Failure::Usage(
-                "the URL given by --database holds a password, which everybody on this machine can see; put it into \
-                 the environment: OUTBOX_DATABASE_URL, PGPASSWORD for Postgres, or MYSQL_PWD for MySQL"
+                "the --database URL contains a password, which other users of this machine can see; pass it in the environment \
+                 instead: OUTBOX_DATABASE_URL, PGPASSWORD for Postgres, or MYSQL_PWD for MySQL"
                     .to_owned(),
             ));
         }
@@ -29,7 +29,7 @@ pub(crate) fn url(given: Option<&str>) -> Result<String, Failure> {
         .find(|url| !url.is_empty())
         .ok_or_else(|| {
             Failure::Usage(format!(
-                "no database is named; {FORMS} by OUTBOX_DATABASE_URL, by DATABASE_URL or by --database"
+                "no database URL is set; {FORMS} in OUTBOX_DATABASE_URL, DATABASE_URL or --database"
             ))
         })
 }
@@ -43,8 +43,8 @@ pub(crate) fn has_password_before_host(url: &str) -> bool {
     user.contains(':')
 }
 
-/// Whether what is read as host, port and database may be a piece of a password: a `/` in it that is not
-/// encoded ends the host, and its `@` comes later.
+/// Whether the parsed host, port and database may be part of a password. An unencoded `/`, `?` or `#` in a password ends the host
+/// early, which leaves an `@` after the host.
 pub(crate) fn may_be_cut(url: &str) -> bool {
     let after = rest(url).split_once(['/', '?', '#']);
     after.is_some_and(|(_, after)| after.contains('@'))
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_is_seen_wherever_it_stands() {
+    fn a_password_is_detected_anywhere_in_the_url() {
         for url in [
             "postgres://app:secret@host/db",
             "postgres://app:@host/db",
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_that_ends_the_host_is_seen() {
+    fn a_password_that_ends_the_host_early_is_detected() {
         for url in [
             "postgres://app:12/34@host/db",
             "postgres://app:12?34@host/db",

@@ -1,4 +1,4 @@
-//! The command line of `outbox dead`.
+//! The arguments of `outbox dead`.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -7,12 +7,12 @@ use uuid::Uuid;
 
 use super::{How, id, time};
 
-/// Inspect dead letters, redrive or discard them
+/// Inspect, redrive or discard dead letters
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
-  outbox dead reasons --topic orders.placed     why they are dead, and how many for each reason
-  outbox dead list --topic orders.placed        which they are
+  outbox dead reasons --topic orders.placed     count dead letters by error
+  outbox dead list --topic orders.placed        list the dead letters
   outbox dead redrive --topic orders.placed --error timeout")]
 pub(crate) enum Dead {
     List(List),
@@ -22,23 +22,23 @@ pub(crate) enum Dead {
     Discard(Discard),
 }
 
-/// Which dead letters; all of it has to hold
+/// Filters that select dead letters; a dead letter must match all of them
 #[derive(Debug, Clone, Group)]
-#[command(next_help_heading = "Which dead letters")]
+#[command(next_help_heading = "Filters")]
 pub(crate) struct Filter {
-    /// Of this topic
+    /// Only messages of this topic
     #[arg(long)]
     pub(crate) topic: Option<String>,
-    /// With this key
+    /// Only messages with this key
     #[arg(long)]
     pub(crate) key: Option<String>,
-    /// Whose last error contains this text
+    /// Only messages whose last error contains TEXT
     #[arg(long, value_name = "TEXT")]
     pub(crate) error: Option<String>,
-    /// That died so long ago or longer, such as 2h or 7d
+    /// Only messages dead-lettered at least AGE ago, such as 2h or 7d
     #[arg(long, value_name = "AGE", value_parser = time::length)]
     pub(crate) older_than: Option<Duration>,
-    /// That died so long ago at most
+    /// Only messages dead-lettered within AGE
     #[arg(long, value_name = "AGE", value_parser = time::length)]
     pub(crate) younger_than: Option<Duration>,
 }
@@ -53,7 +53,7 @@ impl Filter {
     }
 }
 
-/// List dead letters, the latest first
+/// List dead letters, newest first
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -63,13 +63,13 @@ Examples:
 pub(crate) struct List {
     #[command(flatten)]
     pub(crate) filter: Filter,
-    /// At most so many
+    /// List at most this many messages
     #[arg(long, default_value_t = 100)]
     pub(crate) limit: u32,
-    /// Only those that come after this one: the next page
+    /// Start after this message, to get the next page
     #[arg(long, value_name = "ID", value_parser = id::of_dead)]
     pub(crate) after: Option<Uuid>,
-    /// What was discarded, and why; of the filters, only --topic counts
+    /// List discarded messages and the reasons instead; --topic is the only filter allowed
     #[arg(long, conflicts_with_all = ["key", "error", "older_than", "younger_than", "after"])]
     pub(crate) discarded: bool,
     /// Print JSON
@@ -77,9 +77,9 @@ pub(crate) struct List {
     pub(crate) json: bool,
 }
 
-/// Count dead letters by topic and last error, the most frequent first
+/// Count dead letters by topic and last error, most frequent first
 ///
-/// The latest 10,000 are counted.
+/// Only the newest 10,000 dead letters are counted.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -94,7 +94,7 @@ pub(crate) struct Reasons {
     pub(crate) json: bool,
 }
 
-/// Show a dead letter: its last ten errors, with attempt and time
+/// Show a dead letter and its last ten errors, each with its attempt and time
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -102,20 +102,21 @@ Examples:
   outbox dead show 01890a5d-ac96-774b-bcce-b302099a8057 --payload
   outbox dead show 01890a5d-ac96-774b-bcce-b302099a8057 --payload --json | jq -r .payload")]
 pub(crate) struct Show {
-    /// The message's id
+    /// Message id
     #[arg(value_parser = id::of_dead)]
     pub(crate) id: Uuid,
-    /// Its payload and headers as well
+    /// Also print the payload and headers
     #[arg(long)]
     pub(crate) payload: bool,
-    /// Print JSON, in which the payload is a text, as it stands in the table
+    /// Print JSON; the payload is a string, exactly as stored in the table
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// Give dead letters another chance: due at once, with all their attempts
+/// Retry dead letters: make them due immediately and reset their attempts
 ///
-/// Their errors stay. What dies again meanwhile stays dead. 2,000 a second, unless it is told another pace.
+/// The messages keep their earlier errors. A message that is dead-lettered again while this command runs is not redriven a second
+/// time. The default rate is 2,000 messages per second; change it with --per-second.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -124,38 +125,39 @@ Examples:
   outbox dead redrive --topic orders.placed --error timeout --dry-run
   outbox dead redrive --topic orders.placed --error timeout --per-second 50 --yes")]
 pub(crate) struct Redrive {
-    /// The messages' ids
+    /// Message ids
     #[arg(value_name = "ID", value_parser = id::of_dead, conflicts_with_all = ["all", "topic", "key", "error", "older_than", "younger_than", "limit", "per_second"])]
     pub(crate) ids: Vec<Uuid>,
-    /// All dead letters
+    /// Select all dead letters
     #[arg(long)]
     pub(crate) all: bool,
     #[command(flatten)]
     pub(crate) filter: Filter,
-    /// A file with the payload that takes the place of the one message's; `-` for the standard input. The
-    /// journal keeps the payload that it had
-    #[arg(long, value_name = "FILE", requires = "ids", help_heading = "How")]
+    /// Replace the payload with the contents of FILE, or of standard input if FILE is `-`. Requires exactly one id. The journal keeps
+    /// the old payload
+    #[arg(long, value_name = "FILE", requires = "ids", help_heading = "Execution options")]
     pub(crate) payload: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) how: How,
 }
 
-/// Delete dead letters, and note why
+/// Delete dead letters and record the reason
 ///
-/// The notes keep all but payloads and headers; `outbox dead list --discarded` shows them.
+/// The record of a discarded message keeps everything except its payload and headers. `outbox dead list --discarded` shows these
+/// records.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   outbox dead discard 01890a5d-ac96-774b-bcce-b302099a8057 --reason 'paid by hand'
   outbox dead discard --topic orders.placed --older-than 30d --reason 'out of date'")]
 pub(crate) struct Discard {
-    /// The messages' ids
+    /// Message ids
     #[arg(value_name = "ID", value_parser = id::of_dead, conflicts_with_all = ["all", "topic", "key", "error", "older_than", "younger_than", "limit", "per_second"])]
     pub(crate) ids: Vec<Uuid>,
-    /// Why
+    /// Reason for discarding the messages
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
-    /// All dead letters
+    /// Select all dead letters
     #[arg(long)]
     pub(crate) all: bool,
     #[command(flatten)]

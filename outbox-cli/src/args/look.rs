@@ -1,33 +1,34 @@
-//! The command lines of `outbox show`, `outbox find` and `outbox journal`.
+//! The arguments of `outbox show`, `outbox find`, `outbox journal` and `outbox erase`.
 
 use clap::Args as Group;
 use uuid::Uuid;
 
 use super::id;
 
-/// Tell the story of one message: where it stands, why it waits, and what has failed
+/// Show a message's history: its state, why it is waiting, and its errors
 ///
-/// For a message in any state, discarded ones too. One that was delivered and deleted has none.
+/// Works for messages in any state, including discarded ones. A message that was delivered and deleted has no history.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   outbox show 01890a5d-ac96-774b-bcce-b302099a8057
   outbox show 01890a5d-ac96-774b-bcce-b302099a8057 --payload --json | jq -r .payload")]
 pub(crate) struct Story {
-    /// The message's id
+    /// Message id
     #[arg(value_parser = id::of_any)]
     pub(crate) id: Uuid,
-    /// Its payload and headers as well; the journal tells who looked
+    /// Also print the payload and headers; the journal records this access
     #[arg(long)]
     pub(crate) payload: bool,
-    /// Print JSON, in which the payload is a text, as it stands in the table
+    /// Print JSON; the payload is a string, exactly as stored in the table
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// Find messages of a topic, in whatever state
+/// Find messages of a topic, in any state
 ///
-/// Without a key, the latest ten of each state. By a dedup key at once. No index has the other keys: that takes up to a second, and says how far it looked.
+/// Without a key, lists the ten newest messages in each state. --dedup-key uses an index and returns immediately. --key has no index,
+/// so it scans for up to a second and reports how many messages it searched.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -35,7 +36,7 @@ Examples:
   outbox find --topic mail.due --key customer-7
   outbox find --topic reminders.due --dedup-key inv-42")]
 pub(crate) struct Find {
-    /// The topic
+    /// Topic name
     #[arg(long)]
     pub(crate) topic: String,
     #[command(flatten)]
@@ -45,21 +46,22 @@ pub(crate) struct Find {
     pub(crate) json: bool,
 }
 
-/// By which key
+/// The key to search for
 #[derive(Debug, Group)]
 #[group(multiple = false)]
 pub(crate) struct By {
-    /// The key of its messages
+    /// Only messages with this key
     #[arg(long)]
     pub(crate) key: Option<String>,
-    /// The key by which it was published only once
+    /// Dedup key that the message was published with
     #[arg(long, value_name = "KEY")]
     pub(crate) dedup_key: Option<String>,
 }
 
-/// Show what operators did, the latest first
+/// Show the journal of operator actions, newest first
 ///
-/// Redrives, corrected payloads, discards, pauses, purges and looks at payloads: who, when, how many and why.
+/// The journal records redrives, corrected payloads, discards, pauses, purges and payload views. Each entry has the operator, the
+/// time, the number of messages and the reason.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -67,43 +69,43 @@ Examples:
   outbox journal --message 01890a5d-ac96-774b-bcce-b302099a8057
   outbox --as ann --because 'ticket 7' dead redrive --topic orders.placed")]
 pub(crate) struct Journal {
-    /// Only of this topic
+    /// Only entries for this topic
     #[arg(long)]
     pub(crate) topic: Option<String>,
-    /// Only what was done to this message by its id
+    /// Only actions that named this message by its id
     #[arg(long, value_name = "ID", value_parser = id::of_any)]
     pub(crate) message: Option<Uuid>,
-    /// At most so many
+    /// List at most this many entries
     #[arg(long, default_value_t = 100)]
     pub(crate) limit: u32,
-    /// Print JSON, with the payloads that were replaced
+    /// Print JSON, including the payloads that were replaced
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// Erase what is personal in the messages of a key
+/// Erase personal data from the messages of a key
 ///
-/// Payload, headers, keys and error texts go from dead letters and kept messages, from the notes on discarded ones and from the
-/// journal; ids, topics and times stay. Messages that wait are left and listed.
+/// Removes payloads, headers, keys and error texts from dead letters, retained messages, the records of discarded messages, and the
+/// journal. Ids, topics and times are kept. Pending messages are listed but not erased, unless you pass --waiting.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   outbox erase --topic mail.due --key customer-7 --dry-run
   outbox --as ann --because 'request 4711' erase --topic mail.due --key customer-7")]
 pub(crate) struct Erase {
-    /// The topic
+    /// Topic name
     #[arg(long)]
     pub(crate) topic: String,
-    /// The key
+    /// Key whose messages to erase
     #[arg(long)]
     pub(crate) key: String,
-    /// Discard those that wait as well: no relay delivers them any more
+    /// Also discard pending messages, so that they are never delivered
     #[arg(long)]
     pub(crate) waiting: bool,
-    /// Only say what it would be
+    /// Report what would be erased, without changing anything
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Don't ask before it
+    /// Do not ask for confirmation
     #[arg(long, short)]
     pub(crate) yes: bool,
 }

@@ -13,13 +13,13 @@ pub(crate) async fn adopt(database: &Database, args: &Adopt) -> Result<(), Failu
     let (name, stats) = (word(&args.environment), topics::stats(database).await?);
     if stats.environment.as_ref() == Some(&args.environment) {
         return Err(Failure::Nothing(format!(
-            "the tables belong to {name} already"
+            "the tables already belong to {name}"
         )));
     }
     let waiting = stats.routes.iter().map(|route| route.pending()).sum();
     if waiting > 0 {
         let verb = Verb {
-            does: "have relays deliver",
+            does: "let relays deliver",
             done: "delivered",
             next: None,
         };
@@ -28,7 +28,7 @@ pub(crate) async fn adopt(database: &Database, args: &Adopt) -> Result<(), Failu
     each!(database, pool => database.outbox.adopt(pool, &args.environment).await)?;
     let before = stats.environment.as_deref().map(word);
     print(&match before {
-        Some(before) => format!("the tables belong to {name}, and no more to {before}"),
+        Some(before) => format!("the tables belong to {name} (previously {before})"),
         None => format!("the tables belong to {name}"),
     })
 }

@@ -9,7 +9,7 @@ use crate::{
     show::print,
 };
 
-/// Does something in a transaction, and commits it.
+/// Runs an operation in a transaction, and commits it.
 macro_rules! in_transaction {
     ($database:expr, $tx:ident => $body:expr) => {
         match &$database.pool {
@@ -26,7 +26,7 @@ macro_rules! in_transaction {
                 outcome
             }
             Pool::Replicated(..) => {
-                let why = "this command takes one host; give the URL of the primary";
+                let why = "this command does not support a URL with several hosts; use the URL of the primary";
                 return Err(Failure::Usage(why.to_owned()));
             }
             Pool::Sqlite(pool) => {
@@ -46,7 +46,7 @@ pub(crate) async fn cancel(database: &Database, args: Cancel) -> Result<(), Fail
         Cancellation::Cancelled => return print("the message is cancelled"),
         Cancellation::Running => RUNNING,
         Cancellation::Delivered => DELIVERED,
-        Cancellation::Dead => "the message is dead; `outbox dead discard` deletes it",
+        Cancellation::Dead => "the message is a dead letter; use `outbox dead discard` to delete it",
         _ => GONE,
     };
     Err(Failure::Nothing(why.to_owned()))
@@ -60,13 +60,13 @@ pub(crate) async fn reschedule(database: &Database, args: Reschedule) -> Result<
         Rescheduling::Rescheduled => return print("the message is rescheduled"),
         Rescheduling::Running => RUNNING,
         Rescheduling::Delivered => DELIVERED,
-        Rescheduling::Dead => "the message is dead; `outbox dead redrive` makes it due",
+        Rescheduling::Dead => "the message is a dead letter; use `outbox dead redrive` to retry it",
         _ => GONE,
     };
     Err(Failure::Nothing(why.to_owned()))
 }
 
-const RUNNING: &str = "too late: a relay has the message, and its handler may be running";
+const RUNNING: &str = "too late: a relay has claimed the message, and its handler may be running";
 const DELIVERED: &str = "too late: the message was delivered";
 const GONE: &str = "there is no such message: it was delivered and deleted, or was never published";
 
@@ -74,7 +74,7 @@ fn named(which: Which) -> MessageRef {
     match (which.id, which.topic, which.dedup_key) {
         (Some(id), ..) => id.into(),
         (None, topic, key) => {
-            // The command line requires both of them, or an id.
+            // Clap requires either an id, or both a topic and a dedup key.
             MessageRef::dedup_key_of(topic.unwrap_or_default(), key.unwrap_or_default())
         }
     }

@@ -37,7 +37,7 @@ fn letters(database: &Database) -> DeadLetters {
     each!(database, pool => database.outbox.dead_letters(pool))
 }
 
-/// Those that the filter lets through.
+/// The dead letters that match the filter.
 fn chosen(database: &Database, filter: &Filter) -> DeadLetters {
     let mut letters = letters(database);
     if let Some(topic) = &filter.topic {
@@ -63,13 +63,14 @@ async fn redrive(database: &Database, args: &Redrive) -> Result<(), Failure> {
         does: "redrive",
         done: "redriven",
         next: Some(
-            "what fails again shows in `outbox dead list`; delivered messages leave the table, unless a relay keeps them",
+            "messages that are dead-lettered again will appear in `outbox dead list`; delivered ones are deleted unless a relay \
+             retains them",
         ),
     };
     if let Some(path) = &args.payload {
         let [id] = args.ids[..] else {
             return Err(Failure::Usage(
-                "--payload is for one message; give one id".to_owned(),
+                "--payload requires exactly one message id".to_owned(),
             ));
         };
         let payload = if path.as_os_str() == "-" {
@@ -81,7 +82,7 @@ async fn redrive(database: &Database, args: &Redrive) -> Result<(), Failure> {
         };
         let payload = payload.map_err(|error| {
             Failure::Usage(format!(
-                "the payload can't be read from {}: {error}",
+                "cannot read the payload from {}: {error}",
                 path.display()
             ))
         })?;
@@ -125,7 +126,7 @@ async fn discard(database: &Database, args: &Discard) -> Result<(), Failure> {
     .await
 }
 
-/// Changes all that the filter lets through.
+/// Changes all dead letters that match the filter.
 async fn sweep(
     database: &Database,
     filter: &Filter,
@@ -140,7 +141,7 @@ async fn sweep(
     }
 }
 
-/// No dead letter matches: the topic may be mistyped.
+/// Builds the error for a filter that matches nothing. The topic may be mistyped, so it lists those that have dead letters.
 async fn unmatched(
     database: &Database,
     filter: &Filter,
@@ -155,7 +156,7 @@ async fn unmatched(
     Ok(Failure::Nothing(text))
 }
 
-/// There is nothing to show. That is no fault if nothing in particular was asked for.
+/// Reports an empty result, which is an error only if a filter was given.
 async fn none(database: &Database, filter: &Filter, json: bool) -> Result<(), Failure> {
     if !filter.is_empty() {
         return Err(unmatched(database, filter, "no dead letter matches".to_owned()).await?);
@@ -166,25 +167,25 @@ async fn none(database: &Database, filter: &Filter, json: bool) -> Result<(), Fa
     }
 }
 
-/// Says where the message stands instead.
+/// Builds the error for an id that is not a dead letter, with the message's actual state.
 async fn not_dead(database: &Database, id: Uuid) -> Result<Failure, Failure> {
     Ok(match story::of(database, id).await? {
         None => story::unknown(id),
         Some(story) => Failure::Nothing(format!(
-            "no dead letter has the id {id}; the message is {}; `outbox show {id}` tells more",
+            "message {id} is not a dead letter ({}); run `outbox show {id}` for details",
             story.standing
         )),
     })
 }
 
-/// A change of many needs to be told of which.
+/// A bulk change requires either `--all` or a filter, but not both.
 fn many(all: bool, filter: &Filter) -> Result<(), Failure> {
     match (all, filter.is_empty()) {
         (false, true) => Err(Failure::Usage(
-            "which dead letters? give ids, filters such as --topic, or --all".to_owned(),
+            "no dead letters are selected; pass ids, a filter such as --topic, or --all".to_owned(),
         )),
         (true, false) => Err(Failure::Usage(
-            "--all and filters contradict each other; leave one of them out".to_owned(),
+            "--all cannot be combined with filters; use one or the other".to_owned(),
         )),
         _ => Ok(()),
     }

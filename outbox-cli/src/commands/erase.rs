@@ -37,17 +37,17 @@ pub(crate) async fn erase(database: &Database, args: &Erase) -> Result<(), Failu
         (done.messages, messages(done.messages)),
         (
             done.discarded,
-            format!("{} that waited", messages(done.discarded)),
+            format!("{} (still pending)", messages(done.discarded)),
         ),
         (
             done.notes,
-            counted(done.notes, "note") + " on discarded messages",
+            counted(done.notes, "record") + " of discarded messages",
         ),
         (
             done.journal,
             match done.journal {
-                1 => "1 entry of the journal".to_owned(),
-                entries => format!("{entries} entries of the journal"),
+                1 => "1 journal entry".to_owned(),
+                entries => format!("{entries} journal entries"),
             },
         ),
     ];
@@ -62,7 +62,7 @@ pub(crate) async fn erase(database: &Database, args: &Erase) -> Result<(), Failu
     Ok(())
 }
 
-/// Names what waits, and so was not erased.
+/// Lists the pending and in-flight messages, which were not erased.
 fn left(left: &[uuid::Uuid]) {
     if left.is_empty() {
         return;
@@ -70,7 +70,7 @@ fn left(left: &[uuid::Uuid]) {
     let ids: Vec<_> = left.iter().take(20).map(ToString::to_string).collect();
     let more = if left.len() > ids.len() { " …" } else { "" };
     tell(&format!(
-        "{} with this key wait or run, and were left: {}{more}; --waiting discards those that wait",
+        "not erasing {} with this key (pending or in flight): {}{more}; add --waiting to discard pending messages",
         messages(left.len() as u64),
         ids.join(" ")
     ));

@@ -25,12 +25,12 @@ pub(crate) async fn journal(database: &Database, args: &args::Journal) -> Result
         return print_json(&json!({ "entries": entries }));
     }
     if entries.is_empty() {
-        return print("the journal has no such entry");
+        return print("no journal entries were found");
     }
     print(&listed(&entries))
 }
 
-/// What was done to one message. A role may be kept from the journal.
+/// Formats the journal entries of one message. Errors are ignored, because the role may lack the privilege to read the journal.
 pub(super) async fn of_message(database: &Database, id: Uuid) -> String {
     let journal = each!(database, pool => database.outbox.journal(pool));
     match journal.message(id).limit(10).list().await {
@@ -51,10 +51,10 @@ fn listed(entries: &[JournalEntry]) -> String {
             short(entry.reason.as_deref().unwrap_or("-")),
         ]
     });
-    table(&["AT", "WHO", "DID", "COUNT", "TO", "WHY"], rows)
+    table(&["TIME", "OPERATOR", "ACTION", "COUNT", "TARGET", "REASON"], rows)
 }
 
-/// What it was done to.
+/// Describes the target of an action.
 fn what(entry: &JournalEntry) -> String {
     let mut what: Vec<_> = entry.topic.clone().into_iter().collect();
     what.extend(entry.message.map(|id| id.to_string()));

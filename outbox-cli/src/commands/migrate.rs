@@ -16,7 +16,7 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
     }
     if args.inbox {
         each!(database, pool => outbox.migrate_inbox(pool).await)?;
-        return print("the inbox is there");
+        return print("the inbox table is ready");
     }
     if args.print {
         return print(&scripts(database, args.from)?);
@@ -26,9 +26,9 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
         let scripts = each!(database, pool => outbox.migration_scripts(pool))?;
         let latest = scripts.last().map_or(0, |script| script.version);
         print(&format!(
-            "the tables are what this command needs: version {latest}, or a later one that it can use"
+            "the tables are compatible with this command: table format {latest}, or a later compatible format"
         ))?;
-        // It goes on without.
+        // A role that cannot purge the inbox can still run a relay, so this is only a warning.
         return match each!(database, pool => outbox.check_inbox(pool).await) {
             Err(error) if error.is_config() => print(&error.to_string()),
             checked => Ok(checked?),
@@ -45,13 +45,13 @@ fn scripts(database: &Database, from: u32) -> Result<String, Failure> {
         // Writing to a string can't fail.
         let _ = write!(
             text,
-            "-- Version {} of the outbox's tables, for builds that know at least version {}.\nBEGIN;\n{}COMMIT;\n\n",
+            "-- Table format {} of the outbox, usable by builds that support format {} or later.\nBEGIN;\n{}COMMIT;\n\n",
             script.version, script.min_reader, script.sql
         );
     }
     if text.is_empty() {
         return Err(Failure::Nothing(format!(
-            "there is no version after {from}; the latest that this command knows is {}",
+            "there is no table format after {from}; the latest that this command supports is {}",
             scripts.last().map_or(0, |script| script.version)
         )));
     }

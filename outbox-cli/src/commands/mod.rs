@@ -1,4 +1,4 @@
-//! The commands, a file each.
+//! The implementations of the subcommands.
 
 mod adopt;
 mod amend;
@@ -24,7 +24,7 @@ use crate::{
     failure::Failure,
 };
 
-/// Does what the command line says.
+/// Runs the subcommand that the arguments name.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let migrates = matches!(&args.command, Command::Migrate(args) if !args.check);
     let database = Database::find(&args.database, migrates)?.used_by(&args.who);

@@ -10,7 +10,7 @@ use crate::{
     show::{print, short, table, time, word},
 };
 
-/// No more messages of a key are counted.
+/// The count of a key's waiting messages stops at this number.
 const COUNTED: u64 = 10_000;
 
 pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure> {
@@ -22,7 +22,7 @@ pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure
     }
     let topic = word(topic);
     if keys.is_empty() {
-        return print(&format!("no key of {topic} is held up"));
+        return print(&format!("no key of {topic} is blocked"));
     }
     let are_of_subscribers = keys.iter().any(|held_up| held_up.topic != args.topic);
     let rows = keys.iter().map(|held_up| {
@@ -32,7 +32,7 @@ pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure
             if held_up.is_dead {
                 "dead"
             } else {
-                "tried again"
+                "retrying"
             }
             .to_owned(),
             held_up.failed_at.map(time).unwrap_or_default(),
@@ -48,7 +48,7 @@ pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure
     let header = [
         "TOPIC",
         "KEY",
-        "MESSAGE IS",
+        "STATE",
         "FAILED AT",
         "WAITING",
         "ID",
@@ -58,7 +58,7 @@ pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure
     print(&table(header, rows))?;
     match keys.iter().find(|held_up| held_up.is_dead) {
         Some(dead) => print(&format!(
-            "\nonce the cause is fixed: outbox dead redrive {}\nto go on without it: outbox pass-over {} {}",
+            "\nafter you fix the cause: outbox dead redrive {}\nto skip the message: outbox pass-over {} {}",
             dead.id,
             word(&dead.topic),
             word(dead.key.as_deref().unwrap_or_default())
@@ -85,10 +85,10 @@ pub(crate) async fn pass_over(database: &Database, args: &PassOver) -> Result<()
     let (topic, key) = (word(topic), word(key));
     match passed {
         true => print(&format!(
-            "key {key} of {topic} goes on; what was dead stays a dead letter"
+            "key {key} of {topic} is unblocked; the skipped message remains a dead letter"
         )),
         false => Err(Failure::Nothing(format!(
-            "no dead letter holds up key {key} of {topic}; `outbox keys {topic}` shows which keys are held up"
+            "key {key} of {topic} is not blocked by a dead letter; `outbox keys {topic}` lists the blocked keys"
         ))),
     }
 }
@@ -96,7 +96,7 @@ pub(crate) async fn pass_over(database: &Database, args: &PassOver) -> Result<()
 pub(crate) async fn unorder(database: &Database, args: &Unorder) -> Result<(), Failure> {
     let moved = each!(database, pool => database.outbox.unorder(pool, &args.topic).await)?;
     print(&format!(
-        "{moved} messages of {} have no order any more",
+        "messages of {} made unordered: {moved}",
         word(&args.topic)
     ))
 }

@@ -13,9 +13,9 @@ pub(crate) async fn pause(database: &Database, args: &Pause) -> Result<(), Failu
     let Some(topic) = &args.what.topic else {
         let paused = each!(database, pool => database.outbox.pause_all(pool, reason).await);
         return match paused? {
-            true => print("all topics are paused; `outbox resume --all` ends it"),
+            true => print("all topics are paused; run `outbox resume --all` to resume them"),
             false => Err(Failure::Nothing(
-                "all topics were paused already; `outbox stats` shows since when and why"
+                "all topics are already paused; `outbox stats` shows since when and why"
                     .to_owned(),
             )),
         };
@@ -23,18 +23,18 @@ pub(crate) async fn pause(database: &Database, args: &Pause) -> Result<(), Failu
     let paused = each!(database, pool => database.outbox.pause(pool, topic, reason).await);
     if !paused? {
         return Err(Failure::Nothing(format!(
-            "{topic} was paused already; `outbox stats` shows since when and why"
+            "{topic} is already paused; `outbox stats` shows since when and why"
         )));
     }
     print(&format!(
-        "{topic} is paused; `outbox resume {topic}` ends it"
+        "{topic} is paused; run `outbox resume {topic}` to resume it"
     ))?;
-    // The pause is made: an error while its topic is looked up does not undo it.
+    // The pause has taken effect, so a failed lookup of the topic must not fail the command.
     if let Ok(stats) = topics::stats(database).await
         && !topics::is_known(&stats, topic)
     {
         tell(&format!(
-            "nobody knows a topic {topic}: it has no messages, and no live relay serves it; is it spelled right?"
+            "unknown topic {topic}: it has no messages, and no live relay serves it; check the spelling"
         ));
     }
     Ok(())
@@ -50,14 +50,14 @@ pub(crate) async fn resume(database: &Database, args: &Resume) -> Result<(), Fai
     match (resumed, waits) {
         (true, false) => print(&format!("{topic} is resumed")),
         (true, true) => print(&format!(
-            "{topic} is resumed, and waits with all topics until `outbox resume --all`"
+            "the pause of {topic} is removed, but all topics stay paused until you run `outbox resume --all`"
         )),
         (false, false) => Err(Failure::Nothing(format!(
             "{topic} was not paused; paused topics: {}",
             topics::paused(&stats?)
         ))),
         (false, true) => Err(Failure::Nothing(format!(
-            "{topic} was not paused by its name: all topics are paused, which `outbox resume --all` ends"
+            "{topic} was not paused by name, but all topics are paused; run `outbox resume --all` to resume them"
         ))),
     }
 }
@@ -67,14 +67,14 @@ async fn resume_all(database: &Database) -> Result<(), Failure> {
     let stats = topics::stats(database).await;
     if !resumed {
         return Err(Failure::Nothing(format!(
-            "not all topics were paused; those that are, by their names: {}",
+            "`outbox pause --all` is not in effect; topics paused by name: {}",
             topics::paused(&stats?)
         )));
     }
-    // They are resumed, whether or not it can be told which ones are not.
+    // The topics are resumed even if the query for the remaining pauses fails.
     match stats {
         Ok(stats) if !stats.paused.is_empty() => print(&format!(
-            "the topics are resumed, but for those that were paused by their names: {}",
+            "all topics are resumed, except those paused by name: {}",
             topics::paused(&stats)
         )),
         _ => print("all topics are resumed"),

@@ -1,11 +1,11 @@
-//! `outbox relay`, in a build that can send to nothing.
+//! The stub of `outbox relay` for builds without any broker feature.
 
 use crate::failure::Failure;
 
 pub(crate) fn relay() -> Result<(), Failure> {
     Err(Failure::Usage(
-        "this build forwards nowhere; install the command with `--features` and the brokers that you have, of http, \
-         kafka, nats, rabbitmq, redis and sns"
+        "this build supports no destinations; reinstall the command with `--features` and one or more of http, kafka, nats, \
+         rabbitmq, redis and sns"
             .to_owned(),
     ))
 }

@@ -44,7 +44,7 @@ pub(crate) async fn stats(database: &Database, args: &args::Stats) -> Result<(),
 fn for_people(stats: &Stats) -> String {
     let is_paused = stats.all_paused.is_some() || !stats.paused.is_empty();
     if stats.routes.is_empty() && stats.relays.is_empty() && !is_paused {
-        return "the outbox is empty, and no relay was seen within 30 s\n".to_owned();
+        return "the outbox is empty, and no relay was seen in the last 30 s\n".to_owned();
     }
     let count = |count| counted(count, stats.limit);
     let mut text = String::new();
@@ -79,7 +79,7 @@ fn for_people(stats: &Stats) -> String {
         text.push('\n');
     }
     if stats.relays.is_empty() {
-        text.push_str("no relay was seen within 30 s\n");
+        text.push_str("no relay was seen in the last 30 s\n");
     } else {
         let rows = stats.relays.iter().map(|relay| {
             let mut topics: Vec<_> = relay.routes.iter().map(|(topic, _)| &**topic).collect();
@@ -91,7 +91,7 @@ fn for_people(stats: &Stats) -> String {
                 topics.join(" "),
             ]
         });
-        text.push_str(&table(&["RELAY", "RUNS FOR", "SEEN", "TOPICS"], rows));
+        text.push_str(&table(&["RELAY", "UPTIME", "LAST SEEN", "TOPICS"], rows));
     }
     let mut paused: Vec<_> = stats
         .all_paused
@@ -105,7 +105,7 @@ fn for_people(stats: &Stats) -> String {
             vec![(*what).to_owned(), ago(paused.paused_at), reason]
         });
         text.push('\n');
-        text.push_str(&table(&["PAUSED", "FOR", "WHY"], rows));
+        text.push_str(&table(&["PAUSED", "FOR", "REASON"], rows));
     }
     for (n, hint) in hints(stats).iter().enumerate() {
         if n == 0 {
@@ -116,7 +116,7 @@ fn for_people(stats: &Stats) -> String {
     text
 }
 
-/// What to do about what is stuck.
+/// Suggests what to do about each stuck topic.
 fn hints(stats: &Stats) -> Vec<String> {
     let topics = |stuck: fn(&RouteStats) -> bool| {
         let routes = stats.routes.iter().filter(move |route| stuck(route));
@@ -128,22 +128,22 @@ fn hints(stats: &Stats) -> Vec<String> {
     for route in stats.routes.iter().filter(|route| !route.paused) {
         if let Some(id) = route.last_failed {
             let topic = word(&route.topic);
-            hints.push(format!("how a message of {topic} fails: outbox show {id}"));
+            hints.push(format!("to inspect a failing message of {topic}: outbox show {id}"));
         }
     }
     for topic in topics(|route| route.dead > 0) {
         hints.push(format!(
-            "why messages of {topic} are dead: outbox dead reasons --topic {topic}"
+            "to see why messages of {topic} were dead-lettered: outbox dead reasons --topic {topic}"
         ));
     }
-    // A pause has its reason, which comes before its end.
+    // Show the reason for a pause before the command that ends it.
     let why = |paused: &Paused| match &paused.reason {
         Some(reason) => short(reason),
-        None => "nobody said why".to_owned(),
+        None => "no reason given".to_owned(),
     };
     if let Some(paused) = &stats.all_paused {
         hints.push(format!(
-            "all topics are paused ({}): once that is settled, outbox resume --all",
+            "all topics are paused ({}); to resume, run outbox resume --all",
             why(paused)
         ));
     }
@@ -152,14 +152,14 @@ fn hints(stats: &Stats) -> Vec<String> {
         if routes.any(|route| route.topic == paused.topic && route.pending() > 0) {
             let topic = word(&paused.topic);
             hints.push(format!(
-                "{topic} is paused ({}): once that is settled, outbox resume {topic}",
+                "{topic} is paused ({}); to resume, run outbox resume {topic}",
                 why(paused)
             ));
         }
     }
     for topic in topics(|route| route.held_up > 0) {
         hints.push(format!(
-            "which keys of {topic} are held up, and why: outbox keys {topic}"
+            "to see the blocked keys of {topic}: outbox keys {topic}"
         ));
     }
     let waits = |route: &RouteStats| {
@@ -170,7 +170,7 @@ fn hints(stats: &Stats) -> Vec<String> {
     };
     for topic in topics(waits) {
         hints.push(format!(
-            "{topic} goes on by itself then, or at once: outbox resume {topic}"
+            "{topic} resumes automatically at the time shown; to resume it now: outbox resume {topic}"
         ));
     }
     for topic in topics(|route| {
@@ -180,18 +180,18 @@ fn hints(stats: &Stats) -> Vec<String> {
             .is_some_and(|lacks| lacks.until.is_none())
     }) {
         hints.push(format!(
-            "{topic} goes on by itself once what it needs is available; no attempt is counted meanwhile"
+            "{topic} resumes automatically when its dependency is available again; the outage does not use up attempts"
         ));
     }
     for topic in topics(|route| route.unrouted) {
         hints.push(format!(
-            "for messages of {topic}: start a relay that handles or forwards them"
+            "to deliver the messages of {topic}, start a relay that handles or forwards them"
         ));
     }
     hints
 }
 
-/// A count, and whether there may be more.
+/// Formats a count, with a `+` if counting stopped at the limit.
 fn counted(count: u64, limit: Option<u64>) -> String {
     match limit {
         Some(limit) if count >= limit => format!("{limit}+"),
@@ -216,7 +216,7 @@ fn notes(route: &RouteStats, stats: &Stats) -> String {
         let why = short(&lacks.why);
         notes.push(match (lacks.until, &lacks.handler) {
             (Some(until), Some(handler)) => {
-                format!("unavailable until {}, says {handler}: {why}", time(until))
+                format!("unavailable until {}, reported by {handler}: {why}", time(until))
             }
             _ => format!("unavailable for {}: {why}", ago(lacks.since)),
         });
@@ -228,7 +228,7 @@ fn notes(route: &RouteStats, stats: &Stats) -> String {
     }
     if route.held_up > 0 {
         let keys = crate::show::counted(route.held_up, "key");
-        notes.push(format!("{keys} held up by a message that failed"));
+        notes.push(format!("{keys} blocked by a failed message"));
     }
     notes.join("; ")
 }

@@ -35,8 +35,8 @@ pub(crate) async fn show(database: &Database, args: &args::Story) -> Result<(), 
     text.push_str(&journal::of_message(database, id).await);
     match contents {
         Some(contents) => text.push_str(&said(&contents)),
-        None if args.payload => text.push_str("\nits payload and headers are gone\n"),
-        None => text.push_str("\nits payload and headers: --payload\n"),
+        None if args.payload => text.push_str("\nthe payload and headers are no longer stored\n"),
+        None => text.push_str("\nadd --payload to see the payload and headers\n"),
     }
     for next in next(&story) {
         text.push_str(&format!("\n{}", safe(&next)));
@@ -72,14 +72,14 @@ pub(crate) async fn find(database: &Database, args: &args::Find) -> Result<(), F
     } = found?;
     if looked_at == 0 {
         return Err(Failure::Nothing(format!(
-            "the table has no message of {}; is the topic spelled right? `outbox stats` lists those that have some",
+            "topic {} has no messages; check the spelling, or run `outbox stats` to list the topics that have messages",
             word(topic)
         )));
     }
     let looked = match complete {
         true => format!("all {} of the topic", counted(looked_at, "message")),
         false => format!(
-            "{} of the topic, the latest of each state; there are more",
+            "{} of the topic (the newest in each state); older ones were not searched",
             counted(looked_at, "message")
         ),
     };
@@ -96,8 +96,8 @@ pub(crate) async fn find(database: &Database, args: &args::Find) -> Result<(), F
     }
     listed(&messages)?;
     match args.by.key {
-        Some(_) => tell(&format!("looked at {looked}")),
-        None => tell("these are the latest of each state; --key finds those of a customer"),
+        Some(_) => tell(&format!("searched {looked}")),
+        None => tell("showing the newest messages in each state; use --key to find the messages of one key"),
     }
     Ok(())
 }
@@ -112,11 +112,11 @@ fn listed(stories: &[Story]) -> Result<(), Failure> {
             short(story.errors.last().map_or("-", |error| &error.text)),
         ]
     });
-    let header = ["ID", "AGE", "ATTEMPTS", "STANDING", "LAST ERROR"];
+    let header = ["ID", "AGE", "ATTEMPTS", "STATUS", "LAST ERROR"];
     print(&table(&header, rows))
 }
 
-/// What there is to tell of a message.
+/// Loads the history of a message.
 pub(super) async fn of(database: &Database, id: Uuid) -> Result<Option<Story>, Failure> {
     Ok(each!(database, pool => database.outbox.story(pool, id).await)?)
 }
@@ -131,7 +131,7 @@ fn for_people(story: &Story) -> String {
     let attempts = match story.redrives {
         0 => story.attempts.to_string(),
         times => format!(
-            "{} since the last redrive, of {}",
+            "{} since the last redrive (redrives: {})",
             story.attempts,
             thousands(times.into())
         ),
@@ -153,7 +153,7 @@ fn for_people(story: &Story) -> String {
             format!("{}, {} ago", time(story.created_at), ago(story.created_at)),
         ),
         ("attempts", attempts),
-        ("standing", stands(&story.standing)),
+        ("status", stands(&story.standing)),
     ]);
     let mut text = String::new();
     for (name, fact) in facts {
@@ -166,7 +166,7 @@ fn for_people(story: &Story) -> String {
     text
 }
 
-/// Where it stands, with the time.
+/// Formats the state of a message, with the relevant time.
 fn stands(standing: &Standing) -> String {
     match standing {
         Standing::Due { since } => format!("{standing}; due for {}", ago(*since)),
@@ -175,17 +175,17 @@ fn stands(standing: &Standing) -> String {
         } => format!("{standing}; until {}", time(*until)),
         Standing::Unavailable { since, .. } => format!("{standing}; for {}", ago(*since)),
         Standing::Scheduled { until } | Standing::Failing { until } => {
-            format!("{standing}, at {}", time(*until))
+            format!("{standing}; due at {}", time(*until))
         }
         Standing::Running {
             relay: Some(relay),
             until,
         } => format!(
-            "running: relay {relay} has it, until {} or longer",
+            "running: claimed by relay {relay}; leased until at least {}",
             time(*until)
         ),
         Standing::Running { relay: None, until } => {
-            format!("{standing}, until {} or longer", time(*until))
+            format!("{standing}; leased until at least {}", time(*until))
         }
         Standing::Abandoned { since } => format!("{standing}; for {}", ago(*since)),
         Standing::Delivered { at } | Standing::Dead { at } | Standing::Discarded { at, .. } => {
@@ -195,29 +195,29 @@ fn stands(standing: &Standing) -> String {
     }
 }
 
-/// What an operator can do about it.
+/// Suggests commands that apply to the message in its current state.
 fn next(story: &Story) -> Vec<String> {
     let (id, topic) = (story.id, word(&story.topic));
     match &story.standing {
         Standing::Failing { .. } | Standing::Scheduled { .. } => vec![
-            format!("to try it at once: outbox reschedule {id} --now"),
+            format!("to make it due now: outbox reschedule {id} --now"),
             format!("to delete it: outbox cancel {id}"),
         ],
-        Standing::Paused { .. } => vec![format!("to go on: outbox resume {topic}")],
+        Standing::Paused { .. } => vec![format!("to resume the topic: outbox resume {topic}")],
         Standing::Unrouted => vec![format!(
             "start a relay that handles or forwards version {} of {topic}",
             story.version
         )],
-        Standing::HeldUp { by, .. } => vec![format!("what failed: outbox show {by}")],
+        Standing::HeldUp { by, .. } => vec![format!("to see the message that blocks it: outbox show {by}")],
         Standing::Dead { .. } => vec![
-            format!("once the cause is fixed: outbox dead redrive {id}"),
-            format!("if it is not needed: outbox dead discard {id} --reason WHY"),
+            format!("after you fix the cause: outbox dead redrive {id}"),
+            format!("if you do not need it: outbox dead discard {id} --reason TEXT"),
         ],
         _ => Vec::new(),
     }
 }
 
-/// Adds headers and payload to what is printed as JSON.
+/// Adds the headers and payload to the JSON output.
 pub(super) fn add_contents(json: &mut Value, contents: &Contents) {
     json["headers"] = json!(contents.headers);
     json["payload"] = json!(contents.payload);
@@ -226,7 +226,7 @@ pub(super) fn add_contents(json: &mut Value, contents: &Contents) {
     }
 }
 
-/// Headers and payload.
+/// Formats the headers and payload.
 pub(super) fn said(contents: &Contents) -> String {
     let mut text = String::new();
     for (name, value) in &contents.headers {
@@ -239,7 +239,7 @@ pub(super) fn said(contents: &Contents) -> String {
     text
 }
 
-/// The errors as a table. Attempts count from 1 again after a redrive, which shows in nothing else.
+/// Formats the errors as a table. Attempts restart at 1 after a redrive, which is the only sign of where a redrive happened.
 pub(super) fn errors(errors: &[Attempt], redrives: u32) -> String {
     let rows = errors.iter().map(|error| {
         vec![

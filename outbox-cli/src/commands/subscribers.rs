@@ -18,13 +18,13 @@ async fn listed(database: &Database) -> Result<Vec<Subscriber>, Failure> {
     Ok(each!(database, pool => database.outbox.subscribers(pool).await)?)
 }
 
-/// How many messages wait for this subscriber.
+/// The number of pending messages of this subscriber.
 fn waiting(stats: &Stats, place: &str) -> u64 {
     let routes = stats.routes.iter().filter(|route| route.topic == place);
     routes.map(RouteStats::pending).sum()
 }
 
-/// Whether a live relay has its handler.
+/// Whether a live relay has this subscriber's handler.
 fn is_served(stats: &Stats, place: &str) -> bool {
     let mut routes = stats.relays.iter().flat_map(|relay| &relay.routes);
     routes.any(|(topic, _)| topic == place)
@@ -63,7 +63,7 @@ pub(crate) async fn subscribers(database: &Database, args: &Subscribers) -> Resu
     print(&table(&["SUBSCRIBER", "WAITING", "SERVED"], rows))
 }
 
-/// Whether one that is off the list has messages yet: its end was interrupted.
+/// Whether a subscriber that is not listed still has messages, which means that an unsubscribe was interrupted.
 async fn has_left(database: &Database, args: &Unsubscribe) -> Result<bool, Failure> {
     let place = match args.all {
         true => format!("{}@", args.subscriber),
@@ -83,7 +83,7 @@ pub(crate) async fn unsubscribe(database: &Database, args: &Unsubscribe) -> Resu
     let subscriber = word(&args.subscriber);
     if !subscribers.iter().any(|listed| of_topic(&listed)) && !has_left(database, args).await? {
         return Err(Failure::Nothing(format!(
-            "nobody subscribes as {subscriber}; `outbox subscribers` lists who does"
+            "no subscription matches {subscriber}; `outbox subscribers` lists the subscriptions"
         )));
     }
     let verb = match (args.all, &args.to) {
@@ -93,8 +93,8 @@ pub(crate) async fn unsubscribe(database: &Database, args: &Unsubscribe) -> Resu
             next: None,
         },
         (false, Some(_)) => Verb {
-            does: "hand over",
-            done: "handed over",
+            does: "transfer",
+            done: "transferred",
             next: None,
         },
         (false, None) => Verb {
@@ -124,7 +124,7 @@ pub(crate) async fn unsubscribe(database: &Database, args: &Unsubscribe) -> Resu
         messages(changed),
         verb.done
     ))?;
-    // It is done: an error from here on does not undo it.
+    // The subscription has ended, so a later error must not fail the command.
     let Ok(stats) = topics::stats(database).await else {
         return Ok(());
     };
@@ -132,14 +132,14 @@ pub(crate) async fn unsubscribe(database: &Database, args: &Unsubscribe) -> Resu
         let waiting = waiting(&stats, &left.place);
         if waiting > 0 {
             tell(&format!(
-                "{} has not had {}, which stay for it",
+                "{} still has {} pending, kept until it subscribes again",
                 word(&left.place),
                 messages(waiting)
             ));
         }
         if is_served(&stats, &left.place) {
             tell(&format!(
-                "a live relay serves {}: it subscribes again when it starts",
+                "a live relay still serves {}, and will subscribe again when it restarts",
                 word(&left.place)
             ));
         }

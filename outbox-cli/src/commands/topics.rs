@@ -1,4 +1,4 @@
-//! What the statistics know of topics: help with a mistyped one.
+//! Looks up topics in the statistics, to help with a mistyped topic name.
 
 use outbox::Stats;
 
@@ -20,11 +20,11 @@ pub(super) fn is_known(stats: &Stats, topic: &str) -> bool {
     known.any(|known| known == topic)
 }
 
-/// The topics with dead letters, if this is none of them.
+/// Lists the topics that have dead letters, unless `topic` is one of them.
 pub(super) fn dead_but_not(stats: &Stats, topic: &str) -> Option<String> {
     let dead = stats.routes.iter().filter(|route| route.dead > 0);
     let mut dead: Vec<_> = dead.map(|route| &*route.topic).collect();
-    // One may be there in several versions.
+    // A topic appears once for each of its versions.
     dead.dedup();
     (!dead.contains(&topic)).then(|| listed(dead))
 }

@@ -18,17 +18,17 @@ pub(crate) async fn web(database: &Database, args: &Web) -> Result<(), Failure> 
     let page = page
         .local(&name, args.port)
         .await
-        .map_err(|error| Failure::Failed(format!("port {} can't be opened: {error}", args.port)))?;
+        .map_err(|error| Failure::Failed(format!("cannot listen on port {}: {error}", args.port)))?;
     print(page.url())?;
-    tell("open this address in a browser; who has it may do everything here. Ctrl-C ends it");
+    tell("open this URL in a browser; anyone on this machine who has it gets full access; press Ctrl-C to stop");
     let stopped = async { drop(tokio::signal::ctrl_c().await) };
     let served = page.serve(stopped).await;
-    served.map_err(|error| Failure::Failed(format!("the page has ended: {error}")))
+    served.map_err(|error| Failure::Failed(format!("the web server failed: {error}")))
 }
 
 #[cfg(not(feature = "web"))]
 pub(crate) async fn web(_: &Database, _: &Web) -> Result<(), Failure> {
     Err(Failure::Usage(
-        "this command was built without the page; install it with its feature `web`".to_owned(),
+        "this build has no web interface; reinstall the command with `--features web`".to_owned(),
     ))
 }

@@ -1,5 +1,5 @@
-//! The file that `outbox relay` reads: `[forward]` says which topics go where, a table such as `[kafka.events]` describes a
-//! destination, and `[relay]` has the rest. What is wrong in it is told with its line.
+//! The configuration file of `outbox relay`. `[forward]` maps topics to destinations, a table such as `[kafka.events]` defines a
+//! destination, and `[relay]` holds the other settings. Errors include their line number.
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
@@ -15,18 +15,18 @@ use super::{
     variables::Variables,
 };
 
-/// What the file says.
+/// The parsed configuration.
 pub(crate) struct Config {
-    /// Relays of one name are copies of each other: by default those of the same file.
+    /// Relays with the same name are replicas of each other. The default is the file's text, so identical files share a name.
     pub(crate) name: String,
     pub(crate) relay: Settings,
     pub(crate) patterns: Patterns<Target>,
 }
 
-/// Where a line sends its topics.
+/// The destination of an entry in `[forward]`.
 pub(crate) struct Target {
     pub(crate) to: Destination,
-    /// One message of a key at a time.
+    /// Whether to send one message of a key at a time.
     pub(crate) is_ordered: bool,
 }
 
@@ -69,7 +69,7 @@ impl Default for Settings {
     }
 }
 
-/// An address, or nowhere by `false`.
+/// A listen address, or `false` to disable the server.
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "toml::Value")]
 pub(crate) struct Listen(pub(crate) Option<String>);
@@ -86,7 +86,7 @@ impl TryFrom<toml::Value> for Listen {
     }
 }
 
-/// A time such as `10s` or `2 min`.
+/// A duration such as `10s` or `2 min`.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct Time(pub(crate) Duration);
@@ -97,11 +97,11 @@ impl TryFrom<String> for Time {
     fn try_from(text: String) -> Result<Self, String> {
         let time = humantime::parse_duration(&text);
         time.map(Self)
-            .map_err(|_| "expected a time such as \"10s\"".to_owned())
+            .map_err(|_| "expected a duration such as \"10s\"".to_owned())
     }
 }
 
-/// What is wrong, and where in the text.
+/// A configuration error and its position in the file.
 #[derive(Debug)]
 pub(crate) struct Wrong {
     pub(crate) at: Option<Range<usize>>,
@@ -118,7 +118,7 @@ impl Wrong {
 }
 
 impl From<toml::de::Error> for Wrong {
-    /// Without the line itself, which may hold a password.
+    /// Omits the offending line, which may contain a password.
     fn from(error: toml::de::Error) -> Self {
         Self {
             at: error.span(),
@@ -128,8 +128,8 @@ impl From<toml::de::Error> for Wrong {
 }
 
 impl Config {
-    /// Reads the text of a file, and puts variables of the environment into its values. An error begins with the number of
-    /// its line.
+    /// Parses a configuration and expands the environment variables in its values. An error starts with its line number, if it has
+    /// one.
     pub(crate) async fn read(text: &str, variables: &mut Variables) -> Result<Self, String> {
         let read = Self::parse(text, variables).await;
         read.map_err(|wrong| {
@@ -173,7 +173,7 @@ impl Config {
                 }
                 other => {
                     let what = format!(
-                        "unknown table `{other}`; there are forward, relay, {}",
+                        "unknown table `{other}`; expected one of forward, relay, {}",
                         destination::KINDS.join(", ")
                     );
                     return Err(Wrong::new(key.span(), what));
@@ -182,7 +182,7 @@ impl Config {
         }
         let forward = forward.ok_or_else(|| Wrong {
             at: None,
-            what: "there is no table [forward], which says what goes where".to_owned(),
+            what: "the [forward] table is missing; it maps topics to destinations".to_owned(),
         })?;
         Ok(Self {
             name: relay.name.clone().unwrap_or_else(|| text.to_owned()),
@@ -192,8 +192,8 @@ impl Config {
     }
 }
 
-/// The table `[forward]`: topics or beginnings of topics, each with the name of its destination, or `false`.
-/// `{ to = .., ordered = true }` keeps the order of keys.
+/// Parses `[forward]`, which maps each topic or prefix to a destination's name or to `false`. `{ to = .., ordered = true }` keeps the
+/// messages of each key in order.
 fn patterns(
     table: Spanned<DeValue<'_>>,
     destinations: &BTreeMap<String, Destination>,
@@ -202,7 +202,7 @@ fn patterns(
     let DeValue::Table(table) = table.into_inner() else {
         return Err(Wrong::new(
             at,
-            "[forward] has lines of \"TOPIC\" = \"DESTINATION\"",
+            "[forward] must be a table with entries of the form \"TOPIC\" = \"DESTINATION\"",
         ));
     };
     let mut patterns = Patterns::default();
@@ -222,10 +222,10 @@ fn patterns(
                     is_ordered: ordered,
                 })
             }
-            // `orders.placed = ..` without quotes is a table in a table.
+            // Without quotes, TOML reads `orders.placed = ..` as a nested table.
             DeValue::Table(_) => {
                 let what =
-                    "a topic with dots stands in quotes: \"orders.placed\" = \"kafka.events\"";
+                    "a topic that contains dots must be quoted: \"orders.placed\" = \"kafka.events\"";
                 return Err(Wrong::new(pattern_at, what));
             }
             _ => {
@@ -237,12 +237,12 @@ fn patterns(
         added.map_err(|what| Wrong::new(pattern_at, what))?;
     }
     if patterns.is_empty() {
-        return Err(Wrong::new(at, "[forward] sends nothing anywhere"));
+        return Err(Wrong::new(at, "[forward] has no entry with a destination"));
     }
     Ok(patterns)
 }
 
-/// A line of `[forward]` that says more than a name.
+/// The long form of an entry in `[forward]`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line {
@@ -261,10 +261,10 @@ fn named(
         let known = known.collect::<Vec<_>>().join(", ");
         let what = if known.is_empty() {
             format!(
-                "there is no destination {name:?}: no table such as [kafka.events] describes one"
+                "unknown destination {name:?}; define it in a table such as [kafka.events]"
             )
         } else {
-            format!("there is no destination {name:?}; there are {known}")
+            format!("unknown destination {name:?}; expected one of {known}")
         };
         Wrong::new(at, what)
     })

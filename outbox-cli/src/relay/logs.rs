@@ -1,4 +1,4 @@
-//! The log, on standard error, without what the configuration took from the environment.
+//! Logging to standard error. Values that the configuration took from the environment are redacted.
 
 use std::{
     io::{self, Write},
@@ -10,15 +10,15 @@ use tracing_subscriber::{filter::Targets, fmt, prelude::*};
 use super::variables::Variables;
 use crate::failure::Failure;
 
-/// Unless `RUST_LOG` says otherwise.
+/// The log filter if `RUST_LOG` is not set.
 const FILTER: &str = "warn,outbox=info";
 
-/// Logs from now on.
+/// Installs the logger.
 pub(crate) fn begin(secrets: Arc<Variables>) -> Result<(), Failure> {
     let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| FILTER.to_owned());
     let filter: Targets = filter
         .parse()
-        .map_err(|error| Failure::Usage(format!("RUST_LOG can't be read: {error}")))?;
+        .map_err(|error| Failure::Usage(format!("RUST_LOG is invalid: {error}")))?;
     let lines = fmt::layer()
         .with_ansi(false)
         .with_writer(move || Lines(Arc::clone(&secrets)));
@@ -28,7 +28,7 @@ pub(crate) fn begin(secrets: Arc<Variables>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes whole lines.
+/// Redacts secrets from each log line and writes it. Each call receives a whole line.
 struct Lines(Arc<Variables>);
 
 impl Write for Lines {

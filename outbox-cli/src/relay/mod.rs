@@ -1,4 +1,4 @@
-//! `outbox relay`: forwards messages to brokers as a file says, for services in any language.
+//! `outbox relay`: forwards messages to brokers as configured in a file, for services in any language.
 
 mod config;
 mod destination;
@@ -30,11 +30,11 @@ use crate::{
     show::{print, table},
 };
 
-/// Forwards until Ctrl-C or SIGTERM, or only says what would go where.
+/// Forwards messages until Ctrl-C or SIGTERM. A dry run only prints the destination of each topic.
 pub(crate) async fn relay(database: &Database, args: &Relay) -> Result<(), Failure> {
     let path = args.config.display();
     let text = file::read(&args.config);
-    let text = text.map_err(|error| Failure::Usage(format!("{path} can't be read: {error}")))?;
+    let text = text.map_err(|error| Failure::Usage(format!("cannot read {path}: {error}")))?;
     let mut secrets = Variables::default();
     let config = Config::read(&text, &mut secrets).await;
     let config = config.map_err(|error| Failure::Usage(format!("{path}, {error}")))?;
@@ -56,8 +56,7 @@ async fn serve(
     if let Listen(Some(address)) = &config.relay.listen {
         let listener = TcpListener::bind(address).await.map_err(|error| {
             Failure::Failed(format!(
-                "health and metrics can't be served at {address}: {error}; give another address by `listen` in \
-                 [relay], or false"
+                "cannot serve health and metrics at {address}: {error}; set `listen` in [relay] to another address, or to false"
             ))
         })?;
         if let Ok(address) = listener.local_addr() {
@@ -72,7 +71,7 @@ async fn serve(
     Ok(())
 }
 
-/// Ends when somebody wants the process to end.
+/// Returns a future that completes on Ctrl-C or SIGTERM.
 fn stopped() -> Result<impl Future<Output = ()>, Failure> {
     #[cfg(unix)]
     let mut terminated = {
@@ -90,7 +89,7 @@ fn stopped() -> Result<impl Future<Output = ()>, Failure> {
     })
 }
 
-/// Prints each topic of the table and the file, and where it would go.
+/// Prints the destination of each topic that appears in the table or the configuration.
 async fn dry_run(database: &Database, config: &Config) -> Result<(), Failure> {
     let stats = topics::stats(database).await?;
     let plan = plan(&config.patterns, &config.name, &stats);
@@ -114,14 +113,14 @@ async fn dry_run(database: &Database, config: &Config) -> Result<(), Failure> {
     for route in &stats.routes {
         let taken = plan.taken.iter().find(|taken| taken.topic == route.topic);
         let why = match (config.patterns.of(&route.topic), taken) {
-            (_, Some(taken)) => format!("nowhere: relay {} delivers it", taken.relay),
-            (Found::Stays, _) => "nowhere, as the file says".to_owned(),
-            (Found::Nothing, _) => "nowhere: no line is for it".to_owned(),
+            (_, Some(taken)) => format!("none: relay {} delivers this topic", taken.relay),
+            (Found::Stays, _) => "none: set to false in [forward]".to_owned(),
+            (Found::Nothing, _) => "none: no entry in [forward] matches".to_owned(),
             _ => continue,
         };
         row(&route.topic, route.version, why);
     }
-    print(&table(&["TOPIC", "VERSION", "WAITING", "GOES TO"], rows))?;
+    print(&table(&["TOPIC", "VERSION", "WAITING", "DESTINATION"], rows))?;
     match plan.taken.first() {
         Some(taken) => Err(Failure::Usage(taken.to_string())),
         None => Ok(()),

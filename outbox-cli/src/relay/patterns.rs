@@ -1,25 +1,25 @@
-//! Which topics go where: by their whole name, or by its beginning.
+//! Maps topics to destinations, by exact name or by prefix.
 
 use std::collections::BTreeMap;
 
-/// What a topic or a beginning of topics leads to; `None` where it leads nowhere.
+/// The target of each topic and prefix. `None` means that the topic is not forwarded.
 pub(crate) struct Patterns<T> {
-    /// By the topic.
+    /// Keyed by topic.
     exact: BTreeMap<String, Option<T>>,
-    /// By the text before the `*`.
+    /// Keyed by the text before the `*`.
     prefixes: BTreeMap<String, Option<T>>,
 }
 
-/// What was found for a topic.
+/// The result of looking up a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Found<'p, T> {
-    /// A line with its name.
+    /// An entry names the topic exactly.
     Exact(&'p T),
-    /// This line, for all that begins so.
+    /// An entry with this prefix matches the topic.
     Prefix(&'p str, &'p T),
-    /// A line says that it stays.
+    /// The matching entry is `false`, so the topic is not forwarded.
     Stays,
-    /// No line is for it.
+    /// No entry matches the topic.
     Nothing,
 }
 
@@ -42,27 +42,27 @@ impl<T> Patterns<T> {
         let is_whole = name.len() == pattern.len();
         if (is_whole && !is_topic(name)) || (!is_whole && !name.is_empty() && !is_topic(name)) {
             return Err(format!(
-                "{pattern:?} is no topic: lowercase ASCII letters, digits, `-`, `_` and `.`; a `*` at its end stands \
-                 for all that begins so"
+                "{pattern:?} is not a valid topic; use lowercase ASCII letters, digits, `-`, `_` and `.`, with an optional `*` at \
+                 the end to match a prefix"
             ));
         }
         of.insert(name.to_owned(), target);
         Ok(())
     }
 
-    /// Whether no topic goes anywhere.
+    /// Whether no entry has a destination.
     pub(crate) fn is_empty(&self) -> bool {
         let mut targets = self.exact.values().chain(self.prefixes.values());
         targets.all(Option::is_none)
     }
 
-    /// The topics that go somewhere by their name.
+    /// The topics that are forwarded by exact name.
     pub(crate) fn topics(&self) -> impl Iterator<Item = &str> {
         let named = self.exact.iter().filter(|(_, target)| target.is_some());
         named.map(|(topic, _)| topic.as_str())
     }
 
-    /// Where a topic goes: its own line counts, then that of the longest beginning. A name that is no topic goes nowhere.
+    /// Looks up a topic. An exact entry wins, then the longest prefix. An invalid topic name matches nothing.
     pub(crate) fn of(&self, topic: &str) -> Found<'_, T> {
         if !is_topic(topic) {
             return Found::Nothing;
@@ -71,7 +71,7 @@ impl<T> Patterns<T> {
             return target.as_ref().map_or(Found::Stays, Found::Exact);
         }
         let prefixes = self.prefixes.iter().rev();
-        // Of two beginnings of one text the longer comes later in the order of texts.
+        // Of two prefixes of the same text, the longer one sorts later.
         let mut matching = prefixes.filter(|(prefix, _)| topic.starts_with(&***prefix));
         match matching.next() {
             Some((prefix, Some(target))) => Found::Prefix(prefix, target),
@@ -81,7 +81,7 @@ impl<T> Patterns<T> {
     }
 }
 
-/// Whether messages can have this topic.
+/// Whether the text is a valid topic name.
 fn is_topic(text: &str) -> bool {
     let is_allowed =
         |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_closest_line_counts() {
+    fn the_most_specific_entry_wins() {
         let mut patterns = Patterns::default();
         for (pattern, target) in [
             ("*", Some("all")),
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_match_nothing_is_refused() {
+    fn invalid_patterns_are_rejected() {
         for pattern in [
             "",
             "Orders",

@@ -1,4 +1,4 @@
-//! Which topics of an outbox go where: those that the configuration names, and those that were found in the table.
+//! Decides which topics to forward, from those that the configuration names and those found in the table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,10 +6,10 @@ use outbox::{LiveRelay, Stats};
 
 use super::patterns::{Found, Patterns};
 
-/// What is forwarded, and what is not though a line would take it.
+/// The topics to forward, and the matching topics that are left to another relay.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Plan<'c, T> {
-    /// By topic.
+    /// Keyed by topic.
     pub(crate) forwards: BTreeMap<String, Forward<'c, T>>,
     pub(crate) taken: Vec<Taken>,
 }
@@ -19,19 +19,19 @@ pub(crate) struct Plan<'c, T> {
 pub(crate) struct Forward<'c, T> {
     pub(crate) versions: BTreeSet<u32>,
     pub(crate) line: &'c T,
-    /// The configuration has a line for this topic alone.
+    /// Whether the configuration names this topic exactly.
     pub(crate) is_named: bool,
-    /// Its messages were published in the order of their keys.
+    /// Whether the topic's messages were published as ordered.
     pub(crate) is_ordered: bool,
-    /// Some were published with a tenant.
+    /// Whether any of its messages were published with a tenant.
     pub(crate) has_tenants: bool,
 }
 
-/// A topic that a line takes by its beginning, though another relay delivers it.
+/// A topic that matches a prefix entry, but that another relay already delivers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Taken {
     pub(crate) topic: String,
-    /// The line.
+    /// The entry's prefix, without the `*`.
     pub(crate) pattern: String,
     /// The other relay.
     pub(crate) relay: String,
@@ -46,15 +46,14 @@ impl std::fmt::Display for Taken {
         } = self;
         write!(
             f,
-            "\"{pattern}*\" takes the topic {topic}, which relay {relay} delivers as well; write \"{topic}\" = false, \
-             or the name of its destination; if that relay only runs another version of this file, give both the same \
-             `name` in [relay]"
+            "\"{pattern}*\" matches the topic {topic}, which relay {relay} already delivers; add \"{topic}\" = false to [forward], \
+             or set it to a destination; if that relay runs another version of this file, give both the same `name` in [relay]"
         )
     }
 }
 
-/// Plans for relays of this name, by what is in the table. What a relay with another name delivers is left to it, unless
-/// a line names the topic.
+/// Builds the plan for the relays called `name`. A topic that a relay with a different name delivers is left to that relay, unless an
+/// entry names the topic exactly.
 pub(crate) fn plan<'c, T>(patterns: &'c Patterns<T>, name: &str, stats: &Stats) -> Plan<'c, T> {
     let others = stats.relays.iter().filter(|relay| !relay.is_named(name));
     let others: Vec<&LiveRelay> = others.collect();
@@ -62,7 +61,7 @@ pub(crate) fn plan<'c, T>(patterns: &'c Patterns<T>, name: &str, stats: &Stats) 
         .routes
         .iter()
         .map(|route| (&*route.topic, route.version, route.ordered, route.tenants));
-    // Who publishes by plain SQL and says no version writes the first.
+    // A message that is published by plain SQL without a version has version 1.
     let named = patterns.topics().map(|topic| (topic, 1, false, false));
     let mut plan = Plan {
         forwards: BTreeMap::<_, Forward<'c, T>>::new(),
@@ -98,7 +97,7 @@ pub(crate) fn plan<'c, T>(patterns: &'c Patterns<T>, name: &str, stats: &Stats) 
         forward.has_tenants |= has_tenants;
         forward.versions.insert(version);
     }
-    // One may be there in several versions.
+    // A topic appears once for each of its versions.
     plan.taken.dedup();
     plan
 }

@@ -1,5 +1,5 @@
-//! Forwards until it is told to stop, and looks for new topics meanwhile. A relay's topics are fixed: for new ones another
-//! relay begins, and the one before it ends what it has under way.
+//! Forwards messages until shutdown, and periodically scans for new topics. A relay's topics are fixed, so a new topic starts a new
+//! relay while the previous one finishes its in-flight messages.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,23 +24,23 @@ use crate::{
     failure::Failure,
 };
 
-/// How often it looks for new topics, unless a look takes long.
+/// The minimum interval between scans for new topics.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// How many versions of an ordered topic [`Forwards::ordered`] takes.
+/// The maximum number of versions of a topic that [`Forwards::ordered`] accepts.
 const MOST_VERSIONS: u32 = 100;
 
-/// A look takes no more than one part in so many of the time.
+/// The wait after a scan is at least this many times the scan's duration, which limits the load of slow scans.
 const PART: u32 = 20;
 
 /// The topics that a relay forwards.
 type Topics = BTreeMap<String, Served>;
 
-/// What it forwards of one.
+/// How one topic is forwarded.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Served {
     versions: BTreeSet<u32>,
-    /// One message of a key at a time, because the file says so, or because they were published in order.
+    /// Whether to send one message of a key at a time, because the configuration says so or the messages were published as ordered.
     is_ordered: bool,
     has_tenants: bool,
 }
@@ -49,13 +49,13 @@ pub(crate) struct Server<'c> {
     database: &'c Database,
     config: &'c Config,
     status: Arc<Status>,
-    /// The relay that runs, and its topics.
+    /// The running relay and its topics.
     current: Option<(RelayHandle, Topics)>,
-    /// Relays that end.
+    /// Replaced relays that are still shutting down.
     ending: JoinSet<()>,
-    /// Topics that another relay delivers. They are left to it even while it is not seen, as in a deploy.
+    /// Topics that another relay delivers. They stay excluded even while that relay is absent, such as during a deploy.
     left: BTreeSet<String>,
-    /// Topics that no line is for, and no relay delivers.
+    /// Topics that match no entry and that no relay delivers. Each is logged once.
     nobodys: BTreeSet<String>,
 }
 
@@ -72,7 +72,8 @@ impl<'c> Server<'c> {
         }
     }
 
-    /// Begins with what is in the table. A mistake is an error here, and a warning once messages are under way.
+    /// Starts forwarding the topics that are in the table. A conflict with another relay is an error here, but only a warning once the
+    /// relay is running.
     pub(crate) async fn start(&mut self) -> Result<(), Failure> {
         let stats = topics::stats(self.database).await?;
         self.status.counted(&stats);
@@ -84,7 +85,7 @@ impl<'c> Server<'c> {
         self.follow(&plan).await
     }
 
-    /// Goes on until the future ends.
+    /// Runs until `stop` completes.
     pub(crate) async fn run(mut self, stop: impl Future<Output = ()>) {
         let mut stop = pin!(stop);
         let mut wait = LOOK;
@@ -102,14 +103,14 @@ impl<'c> Server<'c> {
             wait = LOOK.max(began.elapsed() * PART);
             while self.ending.try_join_next().is_some() {}
         }
-        tracing::info!("stopping: waiting for what is under way");
+        tracing::info!("shutting down: waiting for in-flight messages");
         if let Some((relay, _)) = self.current.take() {
             self.ending.spawn(end(relay));
         }
         self.ending.join_all().await;
     }
 
-    /// Looks for new topics.
+    /// Scans for new topics.
     async fn look(&mut self) -> Result<(), Failure> {
         let stats = topics::stats(self.database).await?;
         self.status.counted(&stats);
@@ -123,12 +124,12 @@ impl<'c> Server<'c> {
         self.follow(&plan).await
     }
 
-    /// Says once of each topic that its messages wait and nobody delivers them: it may be misspelt.
+    /// Warns once for each topic that has pending messages and no relay to deliver them, because its name may be misspelled.
     fn warn_of_left(&mut self, stats: &Stats) {
         for route in stats.routes.iter().filter(|route| route.unrouted) {
             let found = self.config.patterns.of(&route.topic);
             if matches!(found, Found::Nothing) && self.nobodys.insert(route.topic.clone()) {
-                tracing::warn!(topic = ?route.topic, "messages wait, and no line of [forward] is for their topic");
+                tracing::warn!(topic = ?route.topic, "messages are pending, but no entry in [forward] matches their topic");
             }
         }
     }
@@ -141,14 +142,15 @@ impl<'c> Server<'c> {
         plan
     }
 
-    /// Has a relay forward what the plan says, and what it forwards already: a topic without rows may get some.
+    /// Starts a new relay if the plan changes the forwarded topics. Topics that are already forwarded are kept even if they have no
+    /// rows, because they may get more.
     async fn follow(&mut self, plan: &Plan<'c, Target>) -> Result<(), Failure> {
         let before = self.current.as_ref().map(|(_, topics)| topics);
         let mut topics = before.cloned().unwrap_or_default();
         topics.retain(|topic, _| !self.left.contains(topic) || plan.forwards.contains_key(topic));
         for (topic, forward) in &plan.forwards {
             if !forward.is_named {
-                // One of many, whose missing destination must not stop the others.
+                // A prefix matches many topics, and a missing destination for one of them must not stop the others.
                 forward.line.to.trust(topic);
             }
             let served = topics.entry(topic.clone()).or_default();
@@ -187,7 +189,7 @@ impl<'c> Server<'c> {
             let (versions, to) = (&served.versions, line.to.clone());
             forwards = match (versions.first(), versions.last()) {
                 (Some(&oldest), Some(&newest)) if served.is_ordered => {
-                    // A version far from the others, which plain SQL can write, must not end the relay.
+                    // Plain SQL can insert a version far from the others, and that must not stop the relay.
                     let newest = newest.min(oldest.saturating_add(MOST_VERSIONS - 1));
                     forwards.ordered(topic, oldest..=newest, to)?
                 }
@@ -205,7 +207,7 @@ impl<'c> Server<'c> {
         }
         match (&settings.listener, &database.pool) {
             (Some(url), _) => builder = builder.listener(url.as_str()),
-            // A pooler hands on no notification.
+            // A pooler does not pass on notifications.
             (None, Pool::Postgres(pool)) if !database.is_pooled => {
                 builder = builder.listener((*pool.connect_options()).clone());
             }
@@ -248,6 +250,6 @@ impl<'c> Server<'c> {
 
 async fn end(relay: RelayHandle) {
     if let Err(error) = relay.shutdown().await {
-        tracing::warn!("a relay did not stop well: {error}");
+        tracing::warn!("a relay did not shut down cleanly: {error}");
     }
 }

@@ -1,4 +1,4 @@
-//! Health and metrics, for whoever watches the relay.
+//! The relay's `/health` and `/metrics` endpoints.
 
 use std::{
     collections::BTreeSet,
@@ -16,17 +16,17 @@ use tokio::net::TcpListener;
 use super::{destination::Destination, variables::Variables};
 use crate::failure::Failure;
 
-/// The bounds of the histograms, in seconds.
+/// The upper bounds of the histogram buckets, in seconds.
 const BUCKETS: [f64; 10] = [0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0, 60.0, 600.0, 3600.0];
 
 pub(crate) struct Status {
     metrics: PrometheusHandle,
     secrets: Arc<Variables>,
-    /// None before there is a topic.
+    /// `None` until there is a topic to forward.
     relay: Mutex<Option<Relay<Forwards<Destination>>>>,
-    /// The topics and versions that had rows at the last look.
+    /// The topics and versions that had rows at the last scan.
     counted: Mutex<BTreeSet<(String, String)>>,
-    /// Why the last look for topics failed, and since when they do.
+    /// The error of the last scan for new topics, and the time when scans began to fail.
     looking: Mutex<Option<(String, SystemTime)>>,
 }
 
@@ -34,7 +34,7 @@ impl Status {
     pub(crate) fn new(secrets: Arc<Variables>) -> Result<Self, Failure> {
         let metrics = PrometheusBuilder::new().set_buckets(&BUCKETS);
         let metrics = metrics.and_then(PrometheusBuilder::install_recorder);
-        let metrics = metrics.map_err(|error| Failure::Failed(format!("metrics: {error}")))?;
+        let metrics = metrics.map_err(|error| Failure::Failed(format!("cannot set up metrics: {error}")))?;
         Ok(Self {
             metrics,
             secrets,
@@ -44,18 +44,18 @@ impl Status {
         })
     }
 
-    /// Takes secrets out of a text, which then may be stored.
+    /// Returns a function that redacts secrets from an error text before it is stored.
     pub(crate) fn hider(&self) -> impl Fn(&str) -> String + Send + Sync + use<> {
         let secrets = Arc::clone(&self.secrets);
         move |text| secrets.hidden_in(text)
     }
 
-    /// This relay runs from now on.
+    /// Sets the relay whose health is reported.
     pub(crate) fn runs(&self, relay: Relay<Forwards<Destination>>) {
         *locked(&self.relay) = Some(relay);
     }
 
-    /// It was looked for new topics.
+    /// Records the result of a scan for new topics.
     pub(crate) fn looked(&self, result: Result<(), Failure>) {
         self.metrics.run_upkeep();
         let mut looking = locked(&self.looking);
@@ -74,7 +74,7 @@ impl Status {
         }
     }
 
-    /// Sets the gauges of topics to zero whose last row is gone: the library knows only those that are there.
+    /// Resets the gauges of topics whose last row is gone, because the statistics cover only topics that have rows.
     pub(crate) fn counted(&self, stats: &Stats) {
         let routes = stats.routes.iter();
         let routes = routes.map(|route| (route.topic.clone(), route.version.to_string()));
@@ -92,18 +92,18 @@ impl Status {
         }
     }
 
-    /// Answers at `/health` and `/metrics`.
+    /// Serves `/health` and `/metrics`.
     pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener) {
         let health = Arc::clone(&self);
         let pages = Router::new()
             .route("/health", get(async move || health.health()))
             .route("/metrics", get(async move || self.metrics.render()));
         if let Err(error) = axum::serve(listener, pages).await {
-            tracing::error!("health and metrics are served no more: {error}");
+            tracing::error!("the health and metrics server failed: {error}");
         }
     }
 
-    /// Only what has stopped needs a restart: a relay whose broker is unavailable goes on trying.
+    /// Returns 503 only if the relay has stopped. A relay whose broker is unavailable keeps retrying, and needs no restart.
     fn health(&self) -> impl IntoResponse + use<> {
         let (health, failing) = match &*locked(&self.relay) {
             Some(relay) => (relay.health(), relay.failing()),
@@ -128,7 +128,7 @@ impl Status {
         } else {
             "degraded"
         };
-        // A destination that refuses messages is no trouble of the relay's.
+        // A destination that rejects messages does not make the relay degraded.
         let failing = failing.iter().map(|failing| {
             json!({
                 "topic": failing.topic,

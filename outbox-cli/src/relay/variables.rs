@@ -1,4 +1,4 @@
-//! Variables of the environment in the texts of a configuration: `"${KAFKA_PASSWORD}"`.
+//! Expands environment variables in the strings of a configuration, such as `"${KAFKA_PASSWORD}"`.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -9,15 +9,15 @@ use toml::{
 
 use super::config::Wrong;
 
-/// A shorter value protects nothing, and may stand in any text.
+/// Shorter values are not redacted: they are too short to be secrets, and could match unrelated text.
 const SHORTEST: usize = 4;
 
-/// Those that were read: their values are secrets.
+/// The variables that were expanded. Their values are treated as secrets.
 #[derive(Default)]
 pub(crate) struct Variables(Vec<(String, String)>);
 
 impl Variables {
-    /// Replaces `${NAME}` in all texts below, and `$$` by `$`.
+    /// Expands `${NAME}` in all strings of the table and its subtables, and replaces `$$` with `$`.
     pub(crate) fn put_into(&mut self, table: &mut DeTable<'_>) -> Result<(), Wrong> {
         for (_, value) in table.iter_mut() {
             self.put_into_value(value)?;
@@ -57,7 +57,7 @@ impl Variables {
                 replaced.push_str(self.value(name, at.clone())?);
                 after
             } else {
-                let what = "a `$` begins a variable, such as ${PASSWORD}; a dollar sign is `$$`";
+                let what = "`$` must start a variable, such as ${PASSWORD}; write `$$` for a literal dollar sign";
                 return Err(Wrong::new(at, what));
             };
         }
@@ -71,17 +71,17 @@ impl Variables {
                 std::env::VarError::NotPresent => "is not set",
                 std::env::VarError::NotUnicode(_) => "is not UTF-8",
             };
-            Wrong::new(at, format!("the environment's variable {name} {why}"))
+            Wrong::new(at, format!("environment variable {name} {why}"))
         })?;
         self.0.push((name.to_owned(), value));
         Ok(self.0.last().map_or("", |(_, value)| value))
     }
 
-    /// The text, with the names of variables in place of their values.
+    /// Replaces each variable's value in the text with the variable's name.
     pub(crate) fn hidden_in(&self, text: &str) -> String {
         let is_secret = |(_, value): &&(String, String)| value.len() >= SHORTEST;
         let mut values: Vec<_> = self.0.iter().filter(is_secret).collect();
-        // One may be a part of another.
+        // Replace the longest first, because one value may contain another.
         values.sort_by_key(|(_, value)| std::cmp::Reverse(value.len()));
         values
             .into_iter()

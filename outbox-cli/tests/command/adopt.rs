@@ -4,28 +4,28 @@ use outbox_tests::{Db, on_every_database, wait::secs};
 
 use crate::{outbox, waiting};
 
-on_every_database![tables_are_given_to_an_environment];
+on_every_database![tables_are_assigned_to_an_environment];
 
-async fn tables_are_given_to_an_environment(db: Db) {
+async fn tables_are_assigned_to_an_environment(db: Db) {
     assert_eq!(
         outbox(&db, &["adopt", "prod"]).await.ok(),
         "the tables belong to prod\n"
     );
     let ran = outbox(&db, &["adopt", "prod"]).await;
     assert!(
-        ran.fails(3).contains("belong to prod already"),
+        ran.fails(3).contains("already belong to prod"),
         "{}",
         ran.shown()
     );
     waiting(&db, "orders.placed", &db.ago(secs(5))).await;
     let ran = outbox(&db, &["adopt", "staging"]).await;
-    let asks = "have relays deliver 1 message";
+    let asks = "let relays deliver 1 message";
     assert!(ran.fails(2).contains(asks), "{}", ran.shown());
     assert_eq!(
         outbox(&db, &["--as", "ann", "adopt", "staging", "--yes"])
             .await
             .ok(),
-        "the tables belong to staging, and no more to prod\n"
+        "the tables belong to staging (previously prod)\n"
     );
     let stats = outbox(&db, &["stats", "--json"]).await;
     let stats: serde_json::Value = serde_json::from_str(stats.ok()).expect("JSON");

@@ -1,4 +1,4 @@
-//! The rules for Prometheus, held by its own tool against what the command prints in each failure.
+//! Tests the alerting rules with `promtool`, against the metrics that the command prints in each kind of failure.
 
 use std::{collections::BTreeMap, path::Path, process::Command};
 
@@ -15,14 +15,14 @@ use crate::outbox;
 
 on_every_database![
     a_busy_hour_raises_no_alert,
-    messages_that_wait_raise_one,
-    a_handler_that_fails_raises_one,
-    dead_letters_raise_one,
-    an_unrouted_topic_raises_one,
-    a_missing_relay_raises_one,
+    a_backlog_raises_an_alert,
+    a_failing_handler_raises_an_alert,
+    dead_letters_raise_an_alert,
+    an_unrouted_topic_raises_an_alert,
+    a_missing_relay_raises_an_alert,
 ];
 
-/// How far apart Prometheus would take what is scraped here one after the other.
+/// The simulated interval between scrapes, in seconds.
 const INTERVAL: u64 = 60;
 
 pub(crate) fn alerts(file: &str) -> String {
@@ -33,7 +33,7 @@ pub(crate) fn alerts(file: &str) -> String {
         .to_owned()
 }
 
-/// What the command prints, so many times.
+/// Runs `outbox stats --prometheus` this many times, and returns each output.
 pub(crate) async fn scraped(db: &Db, times: usize) -> Vec<String> {
     let mut texts = Vec::new();
     for _ in 0..times {
@@ -43,19 +43,19 @@ pub(crate) async fn scraped(db: &Db, times: usize) -> Vec<String> {
     texts
 }
 
-/// The scrapes as a test's series: `name{labels}`, and its value in each.
+/// Converts scrapes to `promtool` input series: `name{labels}`, with one value for each scrape.
 pub(crate) fn series(scrapes: &[String]) -> Vec<Value> {
     let mut all: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (n, text) in scrapes.iter().enumerate() {
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let (name, value) = line.rsplit_once(' ').expect("a sample");
-            // As Prometheus adds it.
+            // Add the `job` label, as Prometheus does.
             let name = match name.strip_suffix('}') {
                 Some(name) => format!("{name},job=\"shop\"}}"),
                 None => format!("{name}{{job=\"shop\"}}"),
             };
             let values = all.entry(name).or_default();
-            // Where a scrape has none, the series has ended.
+            // A series is stale in the scrapes that lack it.
             values.resize(n, "stale");
             values.push(value);
         }
@@ -67,7 +67,7 @@ pub(crate) fn series(scrapes: &[String]) -> Vec<Value> {
     all.collect()
 }
 
-/// Has Prometheus' own tool `check` or `test` a file of rules.
+/// Runs `promtool check` or `promtool test` on a rules file.
 pub(crate) fn promtool(verb: &str, rules: &Value) {
     let file = tempfile::NamedTempFile::new().expect("a file");
     // JSON is YAML.
@@ -81,7 +81,7 @@ pub(crate) fn promtool(verb: &str, rules: &Value) {
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&said));
 }
 
-/// Holds the rules against a run: by its end just this alert has fired, with these labels and this summary; or none.
+/// Asserts that only the expected alert fired during the scrapes, with these labels and this summary. `None` expects no alert.
 fn assert_fired(scrapes: &[String], expected: Option<(&str, Value, &str)>) {
     let end = format!("{}s", INTERVAL * (scrapes.len() as u64 - 1));
     let fired: Vec<_> = expected
@@ -132,7 +132,7 @@ async fn at_work(db: &Db) {
 }
 
 async fn a_busy_hour_raises_no_alert(db: Db) {
-    // One of ten fails at first.
+    // One message in ten fails on its first attempt.
     let recorder = Recorder::forgetful(|call: Call| async move {
         match (call.number % 10, call.delivery.attempt()) {
             (0, 1) => Err(HandlerError::retry("a hiccup")),
@@ -162,7 +162,7 @@ async fn a_busy_hour_raises_no_alert(db: Db) {
     assert_fired(&hour, None);
 }
 
-async fn messages_that_wait_raise_one(db: Db) {
+async fn a_backlog_raises_an_alert(db: Db) {
     db.publish_all(&Task::numbered(20)).await;
     let gate = Gate::closed();
     let recorder = Recorder::new({
@@ -193,7 +193,7 @@ async fn messages_that_wait_raise_one(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_handler_that_fails_raises_one(db: Db) {
+async fn a_failing_handler_raises_an_alert(db: Db) {
     db.publish_all(&Task::numbered(5)).await;
     let recorder = Recorder::new(|_| async { Err(HandlerError::retry("no such column")) });
     let relay = relay!(db, TASKS, recorder; backoff(secs(20), secs(20)), jitter(0.0));
@@ -218,14 +218,14 @@ async fn a_handler_that_fails_raises_one(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn dead_letters_raise_one(db: Db) {
+async fn dead_letters_raise_an_alert(db: Db) {
     db.publish_all(&Task::numbered(5)).await;
     let recorder = Recorder::new(|_| async { Err(HandlerError::dead_letter("no such account")) });
     let relay = relay!(db, TASKS, recorder).spawn();
     at_work(&db).await;
     eventually(LONG, || db.count("state = 'dead'"), |dead| *dead == 5).await;
     let labels = json!({"topic": "lab.task"});
-    let summary = "Messages of lab.task were given up";
+    let summary = "Messages of lab.task were dead-lettered";
     assert_fired(
         &scraped(&db, 7).await,
         Some(("OutboxDeadLetters", labels, summary)),
@@ -233,12 +233,12 @@ async fn dead_letters_raise_one(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn an_unrouted_topic_raises_one(db: Db) {
+async fn an_unrouted_topic_raises_an_alert(db: Db) {
     db.publish_all(&Task::numbered(5)).await;
     let relay = relay!(db, OTHER_TASKS, Recorder::succeeding()).spawn();
     at_work(&db).await;
     let labels = json!({"topic": "lab.task", "version": "1"});
-    let summary = "Messages of lab.task, version 1, wait, and no relay serves them";
+    let summary = "Messages of lab.task, version 1, are pending, but no relay serves them";
     assert_fired(
         &scraped(&db, 7).await,
         Some(("OutboxUnrouted", labels, summary)),
@@ -246,15 +246,15 @@ async fn an_unrouted_topic_raises_one(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_missing_relay_raises_one(db: Db) {
+async fn a_missing_relay_raises_an_alert(db: Db) {
     let relay = relay!(db, TASKS, Recorder::succeeding()).spawn();
     at_work(&db).await;
     let mut scrapes = scraped(&db, 2).await;
     relay.shutdown().await.expect("stops");
     scrapes.extend(scraped(&db, 5).await);
-    let summary = "No relay is alive: no message is delivered";
+    let summary = "No relay is running, so no messages are being delivered";
     assert_fired(&scrapes, Some(("OutboxNoRelay", json!({}), summary)));
-    // Nor does a database that can't be asked look like a healthy one.
+    // An unreachable database, which yields no metrics, also fires the alert.
     let nothing = vec![String::new(); 7];
     assert_fired(&nothing, Some(("OutboxNoRelay", json!({}), summary)));
 }

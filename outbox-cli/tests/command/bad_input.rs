@@ -1,4 +1,4 @@
-//! What can be wrong is said in a clear line, and nothing is half done.
+//! Invalid input produces a clear error and changes nothing.
 
 use outbox_tests::{
     Db, on_every_database,
@@ -10,20 +10,20 @@ use crate::{assert_shown, bare, command, outbox, run_with, settled};
 on_every_database! {
     all: [
         an_id_that_is_none_is_refused,
-        a_table_of_another_version_is_refused,
-        an_older_table_is_told_what_to_do,
-        what_the_library_refuses_is_a_wrong_command_line,
+        a_newer_table_format_is_rejected,
+        an_older_table_format_suggests_migrate,
+        input_that_the_library_rejects_is_a_usage_error,
         a_missing_table_is_named,
-        a_table_that_was_given_is_asked_about,
-        an_error_has_no_line_of_the_servers_source,
-        a_broken_pipe_is_no_error,
+        a_missing_custom_table_suggests_a_typo,
+        errors_omit_the_servers_source_line,
+        a_broken_pipe_is_not_an_error,
     ],
-    sqlite: [a_file_that_can_not_be_written_is_no_wrong_command_line]
+    sqlite: [a_read_only_file_is_not_a_usage_error]
 }
 
-/// What needs no database.
+/// These errors need no database.
 #[tokio::test]
-async fn a_command_line_that_is_wrong_is_refused() {
+async fn invalid_arguments_are_rejected() {
     let cases: &[&[&str]] = &[
         &["stats"],
         &["stats", "--database", "oracle://root@localhost/db"],
@@ -58,7 +58,7 @@ async fn a_command_line_that_is_wrong_is_refused() {
     assert_shown("usage", all);
 }
 
-/// A URL that was put where none belongs is not quoted.
+/// A URL that is passed in the wrong argument is not quoted in the error.
 #[tokio::test]
 async fn a_misplaced_url_is_never_printed() {
     const URL: &str = "postgres://app:hunter2@localhost/db";
@@ -82,7 +82,7 @@ async fn a_misplaced_url_is_never_printed() {
 }
 
 #[tokio::test]
-async fn help_needs_no_manual() {
+async fn help_has_examples_and_no_password() {
     let cases: &[&[&str]] = &[
         &["--help"],
         &["plain-sql", "--help"],
@@ -128,7 +128,7 @@ async fn an_id_that_is_none_is_refused(db: Db) {
     }
 }
 
-async fn a_table_of_another_version_is_refused(db: Db) {
+async fn a_newer_table_format_is_rejected(db: Db) {
     settled(&db, "dead", "lab.task", "k", "no").await;
     db.execute("INSERT INTO outbox_history (version, min_reader) VALUES (98, 97)")
         .await;
@@ -153,7 +153,7 @@ async fn a_table_of_another_version_is_refused(db: Db) {
     assert_eq!(db.count("state = 'dead'").await, 1, "nothing was written");
 }
 
-async fn an_older_table_is_told_what_to_do(db: Db) {
+async fn an_older_table_format_suggests_migrate(db: Db) {
     db.execute("DELETE FROM outbox_history WHERE version > 1")
         .await;
     for args in [&["stats"][..], &["migrate", "--check"], &["dead", "list"]] {
@@ -164,7 +164,7 @@ async fn an_older_table_is_told_what_to_do(db: Db) {
     }
 }
 
-async fn what_the_library_refuses_is_a_wrong_command_line(db: Db) {
+async fn input_that_the_library_rejects_is_a_usage_error(db: Db) {
     let id = settled(&db, "dead", "lab.task", "k", "no")
         .await
         .to_string();
@@ -178,7 +178,7 @@ async fn what_the_library_refuses_is_a_wrong_command_line(db: Db) {
     assert_eq!(db.count("state = 'dead'").await, 1, "nothing was written");
 }
 
-async fn a_file_that_can_not_be_written_is_no_wrong_command_line(db: Db) {
+async fn a_read_only_file_is_not_a_usage_error(db: Db) {
     let args = ["pause", "lab.task"];
     let mut command = command(&db, &args);
     command.env("OUTBOX_DATABASE_URL", format!("{}?mode=ro", db.pool_url()));
@@ -188,27 +188,27 @@ async fn a_file_that_can_not_be_written_is_no_wrong_command_line(db: Db) {
 
 async fn a_missing_table_is_named(db: Db) {
     let db = db.empty().await;
-    // On SQLite, that makes the file.
+    // On SQLite, this query creates the file.
     db.scalar("SELECT count(*) FROM (SELECT 1) AS one").await;
     let ran = outbox(&db, &["stats"]).await;
     assert_shown("missing_tables", ran.shown());
     db.remove().await;
 }
 
-async fn a_table_that_was_given_is_asked_about(db: Db) {
+async fn a_missing_custom_table_suggests_a_typo(db: Db) {
     for args in [
         &["stats", "--table", "outbx"][..],
         &["migrate", "--check", "--table", "outbx"],
     ] {
         let ran = outbox(&db, args).await;
         let text = ran.fails(1);
-        let (spelling, migrate) = ("is `--table outbx` spelled right?", "`outbox migrate");
+        let (spelling, migrate) = ("check the spelling of `--table outbx`", "`outbox migrate");
         let asked = text.find(spelling).zip(text.find(migrate));
         assert!(asked.is_some_and(|(first, then)| first < then), "{text}");
     }
 }
 
-async fn an_error_has_no_line_of_the_servers_source(db: Db) {
+async fn errors_omit_the_servers_source_line(db: Db) {
     db.execute("ALTER TABLE outbox RENAME COLUMN topic TO subject")
         .await;
     let ran = outbox(&db, &["dead", "list"]).await;
@@ -219,7 +219,7 @@ async fn an_error_has_no_line_of_the_servers_source(db: Db) {
     );
 }
 
-async fn a_broken_pipe_is_no_error(db: Db) {
+async fn a_broken_pipe_is_not_an_error(db: Db) {
     settled(&db, "dead", "lab.task", "k", "no").await;
     let mut child = command(&db, &["dead", "list"]).spawn().expect("starts");
     drop(child.stdout.take());

@@ -7,7 +7,7 @@ use crate::{command, outbox, run_with, settled};
 on_every_database![
     messages_are_redriven_by_their_ids,
     a_dry_run_of_ids_changes_nothing,
-    several_ids_are_asked_about,
+    several_ids_require_confirmation,
 ];
 
 async fn messages_are_redriven_by_their_ids(db: Db) {
@@ -22,10 +22,10 @@ async fn messages_are_redriven_by_their_ids(db: Db) {
     )
     .await;
     assert_eq!(ran.ok(), "2 messages redriven\n");
-    let next = "what fails again shows in `outbox dead list`";
+    let next = "messages that are dead-lettered again will appear in `outbox dead list`";
     assert!(ran.err.starts_with(next), "{}", ran.shown());
     assert_eq!(db.count("state = 'pending' AND redrives = 1").await, 2);
-    // One of them is dead no more: the other is redriven all the same.
+    // One message is no longer dead, but the other is still redriven.
     let ran = outbox(&db, &["dead", "redrive", &ids[0], &ids[2], "--yes"]).await;
     assert_eq!(
         (ran.code, &*ran.out),
@@ -63,7 +63,7 @@ async fn a_dry_run_of_ids_changes_nothing(db: Db) {
     let ran = outbox(&db, &args).await;
     assert_eq!((ran.code, &*ran.out), (3, "1 message would be redriven\n"));
     assert!(ran.err.contains(&gone), "{}", ran.shown());
-    // What ids can't be asked for is refused, and not left out in silence.
+    // Flags that do not apply to ids are rejected, not silently ignored.
     for flag in ["--limit", "--per-second"] {
         let ran = outbox(&db, &["dead", "redrive", &id, flag, "1"]).await;
         assert_eq!(ran.code, 2, "{}", ran.shown());
@@ -71,7 +71,7 @@ async fn a_dry_run_of_ids_changes_nothing(db: Db) {
     assert_eq!(db.count("state = 'dead' AND redrives = 0").await, 2);
 }
 
-async fn several_ids_are_asked_about(db: Db) {
+async fn several_ids_require_confirmation(db: Db) {
     let id = settled(&db, "dead", "orders.placed", "o-1", "timeout").await;
     let other = settled(&db, "dead", "orders.placed", "o-2", "timeout").await;
     let (id, other) = (id.to_string(), other.to_string());
@@ -83,7 +83,7 @@ async fn several_ids_are_asked_about(db: Db) {
         assert!(ran.fails(2).contains("2 messages"), "{}", ran.shown());
     }
     assert_eq!(db.count("state = 'dead'").await, 2);
-    // None of them is there: there is nothing to ask about.
+    // Neither message exists, so the command does not ask for confirmation.
     let gone = [(); 2].map(|()| uuid::Uuid::now_v7().to_string());
     let ran = outbox(&db, &["dead", "redrive", &gone[0], &gone[1]]).await;
     assert!(ran.fails(3).contains(&gone[1]), "{}", ran.shown());

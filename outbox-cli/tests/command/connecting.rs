@@ -1,4 +1,4 @@
-//! Databases that are not there, or let nobody in: what was tried is said, and no password.
+//! Connection failures: the error names the parameters that were tried, but never the password.
 
 use outbox_tests::{Db, each, on_every_database};
 
@@ -6,12 +6,12 @@ use crate::{assert_shown, bare, command, run_with};
 
 on_every_database! {
     postgres: [a_password_is_never_printed],
-    // A pooler has its own words for a database that is not there.
-    direct: [a_refusal_is_no_silence, an_address_of_ipv6_is_reached],
-    sqlite: [a_file_that_is_not_there_is_not_made],
+    // A pooler reports a missing database with a different error.
+    direct: [a_rejected_login_differs_from_an_unreachable_server, an_ipv6_address_works],
+    sqlite: [only_migrate_creates_a_missing_file],
 }
 
-/// A `/` that is not encoded ends the host, so that the rest of a password is read as a database.
+/// An unencoded `/` ends the host, so the rest of the password is parsed as the database name.
 #[tokio::test]
 async fn no_piece_of_a_password_is_printed() {
     for url in [
@@ -50,16 +50,16 @@ async fn a_password_is_never_printed(db: Db) {
     each!(db, pool => db.outbox().check(pool).await).expect("and nothing was changed");
 }
 
-async fn an_address_of_ipv6_is_reached(db: Db) {
+async fn an_ipv6_address_works(db: Db) {
     let (address, proxy) = db.by_ipv6().await;
     let args = ["migrate", "--check"];
     let mut there = command(&db, &args);
     there.env("OUTBOX_DATABASE_URL", address);
     run_with(there, &args, "").await.ok();
-    assert!(proxy.accepted() > 0, "it asked there");
+    assert!(proxy.accepted() > 0, "the proxy was used");
 }
 
-async fn a_refusal_is_no_silence(db: Db) {
+async fn a_rejected_login_differs_from_an_unreachable_server(db: Db) {
     let url = db.pool_url();
     let (server, _) = url.rsplit_once('/').expect("a database");
     let mut refused = command(&db, &["stats"]);
@@ -67,21 +67,21 @@ async fn a_refusal_is_no_silence(db: Db) {
     let ran = run_with(refused, &["stats"], "").await;
     let text = ran.fails(1);
     assert!(
-        text.starts_with("error: the server refuses: database \"shopp\" does not exist; "),
+        text.starts_with("error: the server refused the connection: database \"shopp\" does not exist; "),
         "{text}"
     );
     let (host, port) = db.server();
     for named in [&*host, &port.to_string(), "database shopp", "postgres"] {
         assert!(text.contains(named), "{named} in {text}");
     }
-    // Nobody listens on port 1.
+    // Nothing listens on port 1.
     let mut silent = command(&db, &["stats"]);
     silent.env("OUTBOX_DATABASE_URL", "postgres://app@127.0.0.1:1/shop");
     let ran = run_with(silent, &["stats"], "").await;
     assert_shown("unreachable", ran.fails(1));
 }
 
-async fn a_file_that_is_not_there_is_not_made(_: Db) {
+async fn only_migrate_creates_a_missing_file(_: Db) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("new.db");
     let url = format!("sqlite:{}", file.display());
@@ -90,7 +90,7 @@ async fn a_file_that_is_not_there_is_not_made(_: Db) {
         (&["stats"][..], &url),
         (&["migrate"], &url),
         (&["dead", "list"], &url),
-        // Only a migration makes a file, and only when it is told to.
+        // Only a migration creates the file, and only with `?mode=rwc`.
         (&["stats"], &creating),
         (&["migrate", "--check"], &creating),
         (&["dead", "redrive", "--all", "--yes"], &creating),

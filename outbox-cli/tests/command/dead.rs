@@ -6,14 +6,14 @@ use crate::{assert_shown, command, outbox, run_with, settled};
 
 on_every_database![
     dead_letters_are_listed,
-    that_there_are_none_is_no_fault,
-    a_mistyped_topic_is_told_the_others,
+    an_empty_result_is_an_error_only_for_filters_and_changes,
+    a_mistyped_topic_lists_the_topics_with_dead_letters,
     dead_letters_are_chosen_by_their_age,
-    pages_go_on,
+    pagination_lists_each_dead_letter_once,
     a_payload_is_corrected,
-    a_payload_is_read_as_it_was_saved,
-    many_are_redriven,
-    many_are_discarded_with_a_reason,
+    a_payload_is_read_in_utf_8_or_utf_16,
+    dead_letters_are_redriven_in_bulk,
+    dead_letters_are_discarded_in_bulk_with_a_reason,
     nothing_is_done_unasked,
 ];
 
@@ -49,17 +49,17 @@ async fn dead_letters_are_listed(db: Db) {
     assert_eq!(json[0]["errors"][1]["at"], "2023-11-14T22:14:20.000Z");
 }
 
-async fn that_there_are_none_is_no_fault(db: Db) {
+async fn an_empty_result_is_an_error_only_for_filters_and_changes(db: Db) {
     for (args, out) in [
         (&["dead", "list"][..], "there are no dead letters\n"),
         (&["dead", "list", "--json"], "[]\n"),
-        (&["dead", "list", "--discarded"], "nothing was discarded\n"),
+        (&["dead", "list", "--discarded"], "there are no discarded messages\n"),
         (&["dead", "list", "--discarded", "--json"], "[]\n"),
         (&["dead", "reasons"], "there are no dead letters\n"),
     ] {
         assert_eq!(outbox(&db, args).await.ok(), out);
     }
-    // Whoever asks for something in particular may have mistyped it.
+    // An empty result is an error when a filter is given, because the filter may be mistyped.
     for args in [
         &["dead", "list", "--topic", "orders.placed"][..],
         &["dead", "list", "--older-than", "0s", "--json"],
@@ -72,7 +72,7 @@ async fn that_there_are_none_is_no_fault(db: Db) {
     }
 }
 
-async fn a_mistyped_topic_is_told_the_others(db: Db) {
+async fn a_mistyped_topic_lists_the_topics_with_dead_letters(db: Db) {
     settled(&db, "dead", "orders.placed", "o-1", "timeout").await;
     settled(&db, "dead", "mails.due", "m-1", "timeout").await;
     settled(&db, "delivered", "orders.sent", "o-1", "timeout").await;
@@ -83,7 +83,7 @@ async fn a_mistyped_topic_is_told_the_others(db: Db) {
         (&["reasons", "--topic", "ordrs"], true),
         (&["redrive", "--topic", "ordrs", "--yes"], true),
         (&["discard", "--topic", "ordrs", "--reason", "no"], true),
-        // The topic is right, and something else is not.
+        // The topic is not the filter that fails to match.
         (&["redrive", "--topic", "mails.due", "--key", "o-1"], false),
         (&["list", "--key", "o-2"], false),
     ] {
@@ -118,7 +118,7 @@ async fn dead_letters_are_chosen_by_their_age(db: Db) {
     assert!(ran.ok().contains(&id.to_string()), "{}", ran.shown());
 }
 
-async fn pages_go_on(db: Db) {
+async fn pagination_lists_each_dead_letter_once(db: Db) {
     for n in 0..5 {
         settled(&db, "dead", "orders.placed", &format!("o-{n}"), "no").await;
     }
@@ -132,7 +132,7 @@ async fn pages_go_on(db: Db) {
         let ran = outbox(&db, &args).await;
         let page: Vec<serde_json::Value> = serde_json::from_str(&ran.out).expect("JSON");
         let Some(last) = page.last() else {
-            // Programs read that there is none, and shells see it.
+            // Programs get an empty list, and shell scripts get exit code 3.
             assert_eq!(ran.code, 3, "{}", ran.shown());
             break;
         };
@@ -142,7 +142,7 @@ async fn pages_go_on(db: Db) {
     }
     assert_eq!(seen, 5, "each once");
     let more = outbox(&db, &["dead", "list", "--limit", "2"]).await;
-    for told in ["there may be more: --after ", "`outbox dead reasons`"] {
+    for told in ["there may be more: add --after ", "`outbox dead reasons`"] {
         assert!(more.err.contains(told), "{}", more.shown());
     }
 }
@@ -171,7 +171,7 @@ async fn a_payload_is_corrected(db: Db) {
     assert_eq!(rows[0].texts(), ["first", "missing field `name`"]);
 }
 
-async fn a_payload_is_read_as_it_was_saved(db: Db) {
+async fn a_payload_is_read_in_utf_8_or_utf_16(db: Db) {
     const TEXT: &str = "{\r\n  \"name\": \"Zoë 🦀\"\r\n}\r\n";
     let utf_16 = |mark: &[u8], unit: fn(u16) -> [u8; 2]| -> Vec<u8> {
         let units = TEXT.encode_utf16().flat_map(unit);
@@ -219,7 +219,7 @@ async fn a_payload_is_read_as_it_was_saved(db: Db) {
     }
 }
 
-async fn many_are_redriven(db: Db) {
+async fn dead_letters_are_redriven_in_bulk(db: Db) {
     for n in 0..5 {
         settled(&db, "dead", "orders.placed", &format!("o-{n}"), "timeout").await;
     }
@@ -244,7 +244,7 @@ async fn many_are_redriven(db: Db) {
     assert_eq!(db.count("state = 'pending' AND redrives = 1").await, 6);
 }
 
-async fn many_are_discarded_with_a_reason(db: Db) {
+async fn dead_letters_are_discarded_in_bulk_with_a_reason(db: Db) {
     let id = settled(&db, "dead", "orders.placed", "o-1", "timeout").await;
     for n in 2..4 {
         settled(&db, "dead", "orders.placed", &format!("o-{n}"), "timeout").await;

@@ -1,4 +1,4 @@
-//! Who did what: `--as`, `--because`, `outbox journal` and `outbox erase`.
+//! The journal and erasure: `--as`, `--because`, `outbox journal` and `outbox erase`.
 
 use outbox_tests::{Db, on_every_database};
 use serde_json::Value;
@@ -6,15 +6,15 @@ use serde_json::Value;
 use crate::{command, outbox, run_with, settled, waiting};
 
 on_every_database![
-    changes_stand_in_the_journal,
-    a_payload_with_other_fields_is_told,
+    changes_are_recorded_in_the_journal,
+    a_payload_with_different_fields_prints_a_warning,
     a_key_is_erased,
 ];
 
-async fn changes_stand_in_the_journal(db: Db) {
+async fn changes_are_recorded_in_the_journal(db: Db) {
     assert_eq!(
         outbox(&db, &["journal"]).await.ok(),
-        "the journal has no such entry\n"
+        "no journal entries were found\n"
     );
     settled(&db, "dead", "orders.placed", "o-1", "timeout").await;
     settled(&db, "dead", "orders.placed", "o-2", "timeout").await;
@@ -51,7 +51,7 @@ async fn changes_stand_in_the_journal(db: Db) {
     assert_eq!(json["entries"].as_array().map(Vec::len), Some(1));
 }
 
-async fn a_payload_with_other_fields_is_told(db: Db) {
+async fn a_payload_with_different_fields_prints_a_warning(db: Db) {
     let id = settled(&db, "dead", "orders.placed", "o-1", "no")
         .await
         .to_string();
@@ -60,7 +60,7 @@ async fn a_payload_with_other_fields_is_told(db: Db) {
     assert_eq!(ran.ok(), "1 message redriven\n");
     assert!(
         ran.err
-            .contains("other fields than before: without name; new are nmae"),
+            .contains("different fields: removed name; added nmae"),
         "{}",
         ran.shown()
     );
@@ -92,7 +92,7 @@ async fn a_key_is_erased(db: Db) {
         1
     );
     let erased = outbox(&db, &[&erase[..], &["--waiting", "--yes"]].concat()).await;
-    assert_eq!(erased.ok(), "1 message, 1 message that waited erased\n");
+    assert_eq!(erased.ok(), "1 message, 1 message (still pending) erased\n");
     assert_eq!(db.count("\"key\" = 'o-1'").await, 0);
     outbox(&db, &[&erase[..], &["--yes"]].concat())
         .await

@@ -1,4 +1,4 @@
-//! A database that goes away in the middle of a long change.
+//! Losing the database connection in the middle of a bulk change.
 
 use outbox_tests::{
     Db, eventually, on_every_database,
@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 use crate::{command, outbox, settled};
 
 on_every_database! {
-    // The pooler's own connections would be lost, and not the command's.
+    // Behind a pooler, the test would terminate the pooler's connections instead of the command's.
     direct: [
         a_redrive_that_loses_its_connection_leaves_nothing_half_done,
         a_purge_that_loses_its_connection_leaves_nothing_half_done,
@@ -34,8 +34,7 @@ async fn a_purge_that_loses_its_connection_leaves_nothing_half_done(db: Db) {
     assert_eq!(db.count("1 = 1").await, 0);
 }
 
-/// Runs the command on 400 dead letters, and takes the database away once some are done. Returns how many
-/// are left.
+/// Runs the command on 400 dead letters, and cuts its connection after it has changed some. Returns how many are left.
 async fn cut_off(db: &Db, args: &[&str], undone: &str) -> i64 {
     for n in 0..400 {
         settled(db, "dead", "lab.task", &format!("k{n}"), "no").await;
@@ -44,7 +43,7 @@ async fn cut_off(db: &Db, args: &[&str], undone: &str) -> i64 {
     let running =
         tokio::spawn(async move { running.spawn().expect("starts").wait_with_output().await });
     eventually(LONG, || db.count(undone), |left| *left < 400).await;
-    // A pool makes a new connection when it finds one gone: here it gets none.
+    // A pool replaces a lost connection, so refuse new connections first.
     allow_connections(db, false).await;
     db.scalar(
         "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
@@ -68,11 +67,11 @@ async fn cut_off(db: &Db, args: &[&str], undone: &str) -> i64 {
     );
     let left = db.count(undone).await;
     assert!((1..400).contains(&left), "{left}");
-    assert!(err.contains("nothing is half done"), "{err}");
-    let (_, told) = err.split_once("at least ").expect("how many it were");
+    assert!(err.contains("no message is partly changed"), "{err}");
+    let (_, told) = err.split_once("at least ").expect("the number of changed messages");
     let told = told.split(' ').next().and_then(|told| told.parse().ok());
     let told: i64 = told.expect("a number");
-    // The commit of one chunk, a quarter of a second's, may not have been answered.
+    // One chunk (a quarter of a second's messages) may have committed without the command receiving the reply.
     assert!(
         (told..=told + 25).contains(&(400 - left)),
         "{left} left: {err}"
@@ -85,7 +84,7 @@ async fn allow_connections(db: &Db, allow: bool) {
     admin(&format!("ALTER DATABASE {name} ALLOW_CONNECTIONS {allow}")).await;
 }
 
-/// Runs a statement as the server's administrator, in no test's database.
+/// Runs a statement as the server's administrator, outside any test's database.
 async fn admin(sql: &str) {
     let server = std::env::var("OUTBOX_TEST_POSTGRES").expect("the tests' server");
     let mut admin = PgConnection::connect(&server).await.expect("connects");

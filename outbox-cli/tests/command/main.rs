@@ -1,6 +1,6 @@
-//! The command as an operator meets it: run as a process, against real databases.
+//! End-to-end tests that run the command as a process against real databases.
 //!
-//! `INSTA_UPDATE=always scripts/test` accepts what it prints now; read the difference before you commit it.
+//! `INSTA_UPDATE=always scripts/test` updates the snapshots. Review the diff before you commit it.
 
 mod adopt;
 mod alerts;
@@ -37,7 +37,7 @@ use outbox_tests::{Db, wait::secs};
 use tokio::{io::AsyncWriteExt as _, process::Command};
 use uuid::Uuid;
 
-/// What came of a run.
+/// The result of one run of the command.
 struct Ran {
     line: String,
     code: i32,
@@ -71,11 +71,11 @@ fn bare(args: &[&str]) -> Command {
     command
 }
 
-/// Runs the command to its end, with this on its standard input.
+/// Runs the command to completion, with `input` on its standard input.
 async fn run_with(mut command: Command, args: &[&str], input: impl AsRef<[u8]>) -> Ran {
     let mut child = command.spawn().expect("the command starts");
     let mut stdin = child.stdin.take().expect("a pipe");
-    // One that reads nothing may be gone already.
+    // A command that reads no input may already have exited.
     let _ = stdin.write_all(input.as_ref()).await;
     drop(stdin);
     let output = child.wait_with_output().await.expect("the command ends");
@@ -92,7 +92,7 @@ async fn outbox(db: &Db, args: &[&str]) -> Ran {
 }
 
 impl Ran {
-    /// All of it, as on a terminal.
+    /// The command line, output and exit code, as a terminal would show them.
     fn shown(&self) -> String {
         let Self {
             line,
@@ -103,14 +103,14 @@ impl Ran {
         format!("$ outbox {line}\n{out}{err}[exit code {code}]\n")
     }
 
-    /// Its output, which must come of success.
+    /// Asserts success, and returns standard output.
     #[track_caller]
     fn ok(&self) -> &str {
         assert_eq!(self.code, 0, "{}", self.shown());
         &self.out
     }
 
-    /// Its error, which must come with this exit code and nothing else.
+    /// Asserts this exit code and an empty standard output, and returns standard error.
     #[track_caller]
     fn fails(&self, code: i32) -> &str {
         assert_eq!(self.code, code, "{}", self.shown());
@@ -120,7 +120,7 @@ impl Ran {
     }
 }
 
-/// Holds what was shown against a snapshot that is the same on every database.
+/// Compares output with a snapshot that all databases share.
 fn assert_shown(name: &str, shown: impl AsRef<str>) {
     insta::with_settings!({
         omit_expression => true,
@@ -132,7 +132,7 @@ fn assert_shown(name: &str, shown: impl AsRef<str>) {
     }, { insta::assert_snapshot!(name, shown.as_ref()) });
 }
 
-/// Inserts a task of this state that settled two hours ago, with this error.
+/// Inserts a message in this state that settled two hours ago with this error.
 async fn settled(db: &Db, state: &str, topic: &str, key: &str, error: &str) -> Uuid {
     let id = Uuid::now_v7();
     let error = serde_json::json!(error).to_string().replace('\'', "''");
@@ -148,7 +148,7 @@ async fn settled(db: &Db, state: &str, topic: &str, key: &str, error: &str) -> U
     id
 }
 
-/// Inserts a task that waits, due this long ago.
+/// Inserts a pending message. `due` is an SQL expression for its due time.
 async fn waiting(db: &Db, topic: &str, due: &str) -> Uuid {
     let id = Uuid::now_v7();
     db.execute(&format!(

@@ -35,7 +35,7 @@ async fn the_password_can_come_from_mysql_pwd(db: Db) {
     let refused = stats(&url(&user), "hunter/3").await;
     let text = refused.fails(1);
     assert!(
-        text.contains("the server refuses") && !text.contains("hunter"),
+        text.contains("the server refused") && !text.contains("hunter"),
         "{text}"
     );
     db.execute(&format!("DROP USER {account}")).await;
@@ -90,7 +90,7 @@ fn assert_advises(ran: &Ran, problem: &str, advice: &str) {
         "has no TLS"
     };
     assert!(text.contains(problem) && text.contains(advice), "{text}");
-    for misleading in ["is the server there", "mysql-rsa", "hunter2"] {
+    for misleading in ["server is running", "mysql-rsa", "hunter2"] {
         assert!(!text.contains(misleading), "{text}");
     }
 }

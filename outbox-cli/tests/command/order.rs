@@ -1,4 +1,4 @@
-//! Keys of an ordered topic that are held up, and how they go on.
+//! `outbox keys`, `outbox pass-over` and `outbox unorder`.
 
 use outbox::HandlerError;
 use outbox_tests::{
@@ -13,13 +13,13 @@ use outbox_tests::{
 use crate::{assert_shown, outbox};
 
 on_every_database![
-    a_key_that_is_held_up_is_shown_and_let_go,
-    a_key_that_one_subscriber_has_held_up_is_let_go
+    a_blocked_key_is_shown_and_unblocked,
+    a_blocked_key_of_one_subscriber_is_unblocked
 ];
 
-async fn a_key_that_is_held_up_is_shown_and_let_go(db: Db) {
+async fn a_blocked_key_is_shown_and_unblocked(db: Db) {
     let none = outbox(&db, &["keys", "lab.account"]).await;
-    assert_eq!(none.ok(), "no key of lab.account is held up\n");
+    assert_eq!(none.ok(), "no key of lab.account is blocked\n");
     change(&db, &["a"], 1..=3).await;
     let judge = Judge::new(millis(0), |_, number, _| match number {
         1 => Err(HandlerError::dead_letter("never")),
@@ -31,7 +31,7 @@ async fn a_key_that_is_held_up_is_shown_and_let_go(db: Db) {
     eventually(LONG, held_up, |waiting| *waiting == 2).await;
     assert_shown("keys", outbox(&db, &["keys", "lab.account"]).await.ok());
     let stats = outbox(&db, &["stats"]).await;
-    for text in ["1 key held up", "outbox keys lab.account"] {
+    for text in ["1 key blocked", "outbox keys lab.account"] {
         assert!(stats.ok().contains(text), "{}", stats.shown());
     }
     let json = outbox(&db, &["keys", "lab.account", "--json"]).await;
@@ -49,11 +49,11 @@ async fn a_key_that_is_held_up_is_shown_and_let_go(db: Db) {
     let moved = outbox(&db, &["unorder", "lab.account"]).await;
     assert_eq!(
         moved.ok(),
-        "1 messages of lab.account have no order any more\n"
+        "messages of lab.account made unordered: 1\n"
     );
 }
 
-async fn a_key_that_one_subscriber_has_held_up_is_let_go(db: Db) {
+async fn a_blocked_key_of_one_subscriber_is_unblocked(db: Db) {
     let never = |_: &str, _, _| Err(HandlerError::dead_letter("never"));
     let readers = Readers {
         audit: Audit(Judge::new(millis(0), never)),
@@ -70,5 +70,5 @@ async fn a_key_that_one_subscriber_has_held_up_is_let_go(db: Db) {
     let arguments: Vec<_> = pass_over.split(' ').skip(1).collect();
     outbox(&db, &arguments).await.ok();
     let none = outbox(&db, &["keys", "lab.account"]).await;
-    assert_eq!(none.ok(), "no key of lab.account is held up\n");
+    assert_eq!(none.ok(), "no key of lab.account is blocked\n");
 }

@@ -1,4 +1,4 @@
-//! All commands but `outbox dead`.
+//! Tests of `migrate`, `plain-sql`, `stats`, `cancel`, `reschedule` and `purge`.
 
 use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database,
@@ -12,17 +12,17 @@ use crate::{assert_shown, outbox, settled, waiting};
 on_every_database![
     an_empty_database_is_migrated,
     the_sql_is_printed,
-    the_sql_of_other_programs_is_printed,
+    plain_sql_prints_the_statements,
     statistics_are_shown,
-    nothing_in_the_table_steers_the_terminal,
+    control_characters_in_rows_are_escaped,
     statistics_are_printed_as_json,
-    statistics_are_shown_again_and_again,
+    watch_refreshes_the_statistics,
     a_message_is_cancelled,
     a_message_is_rescheduled,
-    what_is_old_is_purged,
+    old_rows_are_purged,
 ];
 
-async fn the_sql_of_other_programs_is_printed(db: Db) {
+async fn plain_sql_prints_the_statements(db: Db) {
     let printed = outbox(&db, &["plain-sql"]).await;
     let told = each!(db, pool => db.outbox().plain_sql(pool)).expect("the statements");
     assert_eq!(printed.ok(), told);
@@ -37,7 +37,7 @@ async fn the_sql_of_other_programs_is_printed(db: Db) {
 
 async fn an_empty_database_is_migrated(db: Db) {
     let db = db.empty().await;
-    // On SQLite, that makes the file.
+    // On SQLite, this query creates the file.
     db.scalar("SELECT count(*) FROM (SELECT 1) AS one").await;
     let check = outbox(&db, &["migrate", "--check"]).await;
     assert_shown("migrate_check_missing", check.shown());
@@ -47,7 +47,7 @@ async fn an_empty_database_is_migrated(db: Db) {
     );
     assert_eq!(
         outbox(&db, &["migrate", "--check"]).await.ok(),
-        "the tables are what this command needs: version 6, or a later one that it can use\n"
+        "the tables are compatible with this command: table format 6, or a later compatible format\n"
     );
     outbox(&db, &["migrate"]).await.ok();
     each!(db, pool => db.outbox().check(pool).await).expect("nothing is missing");
@@ -64,10 +64,10 @@ async fn the_sql_is_printed(db: Db) {
     each!(db, pool => db.outbox().check(pool).await).expect("nothing is missing");
     let later = outbox(&db, &["migrate", "--print", "--from", "1"]).await;
     assert!(all.ok().ends_with(later.ok()), "{}", later.shown());
-    assert!(later.ok().starts_with("-- Version 2 "), "{}", later.shown());
+    assert!(later.ok().starts_with("-- Table format 2 "), "{}", later.shown());
     let none = outbox(&db, &["migrate", "--print", "--from", "6"]).await;
     assert!(
-        none.fails(3).contains("no version after 6"),
+        none.fails(3).contains("no table format after 6"),
         "{}",
         none.shown()
     );
@@ -98,10 +98,10 @@ async fn statistics_are_shown(db: Db) {
     assert_shown("stats", outbox(&db, &["stats"]).await.shown());
 }
 
-/// Plain SQL can write what no publisher would.
-async fn nothing_in_the_table_steers_the_terminal(db: Db) {
+/// Plain SQL can insert values that a publisher would reject.
+async fn control_characters_in_rows_are_escaped(db: Db) {
     let evil = "a\u{1b}[31m; b\u{9b}2J\u{7f}";
-    // Where topics are ASCII, only that part of it.
+    // MySQL topics are ASCII, so use only the ASCII part there.
     let topic = db.pick(evil, "a\u{1b}[31m; 2J\u{7f}", evil);
     settled(&db, "dead", topic, evil, evil).await;
     let id = db.rows("1 = 1").await[0].id.to_string();
@@ -157,7 +157,7 @@ async fn statistics_are_printed_as_json(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn statistics_are_shown_again_and_again(db: Db) {
+async fn watch_refreshes_the_statistics(db: Db) {
     use tokio::io::{AsyncBufReadExt as _, BufReader};
 
     let args = ["stats", "--json", "--watch", "1"];
@@ -176,7 +176,7 @@ async fn statistics_are_shown_again_and_again(db: Db) {
     db.publish(&Task::named("meanwhile")).await;
     // Further lines may have been printed before the commit.
     within(LONG, async { while routes().await != 1 {} }).await;
-    // Whoever reads along has read enough: that is no error.
+    // A reader that closes the pipe does not cause an error.
     drop(lines);
     let output = within(LONG, child.wait_with_output()).await;
     let output = output.expect("it ends");
@@ -240,7 +240,7 @@ async fn a_message_is_rescheduled(db: Db) {
     assert!(ran.fails(3).contains("redrive"), "{}", ran.shown());
 }
 
-async fn what_is_old_is_purged(db: Db) {
+async fn old_rows_are_purged(db: Db) {
     for n in 0..3 {
         settled(&db, "delivered", "orders.placed", &format!("o-{n}"), "no").await;
         settled(&db, "dead", "mails.due", &format!("m-{n}"), "no").await;
@@ -264,7 +264,7 @@ async fn what_is_old_is_purged(db: Db) {
     assert_eq!(outbox(&db, &one).await.ok(), "1 message purged\n");
     let rest = ["purge", "--delivered", "2h", "--yes"];
     assert_eq!(outbox(&db, &rest).await.ok(), "2 messages purged\n");
-    assert_eq!(db.count("state = 'dead'").await, 3, "nobody said so");
+    assert_eq!(db.count("state = 'dead'").await, 3, "dead letters are kept");
     let discard = ["dead", "discard", "--all", "--reason", "no", "--yes"];
     outbox(&db, &discard).await.ok();
     outbox(&db, &["purge", "--discarded", "1h", "-y"])
@@ -272,7 +272,7 @@ async fn what_is_old_is_purged(db: Db) {
         .fails(3);
     let ran = outbox(&db, &["purge", "--discarded", "0s", "-y"]).await;
     assert_eq!(ran.ok(), "3 messages purged\n");
-    // The notes are those of all topics.
+    // `--discarded` applies to all topics, so `--topic` is rejected.
     let notes = ["purge", "--discarded", "1s", "--topic", "mails.due", "-y"];
     let ran = outbox(&db, &notes).await;
     assert!(ran.fails(2).contains("--topic"), "{}", ran.shown());

@@ -11,17 +11,17 @@ use crate::{outbox, waiting};
 
 on_every_database![
     a_topic_is_paused_and_resumed,
-    a_pause_of_what_nobody_knows_is_warned_of,
-    what_is_paused_instead_is_named,
-    a_reason_comes_before_its_end,
+    pausing_an_unknown_topic_prints_a_warning,
+    resuming_an_unpaused_topic_lists_the_paused_ones,
+    the_resume_hint_shows_the_reason_for_the_pause,
     all_topics_are_paused_and_resumed,
-    a_wait_until_a_time_is_shown_and_ended,
+    a_timed_outage_is_shown_and_ended_by_resume,
 ];
 
 async fn a_topic_is_paused_and_resumed(db: Db) {
     assert_eq!(
         outbox(&db, &["pause", "lab.task"]).await.ok(),
-        "lab.task is paused; `outbox resume lab.task` ends it\n"
+        "lab.task is paused; run `outbox resume lab.task` to resume it\n"
     );
     outbox(&db, &["pause", "lab.task"]).await.fails(3);
     assert_eq!(db.scalar("SELECT count(*) FROM outbox_paused").await, 1);
@@ -34,7 +34,7 @@ async fn a_topic_is_paused_and_resumed(db: Db) {
     assert!(ran.fails(2).contains("lowercase"), "{}", ran.shown());
 }
 
-async fn a_pause_of_what_nobody_knows_is_warned_of(db: Db) {
+async fn pausing_an_unknown_topic_prints_a_warning(db: Db) {
     let relay = relay!(db, TASKS, Recorder::succeeding()).spawn();
     let relays = || db.scalar("SELECT count(*) FROM outbox_relays");
     eventually(LONG, relays, |relays| *relays == 1).await;
@@ -45,12 +45,12 @@ async fn a_pause_of_what_nobody_knows_is_warned_of(db: Db) {
     }
     let ran = outbox(&db, &["pause", "ordrs.placed"]).await;
     ran.ok();
-    let warning = "nobody knows a topic ordrs.placed: ";
+    let warning = "unknown topic ordrs.placed: ";
     assert!(ran.err.starts_with(warning), "{}", ran.shown());
     relay.shutdown().await.expect("stops");
 }
 
-async fn what_is_paused_instead_is_named(db: Db) {
+async fn resuming_an_unpaused_topic_lists_the_paused_ones(db: Db) {
     let ran = outbox(&db, &["resume", "ordrs.placed"]).await;
     let none = "ordrs.placed was not paused; paused topics: none\n";
     assert!(ran.fails(3).ends_with(none), "{}", ran.shown());
@@ -62,7 +62,7 @@ async fn what_is_paused_instead_is_named(db: Db) {
     assert!(ran.fails(3).ends_with(both), "{}", ran.shown());
 }
 
-async fn a_reason_comes_before_its_end(db: Db) {
+async fn the_resume_hint_shows_the_reason_for_the_pause(db: Db) {
     for (topic, reason) in [
         ("orders.placed", &["--reason", "a bad release"][..]),
         ("mails.due", &[]),
@@ -81,8 +81,8 @@ async fn a_reason_comes_before_its_end(db: Db) {
     assert_eq!(
         hints,
         [
-            "mails.due is paused (nobody said why): once that is settled, outbox resume mails.due",
-            "orders.placed is paused (a bad release): once that is settled, outbox resume orders.placed",
+            "mails.due is paused (no reason given); to resume, run outbox resume mails.due",
+            "orders.placed is paused (a bad release); to resume, run outbox resume orders.placed",
         ]
     );
 }
@@ -92,17 +92,17 @@ async fn all_topics_are_paused_and_resumed(db: Db) {
     let args = ["--as", "ann", "pause", "--all", "--reason", "release 42"];
     assert_eq!(
         outbox(&db, &args).await.ok(),
-        "all topics are paused; `outbox resume --all` ends it\n"
+        "all topics are paused; run `outbox resume --all` to resume them\n"
     );
     let ran = outbox(&db, &args).await;
-    assert!(ran.fails(3).contains("paused already"), "{}", ran.shown());
+    assert!(ran.fails(3).contains("already paused"), "{}", ran.shown());
     waiting(&db, "orders.placed", &db.ago(secs(5))).await;
     let stats = outbox(&db, &["stats"]).await;
     for told in [
         "paused: release 42",
         "\nall topics  ",
         "\nmails.due   ",
-        "\nall topics are paused (release 42): once that is settled, outbox resume --all\n",
+        "\nall topics are paused (release 42); to resume, run outbox resume --all\n",
     ] {
         assert!(stats.ok().contains(told), "{told}: {}", stats.shown());
     }
@@ -112,15 +112,15 @@ async fn all_topics_are_paused_and_resumed(db: Db) {
     assert_eq!(json["paused"][0]["topic"], "mails.due");
 
     let ran = outbox(&db, &["resume", "orders.placed"]).await;
-    let told = "all topics are paused, which `outbox resume --all` ends\n";
+    let told = "but all topics are paused; run `outbox resume --all` to resume them\n";
     assert!(ran.fails(3).ends_with(told), "{}", ran.shown());
     assert_eq!(
         outbox(&db, &["resume", "--all"]).await.ok(),
-        "the topics are resumed, but for those that were paused by their names: mails.due\n"
+        "all topics are resumed, except those paused by name: mails.due\n"
     );
     outbox(&db, &["resume", "mails.due"]).await.ok();
     let ran = outbox(&db, &["resume", "--all"]).await;
-    assert!(ran.fails(3).contains("not all topics were paused"));
+    assert!(ran.fails(3).contains("is not in effect"));
     outbox(&db, &["pause", "--all"]).await.ok();
     assert_eq!(
         outbox(&db, &["resume", "--all"]).await.ok(),
@@ -137,7 +137,7 @@ async fn all_topics_are_paused_and_resumed(db: Db) {
     outbox(&db, &["pause", "mails.due", "--all"]).await.fails(2);
 }
 
-async fn a_wait_until_a_time_is_shown_and_ended(db: Db) {
+async fn a_timed_outage_is_shown_and_ended_by_resume(db: Db) {
     waiting(&db, "orders.placed", &db.ago(secs(5))).await;
     db.execute(&format!(
         "INSERT INTO outbox_paused (topic, paused_at, reason) VALUES ('orders.placed/until', {}, \
@@ -148,8 +148,8 @@ async fn a_wait_until_a_time_is_shown_and_ended(db: Db) {
     let stats = outbox(&db, &["stats"]).await;
     for told in [
         "unavailable until 2",
-        ", says charge: 429\n",
-        "\norders.placed goes on by itself then, or at once: outbox resume orders.placed\n",
+        ", reported by charge: 429\n",
+        "\norders.placed resumes automatically at the time shown; to resume it now: outbox resume orders.placed\n",
     ] {
         assert!(stats.ok().contains(told), "{told}: {}", stats.shown());
     }

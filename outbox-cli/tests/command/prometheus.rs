@@ -1,4 +1,4 @@
-//! What `outbox stats` says of failing messages, and what it prints for Prometheus.
+//! How `outbox stats` reports failing messages, and its Prometheus output.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ use crate::{
 
 on_every_database![
     failing_messages_are_shown_with_their_error,
-    what_is_printed_has_the_names_of_the_manual,
+    gauge_names_match_the_manual,
 ];
 
 async fn failing_messages_are_shown_with_their_error(db: Db) {
@@ -57,7 +57,7 @@ fn gauges() -> Vec<String> {
     names.map(str::to_owned).collect()
 }
 
-async fn what_is_printed_has_the_names_of_the_manual(db: Db) {
+async fn gauge_names_match_the_manual(db: Db) {
     // Only plain SQL writes such a topic.
     let topic = r#"a"b\c"#;
     db.execute(&format!(
@@ -75,13 +75,13 @@ async fn what_is_printed_has_the_names_of_the_manual(db: Db) {
     names.sort_unstable();
     expected.sort_unstable();
     assert_eq!(names, expected);
-    // Prometheus reads it as it is.
+    // Prometheus accepts the output unchanged.
     let series = json!({"rule_files": [], "tests": [{"input_series": series(&[text])}]});
     promtool("test", &series);
 }
 
 #[test]
-fn the_dashboard_asks_for_what_there_is() {
+fn the_dashboard_queries_only_documented_metrics() {
     let dashboard = std::fs::read_to_string(alerts("dashboard.json")).expect("the dashboard");
     let dashboard: Value = serde_json::from_str(&dashboard).expect("JSON");
     let panels = dashboard["panels"].as_array().expect("panels");

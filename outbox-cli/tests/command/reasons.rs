@@ -1,4 +1,4 @@
-//! What the dead letters died of, counted.
+//! `outbox dead reasons`, and the reasons that a dry run prints.
 
 use outbox_tests::{Db, on_every_database};
 
@@ -6,9 +6,9 @@ use crate::{assert_shown, outbox, settled};
 
 on_every_database![
     reasons_are_counted,
-    a_rare_reason_is_not_hidden_by_a_page_of_another,
+    a_rare_reason_is_listed_among_many_others,
     a_dry_run_shows_the_reasons,
-    more_than_are_counted_is_said,
+    a_truncated_count_is_marked,
 ];
 
 async fn reasons_are_counted(db: Db) {
@@ -50,7 +50,7 @@ async fn reasons_are_counted(db: Db) {
     assert_eq!(json["more"], false);
 }
 
-async fn a_rare_reason_is_not_hidden_by_a_page_of_another(db: Db) {
+async fn a_rare_reason_is_listed_among_many_others(db: Db) {
     dead(&db, 2_345).await;
     let one = db.uuid(db.rows("1 = 1").await[0].id);
     db.execute(&format!(
@@ -83,7 +83,7 @@ async fn a_dry_run_shows_the_reasons(db: Db) {
         all.push_str(&outbox(&db, args).await.shown());
     }
     assert_shown("dead_dry_run", all);
-    // Each of these is a reason of its own.
+    // Each of these errors counts as a separate reason.
     for n in 0..30 {
         settled(&db, "dead", "mails.due", "m", &format!("no account {n}")).await;
     }
@@ -94,12 +94,12 @@ async fn a_dry_run_shows_the_reasons(db: Db) {
         "{}",
         ran.shown()
     );
-    let rest = "… and 12 reasons more: outbox dead reasons\n";
+    let rest = "… 12 reasons not shown; run `outbox dead reasons` to see all\n";
     assert!(ran.ok().contains(rest), "{}", ran.shown());
     assert_eq!(db.count("state = 'dead'").await, 34);
 }
 
-async fn more_than_are_counted_is_said(db: Db) {
+async fn a_truncated_count_is_marked(db: Db) {
     dead(&db, 10_000).await;
     let ran = outbox(&db, &["dead", "reasons"]).await;
     let end = "10000  lab.task  timeout\n\n10,000 dead letters\n";
@@ -115,7 +115,7 @@ async fn more_than_are_counted_is_said(db: Db) {
     );
 }
 
-/// Inserts so many dead letters that timed out just now.
+/// Inserts `n` messages that were just dead-lettered with a timeout.
 async fn dead(db: &Db, n: usize) {
     db.insert_tasks("lab.task", n).await;
     db.execute(&format!(

@@ -1,4 +1,4 @@
-//! `outbox relay`: messages that no program of ours knows, on their way to where a file says.
+//! `outbox relay`: forwards messages that have no Rust type to the destinations in a configuration file.
 
 use std::{
     io::Write as _,
@@ -23,28 +23,28 @@ use crate::{assert_shown, command, outbox, waiting};
 
 on_every_database! {
     all: [
-        topics_go_where_the_file_says_also_new_ones,
+        existing_and_new_topics_are_forwarded,
         a_topic_of_another_relay_is_left_to_it,
-        two_copies_run_beside_each_other,
+        two_replicas_run_side_by_side,
         the_order_of_keys_is_kept,
         the_messages_of_tenants_are_found,
     ],
-    // The URL is that of the server.
+    // This test needs the server's own URL, not a pooler's.
     direct: [the_primary_is_found_among_several_hosts],
     sqlite: [
-        a_dry_run_says_what_would_go_where,
+        a_dry_run_prints_the_destinations,
         a_broker_that_is_unavailable_is_named,
     ]
 }
 
-/// A relay that runs with a configuration of the test's.
+/// A relay process with a test configuration.
 pub(crate) struct Running {
     process: Child,
     port: u16,
     _config: tempfile::NamedTempFile,
 }
 
-/// What a web server got: the topic and the payload.
+/// The topic and payload of each request that a web server received.
 type Received = Arc<Mutex<Vec<(String, String)>>>;
 
 pub(crate) fn config(text: &str) -> tempfile::NamedTempFile {
@@ -70,7 +70,7 @@ impl Running {
         }
     }
 
-    /// A page that it serves; empty as long as it does not.
+    /// Fetches a page from the relay. Returns an empty string while the relay is not listening.
     async fn page(&self, path: &str) -> String {
         let mut answer = String::new();
         if let Ok(mut server) = TcpStream::connect(("127.0.0.1", self.port)).await {
@@ -82,7 +82,7 @@ impl Running {
         page.map(|(_, page)| page.to_owned()).unwrap_or_default()
     }
 
-    /// Tells it to stop as an orchestrator does; what it wrote.
+    /// Stops the relay with SIGTERM, as an orchestrator would, and returns its log.
     pub(crate) async fn stop(mut self) -> String {
         let id = self.process.id().expect("it runs").to_string();
         let told = Command::new("kill").args(["-TERM", &id]).status().await;
@@ -90,7 +90,7 @@ impl Running {
         self.ended(0).await
     }
 
-    /// Waits until it ends with this exit code; what it wrote.
+    /// Waits for the relay to exit with this code, and returns its log.
     async fn ended(&mut self, code: i32) -> String {
         let status = within(LONG, self.process.wait()).await.expect("ends");
         let mut log = String::new();
@@ -101,7 +101,7 @@ impl Running {
     }
 }
 
-/// A web server that takes everything; the configuration of a destination `http.hooks`, and what it gets.
+/// Starts a web server that accepts every request. Returns the configuration of a destination `http.hooks`, and the requests received.
 async fn hooks() -> (String, Received) {
     let received = Received::default();
     let seen = Arc::clone(&received);
@@ -127,7 +127,7 @@ fn topics(received: &Received) -> Vec<String> {
     topics
 }
 
-async fn topics_go_where_the_file_says_also_new_ones(db: Db) {
+async fn existing_and_new_topics_are_forwarded(db: Db) {
     let (hooks, received) = hooks().await;
     for topic in ["orders.placed", "orders.drafted", "mails.due"] {
         waiting(&db, topic, &db.ago(secs(1))).await;
@@ -173,7 +173,7 @@ async fn a_topic_of_another_relay_is_left_to_it(db: Db) {
         |got| *got == ["lab.other"],
     )
     .await;
-    // Not even while the other one is not seen.
+    // The topic stays excluded even while the other relay is absent.
     handles.shutdown().await.expect("stops");
     waiting(&db, "lab.third", &db.ago(secs(1))).await;
     eventually(LONG, async || topics(&received), |got| got.len() == 2).await;
@@ -185,7 +185,7 @@ async fn a_topic_of_another_relay_is_left_to_it(db: Db) {
     let log = forwards.stop().await;
     let warnings = log
         .lines()
-        .filter(|line| line.contains("\"lab.*\" takes the topic lab.task"));
+        .filter(|line| line.contains("\"lab.*\" matches the topic lab.task"));
     assert_eq!(warnings.count(), 1, "{log}");
 
     let handles = relay!(db, TASKS, recorder).spawn();
@@ -196,7 +196,7 @@ async fn a_topic_of_another_relay_is_left_to_it(db: Db) {
     handles.shutdown().await.expect("stops");
 }
 
-async fn two_copies_run_beside_each_other(db: Db) {
+async fn two_replicas_run_side_by_side(db: Db) {
     let (hooks, received) = hooks().await;
     waiting(&db, "lab.task", &db.ago(secs(1))).await;
     let text = format!("name = \"copies\"\n[forward]\n\"lab.*\" = \"http.hooks\"\n{hooks}");
@@ -213,7 +213,7 @@ async fn two_copies_run_beside_each_other(db: Db) {
 
 async fn the_order_of_keys_is_kept(db: Db) {
     let (hooks, received) = hooks().await;
-    // One topic has its order from its publishers, the other from the file.
+    // One topic is ordered by its publishers, the other by the configuration.
     accounts::change(&db, &["a", "b"], 1..=20).await;
     let key = db.pick("key", "`key`", "key");
     for number in 1..=20 {
@@ -246,7 +246,7 @@ async fn the_order_of_keys_is_kept(db: Db) {
     assert_eq!(of("plain.account", ""), numbers);
 }
 
-async fn a_dry_run_says_what_would_go_where(db: Db) {
+async fn a_dry_run_prints_the_destinations(db: Db) {
     for topic in [
         "orders.placed",
         "orders.placed",

@@ -15,7 +15,7 @@ use rdkafka::{
 
 use crate::{command, relay::Running};
 
-/// What a service in another language does: a business row and two messages in one transaction.
+/// A Python service that writes a business row and two messages in one transaction.
 const SERVICE: &str = r#"
 import json, sqlite3, sys
 database = sqlite3.connect(sys.argv[1])
@@ -28,7 +28,7 @@ with database:
 "#;
 
 #[tokio::test]
-async fn what_python_publishes_reaches_kafka_and_sqs() {
+async fn messages_from_python_reach_kafka_and_sqs() {
     let db = Db::sqlite().await;
     let path = db.address();
     let path = path.trim_start_matches("sqlite:").trim_start_matches("//");
@@ -87,7 +87,7 @@ async fn what_python_publishes_reaches_kafka_and_sqs() {
     );
     let relay = Running::with(&text, |args| {
         let mut command = command(&db, args);
-        // No client looks for credentials anywhere else.
+        // Keep the AWS client from looking for credentials anywhere else.
         command
             .env("AWS_ACCESS_KEY_ID", "test")
             .env("AWS_SECRET_ACCESS_KEY", "test")

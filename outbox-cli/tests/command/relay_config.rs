@@ -1,11 +1,11 @@
-//! What can be wrong in the file of `outbox relay` is said with its line, and without its secrets.
+//! Errors in the configuration of `outbox relay` include their line number, and never a secret.
 
 use outbox_tests::Db;
 
 use crate::{assert_shown, command, relay::config, run_with};
 
 #[tokio::test]
-async fn a_mistake_is_told_with_its_line() {
+async fn configuration_errors_include_their_line() {
     let db = Db::sqlite().await;
     let hooks = "[http.hooks]\nurl = \"https://hooks.example\"\n";
     let kafka = "[forward]\na = \"kafka.events\"\n[kafka.events]\nconfig.bootstrap.servers = \"127.0.0.1:1\"\n";

@@ -28,7 +28,7 @@ async fn a_dead_letter_is_shown(db: Db) {
 
 async fn a_dead_letter_is_printed_as_json(db: Db) {
     let id = settled(&db, "dead", "orders.placed", "o-1", "refused").await;
-    // As it stands there, in letters that a number would lose.
+    // The payload is printed as stored: parsing it would drop the trailing zero.
     db.execute("UPDATE outbox SET payload = '{\"amount\": 1.50}'")
         .await;
     let id = id.to_string();

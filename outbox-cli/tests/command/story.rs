@@ -1,4 +1,4 @@
-//! `outbox show` and `outbox find`: one message in whatever state.
+//! `outbox show` and `outbox find`, for messages in any state.
 
 use outbox_tests::{Db, keys::Keys, on_every_database, recorder::Task, wait::secs};
 use serde_json::Value;
@@ -7,13 +7,13 @@ use uuid::Uuid;
 use crate::{outbox, settled, waiting};
 
 on_every_database![
-    a_message_in_any_state_is_told_of,
+    a_message_in_any_state_is_shown,
     a_message_is_found_by_its_keys,
     a_sealed_payload_is_shown_as_sealed,
-    a_payload_that_is_looked_at_stands_in_the_journal,
+    viewing_a_payload_is_recorded_in_the_journal,
 ];
 
-async fn a_message_in_any_state_is_told_of(db: Db) {
+async fn a_message_in_any_state_is_shown(db: Db) {
     let dead = settled(
         &db,
         "dead",
@@ -40,7 +40,7 @@ async fn a_message_in_any_state_is_told_of(db: Db) {
     }
     assert!(!shown.ok().contains("secret"), "{}", shown.shown());
 
-    // Nobody serves its topic here, which is what it waits for in the end.
+    // No relay serves the topic, so the message is reported as unrouted rather than failing.
     let shown = outbox(&db, &["show", &later.to_string()]).await;
     for told in [
         "unrouted: no live relay",
@@ -49,11 +49,11 @@ async fn a_message_in_any_state_is_told_of(db: Db) {
     ] {
         assert!(shown.ok().contains(told), "{told}: {}", shown.shown());
     }
-    // What asks for dead letters alone is told where it stands.
+    // `outbox dead show` reports the actual state of a message that is not a dead letter.
     let refused = outbox(&db, &["dead", "show", &later.to_string()]).await;
     let text = refused.fails(3);
     assert!(
-        text.contains("the message is unrouted") && text.contains("outbox show"),
+        text.contains("not a dead letter (unrouted") && text.contains("outbox show"),
         "{text}"
     );
 
@@ -103,13 +103,13 @@ async fn a_message_is_found_by_its_keys(db: Db) {
     assert_eq!(some.ok().lines().count(), 3, "{}", some.shown());
     let mistyped = outbox(&db, &["find", "--topic", "ordrs", "--key", "o-1"]).await;
     assert!(
-        mistyped.fails(3).contains("spelled right?"),
+        mistyped.fails(3).contains("check the spelling"),
         "{}",
         mistyped.shown()
     );
 }
 
-async fn a_payload_that_is_looked_at_stands_in_the_journal(db: Db) {
+async fn viewing_a_payload_is_recorded_in_the_journal(db: Db) {
     let id = settled(&db, "dead", "orders.placed", "o-1", "no")
         .await
         .to_string();

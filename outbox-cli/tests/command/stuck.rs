@@ -1,4 +1,4 @@
-//! What an operator does who knows no more than "messages of a topic are stuck".
+//! The steps that an operator follows after a report that "messages of a topic are stuck".
 
 use outbox::HandlerError;
 use outbox_tests::{

@@ -1,4 +1,4 @@
-//! Who subscribes to which topics, and how a subscription ends.
+//! `outbox subscribers` and `outbox unsubscribe`.
 
 use outbox_tests::{
     Db, Recorder, on_every_database,
@@ -39,7 +39,7 @@ async fn a_subscription_is_shown_and_ended(db: Db) {
     let dry = outbox(&db, &[&search[..], &["--dry-run"]].concat()).await;
     assert_eq!(dry.ok(), "3 messages would be deleted\n");
     outbox(&db, &search).await.fails(2);
-    // As one that was stopped halfway leaves it.
+    // Simulate an unsubscribe that was interrupted halfway.
     db.execute("DELETE FROM outbox_subscribers WHERE name = 'search'")
         .await;
     let ended = outbox(&db, &[&search[..], &["--yes"]].concat()).await;
@@ -49,7 +49,7 @@ async fn a_subscription_is_shown_and_ended(db: Db) {
     );
     let again = outbox(&db, &search).await;
     assert!(
-        again.fails(3).contains("nobody subscribes"),
+        again.fails(3).contains("no subscription matches"),
         "{}",
         again.shown()
     );

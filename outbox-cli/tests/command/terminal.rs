@@ -16,11 +16,11 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use crate::{command, settled};
 
 on_every_database![
-    a_change_of_many_is_asked_about,
-    colours_are_for_terminals_that_want_them,
+    a_bulk_change_asks_for_confirmation,
+    terminals_get_colours_unless_no_color_is_set,
 ];
 
-async fn a_change_of_many_is_asked_about(db: Db) {
+async fn a_bulk_change_asks_for_confirmation(db: Db) {
     for n in 0..3 {
         settled(&db, "dead", "orders.placed", &format!("o-{n}"), "no").await;
     }
@@ -29,7 +29,7 @@ async fn a_change_of_many_is_asked_about(db: Db) {
         let (code, shown) = on_terminal(&db, &args, answer, &[]).await;
         assert_eq!(code, 2, "{shown}");
         assert!(shown.contains("redrive 3 messages? [y/N]"), "{shown}");
-        assert!(shown.contains("nothing was done"), "{shown}");
+        assert!(shown.contains("nothing was changed"), "{shown}");
         assert_eq!(db.count("state = 'dead'").await, 3, "{shown}");
     }
     let (code, shown) = on_terminal(&db, &args, "y\n", &[]).await;
@@ -41,7 +41,7 @@ async fn a_change_of_many_is_asked_about(db: Db) {
     assert!(code == 3 && !shown.contains("[y/N]"), "{shown}");
 }
 
-async fn colours_are_for_terminals_that_want_them(db: Db) {
+async fn terminals_get_colours_unless_no_color_is_set(db: Db) {
     settled(&db, "dead", "orders.placed", "o-1", "no").await;
     for args in [&["dead", "list"][..], &["dead", "list", "--key", "none"]] {
         let (_, shown) = on_terminal(&db, args, "", &[]).await;
@@ -51,7 +51,7 @@ async fn colours_are_for_terminals_that_want_them(db: Db) {
     }
 }
 
-/// Runs the command on a terminal of its own; returns its exit code, and what the terminal was sent.
+/// Runs the command on a pseudo-terminal, and returns its exit code and output.
 async fn on_terminal(db: &Db, args: &[&str], typed: &str, env: &[(&str, &str)]) -> (i32, String) {
     let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
     grantpt(&terminal).expect("granted");
@@ -74,7 +74,7 @@ async fn on_terminal(db: &Db, args: &[&str], typed: &str, env: &[(&str, &str)]) 
         .env_remove("CI")
         .envs(env.iter().copied());
     let mut running = child.spawn().expect("the command starts");
-    // These ends close the terminal when the last of them goes.
+    // Drop our handles to the child's end: the terminal closes only when the last one is gone.
     drop(child);
     terminal.write_all(typed.as_bytes()).expect("typed");
     let shown = tokio::task::spawn_blocking(move || {

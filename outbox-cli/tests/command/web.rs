@@ -1,4 +1,4 @@
-//! `outbox web`: the page for the person at this machine.
+//! `outbox web`: the local web interface.
 
 use outbox_tests::{
     Db, on_every_database,
@@ -11,9 +11,9 @@ use tokio::{
 
 use crate::{command, settled};
 
-on_every_database![the_page_answers_who_has_its_address];
+on_every_database![the_web_interface_requires_its_secret];
 
-async fn the_page_answers_who_has_its_address(db: Db) {
+async fn the_web_interface_requires_its_secret(db: Db) {
     settled(&db, "dead", "orders.placed", "o-1", "no route to host").await;
     let mut page = command(&db, &["--as", "ann", "web"])
         .spawn()

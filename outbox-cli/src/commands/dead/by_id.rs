@@ -1,4 +1,4 @@
-//! Changes of dead letters that are named by their ids.
+//! Changes to dead letters that are selected by id.
 
 use uuid::Uuid;
 
@@ -11,7 +11,7 @@ use crate::{
     show::{messages, print},
 };
 
-/// Changes all that can be; names those that can't. Asks first if they are several.
+/// Changes the ids that are dead letters, and reports the others. Asks for confirmation if there are several ids.
 pub(super) async fn change(
     database: &Database,
     ids: &[Uuid],
@@ -46,7 +46,7 @@ pub(super) async fn change(
     all_dead(database, &missing).await
 }
 
-/// An id that is given twice is meant once.
+/// Removes duplicate ids, and keeps the order.
 fn once_each(ids: &[Uuid]) -> Vec<Uuid> {
     let mut once = Vec::with_capacity(ids.len());
     for &id in ids {
@@ -57,7 +57,7 @@ fn once_each(ids: &[Uuid]) -> Vec<Uuid> {
     once
 }
 
-/// How many of these are dead, and which are not.
+/// Returns the number of ids that are dead letters, and the ids that are not.
 async fn look(database: &Database, ids: &[Uuid]) -> Result<(u64, Vec<Uuid>), Failure> {
     let (mut dead, mut missing) = (0, Vec::new());
     for &id in ids {
@@ -76,7 +76,7 @@ async fn all_dead(database: &Database, missing: &[Uuid]) -> Result<(), Failure> 
         _ => {
             let ids: Vec<_> = missing.iter().map(Uuid::to_string).collect();
             Err(Failure::Nothing(format!(
-                "none of these is a dead letter: {}",
+                "these ids are not dead letters: {}",
                 ids.join(" ")
             )))
         }

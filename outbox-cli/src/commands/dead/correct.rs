@@ -1,4 +1,4 @@
-//! A payload that takes the place of another one: does it have the same fields?
+//! Checks that a corrected payload has the same fields as the original.
 
 use std::{
     collections::BTreeSet,
@@ -15,7 +15,7 @@ use crate::{
     show::{tell, word},
 };
 
-/// Asks where the fields differ, which may be a slip of the keyboard. Where there is nobody to ask, it only says so.
+/// Warns if the fields differ, which may be a typo. On a terminal, also asks for confirmation.
 pub(super) async fn ask(
     database: &Database,
     id: Uuid,
@@ -30,17 +30,17 @@ pub(super) async fn ask(
         return Ok(());
     };
     tell(&format!(
-        "the payload has other fields than before: {differs}"
+        "the new payload has different fields: {differs}"
     ));
     if yes || !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return Ok(());
     }
-    bulk::answer("redrive it with these fields")
+    bulk::answer("redrive the message with this payload")
 }
 
-/// Which top-level fields are new, and which are gone.
+/// Describes the top-level fields that were removed or added.
 fn difference(before: &str, after: &str) -> Option<String> {
-    // What is no JSON is refused with a reason of its own.
+    // The redrive rejects invalid JSON with an error of its own.
     serde_json::from_str::<Value>(after).ok()?;
     let fields = |json: &str| match serde_json::from_str(json) {
         Ok(Value::Object(fields)) => fields.into_iter().map(|(name, _)| name).collect(),
@@ -52,8 +52,8 @@ fn difference(before: &str, after: &str) -> Option<String> {
         (!names.is_empty()).then(|| format!("{what} {}", names.join(", ")))
     };
     let differences = [
-        named("without", before.difference(&after).collect()),
-        named("new are", after.difference(&before).collect()),
+        named("removed", before.difference(&after).collect()),
+        named("added", after.difference(&before).collect()),
     ];
     let differences: Vec<_> = differences.into_iter().flatten().collect();
     (!differences.is_empty()).then(|| differences.join("; "))
@@ -69,11 +69,11 @@ mod tests {
         assert_eq!(difference(before, r#"{"quantity": 3, "id": null}"#), None);
         assert_eq!(
             difference(before, r#"{"id": 1, "quantitiy": 2}"#).as_deref(),
-            Some("without quantity; new are quantitiy")
+            Some("removed quantity; added quantitiy")
         );
         assert_eq!(
             difference(before, "7").as_deref(),
-            Some("without id, quantity")
+            Some("removed id, quantity")
         );
         assert_eq!(difference("[]", "7"), None);
         assert_eq!(difference(before, "{"), None);

@@ -1,4 +1,4 @@
-//! A dead letter, for programs.
+//! The JSON form of a dead letter.
 
 use outbox::{DeadLetter, Failure as Attempt};
 use serde_json::{Value, json};

@@ -29,7 +29,7 @@ pub(super) async fn list(database: &Database, args: &List) -> Result<(), Failure
     let Some(last) = page.last() else {
         return match args.after {
             Some(_) => Err(Failure::Nothing(
-                "no dead letter comes after that one".to_owned(),
+                "there are no more dead letters after that id".to_owned(),
             )),
             None => none(database, &args.filter, args.json).await,
         };
@@ -61,7 +61,7 @@ pub(super) async fn list(database: &Database, args: &List) -> Result<(), Failure
     print(&table(&header, rows))?;
     if page.len() == args.limit as usize {
         tell(&format!(
-            "there may be more: --after {}; `outbox dead reasons` counts them by their errors",
+            "there may be more: add --after {} for the next page, or run `outbox dead reasons` to count them by error",
             last.id
         ));
     }
@@ -81,11 +81,11 @@ fn discarded(page: &[Discarded], args: &List) -> Result<(), Failure> {
     if page.is_empty() {
         return match (&args.filter.topic, args.json) {
             (Some(topic), _) => Err(Failure::Nothing(format!(
-                "nothing of the topic {} was discarded",
+                "no discarded messages of topic {} were found",
                 word(topic)
             ))),
             (None, true) => Ok(()),
-            (None, false) => print("nothing was discarded"),
+            (None, false) => print("there are no discarded messages"),
         };
     }
     if args.json {
@@ -100,6 +100,6 @@ fn discarded(page: &[Discarded], args: &List) -> Result<(), Failure> {
             short(note.letter.errors.last().map_or("-", |error| &error.text)),
         ]
     });
-    let header = ["ID", "TOPIC", "DISCARDED FOR", "WHY", "LAST ERROR"];
+    let header = ["ID", "TOPIC", "DISCARDED AGO", "REASON", "LAST ERROR"];
     print(&table(&header, rows))
 }

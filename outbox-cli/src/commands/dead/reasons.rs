@@ -1,4 +1,4 @@
-//! `outbox dead reasons`: how many died of what.
+//! `outbox dead reasons`: counts dead letters by their last error.
 
 use outbox::{DeadLetters, DeadReason};
 use serde_json::{Value, json};
@@ -11,13 +11,13 @@ use crate::{
     show::{counted, cut, print, print_json, table, thousands},
 };
 
-/// How many letters are counted.
+/// The maximum number of dead letters that are counted.
 const MOST: u64 = 10_000;
 
 /// How many reasons a dry run shows.
 const FEW: usize = 20;
 
-/// The longest text that is shown of an error: longer than in a list, where others stand beside it.
+/// The maximum length of a displayed error. It is longer than in `outbox dead list`, which has more columns.
 const LONGEST: usize = 240;
 
 pub(super) async fn reasons(database: &Database, args: &Reasons) -> Result<(), Failure> {
@@ -34,7 +34,7 @@ pub(super) async fn reasons(database: &Database, args: &Reasons) -> Result<(), F
     }
 }
 
-/// What a change would be made to. It takes the oldest as far as its limit goes; here all of them count.
+/// Prints the reasons for a dry run. They cover all matching dead letters, although a change with a limit affects only the oldest.
 pub(super) async fn before_a_change(
     database: &Database,
     filter: &Filter,
@@ -47,7 +47,7 @@ pub(super) async fn before_a_change(
         text.push_str(&format!("\n{}", tally.total(" match")));
     }
     if limited {
-        text.push_str("; --limit takes the oldest of them");
+        text.push_str("; --limit selects the oldest");
     }
     print(&text)
 }
@@ -57,12 +57,12 @@ struct Totals {
     /// The most frequent first.
     reasons: Vec<DeadReason>,
     letters: u64,
-    /// There are more letters than were counted.
+    /// Whether there are more dead letters than were counted.
     more: bool,
 }
 
 impl Totals {
-    /// Counts the latest of what is chosen.
+    /// Counts the newest of the selected dead letters.
     async fn of(chosen: impl Fn() -> DeadLetters) -> Result<Self, Failure> {
         let reasons = chosen().reasons().await?;
         let letters = reasons.iter().map(|reason| reason.count).sum();
@@ -74,7 +74,7 @@ impl Totals {
         })
     }
 
-    /// The first of the reasons, and how many there are besides them.
+    /// Formats the first `most` reasons, and says how many were left out.
     fn table(&self, most: usize) -> String {
         let rows = self.reasons.iter().take(most).map(|reason| {
             let error = reason.error.as_deref().unwrap_or("-");
@@ -88,16 +88,16 @@ impl Totals {
         let left = self.reasons.len().saturating_sub(most);
         if left > 0 {
             let left = counted(left as u64, "reason");
-            text.push_str(&format!("… and {left} more: outbox dead reasons\n"));
+            text.push_str(&format!("… {left} not shown; run `outbox dead reasons` to see all\n"));
         }
         text
     }
 
-    /// How many letters there are, and which of them were counted.
+    /// Formats the total, and says if only the newest dead letters were counted.
     fn total(&self, matching: &str) -> String {
         match self.more {
             true => format!(
-                "{MOST}+ dead letters{matching}; the latest {} are counted here",
+                "{MOST}+ dead letters{matching}; only the newest {} are counted",
                 thousands(MOST)
             ),
             false => format!("{}{matching}", counted(self.letters, "dead letter")),

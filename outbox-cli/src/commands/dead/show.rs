@@ -32,7 +32,7 @@ pub(super) async fn show(database: &Database, args: &Show) -> Result<(), Failure
     let mut text = for_people(&letter);
     match contents {
         Some(contents) => text.push_str(&said(&contents)),
-        None => text.push_str("\nits payload and headers: --payload\n"),
+        None => text.push_str("\nadd --payload to see the payload and headers\n"),
     }
     print(&text)
 }
@@ -50,7 +50,7 @@ fn for_people(letter: &DeadLetter) -> String {
         ),
         ("key", letter.key.clone().unwrap_or_else(|| "-".to_owned())),
         ("published", time(letter.created_at)),
-        ("died", time(letter.died_at)),
+        ("dead since", time(letter.died_at)),
         ("attempts", attempts),
         ("redriven", counted(letter.redrives.into(), "time")),
     ];

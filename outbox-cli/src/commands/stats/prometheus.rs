@@ -1,4 +1,4 @@
-//! The statistics in Prometheus' text format, by the names of the library's gauges.
+//! The statistics in Prometheus text format, under the same names as the library's gauges.
 
 use std::fmt::{Display, Write as _};
 
@@ -8,10 +8,10 @@ use crate::show::steers;
 
 pub(super) fn text(stats: &Stats) -> String {
     let mut page = Page::default();
-    page.gauge("outbox_relays", "relays that live");
+    page.gauge("outbox_relays", "number of live relays");
     page.sample("outbox_relays", &[], stats.relays.len());
 
-    page.gauge("outbox_messages", "rows of the table");
+    page.gauge("outbox_messages", "number of messages in the table, by state");
     for route in &stats.routes {
         for (state, rows) in [
             ("pending", route.pending()),
@@ -35,13 +35,13 @@ pub(super) fn text(stats: &Stats) -> String {
     page.of_routes(
         stats,
         "outbox_failing_messages",
-        "failed messages that wait for another attempt",
+        "number of failed messages waiting for a retry",
         |route| route.failing,
     );
     page.of_routes(
         stats,
         "outbox_oldest_failing_seconds",
-        "for how long the first of them has been failing",
+        "how long the oldest failing message has been failing",
         |route| {
             let since = route.failing_since.and_then(|since| since.elapsed().ok());
             since.unwrap_or_default().as_secs_f64()
@@ -50,13 +50,13 @@ pub(super) fn text(stats: &Stats) -> String {
     page.of_routes(
         stats,
         "outbox_held_up_keys",
-        "keys of ordered topics that wait for a failed message",
+        "number of keys of ordered topics that are blocked by a failed message",
         |route| route.held_up,
     );
     page.of_routes(
         stats,
         "outbox_unrouted",
-        "1 if messages wait that no live relay serves",
+        "1 if messages are pending and no live relay serves them",
         |route| u8::from(route.unrouted),
     );
     page.0
@@ -105,7 +105,7 @@ impl Page {
     }
 }
 
-/// A label's value. What would steer a terminal, which only plain SQL writes into a topic, is written out.
+/// Escapes a label value. This includes terminal control characters, which only plain SQL can put in a topic.
 fn escaped(value: &str) -> String {
     let mut text = String::with_capacity(value.len());
     for c in value.chars() {
@@ -125,7 +125,7 @@ mod tests {
     use super::escaped;
 
     #[test]
-    fn a_label_says_what_the_topic_is() {
+    fn label_values_are_escaped() {
         assert_eq!(escaped("orders.placed"), "orders.placed");
         assert_eq!(escaped("a\"b\\c\nd"), "a\\\"b\\\\c\\nd");
         assert_eq!(escaped("\u{1b}[31m"), "\\\\u{1b}[31m");

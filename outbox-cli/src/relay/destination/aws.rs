@@ -1,5 +1,5 @@
-//! `[sns.NAME]` and `[sqs.NAME]`. Credentials come from where AWS's own programs look: the environment, a profile, or the
-//! role of the container or machine.
+//! `[sns.NAME]` and `[sqs.NAME]`. Credentials come from the standard AWS sources: the environment, a profile, or the role of the
+//! container or machine.
 
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_smithy_http_client::{
@@ -15,10 +15,10 @@ use super::{AnySink, template::Template};
 #[serde(deny_unknown_fields)]
 pub(super) struct Topic {
     arn: Template,
-    /// What stands in place of the topic's dots, which no name of SNS has.
+    /// Replaces the dots in a topic, which SNS names cannot contain.
     dots: Option<String>,
     region: Option<String>,
-    /// Another server than AWS.
+    /// A custom endpoint to use instead of AWS.
     endpoint: Option<String>,
 }
 
@@ -26,10 +26,10 @@ pub(super) struct Topic {
 #[serde(deny_unknown_fields)]
 pub(super) struct Queue {
     url: Template,
-    /// What stands in place of the topic's dots, which no name of SQS has.
+    /// Replaces the dots in a topic, which SQS names cannot contain.
     dots: Option<String>,
     region: Option<String>,
-    /// Another server than AWS.
+    /// A custom endpoint to use instead of AWS.
     endpoint: Option<String>,
 }
 
@@ -38,7 +38,7 @@ impl Topic {
         // arn:aws:sns:REGION:ACCOUNT:NAME
         let region = self.region.or_else(|| part(&self.arn.0, ':', 3));
         let region = region.or_else(environment);
-        let region = region.ok_or("`arn` names no region, and there is no `region`")?;
+        let region = region.ok_or("`arn` contains no region; set `region`")?;
         let config = config(region, self.endpoint).await;
         let arn = named(self.arn, self.dots);
         Ok(Box::new(Sns::new(aws_sdk_sns::Client::new(&config), arn)))
@@ -52,8 +52,8 @@ impl Queue {
         let found = part(&self.url.0, '.', 1).filter(|_| is_aws);
         let region = self.region.or(found);
         let region = region.or_else(environment);
-        let region = region.ok_or("`url` names no region, and there is no `region`")?;
-        // Another server than AWS answers where its queues are.
+        let region = region.ok_or("`url` contains no region; set `region`")?;
+        // For a queue outside AWS, the endpoint is the origin of the queue's URL.
         let own = (!self.url.0.contains(".amazonaws.com")).then(|| origin(&self.url.0));
         let config = config(region, self.endpoint.or(own)).await;
         let url = named(self.url, self.dots);
@@ -61,7 +61,7 @@ impl Queue {
     }
 }
 
-/// `https://queues.example:9324` of a URL that goes on.
+/// The scheme, host and port of a URL, such as `https://queues.example:9324`.
 fn origin(url: &str) -> String {
     let host = url.find("://").map_or(0, |at| at + 3);
     let end = url[host..].find('/').map_or(url.len(), |at| host + at);
@@ -73,7 +73,7 @@ fn part(text: &str, separator: char, n: usize) -> Option<String> {
     part.filter(|part| !part.is_empty()).map(str::to_owned)
 }
 
-/// Where AWS's own programs look for the region.
+/// The region from the standard AWS environment variable.
 fn environment() -> Option<String> {
     std::env::var("AWS_REGION").ok()
 }

@@ -12,12 +12,12 @@ use crate::relay::config::Time;
 #[serde(deny_unknown_fields)]
 pub(super) struct Settings {
     url: String,
-    /// Each request is signed by all of them.
+    /// Each request is signed with all of these secrets.
     #[serde(default)]
     secrets: Vec<String>,
     #[serde(default)]
     headers: BTreeMap<String, String>,
-    /// The source of CloudEvents.
+    /// The CloudEvents `source` attribute.
     cloud_events: Option<String>,
     timeout: Option<Time>,
     #[serde(default)]

@@ -9,11 +9,11 @@ use super::{AnySink, template::Template};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Settings {
-    /// The settings of librdkafka, such as `bootstrap.servers`. Without quotes, a dot in a key makes a table.
+    /// The librdkafka settings, such as `bootstrap.servers`. TOML reads an unquoted key with dots as nested tables.
     config: toml::Table,
-    /// The topic of Kafka. Default: the outbox's.
+    /// The Kafka topic. Defaults to the outbox topic.
     topic: Option<Template>,
-    /// The source of CloudEvents.
+    /// The CloudEvents `source` attribute.
     cloud_events: Option<String>,
 }
 
@@ -29,7 +29,7 @@ impl Settings {
             .any(|name| config.get(name).is_some());
         let mut kafka = Kafka::new(config).map_err(|error| match wants_tls {
             true if !cfg!(feature = "kafka-ssl") => format!(
-                "{error}; TLS and SASL need a command that was installed with `--features kafka-ssl`"
+                "{error}; for TLS and SASL, reinstall the command with `--features kafka-ssl`"
             ),
             _ => error.to_string(),
         })?;
@@ -54,7 +54,7 @@ fn set(config: &mut ClientConfig, before: &str, table: toml::Table) -> Result<()
             toml::Value::Boolean(yes) => drop(config.set(name, yes.to_string())),
             toml::Value::Array(_) | toml::Value::Datetime(_) => {
                 return Err(format!(
-                    "`config.{name}` is a text, a number, true or false"
+                    "`config.{name}` must be a string, a number or a boolean"
                 ));
             }
         }

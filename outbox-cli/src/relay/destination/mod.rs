@@ -1,4 +1,4 @@
-//! Destinations as a configuration describes them: a file for each kind.
+//! The destinations that a configuration can define, with one module for each kind.
 
 #[cfg(feature = "sns")]
 mod aws;
@@ -33,7 +33,7 @@ use toml::{Spanned, de::DeValue};
 
 use super::config::Wrong;
 
-/// All kinds; a build may lack some.
+/// All kinds of destination, including those that this build does not support.
 pub(crate) const KINDS: [&str; 7] = ["http", "kafka", "nats", "rabbitmq", "redis", "sns", "sqs"];
 
 /// A sink of any kind, with its name in the configuration.
@@ -43,11 +43,12 @@ pub(crate) struct Destination(Arc<Inner>);
 struct Inner {
     name: String,
     sink: Box<dyn AnySink>,
-    /// Topics that were looked at. Whoever relays them already does not stop because one destination is gone.
+    /// Topics whose destination needs no further check. A replacement relay must not fail to start because the destination of one of
+    /// them has since disappeared.
     checked: Mutex<HashSet<String>>,
 }
 
-/// [`Sink`] without its types.
+/// A type-erased [`Sink`].
 trait AnySink: Send + Sync {
     fn batch(&self) -> usize;
     fn check<'s>(&'s self, topic: &'s str) -> BoxFuture<'s, Result<(), HandlerError>>;
@@ -68,7 +69,7 @@ impl<K: Sink> AnySink for K {
     }
 }
 
-/// Makes the destination that a table describes. It connects in the background.
+/// Creates the destination that a table defines. It connects in the background.
 pub(crate) async fn open(
     kind: &str,
     name: &str,
@@ -105,7 +106,7 @@ pub(crate) async fn open(
         _ => {
             let feature = if kind == "sqs" { "sns" } else { kind };
             Err(format!(
-                "this build can't send to {kind}; install the command with `--features {feature}`"
+                "this build does not support {kind}; reinstall the command with `--features {feature}`"
             ))
         }
     };
@@ -117,7 +118,7 @@ pub(crate) async fn open(
 }
 
 impl Destination {
-    /// Takes this topic without a look at its destination. If that is missing, the topic waits, and health says why.
+    /// Skips the startup check for this topic. If its destination is missing, its messages wait and `/health` reports why.
     pub(crate) fn trust(&self, topic: &str) {
         self.checked().insert(topic.to_owned());
     }

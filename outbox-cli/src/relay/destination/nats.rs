@@ -9,7 +9,7 @@ use super::{AnySink, template::Template};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Settings {
-    /// One address, or several of one cluster with commas between them.
+    /// One address, or a comma-separated list of addresses in one cluster.
     url: String,
     subject: Option<Template>,
     user: Option<String>,
@@ -30,20 +30,20 @@ impl Settings {
         match (self.user, self.password) {
             (Some(user), Some(password)) => options = options.user_and_password(user, password),
             (None, None) => {}
-            _ => return Err("`user` and `password` go together".to_owned()),
+            _ => return Err("`user` and `password` must be set together".to_owned()),
         }
         if let Some(token) = self.token {
             options = options.token(token);
         }
         if let Some(path) = self.credentials_file {
             let read = options.credentials_file(&path).await;
-            options = read.map_err(|error| format!("the file {path:?} can't be used: {error}"))?;
+            options = read.map_err(|error| format!("cannot use the credentials file {path:?}: {error}"))?;
         }
         let servers: Vec<_> = self.url.split(',').map(str::trim).collect();
         let client = options.connect(servers).await;
-        // The error may quote the address, and a password in it.
+        // Drop the client's error: it may quote the URL, which may contain a password.
         let client = client.map_err(|_| {
-            "`url` can't be used; an address looks like \"nats://nats.example:4222\"".to_owned()
+            "`url` is invalid; expected an address such as \"nats://nats.example:4222\"".to_owned()
         })?;
         let mut nats = Nats::new(client);
         if let Some(subject) = self.subject {

@@ -11,7 +11,7 @@ pub(super) struct Settings {
     url: String,
     exchange: Option<String>,
     routing_key: Option<Template>,
-    /// The largest payload that the server takes, in bytes.
+    /// The largest payload that the server accepts, in bytes.
     max_size: Option<usize>,
 }
 
@@ -21,7 +21,7 @@ impl Settings {
             .iter()
             .any(|scheme| self.url.starts_with(scheme))
         {
-            return Err("`url` begins with amqp:// or amqps://".to_owned());
+            return Err("`url` must start with amqp:// or amqps://".to_owned());
         }
         let mut rabbitmq = RabbitMq::new(self.url);
         if let Some(exchange) = self.exchange {

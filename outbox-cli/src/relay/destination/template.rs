@@ -1,8 +1,8 @@
-//! Names at a destination that depend on the topic.
+//! Templates for destination names that depend on the topic.
 
 use serde::Deserialize;
 
-/// A text in which `{topic}` stands for the topic.
+/// A string in which `{topic}` is replaced with the topic.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(try_from = "String")]
 pub(super) struct Template(pub(super) String);
@@ -12,7 +12,7 @@ impl TryFrom<String> for Template {
 
     fn try_from(text: String) -> Result<Self, String> {
         if text.replace("{topic}", "").contains(['{', '}']) {
-            return Err("only `{topic}` stands for something here".to_owned());
+            return Err("the only supported placeholder is `{topic}`".to_owned());
         }
         Ok(Self(text))
     }
