@@ -1,4 +1,4 @@
-# Alerts on an outbox, for Prometheus. The page `outbox/docs/operate/observability.md` says where the gauges come from.
+# Prometheus alerting rules for an outbox. See `outbox/docs/operate/observability.md` for how to export the gauges.
 groups:
   - name: outbox
     rules:
@@ -9,24 +9,24 @@ groups:
           severity: warning
         annotations:
           summary: "Messages of {{ $labels.topic }} have been due for more than a minute"
-          next: "Run `outbox stats`: it says whether the topic is paused, unrouted or held up. Otherwise its handler is too slow."
+          next: "Run `outbox stats` to see whether the topic is paused, unrouted or has blocked keys. If not, its handler is too slow."
 
-      # A message that is tried right now is not among the failing ones, hence the look back.
+      # A message does not count as failing while a retry is running, so this rule looks back five minutes.
       - alert: OutboxHandlerFails
         expr: max by (job, topic) (max_over_time(outbox_oldest_failing_seconds[5m])) > 120
         labels:
           severity: warning
         annotations:
           summary: "Messages of {{ $labels.topic }} have been failing for more than two minutes"
-          next: "Run `outbox stats`: it shows the last error. Messages are dead once their attempts are used up."
+          next: "Run `outbox stats` to see the last error. Messages are dead-lettered when they run out of attempts."
 
       - alert: OutboxDeadLetters
         expr: max by (job, topic) (outbox_messages{state="dead"}) > 0
         labels:
           severity: warning
         annotations:
-          summary: "Messages of {{ $labels.topic }} were given up"
-          next: "Run `outbox dead reasons`. Once the cause is fixed, `outbox dead redrive` lets them go."
+          summary: "Messages of {{ $labels.topic }} were dead-lettered"
+          next: "Run `outbox dead reasons` to see why. After you fix the cause, retry the messages with `outbox dead redrive`."
 
       # A deploy may leave a topic without a relay for a moment.
       - alert: OutboxUnrouted
@@ -35,8 +35,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Messages of {{ $labels.topic }}, version {{ $labels.version }}, wait, and no relay serves them"
-          next: "Run `outbox stats`: it lists the relays and their topics. Start one that handles or forwards this version."
+          summary: "Messages of {{ $labels.topic }}, version {{ $labels.version }}, are pending, but no relay serves them"
+          next: "Run `outbox stats` to list the relays and their topics. Start a relay that handles or forwards this version."
 
       - alert: OutboxNoRelay
         expr: max by (job) (outbox_relays) == 0 or absent(outbox_relays)
@@ -44,5 +44,5 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No relay is alive: no message is delivered"
-          next: "Run `outbox stats`. If it lists no relay, look at the relay's process and its log; no message is lost meanwhile."
+          summary: "No relay is running, so no messages are being delivered"
+          next: "Run `outbox stats`. If it lists no relay, check the relay's process and its log. No messages are lost."
