@@ -1,4 +1,4 @@
-//! Whose tables these are, as an operator says.
+//! Assigning the tables to an environment.
 
 use crate::{
     Error, Outbox,
@@ -8,8 +8,8 @@ use crate::{
 };
 
 impl Outbox {
-    /// Makes these the tables of an [environment](crate::OutboxBuilder::environment), whose relays deliver their messages from then
-    /// on. Those of others stop within 10 s. Returns false if they belong to it already.
+    /// Assigns the tables to an [environment](crate::OutboxBuilder::environment). From then on, only that environment's relays
+    /// deliver their messages; relays of other environments stop within 10 s. Returns `false` if the tables already belong to it.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -20,9 +20,10 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for an empty name; [`Error::is_connection`]; [`Error::is_schema_mismatch`] without the tables.
+    /// [`Error::is_config`] if the name is empty, [`Error::is_connection`] if the database is unreachable, and
+    /// [`Error::is_schema_mismatch`] if the tables are missing.
     pub async fn adopt(&self, pool: &impl DatabasePool, name: &str) -> Result<bool, Error> {
-        const ADOPTING: &str = "giving the tables to an environment";
+        const ADOPTING: &str = "assigning the tables to an environment";
         check_environment(name)?;
         let store = store::reach(self.prepared(), pool)?;
         let admin = store.admin();

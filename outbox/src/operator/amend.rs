@@ -1,4 +1,4 @@
-//! Messages that still wait: cancelled or put off, in the caller's transaction.
+//! Cancelling and rescheduling pending messages in the caller's transaction.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,15 +10,14 @@ use crate::{
     store::{self, Amended, Amendment, Due, Entry, Target},
 };
 
-/// Names a message that was published: by its id, or by its topic and dedup key.
+/// Identifies a published message, either by id or by topic and dedup key.
 ///
-/// A `Uuid` and a `&Published` turn into one.
+/// You can pass a `Uuid` or a `&Published` wherever a `MessageRef` is expected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MessageRef(pub(super) Target);
 
 impl MessageRef {
-    /// The message of type `M` that was published with this
-    /// [dedup key](crate::Publication::dedup_key).
+    /// Refers to the message of type `M` that was published with this [dedup key](crate::Publication::dedup_key).
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -36,7 +35,7 @@ impl MessageRef {
         Self::dedup_key_of(M::TOPIC, key)
     }
 
-    /// The message of this topic that was published with this dedup key.
+    /// Refers to the message that was published to this topic with this dedup key.
     ///
     /// ```no_run
     /// use outbox::{MessageRef, Outbox};
@@ -61,7 +60,7 @@ impl From<Uuid> for MessageRef {
     }
 }
 
-/// The message that is there: of a duplicate, the one that was there before.
+/// Refers to the stored message. If the publish was a duplicate, that is the original message.
 impl From<&Published> for MessageRef {
     fn from(published: &Published) -> Self {
         match published.fate {
@@ -79,13 +78,13 @@ macro_rules! outcome {
         pub enum $name {
             $(#[$done_doc])*
             $done,
-            /// Too late: a relay has it, and its handler may be running.
+            /// Too late: a relay has claimed the message, and its handler may be running.
             Running,
-            /// Too late: it was delivered, and its row is kept.
+            /// Too late: the message was delivered, and its row is retained.
             Delivered,
-            /// It is a dead letter; see [`Outbox::dead_letters`].
+            /// The message is a dead letter; see [`Outbox::dead_letters`].
             Dead,
-            /// There is no such message: it was delivered and deleted, or was never published.
+            /// The message does not exist: it was delivered and deleted, or was never published.
             Gone,
         }
 
@@ -96,7 +95,7 @@ macro_rules! outcome {
                     Amended::Not(None) => Self::Gone,
                     Amended::Not(Some(MessageState::Dead)) => Self::Dead,
                     Amended::Not(Some(MessageState::Delivered)) => Self::Delivered,
-                    // What is ordered is an error before.
+                    // `amend` turns `Ordered` into an error before this conversion.
                     Amended::Not(Some(_)) | Amended::Ordered => Self::Running,
                 }
             }
@@ -105,25 +104,26 @@ macro_rules! outcome {
 }
 
 outcome! {
-    /// What became of a message that was to be cancelled.
+    /// The outcome of [`Outbox::cancel`].
     Cancellation {
-        /// No relay will handle it once the transaction has committed.
+        /// The message is cancelled: once the transaction commits, no relay will handle it.
         Cancelled
     }
 }
 
 outcome! {
-    /// What became of a message that was to be rescheduled.
+    /// The outcome of [`Outbox::reschedule`] or [`Outbox::reschedule_at`].
     Rescheduling {
-        /// It is due at the new time once the transaction has committed.
+        /// The message is rescheduled: once the transaction commits, it is due at the new time.
         Rescheduled
     }
 }
 
 impl Outbox {
-    /// Deletes a message that still waits, whether it is due, delayed or in backoff, as part of the
-    /// transaction open on `tx`. Until that commits no relay claims it, and if it rolls back the message is
-    /// as it was. Waits for a claim that is under way, and then says [`Cancellation::Running`].
+    /// Deletes a pending message (due, delayed or in backoff) as part of the transaction `tx`.
+    ///
+    /// No relay can claim the message while the transaction is open, and a rollback leaves the message unchanged. If a relay is
+    /// claiming the message at that moment, this call waits for the claim and then returns [`Cancellation::Running`].
     ///
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
@@ -134,7 +134,7 @@ impl Outbox {
     /// // UPDATE invoices SET paid = true ...
     /// match Outbox::default().cancel(reminder, &mut tx).await? {
     ///     Cancellation::Cancelled | Cancellation::Gone => tx.commit().await?,
-    ///     too_late => println!("the reminder is out: {too_late:?}"),
+    ///     too_late => println!("too late to cancel the reminder: {too_late:?}"),
     /// }
     /// # Ok(())
     /// # }
@@ -142,10 +142,12 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_not_in_transaction`] before anything is sent; after that, roll the transaction back:
-    /// [`Error::is_timeout`] past the publish timeout, [`Error::is_retryable`] where the same transaction may
-    /// succeed when run again (at REPEATABLE READ, when a relay got hold of it),
-    /// [`Error::is_schema_mismatch`] without the table, [`Error::is_connection`].
+    /// [`Error::is_not_in_transaction`] if `tx` has no open transaction; nothing is sent in that case. [`Error::is_config`] if
+    /// the message belongs to an ordered topic.
+    ///
+    /// After a database error, roll the transaction back: [`Error::is_timeout`] if the publish timeout passes,
+    /// [`Error::is_retryable`] if running the transaction again may succeed (at REPEATABLE READ, when a relay has claimed the
+    /// message), [`Error::is_schema_mismatch`] if the table is missing, and [`Error::is_connection`].
     pub fn cancel<'t, Via, T: Enlist<Via> + ?Sized>(
         &self,
         message: impl Into<MessageRef>,
@@ -154,9 +156,10 @@ impl Outbox {
         self.amend(message.into(), Amendment::Cancel, tx.enlist())
     }
 
-    /// Makes a message that still waits due this long after now (not after the transaction's start), by the
-    /// database's clock; at most 100 years. Zero makes it due at once, a backoff included. Its attempts
-    /// stay. As part of the transaction open on `tx`, like [`cancel`](Self::cancel).
+    /// Makes a pending message due after `delay`, as part of the transaction `tx`, like [`cancel`](Self::cancel).
+    ///
+    /// The delay counts from the current time on the database's clock, not from the start of the transaction, and can be at most
+    /// 100 years. A delay of zero makes the message due immediately, even if it is in backoff. The attempt count does not change.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -164,14 +167,14 @@ impl Outbox {
     /// # async fn example(reminder: uuid::Uuid, tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default();
     /// outbox.reschedule(reminder, Duration::from_secs(3_600), tx).await?;
-    /// outbox.reschedule(reminder, Duration::ZERO, tx).await?; // at once: this also ends a backoff
+    /// outbox.reschedule(reminder, Duration::ZERO, tx).await?; // due immediately, even in backoff
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
     ///
-    /// See [`cancel`](Self::cancel); and [`Error::is_config`] for more than 100 years.
+    /// The errors of [`cancel`](Self::cancel), and [`Error::is_config`] if the delay exceeds 100 years.
     pub fn reschedule<'t, Via, T: Enlist<Via> + ?Sized>(
         &self,
         message: impl Into<MessageRef>,
@@ -182,7 +185,7 @@ impl Outbox {
         self.amend(message.into(), amendment, tx.enlist())
     }
 
-    /// As [`reschedule`](Self::reschedule), with a time; one in the past means at once.
+    /// Like [`reschedule`](Self::reschedule), but takes a point in time. A time in the past makes the message due immediately.
     ///
     /// ```no_run
     /// use std::time::{Duration, SystemTime};
@@ -207,7 +210,8 @@ impl Outbox {
         self.amend(message.into(), amendment, tx.enlist())
     }
 
-    /// What the journal tells of an amendment that a person makes. Those of a program are its own business.
+    /// The journal entry for a cancel or reschedule by a named operator. Calls without an operator name are application logic,
+    /// and are not journaled.
     fn amendment(&self, target: &Target, amendment: Amendment) -> Option<Entry> {
         let signature = self.signature();
         signature.operator.as_ref()?;
@@ -244,7 +248,7 @@ impl Outbox {
             let amend = store::amend(outbox.prepared(), on, &target, amendment, entry.as_ref());
             match answered(&outbox, amendment.operation(), amend).await? {
                 Amended::Ordered => Err(Error::config(
-                    "the message is one of an ordered topic, and keeps its place: the next ones of its key would pass it",
+                    "cannot cancel or reschedule a message of an ordered topic, because later messages of its key would overtake it",
                 )),
                 amended => Ok(O::from(amended)),
             }

@@ -1,4 +1,4 @@
-//! A change of many messages: in chunks, paced, with a limit and a dry run.
+//! Bulk operations: chunked and rate-limited, with an optional limit and a dry run.
 
 use std::{
     fmt,
@@ -14,18 +14,20 @@ use crate::{
     retention::{CHUNK, Step, rest},
 };
 
-/// A change of many messages, which begins when it is awaited; returns how many it were.
+/// An operation on many messages. It starts when you await it, and returns the number of messages changed.
 ///
-/// It goes in chunks of at most 200, each in a transaction of its own, and rests three times as long as each
-/// chunk took, so that those who publish and relay meanwhile hardly notice. Messages that another transaction has locked
-/// are left out. If it fails, or is dropped, the chunks before are done and nothing is half done: the
-/// same call again does the rest.
+/// The operation works in chunks of at most 200 messages, each in its own transaction. After each chunk it sleeps three times as
+/// long as the chunk took, so that it has little effect on publishers and relays. It skips messages that another transaction has
+/// locked.
+///
+/// If the operation fails or is dropped, completed chunks stay committed and no chunk is partly applied. Repeat the call to
+/// process the rest.
 ///
 /// # Errors
 ///
-/// [`Error::is_connection`], [`Error::is_timeout`]; [`Error::is_schema_mismatch`] without the tables;
-/// [`Error::is_retryable`] if other transactions stood in its way time and again.
-#[must_use = "it begins when it is awaited"]
+/// [`Error::is_connection`] or [`Error::is_timeout`] if the database is unreachable or too slow, [`Error::is_schema_mismatch`] if
+/// the tables are missing, and [`Error::is_retryable`] if a chunk repeatedly conflicts with other transactions.
+#[must_use = "a bulk operation does nothing unless you `.await` it"]
 pub struct Bulk {
     work: Result<Box<dyn Work>, Error>,
     limit: Option<u64>,
@@ -36,21 +38,21 @@ pub struct Bulk {
 
 type Progress = Box<dyn FnMut(u64) + Send>;
 
-/// What a [`Bulk`] does.
+/// The operation that a [`Bulk`] runs.
 pub(crate) trait Work: Send {
-    /// How many messages it would change; no more than `limit` are counted.
+    /// Counts the messages that would be changed, up to `limit`.
     fn count(&mut self, limit: Option<u64>) -> BoxFuture<'_, Result<u64, Error>>;
 
-    /// Changes at most `limit` more.
+    /// Changes the next chunk of at most `limit` messages.
     fn step(&mut self, limit: u64) -> BoxFuture<'_, Result<Step, Error>>;
 
-    /// Gives up what it holds.
+    /// Releases any resources, such as a connection.
     fn end(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
 }
 
-/// How often one chunk is tried while others stand in its way.
+/// Maximum number of tries for a chunk that conflicts with other transactions.
 const TRIES: u32 = 5;
 
 impl Bulk {
@@ -64,12 +66,12 @@ impl Bulk {
         }
     }
 
-    /// Changes at most this many. Default: all.
+    /// Changes at most this many messages. Default: no limit.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let letters = outbox::Outbox::default().dead_letters(pool);
-    /// letters.redrive_all().limit(10).await?; // a few first, to see whether they succeed now
+    /// letters.redrive_all().limit(10).await?; // try a few first, to check that the fix works
     /// # Ok(())
     /// # }
     /// ```
@@ -78,14 +80,16 @@ impl Bulk {
         self
     }
 
-    /// Changes at most this many per second; 0 is taken for 1. Default: 2,000 where messages are redriven,
-    /// since relays and all that their handlers call have to keep up; else as many as it can in a quarter
-    /// of the time. Any number above that changes nothing.
+    /// Changes at most this many messages per second; 0 is treated as 1.
+    ///
+    /// The default for redrives and replays is 2,000, because the relays and the services that their handlers call have to keep
+    /// up. Other operations have no rate limit by default. Whatever the rate, the operation works at most a quarter of the time,
+    /// so a rate above what it reaches in that time has no effect.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let letters = outbox::Outbox::default().dead_letters(pool);
-    /// letters.redrive_all().per_second(50).await?; // what the handlers call takes no more
+    /// letters.redrive_all().per_second(50).await?; // the most that the downstream service accepts
     /// # Ok(())
     /// # }
     /// ```
@@ -94,12 +98,12 @@ impl Bulk {
         self
     }
 
-    /// Only counts what would be changed now. Default: false.
+    /// Counts the messages that would be changed, without changing them. Default: `false`.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let letters = outbox::Outbox::default().dead_letters(pool).topic("orders.placed");
-    /// println!("it would be {}", letters.redrive_all().dry_run(true).await?);
+    /// println!("would redrive {}", letters.redrive_all().dry_run(true).await?);
     /// # Ok(())
     /// # }
     /// ```
@@ -108,7 +112,7 @@ impl Bulk {
         self
     }
 
-    /// Calls this after each chunk with how many messages were changed so far.
+    /// Sets a callback that runs after each chunk and receives the number of messages changed so far.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -183,18 +187,18 @@ struct Throttle {
 }
 
 impl Throttle {
-    /// A slow pace goes in small steps, four a second.
+    /// The chunk size. A low rate uses small chunks, four per second.
     fn chunk(&self) -> u64 {
         self.per_second
             .map_or(CHUNK, |rate| u64::from(rate / 4).clamp(1, CHUNK))
     }
 
-    /// How long to wait after a chunk that took this long.
+    /// How long to sleep after a chunk, given how long the chunk `took`.
     fn rest(&self, changed: u64, took: Duration) -> Duration {
         let Some(rate) = self.per_second else {
             return rest(took);
         };
-        #[expect(clippy::cast_precision_loss, reason = "a pace need not be exact")]
+        #[expect(clippy::cast_precision_loss, reason = "the rate need not be exact")]
         let due = Duration::from_secs_f64(changed as f64 / f64::from(rate));
         due.saturating_sub(self.began.elapsed()).max(rest(took))
     }

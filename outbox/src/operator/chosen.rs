@@ -1,12 +1,12 @@
-//! Which dead letters are meant: by topic, key, error and age, page by page.
+//! Filters for dead letters (topic, key, error and age), and pagination.
 
 use std::time::Duration;
 
 use crate::{DeadLetter, DeadLetters, Discarded, store::Cursor};
 
-/// What is chosen. All of it has to hold; by default, all dead letters are chosen.
+/// Filters. A dead letter must match every filter that you set. Without filters, all dead letters are selected.
 impl DeadLetters {
-    /// Only those of this topic.
+    /// Selects only dead letters of this topic.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -20,7 +20,7 @@ impl DeadLetters {
         self
     }
 
-    /// Only those with this key.
+    /// Selects only dead letters with this key.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -34,7 +34,7 @@ impl DeadLetters {
         self
     }
 
-    /// Only those whose last error contains this text, letter for letter.
+    /// Selects only dead letters whose last error contains this exact text.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -48,7 +48,7 @@ impl DeadLetters {
         self
     }
 
-    /// Only those that died this long ago or longer, by the database's clock.
+    /// Selects only messages that were dead-lettered at least `age` ago, by the database's clock.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -64,7 +64,7 @@ impl DeadLetters {
         self
     }
 
-    /// Only those that died this long ago at most, by the database's clock.
+    /// Selects only messages that were dead-lettered within the last `age`, by the database's clock.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -80,8 +80,9 @@ impl DeadLetters {
         self
     }
 
-    /// How many [`list`](Self::list) and [`discarded`](Self::discarded) return at most, by default 100; and
-    /// how many [`redrive_all`](Self::redrive_all) and [`discard_all`](Self::discard_all) change, by default all.
+    /// Limits the number of entries that [`list`](Self::list) and [`discarded`](Self::discarded) return (default: 100), and the
+    /// number of messages that [`redrive_all`](Self::redrive_all) and [`discard_all`](Self::discard_all) change (default: no
+    /// limit).
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -95,14 +96,14 @@ impl DeadLetters {
         self
     }
 
-    /// Lists what comes after this one: give the last letter of a page to get the next page.
+    /// Continues the list after this dead letter. Pass the last entry of a page to get the next page.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default();
     /// let mut page = outbox.dead_letters(pool).list().await?;
     /// while let Some(last) = page.last() {
-    ///     println!("{} letters, down to {}", page.len(), last.id);
+    ///     println!("{} dead letters, ending with {}", page.len(), last.id);
     ///     page = outbox.dead_letters(pool).after(last).list().await?;
     /// }
     /// # Ok(())
@@ -116,14 +117,14 @@ impl DeadLetters {
         self
     }
 
-    /// As [`after`](Self::after), for a page of [`discarded`](Self::discarded).
+    /// Like [`after`](Self::after), but for the pages of [`discarded`](Self::discarded).
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default();
     /// let mut page = outbox.dead_letters(pool).discarded().await?;
     /// while let Some(last) = page.last() {
-    ///     println!("{} notes", page.len());
+    ///     println!("{} discarded messages", page.len());
     ///     page = outbox.dead_letters(pool).after_discarded(last).discarded().await?;
     /// }
     /// # Ok(())

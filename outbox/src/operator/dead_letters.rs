@@ -1,4 +1,4 @@
-//! Dead letters: which messages failed for good, why, and how they get another chance.
+//! Listing, inspecting, redriving and discarding dead letters.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -24,7 +24,7 @@ use crate::{
     version::Lineage,
 };
 
-/// The dead letters of an outbox, or some of them; made by [`Outbox::dead_letters`].
+/// A selection of an outbox's dead letters, created by [`Outbox::dead_letters`].
 #[must_use = "call `.list().await`, `.redrive(id).await` or `.redrive_all().await`"]
 pub struct DeadLetters {
     store: Result<Arc<dyn Store>, Error>,
@@ -42,19 +42,21 @@ pub struct DeadLetters {
 const READING: &str = "reading a dead letter";
 const REDRIVING: &str = "redriving a dead letter";
 
-/// How many entries a page has, unless it is told.
+/// Default number of entries in a page.
 const PAGE: u32 = 100;
 
-/// How many are counted by their reasons, unless it is told.
+/// Default number of dead letters that `reasons` counts.
 const COUNTED: u32 = 10_000;
 
-/// How many messages are redriven per second, unless it is told.
+/// Default number of messages redriven per second.
 const REDRIVES: u32 = 2_000;
 
 impl Outbox {
-    /// The dead letters of this outbox: `outbox.dead_letters(&pool).list().await?` lists them,
-    /// `outbox.dead_letters(&pool).redrive(letter.id).await?` gives one another chance, and
-    /// `outbox.dead_letters(&pool).topic("orders.placed").redrive_all().await?` all of a topic.
+    /// Gives access to this outbox's dead letters.
+    ///
+    /// List them with `outbox.dead_letters(&pool).list().await?`, retry one with
+    /// `outbox.dead_letters(&pool).redrive(letter.id).await?`, or retry all of a topic with
+    /// `outbox.dead_letters(&pool).topic("orders.placed").redrive_all().await?`.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -81,9 +83,9 @@ impl Outbox {
     }
 }
 
-/// What is done. An id that is given is taken whatever else was chosen.
+/// Operations. Methods that take an id ignore the filters.
 impl DeadLetters {
-    /// Lists dead letters, the latest first.
+    /// Lists the selected dead letters, newest first.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -97,15 +99,15 @@ impl DeadLetters {
     ///
     /// # Errors
     ///
-    /// [`Error::is_connection`]; [`Error::is_schema_mismatch`] without the table.
+    /// [`Error::is_connection`] if the database is unreachable, and [`Error::is_schema_mismatch`] if the table is missing.
     pub async fn list(self) -> Result<Vec<DeadLetter>, Error> {
         let (store, page) = self.page(PAGE).await?;
         let letters = store.admin().dead_letters(&page).await;
         letters.context("listing dead letters")
     }
 
-    /// The dead letter of this id, without its contents; `None` if no dead message has it. [`Outbox::story`] tells of messages
-    /// in any state.
+    /// Returns the dead letter with this id, without its payload and headers, or `None` if there is none. To look up a message in
+    /// any state, use [`Outbox::story`].
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid) -> Result<(), outbox::Error> {
@@ -123,8 +125,8 @@ impl DeadLetters {
         Ok(row.context(READING)?.and_then(MessageRow::into_letter))
     }
 
-    /// Why they are dead: those that are chosen, counted by topic and last error, the most frequent first. The latest 10,000
-    /// are counted, or as many as [`limit`](Self::limit) says.
+    /// Counts the selected dead letters by topic and last error, most frequent first. Only the newest 10,000 are counted, unless
+    /// you set a different [`limit`](Self::limit).
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -144,8 +146,8 @@ impl DeadLetters {
         reasons.context("counting dead letters")
     }
 
-    /// A dead letter with its payload and headers; `None` if no dead message has this id. That somebody looked at them stands
-    /// in the [journal](Outbox::journal).
+    /// Returns the dead letter with this id, including its payload and headers, or `None` if there is none. The access is
+    /// recorded in the [journal](Outbox::journal).
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid) -> Result<(), outbox::Error> {
@@ -176,8 +178,8 @@ impl DeadLetters {
         }))
     }
 
-    /// Makes a dead message pending again, due at once, with all its attempts; its errors stay.
-    /// Returns false, and changes nothing, if no dead message has this id.
+    /// Makes a dead letter pending again and due immediately. Its attempt count is reset, and its errors are kept. Returns
+    /// `false`, and changes nothing, if no dead letter has this id.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid) -> Result<(), outbox::Error> {
@@ -198,10 +200,11 @@ impl DeadLetters {
         redriven.context(REDRIVING)
     }
 
-    /// As [`redrive`](Self::redrive), with this message in place of the one that died: for a payload that
-    /// its handler could not take. Its id, key and headers stay, and so do its errors. The row gets
-    /// the message's version. Returns false if no dead message of this id is of the message's topic and version,
-    /// or of an earlier version that it is made of.
+    /// Like [`redrive`](Self::redrive), but replaces the payload with `message`. Use it when the handler could not process the
+    /// original payload. The id, key, headers and errors are kept, and the version becomes that of `message`.
+    ///
+    /// Returns `false` unless a dead letter with this id has the topic of `M`, and either the version of `M` or an earlier
+    /// version that converts to it.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -216,8 +219,8 @@ impl DeadLetters {
     ///
     /// # Errors
     ///
-    /// Before anything is written: [`Error::is_invalid`], [`Error::is_too_large`]. After
-    /// that, see [`list`](Self::list).
+    /// [`Error::is_invalid`] or [`Error::is_too_large`] if the message is rejected; nothing is written in that case. For other
+    /// errors, see [`list`](Self::list).
     pub async fn redrive_with<M: Message>(self, id: Uuid, message: &M) -> Result<bool, Error> {
         let contents = Contents::of(message, self.max_payload)?;
         let made = PayloadType {
@@ -229,9 +232,11 @@ impl DeadLetters {
             .await
     }
 
-    /// As [`redrive_with`](Self::redrive_with), for callers who have no more than the text: it has to be JSON
-    /// within the outbox's limit of size, and nested no more deeply than what is [published](Outbox::publish). Whether it is a message of its topic the relay finds out; if it is
-    /// not, it is a dead letter again, with the path of the wrong field.
+    /// Like [`redrive_with`](Self::redrive_with), but takes JSON text, for callers that do not have the message type.
+    ///
+    /// The text must be valid JSON within the same size and nesting limits as a [published](Outbox::publish) message. Only the
+    /// relay can check it against the topic's message type. If it does not match, the message is dead-lettered again, and the
+    /// error has the path of the invalid field.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid) -> Result<(), outbox::Error> {
@@ -245,20 +250,22 @@ impl DeadLetters {
     ///
     /// See [`redrive_with`](Self::redrive_with).
     pub async fn redrive_with_json(self, id: Uuid, json: &str) -> Result<bool, Error> {
-        // The byte-order mark of a file is no part of its text.
+        // Text that was read from a file may start with a byte-order mark, which is not part of the JSON.
         let json = json.strip_prefix('\u{feff}').unwrap_or(json);
         let depth = check_json(json, self.max_payload).map_err(refused)?;
         self.correct(id, json.to_owned(), depth, None).await
     }
 
-    /// Redrives all that is chosen, the oldest first, 2,000 a second unless it is told another pace, as far as it
-    /// is dead when this begins: what dies again meanwhile stays dead.
+    /// Redrives all selected dead letters, oldest first, at a default rate of 2,000 per second.
+    ///
+    /// Only messages that are dead letters when the operation starts are redriven. A message that is dead-lettered again while it
+    /// runs is not redriven a second time.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default();
     /// let redriven = outbox.dead_letters(pool).topic("orders.placed").redrive_all().await?;
-    /// println!("{redriven} are due again");
+    /// println!("redrove {redriven} messages");
     /// # Ok(())
     /// # }
     /// ```
@@ -266,8 +273,8 @@ impl DeadLetters {
         self.sweep(Action::Redrive).per_second(REDRIVES)
     }
 
-    /// Deletes a dead message, and writes down why in the list of [`discarded`](Self::discarded) messages, with
-    /// its errors and without its payload. Returns false, and changes nothing, if no dead message has this id.
+    /// Deletes a dead letter and adds it to the list of [`discarded`](Self::discarded) messages, with the reason and its errors
+    /// but without its payload. Returns `false`, and changes nothing, if no dead letter has this id.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid) -> Result<(), outbox::Error> {
@@ -290,7 +297,8 @@ impl DeadLetters {
         discarded.context("discarding a dead letter")
     }
 
-    /// Discards all that is chosen, as far as it is dead when this begins, the oldest first.
+    /// Discards all selected dead letters, oldest first. Messages that are dead-lettered after the operation starts are not
+    /// discarded.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -304,7 +312,7 @@ impl DeadLetters {
         self.sweep(Action::Discard(reason))
     }
 
-    /// Lists what was discarded, the latest first. Of the choice, only the topic counts.
+    /// Lists discarded messages, newest first. Of the filters, only [`topic`](Self::topic) applies.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -348,7 +356,7 @@ impl DeadLetters {
             (true, Some(seal)) => seal.seal(published_to(topic_of(&row.place)), &payload)?,
             (true, None) => {
                 return Err(refused(
-                    "would stand unencrypted in place of a sealed one; correct it by an outbox that has the seal".to_owned(),
+                    "would replace a sealed (encrypted) payload with plain text; correct it through an outbox that has the seal".to_owned(),
                 ));
             }
         };
@@ -389,7 +397,7 @@ impl DeadLetters {
     }
 }
 
-/// In a lane only the payload tells.
+/// Whether the row's payload is sealed. Rows of ordered topics do not record that in their version tag, so the payload is read.
 async fn is_sealed(store: &dyn Store, row: &MessageRow) -> Result<bool, Error> {
     if !is_in_order(&row.place) {
         return Ok(row.version.tag().is_sealed);

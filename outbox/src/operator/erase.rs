@@ -1,4 +1,4 @@
-//! Erasing what is personal in the messages of a key.
+//! Erasing the personal data in a key's messages.
 
 use std::{
     fmt,
@@ -16,8 +16,8 @@ use crate::{
     store::{self, Admin, DatabasePool, Entry, Phase, Store, Target},
 };
 
-/// Erases what is personal in the messages of a key, when it is awaited; made by [`Outbox::erase`].
-#[must_use = "it begins when it is awaited"]
+/// An operation that erases the personal data in a key's messages when you await it. Created by [`Outbox::erase`].
+#[must_use = "nothing is erased unless you `.await` this"]
 pub struct Erase {
     store: Result<Arc<dyn Store>, Error>,
     topic: String,
@@ -27,24 +27,24 @@ pub struct Erase {
     dry_run: bool,
 }
 
-/// What was erased, or would be; made by [`Outbox::erase`].
+/// The result of [`Outbox::erase`]: what was erased or, in a dry run, what would be.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Erased {
-    /// How many dead letters and kept messages.
+    /// The number of dead letters and retained delivered messages that were erased.
     pub messages: u64,
-    /// How many that waited, if these were to be erased, too.
+    /// The number of pending messages that were discarded. Zero unless you set [`Erase::waiting`].
     pub discarded: u64,
-    /// How many notes on discarded messages.
+    /// The number of records of discarded messages that were erased.
     pub notes: u64,
-    /// How many entries of the journal.
+    /// The number of journal entries that were erased.
     pub journal: u64,
-    /// What was left: messages that wait or run.
+    /// The ids of the messages that were not erased because they are pending or in flight.
     pub left: Vec<Uuid>,
 }
 
-/// Messages go this way while it looks: it meets each of them somewhere. One that was released or redriven meanwhile waits
-/// again in the end.
+/// The order in which the states are searched. It follows a message's life cycle, so a message that changes state during the
+/// search is still found. The first two states are repeated for messages that were released or redriven in the meantime.
 const ALONG: [Phase; 6] = [
     Phase::Waiting,
     Phase::Leased,
@@ -57,25 +57,28 @@ const ALONG: [Phase; 6] = [
 const ERASING: &str = "erasing messages";
 
 impl Outbox {
-    /// Erases what is personal in the messages of a topic that have this key. Payload, headers, key, dedup key and error texts
-    /// go from dead letters and from delivered messages that are kept, keys and error texts from the notes on discarded ones,
-    /// and replaced payloads from the journal. Ids, topics and times stay. It looks at every message of the topic.
+    /// Erases the personal data in all messages of a topic that have this key.
     ///
-    /// Messages that wait are left, and named, unless it is told [otherwise](Erase::waiting).
+    /// From dead letters and retained delivered messages, it removes the payload, headers, key, dedup key and error texts. From
+    /// the records of discarded messages, it removes the key and error texts. From the journal, it removes replaced payloads.
+    /// Ids, topics and times are kept. The operation scans every message of the topic.
+    ///
+    /// Pending messages are not erased unless you set [`waiting`](Erase::waiting). The result lists their ids.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default().operated_by("ann").because("request 4711");
     /// let erased = outbox.erase(pool, "mail.due", "customer-7").await?;
-    /// println!("{} messages; these still wait: {:?}", erased.messages, erased.left);
+    /// println!("{} messages; not erased: {:?}", erased.messages, erased.left);
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for a text that is no topic; [`Error::is_connection`]; [`Error::is_schema_mismatch`] without the
-    /// tables. What was erased by then stays so, and the same call does the rest.
+    /// [`Error::is_config`] if the topic name is invalid, [`Error::is_connection`] if the database is unreachable, and
+    /// [`Error::is_schema_mismatch`] if the tables are missing. Data that was erased before the error stays erased; repeat the
+    /// call to erase the rest.
     pub fn erase(
         &self,
         pool: &impl DatabasePool,
@@ -99,8 +102,7 @@ impl Outbox {
 }
 
 impl Erase {
-    /// Whether messages that wait are discarded, without a trace of what they say. No relay delivers them any more.
-    /// Default: false.
+    /// Also discards pending messages, keeping none of their contents. They are never delivered. Default: `false`.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -113,7 +115,7 @@ impl Erase {
         self
     }
 
-    /// Only counts what would be erased. Default: false.
+    /// Counts what would be erased, without erasing it. Default: `false`.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -189,7 +191,7 @@ impl Erase {
                 self.entry.next();
             }
         }
-        // Some were met again on their way.
+        // Some of these messages changed state during the search, and were erased in a later phase.
         let mut left = Vec::new();
         for id in std::mem::take(&mut erased.left) {
             let row = store.message(&Target::Id(id)).await.context(ERASING)?;
@@ -211,7 +213,7 @@ impl IntoFuture for Erase {
     }
 }
 
-/// Keys stand in no log.
+/// Omits the key, which must not appear in logs.
 impl fmt::Debug for Erase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Erase")

@@ -1,4 +1,4 @@
-//! Keys of ordered topics that are held up by a message that failed.
+//! Blocked keys: keys of an ordered topic whose messages wait behind a failed message.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,41 +11,42 @@ use crate::{
     store::{self, DatabasePool, Entry, Restored, Restorer, Session},
 };
 
-/// How long the database may take for an answer.
+/// Maximum time to wait for one response from the database.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How many rows are moved at a time.
+/// Maximum number of rows that `unorder` moves in one chunk.
 const CHUNK: u32 = 1_000;
 
-/// A key of an ordered topic whose messages wait, since one of them failed.
+/// A blocked key of an ordered topic: its first message failed, and the later ones wait behind it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HeldUpKey {
-    /// The topic, or the place of the subscriber for whom it is held up, such as `accounts.changed@audit`.
+    /// The topic or, if the key is blocked for a subscriber, the topic and subscriber, such as `accounts.changed@audit`.
     pub topic: String,
-    /// The key.
+    /// The blocked key.
     pub key: Option<String>,
-    /// The message that failed.
+    /// The id of the message that failed.
     pub id: Uuid,
-    /// It is a dead letter, and waits for a person: to be redriven, discarded or [passed over](Outbox::pass_over).
-    /// Otherwise it is tried again by itself.
+    /// Whether the failed message is a dead letter. If so, the key stays blocked until an operator redrives, discards or
+    /// [skips](Outbox::pass_over) the message. Otherwise the message is retried automatically.
     pub is_dead: bool,
-    /// Why it failed last.
+    /// The failed message's last error.
     pub error: String,
-    /// When it failed last, by the database's clock.
+    /// The time of the last failure, by the database's clock.
     pub failed_at: Option<SystemTime>,
-    /// How many messages of the key wait; 10,000 means so many or more.
+    /// The number of waiting messages with this key. Counting stops at 10,000.
     pub waiting: u64,
 }
 
 impl Outbox {
-    /// The keys of an ordered topic that are held up by a message that failed: for its handler, or for one of its subscribers.
+    /// Lists the keys of an ordered topic that are blocked by a failed message, for the topic's handler or any of its
+    /// subscribers.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default();
     /// for held_up in outbox.held_up(pool, "accounts.changed").await? {
-    ///     println!("{:?}: {} wait, {}", held_up.key, held_up.waiting, held_up.error);
+    ///     println!("{:?}: {} waiting, {}", held_up.key, held_up.waiting, held_up.error);
     /// }
     /// # Ok(())
     /// # }
@@ -53,14 +54,14 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for a text that no topic can be, [`Error::is_connection`], and [`Error::is_schema_mismatch`]
-    /// without the table.
+    /// [`Error::is_config`] if the topic name is invalid, [`Error::is_connection`] if the database is unreachable, and
+    /// [`Error::is_schema_mismatch`] if the table is missing.
     pub async fn held_up(
         &self,
         pool: &impl DatabasePool,
         topic: &str,
     ) -> Result<Vec<HeldUpKey>, Error> {
-        const DOING: &str = "looking for held-up keys";
+        const DOING: &str = "listing blocked keys";
         let mut session = self.session(pool, topic).await?;
         let subscribers = self.subscribers(pool).await?.into_iter();
         let subscribers = subscribers.filter(|subscriber| subscriber.topic == topic);
@@ -69,7 +70,7 @@ impl Outbox {
         for topic in [topic.to_owned()].into_iter().chain(places) {
             for line in session.lines(&topic).await.context(DOING)? {
                 let first = session.first_in_line(&line.key.line(&topic)).await;
-                // The key may have gone on meanwhile.
+                // The key may have been unblocked since it was listed.
                 let Some(first) = first.context(DOING)? else {
                     continue;
                 };
@@ -90,8 +91,10 @@ impl Outbox {
         Ok(keys)
     }
 
-    /// Lets a key go on although its message is dead: that stays a dead letter, and no longer holds up the ones behind it.
-    /// Whether there was one. For one of several subscribers, the topic is such as `accounts.changed@audit`.
+    /// Skips the dead letter that blocks a key, so that the messages behind it are delivered. The skipped message remains a dead
+    /// letter. Returns `false` if no dead letter was blocking the key.
+    ///
+    /// To unblock the key for a subscriber, pass the topic and subscriber, such as `accounts.changed@audit`.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -119,13 +122,15 @@ impl Outbox {
         let key = LaneKey::of(Some(key));
         let (line, lane) = (key.line(topic), lane(topic, key.lane()));
         let passed = session.pass_over(&line, &lane, &entry).await;
-        let passed = passed.context("passing over a dead letter")?;
+        let passed = passed.context("skipping a dead letter")?;
         session.close().await;
         Ok(passed > 0)
     }
 
-    /// Takes the order from the messages of a topic that wait, so that relays can deliver them which know of none: those of
-    /// version 0.1, after a rollback. Stop the other ones first; how many messages it were.
+    /// Makes a topic's waiting messages unordered, and returns how many were changed.
+    ///
+    /// Use it for a rollback to older relays, which do not support ordered topics and cannot deliver these messages otherwise.
+    /// Stop the newer relays first.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -137,10 +142,10 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// See [`held_up`](Self::held_up); and where a relay has some of them in hand, or was killed with them less than a lease
-    /// ago.
+    /// The errors of [`held_up`](Self::held_up), and [`Error::is_config`] if a relay has some of the messages in flight, or was
+    /// killed with messages in flight and their lease has not expired yet.
     pub async fn unorder(&self, pool: &impl DatabasePool, topic: &str) -> Result<u64, Error> {
-        const DOING: &str = "taking the order from messages";
+        const DOING: &str = "making messages unordered";
         let mut session = self.session(pool, topic).await?;
         let mut moved = 0;
         if let Err(error) = restore(&mut *session, topic).await {
@@ -174,15 +179,16 @@ impl Outbox {
     }
 }
 
-/// Puts back what relays have left in the lanes of a topic that ended without a word. Refuses where one may still be at work.
+/// Makes the messages that crashed relays left in flight in a topic's lanes pending again. Fails if a relay may still be working
+/// on them.
 pub(super) async fn restore(session: &mut dyn Session, topic: &str) -> Result<(), Error> {
     for number in 0..LANES {
         let lane = lane(topic, number);
         let restored = session.restore_lane(&lane, Restorer::passing()).await;
-        let restored = restored.context("looking for what relays have in hand")?;
+        let restored = restored.context("checking for messages in flight")?;
         if let Restored::Wait(wait) = restored {
             return Err(Error::config(format!(
-                "a relay has messages of `{topic}` in hand. Stop it; if it was killed, try again in {} s",
+                "a relay has messages of `{topic}` in flight; stop the relay or, if it was killed, try again in {} s",
                 wait.as_secs() + 1
             )));
         }

@@ -10,20 +10,21 @@ use crate::{
     store::{self, DatabasePool, Entry, JournalPage, Signature, Store},
 };
 
-/// What operators did to an outbox; made by [`Outbox::journal`].
+/// A query for the journal of operator actions, created by [`Outbox::journal`].
 #[must_use = "call `.list().await`"]
 pub struct Journal {
     store: Result<Arc<dyn Store>, Error>,
     page: JournalPage,
 }
 
-/// How many entries a page has, unless it is told.
+/// Default number of entries in a page.
 const PAGE: u32 = 100;
 
 impl Outbox {
-    /// The same outbox, used by this person. What is changed through it stands in the [journal](Self::journal) under this
-    /// name, or is not done: the database role needs INSERT on the journal's table. Without a name, a change is journaled where
-    /// the role may do so.
+    /// Returns a copy of this outbox that records its changes in the [journal](Self::journal) under this operator name.
+    ///
+    /// If you set a name and the journal entry cannot be written, the change fails, so the database role needs the INSERT
+    /// privilege on the journal table. Without a name, changes are journaled only if the role has that privilege.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -40,7 +41,7 @@ impl Outbox {
         })
     }
 
-    /// Why it is used so: stands in each of its entries in the [journal](Self::journal).
+    /// Returns a copy of this outbox that records this reason in each [journal](Self::journal) entry that it writes.
     ///
     /// ```
     /// let outbox = outbox::Outbox::default().operated_by("ann").because("ticket 4711");
@@ -53,8 +54,8 @@ impl Outbox {
         })
     }
 
-    /// What operators did: dead letters that were redriven or discarded, payloads that were corrected or looked at, pauses and
-    /// purges. Each entry was written in the transaction of its change, and outlives the messages.
+    /// Queries the journal of operator actions, such as redrives, discards, payload corrections, payload views, pauses and
+    /// purges. Each entry is written in the same transaction as its change, and is kept after the messages are deleted.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -75,14 +76,14 @@ impl Outbox {
         }
     }
 
-    /// An entry in this person's name.
+    /// Creates a journal entry with this outbox's operator name and reason.
     pub(crate) fn entry(&self, action: &'static str) -> Entry {
         Entry::new(&self.signature(), action)
     }
 }
 
 impl Journal {
-    /// Only changes of this topic.
+    /// Selects only entries for this topic.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -95,7 +96,7 @@ impl Journal {
         self
     }
 
-    /// Only what was done to this message by its id; a change of many names none of them.
+    /// Selects only entries that name this message by id. Entries of bulk operations do not name individual messages.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid) -> Result<(), outbox::Error> {
@@ -108,7 +109,7 @@ impl Journal {
         self
     }
 
-    /// How many entries to list. Default: 100.
+    /// Sets the maximum number of entries to list. Default: 100.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -121,7 +122,7 @@ impl Journal {
         self
     }
 
-    /// Lists what came before this one: give the last entry of a page to get the next page.
+    /// Selects only entries older than this one. Pass the last entry of a page to get the next page.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -139,7 +140,7 @@ impl Journal {
         self
     }
 
-    /// Lists entries, the latest first.
+    /// Lists the selected entries, newest first.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -150,14 +151,14 @@ impl Journal {
     ///
     /// # Errors
     ///
-    /// [`Error::is_connection`]; [`Error::is_schema_mismatch`] without the table.
+    /// [`Error::is_connection`] if the database is unreachable, and [`Error::is_schema_mismatch`] if the table is missing.
     pub async fn list(self) -> Result<Vec<JournalEntry>, Error> {
         let entries = self.store?.admin().journal(&self.page).await;
         entries.context("reading the journal")
     }
 }
 
-/// A text as every database can store it.
+/// Replaces NUL characters, which not every database can store.
 pub(crate) fn told(text: &str) -> String {
     text.replace('\0', "\u{fffd}")
 }

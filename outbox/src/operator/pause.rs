@@ -1,4 +1,4 @@
-//! Topics that wait: no relay claims from them until they are resumed.
+//! Pausing and resuming topics. No relay claims from a paused topic.
 
 use std::{collections::BTreeSet, time::SystemTime};
 
@@ -12,12 +12,14 @@ use crate::{
 };
 
 impl Outbox {
-    /// Has no relay claim messages of this topic any more, in any version of it: each relay follows within
-    /// one of its poll intervals. What a relay has claimed by then it delivers. Messages can be published
-    /// all the same, and wait. Returns false if the topic was paused already, whose reason then stays.
+    /// Pauses a topic: relays stop claiming its messages, in all versions.
     ///
-    /// The topic need not have messages. One with several subscribers is paused for each of them; `orders.placed@mailer` is
-    /// paused for this one alone.
+    /// Each relay notices the pause within one poll interval, and still delivers the messages that it has already claimed. You
+    /// can keep publishing to the topic; the messages wait. Returns `false`, and keeps the existing reason, if the topic was
+    /// already paused.
+    ///
+    /// You can pause a topic that has no messages. Pausing a topic with subscribers pauses all of them. To pause only one, pass a
+    /// name such as `orders.placed@mailer`.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -29,8 +31,8 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for a text that is no topic; [`Error::is_connection`];
-    /// [`Error::is_schema_mismatch`] without the tables.
+    /// [`Error::is_config`] if the topic name is invalid, [`Error::is_connection`] if the database is unreachable, and
+    /// [`Error::is_schema_mismatch`] if the tables are missing.
     pub async fn pause(
         &self,
         pool: &impl DatabasePool,
@@ -65,18 +67,19 @@ impl Outbox {
         Ok(any)
     }
 
-    /// Ends a pause: relays go on with the topic within a poll interval, and at once where they hear of
-    /// commits. Returns false if the topic was not paused.
+    /// Resumes a paused topic. Relays continue within one poll interval, or immediately if they receive commit notifications.
+    /// Returns `false` if the topic was not paused.
     ///
-    /// Handlers that wait [until a time](crate::HandlerError::until) for what they need try again at once.
+    /// This also ends the wait of handlers that reported an outage [until a given time](crate::HandlerError::until): they try
+    /// again immediately.
     ///
-    /// While [all topics are paused](Self::pause_all) it waits with them.
+    /// While [all topics are paused](Self::pause_all), the topic stays paused with them.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default();
     /// if !outbox.resume(pool, "orders.placed").await? {
-    ///     println!("it was not paused");
+    ///     println!("the topic was not paused");
     /// }
     /// # Ok(())
     /// # }
@@ -118,17 +121,19 @@ impl Outbox {
         Ok(any)
     }
 
-    /// Has no relay claim any messages, around a release say. As [`pause`](Self::pause) does, but of all topics: those of relays
-    /// that start later, and those that get their first message later, too. Returns false if all were paused already, whose
-    /// reason then stays.
+    /// Pauses all topics, for example during a release.
     ///
-    /// Relays of version 0.1 leave alone the topics that have messages now, and those that a running relay serves.
+    /// This works like [`pause`](Self::pause), and also covers relays that start later and topics that get their first message
+    /// later. Returns `false`, and keeps the existing reason, if all topics were already paused.
+    ///
+    /// For older relays, the pause covers only the topics that have messages, or that a running relay serves, at the time of this
+    /// call.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default();
     /// outbox.pause_all(pool, Some("release 42")).await?;
-    /// // ... deploy, and look ...
+    /// // ... deploy and verify ...
     /// outbox.resume_all(pool).await?;
     /// # Ok(())
     /// # }
@@ -136,7 +141,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_connection`]; [`Error::is_schema_mismatch`] without the tables.
+    /// [`Error::is_connection`] if the database is unreachable, and [`Error::is_schema_mismatch`] if the tables are missing.
     pub async fn pause_all(
         &self,
         pool: &impl DatabasePool,
@@ -150,7 +155,7 @@ impl Outbox {
         let served = relays.into_iter().flat_map(|relay| relay.routes);
         let known = counts.into_iter().map(|count| count.topic);
         let known = known.chain(served.map(|(topic, _)| topic));
-        // In one order, so that two who lock them don't wait for each other.
+        // Sorted, so that concurrent calls lock the topics in the same order and cannot deadlock.
         let topics: BTreeSet<_> = known.filter(|known| topic::check(known).is_ok()).collect();
         let topics = Vec::from_iter(topics);
         let pause = Pausing::PauseAll {
@@ -160,8 +165,10 @@ impl Outbox {
         change(admin, pause, &entry).await
     }
 
-    /// Ends the pause of [all topics](Self::pause_all), as [`resume`](Self::resume) does. Those that were paused by their names,
-    /// before or since, stay so. Returns false if not all were paused.
+    /// Ends the pause of [all topics](Self::pause_all). Relays continue as they do after [`resume`](Self::resume).
+    ///
+    /// Topics that were paused individually, before or during that pause, stay paused. Returns `false` if there was no pause of
+    /// all topics.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -180,13 +187,13 @@ impl Outbox {
         change(store.admin(), Pausing::ResumeAll, &entry).await
     }
 
-    /// The entry of a pause, with its reason.
+    /// Creates the journal entry for a pause. Fails if the reason is reserved for internal pauses.
     fn pausing(&self, reason: Option<&str>) -> Result<Entry, Error> {
         let mut entry = self.entry("pause");
         entry.reason = reason.map(told).or(entry.reason);
         match &entry.reason {
             Some(reason) if is_own_reason(reason) => Err(Error::config(format!(
-                "{reason:?} is the reason of pauses that the library makes itself; say yours in other words"
+                "the pause reason {reason:?} is reserved for the library's internal pauses; use a different reason"
             ))),
             _ => Ok(entry),
         }
@@ -204,12 +211,12 @@ async fn change(admin: &dyn Admin, change: Pausing<'_>, entry: &Entry) -> Result
     admin.change_pauses(&change, entry).await.context(doing)
 }
 
-/// Whether the topic has subscribers, for whose sake it is paused.
+/// Whether the topic has a fan-out guard, the internal pause that exists while it has subscribers.
 pub(crate) async fn is_fenced(admin: &dyn Admin, topic: &str) -> Result<bool, sqlx::Error> {
     Ok(has_subscribers(&admin.paused().await?, topic))
 }
 
-/// The topics whose handlers wait until a time for what they need. Out of what is paused.
+/// Finds, among the pauses, the topics whose handlers reported an outage until a given time.
 pub(crate) async fn unavailable(
     admin: &dyn Admin,
     paused: &[Paused],

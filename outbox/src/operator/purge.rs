@@ -1,4 +1,4 @@
-//! Purging by hand.
+//! Manual purges.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -12,8 +12,8 @@ use crate::{
     store::{self, DatabasePool, Entry, Session, Store},
 };
 
-/// What to purge; made by [`Outbox::purge`]. Nothing is chosen at first.
-#[must_use = "choose what to purge, then `.run().await`"]
+/// Selects the rows to purge. Created by [`Outbox::purge`], with nothing selected.
+#[must_use = "select what to purge, then call `.run().await`"]
 pub struct Purge {
     store: Result<Arc<dyn Store>, Error>,
     ages: Retention,
@@ -21,14 +21,15 @@ pub struct Purge {
     entry: Entry,
 }
 
-/// How long a purge by hand waits for one answer of the database.
+/// Maximum time that a manual purge waits for one response from the database.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Outbox {
-    /// Deletes settled rows by hand, whatever the relays' retention:
-    /// `outbox.purge(&pool).delivered(Duration::from_secs(7 * 86_400)).run().await?` deletes what was
-    /// delivered a week ago or earlier. Rows that wait or run are never touched. It opens a connection of its
-    /// own, with the pool's connect options.
+    /// Deletes settled rows on demand, regardless of the relays' retention settings.
+    ///
+    /// For example, `outbox.purge(&pool).delivered(Duration::from_secs(7 * 86_400)).run().await?` deletes messages that were
+    /// delivered at least a week ago. A purge never deletes pending or in-flight messages. It opens its own connection, using the
+    /// pool's connect options.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -50,7 +51,7 @@ impl Outbox {
 }
 
 impl Purge {
-    /// Delivered rows that settled this long ago or longer.
+    /// Selects messages that were delivered at least `age` ago.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -66,7 +67,7 @@ impl Purge {
         self
     }
 
-    /// Dead letters that died this long ago or longer.
+    /// Selects messages that were dead-lettered at least `age` ago.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -82,7 +83,7 @@ impl Purge {
         self
     }
 
-    /// Notes on messages that were discarded this long ago or longer, whatever their topic.
+    /// Selects the records of messages that were discarded at least `age` ago, regardless of their topic.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -98,7 +99,8 @@ impl Purge {
         self
     }
 
-    /// What the consumers of an [inbox](crate::Inbox) handled this long ago or longer: if it comes again, it is handled again.
+    /// Selects the [inbox](crate::Inbox) records of messages that were handled at least `age` ago. If one of those messages
+    /// arrives again, it is handled again.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -114,7 +116,7 @@ impl Purge {
         self
     }
 
-    /// Entries of the [journal](Outbox::journal) that were written this long ago or longer; only without a topic.
+    /// Selects [journal](Outbox::journal) entries that were written at least `age` ago. Applies only if you set no topic.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -130,7 +132,7 @@ impl Purge {
         self
     }
 
-    /// Only rows of this topic. Default: all topics.
+    /// Restricts the purge to this topic. Default: all topics.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -146,27 +148,27 @@ impl Purge {
         self
     }
 
-    /// The purge, which begins when it is awaited; see [`Bulk`].
+    /// Returns the purge as a [`Bulk`] operation, which starts when you await it.
     ///
     /// ```no_run
     /// use std::time::Duration;
     ///
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// let purge = outbox::Outbox::default().purge(pool).delivered(Duration::from_secs(86_400));
-    /// println!("it would be {}", purge.run().dry_run(true).await?);
+    /// println!("would delete {}", purge.run().dry_run(true).await?);
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] if nothing is chosen.
+    /// [`Error::is_config`] if you selected nothing to purge.
     pub fn run(self) -> Bulk {
         let (ages, topic, entry) = (self.ages, self.topic, self.entry);
         let work = self.store.and_then(|store| {
             if !ages.purges() {
                 return Err(Error::config(
-                    "nothing is chosen to be purged; say what and how old: `.delivered(age)`, `.dead(age)`, \
+                    "nothing is selected to purge; call at least one of `.delivered(age)`, `.dead(age)`, \
                      `.discarded(age)`, `.inbox(age)` or `.journal(age)`",
                 ));
             }
@@ -187,7 +189,7 @@ impl Purge {
     }
 }
 
-/// What was old enough, in seconds, as the journal tells it.
+/// The selected minimum ages in seconds, as JSON for the journal.
 fn filter(ages: &Retention) -> String {
     let ages = [
         ("delivered", ages.delivered),
@@ -219,7 +221,7 @@ impl ByHand {
                 let mut session = self.store.open(TIMEOUT.into()).await?;
                 let topic = self.topic.as_deref();
                 let purging = Purging::begin(&mut *session, self.ages, topic).await;
-                let purging = purging.context("looking for what to purge")?;
+                let purging = purging.context("finding rows to purge")?;
                 (session, purging)
             }
         };
@@ -235,7 +237,7 @@ impl Work for ByHand {
             purging
                 .count(session, limit)
                 .await
-                .context("counting what to purge")
+                .context("counting rows to purge")
         })
     }
 

@@ -1,4 +1,4 @@
-//! Giving a subscriber again what is still kept.
+//! Replaying stored messages to a subscriber.
 
 use std::{
     cmp::Reverse,
@@ -26,18 +26,20 @@ use crate::{
     subscriber::{is_of_topic, published_to},
 };
 
-/// As where dead letters are redriven: the relays, and all that the handlers call, have to keep up.
+/// The default rate, the same as for redrives: the relays and the services that their handlers call have to keep up.
 const PER_SECOND: u32 = 2_000;
 
 const DOING: &str = "replaying messages";
 
 impl Outbox {
-    /// Gives a subscriber, such as `orders.placed@search`, all messages of its topic that were published since a time and are
-    /// still in the table: kept, dead, or waiting for another one. Each of them once, whoever has it, and none that it still has
-    /// to handle. How many messages it were.
+    /// Replays a topic's stored messages to one subscriber, such as `orders.placed@search`, and returns how many were replayed.
     ///
-    /// Nothing else replays messages: neither a relay that starts, nor a handler that is new. If it is stopped halfway, what it
-    /// has given stays, and another call gives that again.
+    /// The subscriber gets a copy of every message that was published since `since` and is still in the table: delivered and
+    /// retained, dead-lettered, or waiting for another subscriber. Each message is replayed once, however many subscribers have a
+    /// copy. Messages that this subscriber has yet to handle are skipped.
+    ///
+    /// Replay is never automatic: starting a relay or adding a handler does not replay anything. If a replay is interrupted, the
+    /// copies made so far remain, and a second call can deliver those messages again.
     ///
     /// ```no_run
     /// use std::time::{Duration, SystemTime};
@@ -53,8 +55,9 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// Those of a [`Bulk`]; and [`Error::is_config`] for a text that names no subscriber, or one who has not subscribed. So it is
-    /// for an ordered topic while a relay delivers the subscriber's messages, unless they have been paused for 10 s.
+    /// The errors of [`Bulk`], and [`Error::is_config`] if `subscriber` is not of the form `topic@name` or has not subscribed.
+    /// For an ordered topic, you also get that error while a relay is delivering the subscriber's messages, unless the subscriber
+    /// has been paused for at least 10 s.
     pub fn replay(
         &self,
         pool: &impl DatabasePool,
@@ -88,23 +91,24 @@ struct Replay {
     entry: Entry,
     to: String,
     since: DbTime,
-    /// When it began: the subscriber has what is published from then on.
+    /// The start of the replay. The subscriber receives later messages through normal fan-out.
     until: Option<DbTime>,
-    /// Where it has yet to look; `None` before it has begun.
+    /// The parts of the table that remain to be scanned; `None` until the replay starts.
     left: Option<VecDeque<Place>>,
     after: Option<Cursor>,
-    /// The messages that the subscriber has, or was given.
+    /// The messages that the subscriber already has, or that this replay has found for it.
     seen: HashSet<Uuid>,
-    /// What was found of an ordered topic, by lanes. Each look finds the latest first, and the first ones are given first.
+    /// Messages of an ordered topic that remain to be copied, with their lanes. Scans return the newest messages first, so they
+    /// are collected here and then copied oldest first.
     in_order: Vec<(String, Vec<(Uuid, Uuid)>)>,
 }
 
 struct Place {
-    /// A topic, or a lane or line of an ordered one.
+    /// A topic, or a lane or key queue of an ordered topic.
     name: String,
     version: MessageVersion,
     phase: Phase,
-    /// The subscriber has what is here, or will get it.
+    /// Whether these messages already belong to the subscriber, or will reach it through fan-out.
     is_its_own: bool,
 }
 
@@ -117,7 +121,7 @@ impl Replay {
         };
         if !subscribers.iter().any(is_listed) {
             return Err(Error::config(format!(
-                "nobody subscribes as `{}`; start a relay with this handler first",
+                "subscriber `{}` does not exist; start a relay with its handler first",
                 self.to
             )));
         }
@@ -135,7 +139,7 @@ impl Replay {
             [Phase::Waiting, Phase::Leased],
             [Phase::Delivered, Phase::Dead],
         );
-        // What is handed out meanwhile moves from the topic to its subscribers: looked at in this order, none is missed.
+        // A concurrent fan-out moves messages from the topic to its subscribers. Scanning in the same order misses none.
         let published = places.iter().filter(|count| count.topic == topic);
         let own = published.chain(places.iter().filter(|count| count.topic == self.to));
         let own = own.flat_map(|place| waiting.map(|phase| of(place, phase, true)));
@@ -147,7 +151,7 @@ impl Replay {
         Ok(own.chain(kept).chain(others).collect())
     }
 
-    /// Looks at the next rows, and gives those on that the subscriber has not seen.
+    /// Scans the next chunk of rows, and copies the messages that the subscriber does not have yet.
     async fn next(&mut self, limit: u64, only_counts: bool) -> Result<Step, Error> {
         if self.left.is_none() {
             if !only_counts {
@@ -187,7 +191,7 @@ impl Replay {
         let is_kept = matches!(place.phase, Phase::Delivered | Phase::Dead);
         match lane {
             _ if new.is_empty() || only_counts => {}
-            // What waits for others may soon be gone.
+            // Copy immediately, because other subscribers may soon deliver and delete these rows.
             Some(lane) if !is_kept => self.copy(&new, &lane).await?,
             Some(lane) => {
                 self.in_order.push((lane, new));
@@ -208,7 +212,7 @@ impl Replay {
         })
     }
 
-    /// Gives the first ones of what was found in the order of keys.
+    /// Copies the oldest of the messages that were collected for an ordered topic.
     async fn next_in_order(&mut self, limit: u64) -> Result<Step, Error> {
         let Some((lane, mut messages)) = self.in_order.pop() else {
             return Ok(Step {

@@ -1,4 +1,4 @@
-//! Looks for the messages of a key, or for some of a topic. No index has the keys, so that rows are read one after the other.
+//! Finds the messages of a key, or a sample of a topic's messages. Keys are not indexed, so this scans the topic's rows.
 
 use uuid::Uuid;
 
@@ -10,26 +10,26 @@ use crate::{
     subscriber::is_of_topic,
 };
 
-const LOOKING: &str = "looking for a key";
+const LOOKING: &str = "searching for messages";
 
-/// How many messages are shown of a state, where none in particular was asked for.
+/// The sample size for each state, when no key is given.
 const FEW: u32 = 10;
 
-/// How many rows are looked at by one statement.
+/// Maximum number of rows that one statement scans.
 const CHUNK: u32 = 20_000;
 
-/// Looks for a key, place by place.
+/// A search through a topic's routes, lanes and key queues, one at a time.
 pub(super) struct Search<'a> {
     store: &'a dyn Admin,
     key: Option<&'a str>,
-    /// Where it has yet to look; the next place comes last.
+    /// The parts of the table that remain to be searched; the next one is last.
     left: Vec<(String, MessageVersion, Phase)>,
     after: Option<Cursor>,
     pub(super) looked_at: u64,
 }
 
 impl<'a> Search<'a> {
-    /// Looks at the rows of these phases, in this order.
+    /// Prepares a search of the rows in these phases, in the given order.
     pub(super) async fn new(
         store: &'a dyn Admin,
         topic: &str,
@@ -41,7 +41,7 @@ impl<'a> Search<'a> {
             .into_iter()
             .filter(|count| is_of_topic(topic, &count.topic))
             .map(|count| (count.topic, count.version));
-        // The topic itself comes last, and so is looked at first.
+        // The plain topic sorts last, so it is searched before its subscribers.
         let mut found: Vec<_> = found.collect();
         found.sort_by(|one, other| other.cmp(one));
         found.dedup();
@@ -71,7 +71,7 @@ impl<'a> Search<'a> {
         self.left.is_empty()
     }
 
-    /// Looks at the next rows; `None` after the last ones.
+    /// Scans the next chunk of rows. Returns `None` when the search is complete.
     pub(super) async fn next(&mut self) -> Result<Option<(Phase, Vec<Uuid>)>, Error> {
         let Some(&(ref place, version, phase)) = self.left.last() else {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! What is in the table: per topic, version and state; and who serves it.
+//! Statistics: message counts by topic, version and state, and the relays that serve them.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -20,26 +20,26 @@ use crate::{
     subscriber::is_of_topic,
 };
 
-/// How many messages wait, run, are kept and are dead; which relays live, and which topics are paused.
+/// The state of an outbox: message counts, live relays and paused topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
-    /// One entry per topic and version that has rows, in that order.
+    /// One entry for each topic and version that has rows, sorted by topic and then by version.
     pub routes: Vec<RouteStats>,
-    /// The relays that were seen within the last 30 s, in the order of their start.
+    /// The relays that were seen within the last 30 s, sorted by start time.
     pub relays: Vec<LiveRelay>,
-    /// The topics that were paused by name, in the order of their names.
+    /// The topics that were paused individually, sorted by name.
     pub paused: Vec<Paused>,
     /// The pause of [all topics](Outbox::pause_all), if there is one.
     pub all_paused: Option<Paused>,
     /// The [environment](crate::OutboxBuilder::environment) that the tables belong to, if it has a name.
     pub environment: Option<String>,
-    /// No more rows than this were counted of each route and state: a count that is as high means "so many
-    /// or more". `None`: all were counted.
+    /// The maximum number of rows counted for each route and state. If a count reaches this limit, the real number may be higher.
+    /// `None` if all rows were counted.
     pub limit: Option<u64>,
 }
 
-/// The messages of one topic and version.
+/// Statistics for the messages of one topic and version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RouteStats {
@@ -47,62 +47,64 @@ pub struct RouteStats {
     pub topic: String,
     /// The version of the payload.
     pub version: u32,
-    /// Waiting for a relay, their time has come.
+    /// The number of messages that are due and waiting for a relay.
     pub due: u64,
-    /// Of those due, how many have been so for less than a minute, than ten minutes, than an hour, and for longer. Counts at the
-    /// [limit](Stats::limit) are taken for the longest time.
+    /// The due messages, grouped by how long they have been due: under a minute, under ten minutes, under an hour, and longer. If
+    /// a count reaches the [limit](Stats::limit), the messages are attributed to the oldest group.
     pub due_by_age: [u64; 4],
-    /// Delayed or in backoff.
+    /// The number of messages that are delayed or in backoff.
     pub scheduled: u64,
-    /// Of those scheduled, the ones that were published with a delay. All of them, where more are scheduled than were counted.
+    /// The number of scheduled messages that were published with a delay. Equal to `scheduled` if that count reached the limit.
     pub delayed: u64,
-    /// Leased by a relay.
+    /// The number of messages that a relay has claimed and not yet settled.
     pub processing: u64,
-    /// Delivered and kept.
+    /// The number of delivered messages that are retained.
     pub delivered: u64,
-    /// Given up.
+    /// The number of dead letters.
     pub dead: u64,
     /// How long the oldest due message has been due.
     pub oldest_due: Option<Duration>,
-    /// Messages wait (pending, or left behind by a relay whose lease expired), and no live relay serves
-    /// this topic and version.
+    /// Whether messages are waiting (pending, or claimed with an expired lease) while no live relay serves this topic and
+    /// version.
     pub unrouted: bool,
-    /// The topic is paused, by its name or with all others.
+    /// Whether the topic is paused, either individually or by a pause of all topics.
     pub paused: bool,
-    /// A relay serves it, and something that its handler or sink needs is unavailable: what was said last, and until when they
-    /// wait, if they were told.
+    /// The current outage, if the topic's handler or sink reports that its dependency is unavailable. It has the latest reason
+    /// and, if one was given, the time until which the relays wait.
     pub unavailable: Option<Unavailable>,
-    /// Keys of an ordered topic that are held up by a message that failed.
+    /// The number of keys that are blocked by a failed message. Only ordered topics have blocked keys.
     pub held_up: u64,
-    /// Messages were published in the order of their keys; see [Order](crate::docs::order).
+    /// Whether messages were published as ordered by key; see [Order](crate::docs::order).
     pub ordered: bool,
-    /// Messages were published with a tenant; see [Tenants](crate::docs::tenants).
+    /// Whether messages were published with a tenant; see [Tenants](crate::docs::tenants).
     pub tenants: bool,
-    /// Those that have failed and wait for their next attempt: of an ordered topic a part of those due, else of those
-    /// scheduled.
+    /// The number of messages that have failed and are waiting for a retry. They are included in `due` for an ordered topic, and
+    /// in `scheduled` otherwise.
     pub failing: u64,
-    /// When the first of them failed first, as far as their last ten errors tell.
+    /// The time of the earliest failure among the failing messages. Only the last ten errors of each message are stored, so the
+    /// first failure may have been earlier.
     pub failing_since: Option<SystemTime>,
-    /// The latest of their errors.
+    /// The most recent error among the failing messages.
     pub last_error: Option<String>,
-    /// The message that had it.
+    /// The id of the message that `last_error` belongs to.
     pub last_failed: Option<Uuid>,
 }
 
-/// How many rows of a route and state are counted, unless all have to be.
+/// Default limit on the rows counted for each route and state.
 const LIMIT: u64 = 10_000;
 
-/// A question for statistics; made by [`Outbox::stats`].
-#[must_use = "it is asked when it is awaited"]
+/// A query for statistics, created by [`Outbox::stats`].
+#[must_use = "the query does nothing unless you `.await` it"]
 pub struct StatsQuery {
     store: Result<Arc<dyn Store>, Error>,
     limit: Option<u64>,
 }
 
 impl Outbox {
-    /// Counts the rows of the table, when it is awaited: `outbox.stats(&pool).await?`. Up to 10,000 rows
-    /// per route and state are counted, all by index, so that it costs little however large the table is;
-    /// `outbox.stats(&pool).exact().await?` counts them all.
+    /// Returns a query for the outbox's statistics. Run it with `outbox.stats(&pool).await?`.
+    ///
+    /// The query counts at most 10,000 rows for each route and state and always uses an index, so it is cheap however large the
+    /// table is. To count all rows, use `outbox.stats(&pool).exact().await?`.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -116,7 +118,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_connection`]; [`Error::is_schema_mismatch`] without the table.
+    /// [`Error::is_connection`] if the database is unreachable, and [`Error::is_schema_mismatch`] if the table is missing.
     pub fn stats(&self, pool: &impl DatabasePool) -> StatsQuery {
         StatsQuery {
             store: store::reach(self.prepared(), pool),
@@ -126,7 +128,7 @@ impl Outbox {
 }
 
 impl StatsQuery {
-    /// Counts all rows, however many they are.
+    /// Counts all rows, without a limit.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -156,7 +158,7 @@ impl StatsQuery {
         let (all_paused, paused): (Vec<_>, Vec<_>) =
             paused.into_iter().partition(|paused| paused.topic == ALL);
         let all_paused = all_paused.into_iter().next();
-        // An ordered topic has several places in the table, and a version may have several tags.
+        // Merge the counts: an ordered topic's rows are spread over lanes and key queues, and a version may have several tags.
         let mut routes: BTreeMap<_, RouteCount> = BTreeMap::new();
         let mut unrouted = BTreeSet::new();
         for count in counts {
@@ -173,7 +175,7 @@ impl StatsQuery {
         let may_fail = |route: &RouteCount| route.scheduled + route.held_up > 0;
         if routes.values().any(may_fail) {
             let found = store.failing(self.limit).await;
-            for found in found.context("looking for failing messages")? {
+            for found in found.context("counting failing messages")? {
                 match failing.entry((found.topic.clone(), found.version.number())) {
                     Entry::Vacant(entry) => drop(entry.insert(found)),
                     Entry::Occupied(mut entry) => entry.get_mut().add(found),
@@ -208,7 +210,7 @@ impl StatsQuery {
     }
 }
 
-/// Whether rows wait that no live relay would claim.
+/// Whether there are waiting rows that no live relay would claim.
 fn is_unrouted(count: &RouteCount, relays: &[LiveRelay]) -> bool {
     let mut claims = relays.iter().flat_map(|relay| &relay.claims);
     let is_served =
@@ -271,7 +273,7 @@ impl RouteStats {
         }
     }
 
-    /// All that waits: due, delayed or in backoff.
+    /// The number of pending messages: due, delayed or in backoff.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {

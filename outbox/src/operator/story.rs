@@ -1,4 +1,4 @@
-//! The story of one message: where it stands, why it waits, and what has failed.
+//! Message history: a message's current status, why it is waiting, and its failures.
 
 use std::{
     collections::HashMap,
@@ -20,104 +20,104 @@ use crate::{
     },
 };
 
-/// All that the tables tell of one message, in whatever state; made by [`Outbox::story`].
+/// The history and current status of one message, in any state. Returned by [`Outbox::story`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Story {
     /// The message's id.
     pub id: Uuid,
-    /// Its topic.
+    /// The message's topic.
     pub topic: String,
-    /// The version of its payload.
+    /// The version of the payload.
     pub version: u32,
-    /// Its key.
+    /// The message's key.
     pub key: Option<String>,
-    /// Its dedup key.
+    /// The message's dedup key.
     pub dedup_key: Option<String>,
-    /// When it was published.
+    /// When the message was published.
     pub created_at: SystemTime,
-    /// From when on it may be delivered.
+    /// The earliest time at which the message may be delivered.
     pub due_at: SystemTime,
-    /// How often it was claimed since it was published or last redriven.
+    /// The number of times the message was claimed since it was published or last redriven.
     pub attempts: u32,
-    /// How often it was redriven.
+    /// The number of times the message was redriven.
     pub redrives: u32,
-    /// Its last ten failures, oldest first.
+    /// The last ten failures, oldest first.
     pub errors: Vec<Failure>,
-    /// Where it stands, and why.
+    /// The message's current status.
     pub standing: Standing,
 }
 
-/// Where a message stands, and why. Its text says so in a sentence, without the time.
+/// A message's current status and the reason for it. `Display` prints a one-line description that omits the times.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Standing {
-    /// A relay serves its topic, and takes it when its turn comes.
+    /// The message is due, and a live relay serves its topic.
     Due {
-        /// Its time came then.
+        /// When the message became due.
         since: SystemTime,
     },
-    /// A relay serves its topic, whose handler or sink lacks what it needs. One message at a time finds out whether that is
-    /// back.
+    /// The topic's handler or sink reports that its dependency is unavailable. The relay sends one trial message at a time to
+    /// test for recovery.
     Unavailable {
-        /// What the handler, or the sink, said last.
+        /// The latest reason that the handler or sink reported.
         why: String,
-        /// Since when.
+        /// When the outage began.
         since: SystemTime,
-        /// Until when they wait, if they were [told](crate::HandlerError::until).
+        /// The time until which the relays wait, if the handler or sink [gave one](crate::HandlerError::until).
         until: Option<SystemTime>,
     },
-    /// It was published with a delay.
+    /// The message was published with a delay, and is not due yet.
     Scheduled {
-        /// Then it is due.
+        /// When the message becomes due.
         until: SystemTime,
     },
-    /// An attempt failed.
+    /// An attempt failed, and the message is waiting for a retry.
     Failing {
-        /// Then comes the next one.
+        /// When the next attempt is due.
         until: SystemTime,
     },
-    /// Its topic is [paused](Outbox::pause).
+    /// The message's topic is [paused](Outbox::pause).
     Paused {
-        /// What the operator said.
+        /// The reason that the operator gave.
         reason: Option<String>,
     },
-    /// No live relay serves its topic and version.
+    /// No live relay serves the message's topic and version.
     Unrouted,
-    /// It is one of an ordered topic, and waits for a message of its key that failed.
+    /// The topic is ordered, and the message is blocked by an earlier message of its key that failed.
     HeldUp {
-        /// That message.
+        /// The id of the message that failed.
         by: Uuid,
-        /// It is dead, and waits for a person.
+        /// Whether the failed message is a dead letter, which needs an operator's action.
         is_dead: bool,
     },
-    /// A relay has it: its handler runs, or soon will.
+    /// A relay has claimed the message. Its handler is running or is about to.
     Running {
-        /// Which run of a relay, if it lives; see [`LiveRelay::id`].
+        /// The relay that claimed the message, if that relay is live; see [`LiveRelay::id`].
         relay: Option<Uuid>,
-        /// The lease, which the relay renews.
+        /// When the lease expires, unless the relay renews it.
         until: SystemTime,
     },
-    /// The relay that had it is gone without a word; the next one takes it.
+    /// The lease expired before the relay settled the message. The next relay will reclaim it.
     Abandoned {
-        /// The lease ended then.
+        /// When the lease expired.
         since: SystemTime,
     },
-    /// It was handled, and its row is kept.
+    /// The message was delivered, and its row is retained.
     Delivered {
-        /// When.
+        /// When the message was delivered.
         at: SystemTime,
     },
-    /// It was given up, and waits for a person.
+    /// The message is a dead letter, and needs an operator's action.
     Dead {
-        /// When.
+        /// When the message was dead-lettered.
         at: SystemTime,
     },
-    /// An operator decided not to deliver it.
+    /// An operator discarded the message.
     Discarded {
-        /// When.
+        /// When the message was discarded.
         at: SystemTime,
-        /// Why.
+        /// The reason that the operator gave.
         reason: String,
     },
 }
@@ -125,62 +125,63 @@ pub enum Standing {
 impl fmt::Display for Standing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Due { .. } => f.write_str("due: a relay takes it when its turn comes"),
+            Self::Due { .. } => f.write_str("due: waiting for a relay to claim it"),
             Self::Unavailable { why, .. } => {
-                write!(f, "waits for what its handler or sink needs: {why}")
+                write!(f, "waiting for an unavailable dependency of its handler or sink: {why}")
             }
-            Self::Scheduled { .. } => f.write_str("scheduled: it was published with a delay"),
-            Self::Failing { .. } => f.write_str("failing: it waits for its next attempt"),
+            Self::Scheduled { .. } => f.write_str("scheduled: waiting for its delay to end"),
+            Self::Failing { .. } => f.write_str("failing: waiting for its next attempt"),
             Self::Paused { reason: None } => f.write_str("its topic is paused"),
             Self::Paused {
                 reason: Some(reason),
             } => write!(f, "its topic is paused: {reason}"),
             Self::Unrouted => f.write_str("unrouted: no live relay serves its topic and version"),
             Self::HeldUp { by, is_dead: false } => {
-                write!(f, "held up by message {by} of its key, which failed")
+                write!(f, "blocked by message {by}, which has the same key and is failing")
             }
             Self::HeldUp { by, is_dead: true } => {
-                write!(f, "held up by message {by} of its key, which is dead")
+                write!(f, "blocked by message {by}, which has the same key and is a dead letter")
             }
-            Self::Running { .. } => f.write_str("running: a relay has it"),
+            Self::Running { .. } => f.write_str("running: claimed by a relay"),
             Self::Abandoned { .. } => {
-                f.write_str("abandoned: its relay is gone, and the next one takes it")
+                f.write_str("abandoned: its lease expired, and the next relay will reclaim it")
             }
             Self::Delivered { .. } => f.write_str("delivered"),
-            Self::Dead { .. } => f.write_str("dead: it waits for a person"),
+            Self::Dead { .. } => f.write_str("dead: waiting for an operator to redrive or discard it"),
             Self::Discarded { reason, .. } => write!(f, "discarded: {reason}"),
         }
     }
 }
 
-/// The messages with a key; made by [`Outbox::find_by_key`].
+/// The result of a search by [`Outbox::find_by_key`] or [`Outbox::some_messages`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Found {
-    /// At most 100; of each state, the latest first.
+    /// The messages found, at most 100. Within each state, the newest come first.
     pub messages: Vec<Story>,
-    /// How many messages of the topic were looked at.
+    /// The number of the topic's messages that were scanned.
     pub looked_at: u64,
-    /// Those were all. Otherwise the time was up, or 100 were found.
+    /// Whether a search by key scanned all of the topic's messages. It stops early when it runs out of time or has found 100
+    /// messages. Always `false` for [`Outbox::some_messages`].
     pub complete: bool,
 }
 
-/// How long a look for a key may take, and how many messages are worth showing.
+/// The time limit of a search by key, and the maximum number of results.
 const PATIENCE: Duration = Duration::from_millis(800);
 const ENOUGH: usize = 100;
 
-/// So many are looked at however long it takes.
+/// Minimum number of messages that a search scans, regardless of the time limit.
 const AT_LEAST: u64 = 1_000;
 
-/// What is in hand or dead is what people ask for.
+/// The order of a search. In-flight messages and dead letters come first, because people usually look for those.
 const NEWS_FIRST: [Phase; 4] = [Phase::Leased, Phase::Dead, Phase::Waiting, Phase::Delivered];
 
-const READING: &str = "reading a message's story";
+const READING: &str = "reading a message's history";
 const OPENING: &str = "reading a message";
 
 impl Outbox {
-    /// What there is to tell of one message, by its id or its [dedup key](MessageRef::dedup_key_of), in whatever state. `None`
-    /// if there is no such message: it was delivered and deleted, or was never committed.
+    /// Returns the history of a message in any state, looked up by id or by [dedup key](MessageRef::dedup_key_of). Returns `None`
+    /// if the message does not exist: it was delivered and deleted, or was never committed.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid) -> Result<(), outbox::Error> {
@@ -193,7 +194,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_connection`]; [`Error::is_schema_mismatch`] without the tables.
+    /// [`Error::is_connection`] if the database is unreachable, and [`Error::is_schema_mismatch`] if the tables are missing.
     pub async fn story(
         &self,
         pool: &impl DatabasePool,
@@ -214,8 +215,10 @@ impl Outbox {
         Ok(discarded.context(READING)?.map(Story::of_discarded))
     }
 
-    /// The messages of a topic that have this key, in whatever state. No index has the keys, so that it looks at one message
-    /// after the other: at a thousand, or as many more as it can in about a second. It says how far it came.
+    /// Finds the messages of a topic that have this key, in any state.
+    ///
+    /// Keys are not indexed, so this scans the topic's messages. It scans at least 1,000, and continues for up to about a second.
+    /// The result reports how many messages were scanned and whether the search was complete.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -237,7 +240,8 @@ impl Outbox {
         self.look(pool, topic, Some(key)).await
     }
 
-    /// Some messages of a topic, whatever their keys: the latest ten of those in hand, dead, waiting and kept.
+    /// Returns a sample of a topic's messages, regardless of key: the newest ten in each state (in flight, dead-lettered, pending
+    /// and delivered).
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -269,7 +273,7 @@ impl Outbox {
         let mut search = Search::new(store.admin(), topic, key, &NEWS_FIRST).await?;
         let until = Instant::now() + PATIENCE;
         let mut ids = Vec::new();
-        // The limit is for large topics. A slow database must not hide the messages of a small one.
+        // The time limit is meant for large topics. A slow database must not hide the messages of a small one.
         while ids.len() < ENOUGH && (search.looked_at < AT_LEAST || Instant::now() < until) {
             match search.next().await? {
                 Some((_, found)) => ids.extend(found),
@@ -292,8 +296,7 @@ impl Outbox {
         })
     }
 
-    /// Payload and headers of a message, in whatever state. That somebody looked at them stands in the
-    /// [journal](Self::journal).
+    /// Returns the payload and headers of a message in any state. The access is recorded in the [journal](Self::journal).
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid) -> Result<(), outbox::Error> {
@@ -321,7 +324,7 @@ impl Outbox {
     }
 }
 
-/// What a message says, once it stands in the journal that somebody looked.
+/// Records the access in the journal, and only then reads the message's payload and headers.
 pub(super) async fn open(
     store: &dyn Admin,
     signature: &Signature,
@@ -336,14 +339,14 @@ pub(super) async fn open(
     store.contents(row.id).await.context(OPENING)
 }
 
-/// What the standing of messages depends on besides their rows.
+/// The data, other than a message's own row, that determines its status.
 struct Around<'s> {
     store: &'s dyn Store,
     relays: Vec<LiveRelay>,
     paused: Vec<Paused>,
-    /// The first message of each line that was asked for: many messages may be of one key.
+    /// Caches the first message of each key queue, because many results may have the same key.
     first: HashMap<String, Option<FirstInLine>>,
-    /// By which lines are read, once there is one.
+    /// The connection that reads key queues, opened on first use.
     session: Option<Box<dyn Session>>,
 }
 
@@ -385,7 +388,7 @@ impl<'s> Around<'s> {
         })
     }
 
-    /// In the line of a key, all but the first wait for that one.
+    /// The status of a message in a blocked key's queue, where every message but the first waits for the first.
     async fn held_up(&mut self, row: &MessageRow) -> Result<Option<Standing>, Error> {
         if row.state != MessageState::Pending || LaneKey::of_line(&row.place).is_none() {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! Who subscribes to which topics, and how a subscription ends.
+//! Listing subscribers, ending subscriptions, and transferring messages between subscribers.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -24,33 +24,34 @@ use crate::{
     subscriber::{is_of_topic, place, published_to},
 };
 
-/// One of several who have the messages of a topic, each for itself.
+/// A subscriber of a topic. Each subscriber receives its own copy of every message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Subscriber {
     /// The topic.
     pub topic: String,
-    /// Its name; empty for the handler without one.
+    /// The subscriber's name; empty for the unnamed handler.
     pub name: String,
-    /// Where its messages stand: the topic by which statistics, dead letters and pauses know them, such as
-    /// `orders.placed@mailer`.
+    /// The topic name under which the subscriber appears in statistics, dead letters and pauses, such as `orders.placed@mailer`.
     pub place: String,
-    /// When it subscribed: it has what was published from then on, and some of what was published just before.
+    /// When the subscription began. The subscriber receives the messages published from then on, and some that were published
+    /// shortly before.
     pub since: SystemTime,
 }
 
 const DOING: &str = "ending a subscription";
 
-/// How long it may take until relays hand messages to a new subscriber.
+/// Maximum time until relays include a new subscriber in fan-out.
 const JOINED: Duration = Duration::from_secs(10);
 
 impl Outbox {
-    /// Who subscribes to which topics, by their names. Topics that only one handler has are not among them.
+    /// Lists the subscribers of all topics, sorted by topic and name. Topics that have only a single unnamed handler are not
+    /// listed.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
     /// for subscriber in outbox::Outbox::default().subscribers(pool).await? {
-    ///     println!("{} has the messages of {}", subscriber.name, subscriber.topic);
+    ///     println!("{} subscribes to {}", subscriber.name, subscriber.topic);
     /// }
     /// # Ok(())
     /// # }
@@ -58,7 +59,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_connection`]; [`Error::is_schema_mismatch`] without the tables.
+    /// [`Error::is_connection`] if the database is unreachable, and [`Error::is_schema_mismatch`] if the tables are missing.
     pub async fn subscribers(&self, pool: &impl DatabasePool) -> Result<Vec<Subscriber>, Error> {
         let store = store::reach(self.prepared(), pool)?;
         let listed = store.admin().subscribers().await;
@@ -72,12 +73,14 @@ impl Outbox {
         Ok(subscribers.collect())
     }
 
-    /// Ends the subscription of one that is gone for good, such as `orders.placed@mailer`, and deletes the messages that wait
-    /// for it: how many it were. Its dead letters stay, and what a relay has in hand. A service that still has this handler
-    /// subscribes again as it starts.
+    /// Removes a subscriber that you have retired, such as `orders.placed@mailer`, and deletes its pending messages. Returns how
+    /// many messages were deleted.
     ///
-    /// If only the handler without a name is left, the topic is its own again, as after
-    /// [`unsubscribe_all`](Self::unsubscribe_all). On an ordered topic it stays a subscriber.
+    /// The subscriber's dead letters and in-flight messages are kept. A service that still has the handler subscribes again when
+    /// it starts.
+    ///
+    /// If only the unnamed handler remains, the topic goes back to having no subscribers, as after
+    /// [`unsubscribe_all`](Self::unsubscribe_all). On an ordered topic, the unnamed handler remains a subscriber.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -91,16 +94,17 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// Those of a [`Bulk`]; and [`Error::is_config`] for a text that names no subscriber.
+    /// The errors of [`Bulk`], and [`Error::is_config`] if `subscriber` is not of the form `topic@name`.
     pub fn unsubscribe(&self, pool: &impl DatabasePool, subscriber: &str) -> Bulk {
         self.end(pool, subscriber, |_| Ok(Fate::Deleted))
     }
 
-    /// Hands all that one subscriber has over to another one of the same topic, which it becomes: for one whose name has
-    /// changed. How many messages it were: those that wait, dead letters, and what is kept.
+    /// Transfers a subscriber's messages to the subscriber `name` of the same topic, which replaces it. Use this when you rename
+    /// a subscriber. Returns the number of messages affected: pending messages, dead letters and retained delivered messages.
     ///
-    /// If the other one has subscribed already, it has had what was published since: of that, what waits is deleted. What had
-    /// been published before, and was handed out only then, it gets a second time.
+    /// If the new subscriber already exists, it has its own copies of the messages published since it subscribed, so the old
+    /// subscriber's pending copies of those are deleted. It receives a message twice if the message was published before it
+    /// subscribed but fanned out afterwards.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -111,14 +115,15 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// See [`unsubscribe`](Self::unsubscribe); and [`Error::is_config`] for an ordered topic whose messages a relay delivers.
+    /// The errors of [`unsubscribe`](Self::unsubscribe), and [`Error::is_config`] if the topic is ordered and a relay is
+    /// delivering its messages.
     pub fn hand_over(&self, pool: &impl DatabasePool, subscriber: &str, name: &str) -> Bulk {
         self.end(pool, subscriber, |topic| {
             let to = place(topic, name);
             Error::check_subscriber(&to)?;
             if to == subscriber {
                 return Err(Error::config(format!(
-                    "`{to}` can't be handed over to itself; name another subscriber"
+                    "cannot transfer the messages of `{to}` to itself; name a different subscriber"
                 )));
             }
             Ok(Fate::HandedOver {
@@ -129,9 +134,10 @@ impl Outbox {
         })
     }
 
-    /// Ends all subscriptions to a topic: its messages are for one handler again, which has no name. That one gets all that
-    /// waits for it, so that relays of version 0.1 can go on after a rollback. What subscribers with names have not had stays
-    /// with them, and is delivered if they subscribe again.
+    /// Ends all subscriptions to a topic, so that its messages go to a single unnamed handler again.
+    ///
+    /// The unnamed handler's pending copies move back to the plain topic, so that older relays can deliver them after a rollback.
+    /// The undelivered copies of named subscribers are kept, and are delivered if those subscribers subscribe again.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -142,7 +148,8 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// See [`unsubscribe`](Self::unsubscribe); and [`Error::is_config`] for an ordered topic whose messages a relay delivers.
+    /// The errors of [`unsubscribe`](Self::unsubscribe), and [`Error::is_config`] if the topic is ordered and a relay is
+    /// delivering its messages.
     pub fn unsubscribe_all(&self, pool: &impl DatabasePool, topic: &str) -> Bulk {
         let checked = Error::check_topic(topic);
         let from = place(topic, "");
@@ -185,7 +192,7 @@ impl Outbox {
     }
 }
 
-/// Whether the messages of a topic have an order, for all that is known.
+/// Whether the topic is ordered, judging by the live relays and the stored messages.
 async fn is_ordered(admin: &dyn Admin, topic: &str) -> Result<bool, Error> {
     let relays = admin.relays(ALIVE).await.context(DOING)?;
     let mut ordered = relays.iter().flat_map(|relay| &relay.ordered);
@@ -194,11 +201,11 @@ async fn is_ordered(admin: &dyn Admin, topic: &str) -> Result<bool, Error> {
     Ok(ordered.any(|ordered| is_of_topic(topic, ordered)) || counts.iter().any(is_ordered))
 }
 
-/// Relays follow a pause sooner.
+/// Upper bound on the time that relays take to notice a pause.
 const FOLLOWED: Duration = Duration::from_secs(10);
 
-/// Refuses to put messages into the place of a subscriber, or to take them away, while a relay delivers them in their order. A
-/// pause may be enough.
+/// Fails if a relay is delivering this subscriber's messages in order, because adding or removing messages could break that
+/// order. With `may_be_paused`, a running relay is allowed if the subscriber has been paused for long enough.
 pub(super) async fn stand_still(
     admin: &dyn Admin,
     place: &str,
@@ -208,7 +215,7 @@ pub(super) async fn stand_still(
     let topic = published_to(place);
     let is_served = relays.iter().any(|relay| {
         let is_ordered = |place: &str| relay.ordered.iter().any(|ordered| ordered == place);
-        // A handler without a name may have learned only now that it is one of several.
+        // The relay of an unnamed handler may have only just learned that the topic has subscribers.
         let has_handler = relay.routes.iter().any(|(route, _)| route == topic);
         is_ordered(place) || (place.ends_with('@') && has_handler && is_ordered(topic))
     });
@@ -225,51 +232,51 @@ pub(super) async fn stand_still(
         return Ok(());
     }
     let pause = match may_be_paused {
-        true => format!(", or pause `{place}` {} s before", FOLLOWED.as_secs()),
+        true => format!(", or pause `{place}` and wait {} s", FOLLOWED.as_secs()),
         false => String::new(),
     };
     Err(Error::config(format!(
-        "a relay delivers the messages of `{place}` in their order; stop it{pause} (one that was killed counts for {} s)",
+        "a relay is delivering the ordered messages of `{place}`; stop it{pause} (a killed relay counts as running for {} s)",
         ALIVE.as_secs()
     )))
 }
 
-/// What becomes of a subscriber's messages.
+/// What happens to a subscriber's messages when its subscription ends.
 enum Fate {
     Deleted,
     HandedOver {
         name: String,
         to: String,
-        /// It has what was published from then on.
+        /// The new subscriber has its own copies of the messages published from this time on.
         had_since: Option<DbTime>,
     },
-    /// To the topic, for the handler without a name.
+    /// Moved back to the plain topic, for the unnamed handler.
     Returned {
         to: String,
     },
 }
 
-/// The end of a subscription, in chunks.
+/// The state of a bulk operation that ends a subscription.
 struct Ending {
     store: Arc<dyn Store>,
     entry: Entry,
     from: String,
     fate: Fate,
-    /// Where it has yet to look; `None` before it has begun.
+    /// The parts of the table that remain to be scanned; `None` until the operation starts.
     left: Option<VecDeque<(String, MessageVersion, Phase)>>,
     after: Option<Cursor>,
-    /// It has come to what the handler without a name has.
+    /// Whether the operation has reached its last stage, which moves the unnamed handler's messages back to the topic.
     is_rest: bool,
 }
 
 impl Ending {
-    /// From now on nobody adds to what this subscriber has.
+    /// Ends the subscription, so that fan-out adds no more copies. Returns the parts of the table to scan.
     async fn begin(&mut self) -> Result<VecDeque<(String, MessageVersion, Phase)>, Error> {
         let admin = self.store.admin();
         let topic = published_to(&self.from);
         let name = &self.from[topic.len() + 1..];
         let in_order = is_ordered(admin, topic).await?;
-        // What a named one has not had is deleted, in whatever order.
+        // Deleting a named subscriber's pending messages does not depend on their order, so it needs no check.
         if in_order && (name.is_empty() || !matches!(self.fate, Fate::Deleted)) {
             stand_still(admin, &self.from, false).await?;
             if let Fate::HandedOver { to, .. } = &self.fate {
@@ -296,14 +303,14 @@ impl Ending {
                 listed.retain(|subscriber| subscriber.topic == topic);
                 if listed.is_empty() {
                     return Err(Error::config(format!(
-                        "nobody subscribes to `{topic}`; start a relay with a handler named `{new}` first"
+                        "topic `{topic}` has no subscribers; start a relay with a handler named `{new}` first"
                     )));
                 }
                 let other = listed.iter().find(|other| other.name == *new);
                 *had_since = other.map(|other| other.since.plus(JOINED));
                 let mut listed = admin.paused().await.context(DOING)?.into_iter();
                 paused = listed.find(|paused| paused.topic == self.from);
-                // The other way round, nobody would have what is published in between.
+                // Join before leaving. Otherwise neither subscriber would get the messages published in between.
                 changes.push(Subscribing::Join {
                     topic,
                     name: new,
@@ -343,7 +350,7 @@ impl Ending {
 
     async fn places(&self) -> Result<VecDeque<(String, MessageVersion, Phase)>, Error> {
         let phases: &[_] = match self.fate {
-            // Some were released or tried again meanwhile.
+            // `Waiting` is scanned twice, for messages that are released or retried in the meantime.
             Fate::Deleted => &[Phase::Waiting, Phase::Leased, Phase::Waiting],
             _ => &[
                 Phase::Waiting,
@@ -390,7 +397,7 @@ impl Ending {
         let admin = self.store.admin();
         let looked = admin.look(&look).await.context(DOING)?;
         let mut changed = 0;
-        // What stands in a lane or a line goes to the same one.
+        // A message in a lane or key queue moves to the destination's matching lane or queue.
         let to = |to: &String| format!("{to}{}", &place[self.from.len()..]);
         let to = match &self.fate {
             Fate::Deleted => None,
@@ -422,7 +429,8 @@ impl Ending {
         })
     }
 
-    /// If nobody else subscribes any more, what the handler without a name has goes back to the topic. Whether there is any.
+    /// If the topic has no subscribers left, prepares to move the unnamed handler's messages back to it. Returns whether there
+    /// are any to move.
     async fn returns_the_rest(&mut self) -> Result<bool, Error> {
         let topic = published_to(&self.from).to_owned();
         let rest = place(&topic, "");
@@ -441,7 +449,7 @@ impl Ending {
         Ok(!self.left.insert(left).is_empty())
     }
 
-    /// Of these messages, those that the subscriber who takes over has for itself, and the others.
+    /// Splits messages into those that the new subscriber has its own copy of, and the rest.
     async fn told_apart(
         &self,
         phase: Phase,

@@ -1,4 +1,4 @@
-//! A sweep through dead letters, from the oldest to the latest: what [`DeadLetters`](crate::DeadLetters) does to many.
+//! Redrives or discards dead letters in chunks, oldest first, for the bulk operations of [`DeadLetters`](crate::DeadLetters).
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::{
     store::{Action, Chunk, Cursor, DbTime, Entry, Filter, Signature, Store},
 };
 
-pub(super) const ASKING_FOR_THE_TIME: &str = "asking for the time";
+pub(super) const ASKING_FOR_THE_TIME: &str = "reading the database's clock";
 
 impl Filter {
     pub(super) fn aged(
@@ -27,11 +27,11 @@ impl Filter {
     }
 }
 
-/// See the module.
+/// The state of a bulk redrive or discard.
 pub(super) struct Sweep {
     store: Arc<dyn Store>,
     filter: Filter,
-    /// At least so old, and at most.
+    /// The minimum and maximum age.
     ages: (Option<Duration>, Option<Duration>),
     entry: Entry,
     action: Action,
@@ -67,7 +67,7 @@ impl Sweep {
         }
     }
 
-    /// What it chooses by, besides topic and key, as the journal tells it.
+    /// The filters other than topic and key, as JSON for the journal.
     fn chosen_by(&self) -> Option<String> {
         let seconds = |age: Option<Duration>| age.map(|age| age.as_secs().into());
         let filter = [
@@ -82,7 +82,7 @@ impl Sweep {
         (!filter.is_empty()).then(|| Value::Object(filter).to_string())
     }
 
-    /// Settles, once, which time ages count from. What dies after it is not for this sweep.
+    /// On the first call, fixes the time from which ages are measured. The sweep ignores messages that are dead-lettered later.
     async fn begin(&mut self) -> Result<(), Error> {
         if !self.begun {
             let now = self
