@@ -1,4 +1,4 @@
-//! What all requests share.
+//! The state that all requests share.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::{
     Operator, builder::Operators, reasons::Reasons, recent::Recent, shown::COUNTED, tables::Tables,
 };
 
-/// One page of one outbox.
+/// The shared state of the web page for one outbox.
 pub(crate) struct App {
     pub(crate) tables: Box<dyn Tables>,
     pub(crate) outbox: Outbox,
@@ -42,7 +42,7 @@ impl App {
         self.reasons.get(ask).await
     }
 
-    /// Those of one topic: out of all, unless there are more than were counted.
+    /// The dead-letter reasons of one topic. Filters the cached reasons of all topics, unless their count reached the limit.
     pub(crate) async fn reasons_of(&self, topic: &str) -> Result<Reasons, Error> {
         let all = self.reasons().await?;
         match all.letters < COUNTED {
@@ -55,12 +55,12 @@ impl App {
         self.tables.dead_letters(&self.outbox)
     }
 
-    /// The outbox, as this person changes it: what they do stands in the journal, or is not done.
+    /// The outbox with this operator's name. A change made through it fails if its journal entry cannot be written.
     pub(crate) fn operated_by(&self, person: &Operator) -> Outbox {
         self.outbox.operated_by(person.name())
     }
 
-    /// After a change the next answer has to show it.
+    /// Clears the caches, so that the next response shows a change that was just made.
     pub(crate) async fn forget(&self) {
         self.stats.forget().await;
         self.reasons.forget().await;

@@ -1,4 +1,4 @@
-//! What is the same for every request: who asks, by which address, and the headers of the answer.
+//! Middleware for every request: identifies the operator, prepares relative links, and sets the response headers.
 
 use std::sync::Arc;
 
@@ -19,11 +19,11 @@ use crate::{
     Operator, app::App, failure::Failure, guard::Token, links::Links, operator::Rights, pages,
 };
 
-/// Its own files alone, and no frame around it.
+/// The content security policy: allows only the page's own files, and forbids framing.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; form-action 'self'; \
                       base-uri 'none'; frame-ancestors 'none'";
 
-/// One request: who sent it, and how it gets to other pages. Cheap to clone.
+/// The context of one request: its operator, its CSRF token and the links to other pages. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Visit(Arc<Inner>);
 
@@ -46,27 +46,27 @@ impl Visit {
         self.0.operator.as_ref()
     }
 
-    /// What the person may do.
+    /// The operator's permissions; none if the request has no operator.
     pub(crate) fn rights(&self) -> Rights {
         self.operator().map(Operator::rights).unwrap_or_default()
     }
 
-    /// The person, if this right is among theirs.
+    /// Returns the operator if they have this permission, and a 403 failure otherwise.
     pub(crate) fn allowed(&self, right: fn(Rights) -> bool) -> Result<&Operator, Failure> {
         match self.operator() {
             Some(operator) if right(operator.rights()) => Ok(operator),
             Some(operator) => Err(Failure::forbidden(format!(
-                "{} has no right to do this. The application that serves this page gives it.",
+                "{} does not have permission to do this. Permissions are granted by the application that serves this page.",
                 operator.name()
             ))),
             None => Err(Failure::forbidden(
-                "The application that serves this page does not know you as an operator.",
+                "The application that serves this page does not recognize you as an operator.",
             )),
         }
     }
 }
 
-/// Runs around each request.
+/// Adds a [`Visit`] to the request, renders failures as pages, and sets the response headers.
 pub(crate) async fn around(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let (mut parts, body) = request.into_parts();
     let original = parts.extensions.get::<OriginalUri>();
@@ -91,14 +91,14 @@ pub(crate) async fn around(State(app): State<Arc<App>>, request: Request, next: 
     response
 }
 
-/// What each answer says to browsers and proxies.
+/// Adds the caching and security headers that every response carries.
 pub(crate) fn with_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     for (name, value) in [
         (CACHE_CONTROL, "no-store"),
         (CONTENT_SECURITY_POLICY, POLICY),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        // With `no-referrer`, browsers would not say where a form comes from.
+        // With `no-referrer`, browsers would not send the origin of a form, which the CSRF check needs.
         (REFERRER_POLICY, "same-origin"),
     ] {
         headers.insert(name, HeaderValue::from_static(value));
@@ -106,14 +106,14 @@ pub(crate) fn with_headers(mut response: Response) -> Response {
     response
 }
 
-/// What the router answers by itself, without a text.
+/// Provides an error page for the responses that axum's router generates without a body.
 fn of_status(status: StatusCode) -> Option<Failure> {
     match status {
-        StatusCode::NOT_FOUND => Some(Failure::not_found("There is no such page.")),
+        StatusCode::NOT_FOUND => Some(Failure::not_found("This page does not exist.")),
         StatusCode::METHOD_NOT_ALLOWED => Some(Failure::new(
             status,
-            "Not by this address",
-            "This address takes another kind of request. Begin at the first page.",
+            "Method not allowed",
+            "This URL does not accept this request method. Start again from the overview.",
         )),
         _ => None,
     }

@@ -1,4 +1,4 @@
-//! What an application says of its page.
+//! Configuration of the web page.
 
 use std::{fmt, sync::Arc};
 
@@ -7,9 +7,9 @@ use outbox::{DatabasePool, Outbox};
 
 use crate::{Operator, app::App, routes, tables::Tables};
 
-/// The page for the default outbox of this database, where nothing can be changed and no payload is shown.
+/// Returns a read-only web page for the database's default outbox. The page shows no payloads.
 ///
-/// Mount it behind your own login, since it has none: whoever reaches it sees topics, keys and errors.
+/// The page has no authentication, so mount it behind your own login. Anyone who can reach it sees topics, keys and errors.
 ///
 /// ```
 /// fn routes(pool: &sqlx::SqlitePool) -> axum::Router {
@@ -21,12 +21,12 @@ pub fn router(pool: &(impl DatabasePool + Clone + 'static)) -> Router {
     builder(pool).router()
 }
 
-/// The same with settings: another outbox, or people who may change something.
+/// Returns a builder for the web page. Use it to select a different outbox, or to let operators make changes.
 ///
 /// ```
 /// use outbox_web::Operator;
 ///
-/// /// What the application's login knows of a request.
+/// /// The user, as set by the application's authentication middleware.
 /// #[derive(Clone)]
 /// struct Login {
 ///     name: String,
@@ -54,19 +54,19 @@ pub fn builder(pool: &(impl DatabasePool + Clone + 'static)) -> Builder {
     }
 }
 
-/// Settings of the page; made by [`builder`].
-#[must_use = "`.router()` makes the page"]
+/// Configures the web page. Created by [`builder`].
+#[must_use = "call `.router()` to build the page"]
 pub struct Builder {
     tables: Box<dyn Tables>,
     outbox: Outbox,
     operators: Option<Operators>,
 }
 
-/// Says who sends a request.
+/// A function that identifies the operator of a request.
 pub(crate) type Operators = Box<dyn Fn(&Parts) -> Option<Operator> + Send + Sync>;
 
 impl Builder {
-    /// Another outbox than the default one: of another table, or behind a pooler.
+    /// Uses this outbox instead of the default one, for example if it has a different table or runs behind a connection pooler.
     ///
     /// ```
     /// # fn example(pool: &sqlx::SqlitePool) -> Result<axum::Router, outbox::Error> {
@@ -80,13 +80,16 @@ impl Builder {
         self
     }
 
-    /// Says who sends a request, by what your own login has left in it: a header or an extension. Without this there are
-    /// no routes that change anything. A request of `None` can only read.
+    /// Sets the function that identifies the operator of a request, usually from a header or extension that your authentication
+    /// layer has added.
+    ///
+    /// If the function returns `None`, the request has read-only access. If you do not set a function, the routes that make
+    /// changes do not exist.
     ///
     /// ```
     /// # fn example(pool: &sqlx::SqlitePool) -> axum::Router {
     /// let page = outbox_web::builder(pool).operators(|request| {
-    ///     // A proxy that has checked the login sets it, and lets no other value through.
+    ///     // An authenticating proxy must set this header, and overwrite any value that the client sent.
     ///     let name = request.headers.get("x-forwarded-user")?.to_str().ok()?;
     ///     Some(outbox_web::Operator::new(name).may_redrive())
     /// });
@@ -101,8 +104,8 @@ impl Builder {
         self
     }
 
-    /// The page as a router of axum, to be mounted by `nest_service`. `nest` works too, but only in a router without state, and it
-    /// answers 404 to the path with a trailing slash.
+    /// Builds the page as an axum router. Mount it with `nest_service`. `nest` also works, but only in a router without state,
+    /// and it returns 404 for the mount path with a trailing slash.
     ///
     /// ```
     /// # fn example(pool: &sqlx::SqlitePool) -> axum::Router {

@@ -1,11 +1,11 @@
-//! Why a request was not answered as it was meant.
+//! Error responses.
 
 use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
 
-/// A status, and a page that explains it; [`around`](crate::around) writes that page, since it knows the links.
+/// An HTTP status with an explanation. [`around`](crate::around) renders the error page, because it has the links.
 #[derive(Debug, Clone)]
 pub(crate) struct Failure {
     pub(crate) status: StatusCode,
@@ -22,14 +22,14 @@ impl Failure {
         }
     }
 
-    /// What a request asked for is not there.
+    /// The requested resource does not exist.
     pub(crate) fn not_found(text: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, "Not found", text)
     }
 
-    /// The request does not say what it has to.
+    /// The request is invalid or incomplete.
     pub(crate) fn bad(text: impl Into<String>) -> Self {
-        Self::new(StatusCode::UNPROCESSABLE_ENTITY, "That can’t be done", text)
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, "Request rejected", text)
     }
 
     pub(crate) fn forbidden(text: impl Into<String>) -> Self {
@@ -43,7 +43,7 @@ impl From<outbox::Error> for Failure {
         if error.is_connection() || error.is_timeout() {
             return Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
-                "The database does not answer",
+                "Database unreachable",
                 text,
             );
         }
@@ -52,7 +52,7 @@ impl From<outbox::Error> for Failure {
         }
         Self::new(
             StatusCode::INTERNAL_SERVER_ERROR,
-            "The database refused",
+            "Database error",
             text,
         )
     }

@@ -1,6 +1,6 @@
-//! What a query or a form says.
+//! The fields of a query string or form.
 
-/// Names with their values, in the form that browsers send.
+/// Name-value pairs, parsed from URL encoding.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Fields(Vec<(String, String)>);
 
@@ -9,24 +9,24 @@ impl Fields {
         Self(form_urlencoded::parse(encoded).into_owned().collect())
     }
 
-    /// The value as it was sent; empty if there is none.
+    /// The unmodified value, or an empty string if the field is missing.
     pub(crate) fn text(&self, name: &str) -> &str {
         let found = self.0.iter().find(|(found, _)| found == name);
         found.map_or("", |(_, value)| value)
     }
 
-    /// All values of a name.
+    /// All values of a repeated field.
     pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
         let found = self.0.iter().filter(move |(found, _)| found == name);
         found.map(|(_, value)| &**value)
     }
 
-    /// The value without the space around it, if anything is left.
+    /// The trimmed value, or `None` if that is empty.
     pub(crate) fn given(&self, name: &str) -> Option<&str> {
         Some(self.text(name).trim()).filter(|value| !value.is_empty())
     }
 
-    /// The value as a number; 0 if it is none.
+    /// The value as a number, or 0 if it is missing or not a number.
     pub(crate) fn number(&self, name: &str) -> u64 {
         self.text(name).parse().unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! Which dead letters are meant.
+//! Filters for dead letters.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,17 +7,17 @@ use outbox::DeadLetters;
 
 use crate::{fields::Fields, shown::foreign};
 
-/// All dead letters that have what is given here.
+/// Selects the dead letters that match every field that is set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Filter {
     pub(crate) topic: Option<String>,
     pub(crate) key: Option<String>,
-    /// A part of the last error.
+    /// A substring of the last error.
     pub(crate) error: Option<String>,
 }
 
 impl Filter {
-    /// As a link or a person gives it.
+    /// Reads a filter from a query string or from the visible form fields.
     pub(crate) fn of(fields: &Fields) -> Self {
         let given = |name| fields.given(name).map(str::to_owned);
         Self {
@@ -27,7 +27,7 @@ impl Filter {
         }
     }
 
-    /// As [`packed`](Self::packed) has written it.
+    /// Reads a filter that [`packed`](Self::packed) has encoded.
     pub(crate) fn unpacked(packed: &str) -> Self {
         let fields = Fields::read(packed.as_bytes());
         let exact = |name| Some(fields.text(name).to_owned()).filter(|text| !text.is_empty());
@@ -38,7 +38,7 @@ impl Filter {
         }
     }
 
-    /// For a hidden field. Browsers change the ends of lines in a value, and an error may have some; here they are encoded.
+    /// Encodes the filter for a hidden field. Browsers normalize line endings in form values, and an error may contain some.
     pub(crate) fn packed(&self) -> String {
         let mut packed = form_urlencoded::Serializer::new(String::new());
         for (name, value) in [
@@ -66,17 +66,17 @@ impl Filter {
         letters
     }
 
-    /// In words, after "dead letters".
+    /// Describes the filter as a phrase that follows "dead letters".
     pub(crate) fn words(&self) -> Markup {
         html! {
-            @if let Some(topic) = &self.topic { " of " strong { (foreign(topic)) } }
-            @if let Some(key) = &self.key { " with the key " strong { (foreign(key)) } }
-            @if let Some(error) = &self.error { ", whose last error contains " q { (foreign(error)) } }
+            @if let Some(topic) = &self.topic { " in topic " strong { (foreign(topic)) } }
+            @if let Some(key) = &self.key { " with key " strong { (foreign(key)) } }
+            @if let Some(error) = &self.error { " whose last error contains " q { (foreign(error)) } }
         }
     }
 }
 
-/// A moment that a browser carries from one form to the next, in milliseconds since 1970.
+/// A time that is passed from one form to the next, in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Moment(u64);
 
@@ -95,7 +95,7 @@ impl Moment {
         self.0.to_string()
     }
 
-    /// Only what was dead by then.
+    /// Selects only messages that were already dead letters at this time.
     pub(crate) fn choose(self, letters: DeadLetters) -> DeadLetters {
         let Self(now) = Self::now();
         letters.older_than(Duration::from_millis(now.saturating_sub(self.0)))
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hidden_filter_comes_back_as_it_was() {
+    fn packed_filter_round_trips() {
         let filter = Filter {
             topic: Some("orders.placed".to_owned()),
             key: None,

@@ -1,7 +1,7 @@
-//! Keeps others from sending forms in a person's name.
+//! Protection against cross-site request forgery (CSRF).
 //!
-//! A form has to carry the token that its browser has in a cookie, which no other site can read, and to come from the
-//! page itself. Nothing is kept in the process, so that any instance of the application can take the form.
+//! A form must come from the page's own origin, and carry the same token as the browser's cookie, which other sites cannot read.
+//! The server keeps no state, so any instance of the application can accept the form.
 
 use std::sync::Arc;
 
@@ -21,16 +21,16 @@ use crate::{app::App, around::Visit, failure::Failure, fields::Fields};
 /// The cookie's name.
 const NAME: &str = "outbox_form";
 
-/// The secret of a browser's forms.
+/// A browser's CSRF token.
 #[derive(Debug, Clone)]
 pub(crate) struct Token {
     pub(crate) text: String,
-    /// The browser does not know it yet.
+    /// Whether the token was just generated, so that the cookie has yet to be set.
     is_new: bool,
 }
 
 impl Token {
-    /// That of the browser, or a new one.
+    /// Returns the token from the request's cookie, or generates a new one.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         let known = cookie(headers, NAME).filter(|text| is_random(text));
         Self {
@@ -39,9 +39,9 @@ impl Token {
         }
     }
 
-    /// What lets the browser know.
+    /// The `Set-Cookie` value, if the token is new.
     pub(crate) fn cookie(&self, headers: &HeaderMap) -> Option<String> {
-        // Browsers take a `Secure` cookie by HTTPS only, which a proxy in front may have ended.
+        // Browsers accept a `Secure` cookie only over HTTPS, and a reverse proxy may have terminated TLS.
         let is_https = headers
             .get("x-forwarded-proto")
             .is_some_and(|proto| proto.as_bytes().starts_with(b"https"));
@@ -62,7 +62,7 @@ fn is_random(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// A comparison that takes as long wherever the texts differ.
+/// Compares two strings in constant time.
 pub(crate) fn is_same(a: &str, b: &str) -> bool {
     a.as_bytes().ct_eq(b.as_bytes()).into()
 }
@@ -77,7 +77,7 @@ pub(crate) fn cookie<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> 
         .map(|(_, value)| value)
 }
 
-/// The fields of a form that the page itself sent.
+/// The fields of a form that passed the CSRF checks.
 pub(crate) struct Posted(pub(crate) Fields);
 
 impl FromRequest<Arc<App>> for Posted {
@@ -88,7 +88,7 @@ impl FromRequest<Arc<App>> for Posted {
         let original = request.extensions().get::<OriginalUri>();
         if !is_from_here(headers, original.map_or(request.uri(), |uri| &uri.0)) {
             return Err(Failure::forbidden(
-                "This form was sent by another site, or a proxy replaces the header Host. Nothing was changed.",
+                "This form was submitted from another site, or a proxy is rewriting the Host header. Nothing was changed.",
             ));
         }
         let is_form = headers.get(CONTENT_TYPE).is_some_and(|kind| {
@@ -98,8 +98,8 @@ impl FromRequest<Arc<App>> for Posted {
         if !is_form {
             return Err(Failure::new(
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                "Not a form",
-                "Only forms of this page are taken.",
+                "Unsupported content type",
+                "This URL accepts only forms submitted from this page.",
             ));
         }
         let token = request.extensions().get::<Visit>().map(Visit::token);
@@ -115,22 +115,22 @@ impl FromRequest<Arc<App>> for Posted {
         let fields = Fields::read(&body);
         if !is_same(fields.text("token"), &token) {
             return Err(Failure::forbidden(
-                "This form is out of date, or the browser keeps no cookies for this page. Nothing was changed: go back, \
-                 reload the page and send the form again.",
+                "This form has expired, or your browser is blocking cookies for this page. Nothing was changed. Go back, \
+                 reload the page and submit the form again.",
             ));
         }
         Ok(Self(fields))
     }
 }
 
-/// Whether a page of the same address sent the request. Browsers say so on HTTPS and on loopback; elsewhere they name
-/// the sender's address.
+/// Whether the request is same-origin. Browsers send `Sec-Fetch-Site` over HTTPS and to loopback addresses. Otherwise, this
+/// compares the `Origin` header with the host.
 fn is_from_here(headers: &HeaderMap, uri: &Uri) -> bool {
     if let Some(site) = headers.get("sec-fetch-site") {
         return site == "same-origin";
     }
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    // HTTP/2 has the host in the address.
+    // In HTTP/2, the host is part of the URI.
     let host = text(HOST).or_else(|| uri.authority().map(|authority| authority.as_str()));
     let origin = text(ORIGIN).and_then(|origin| origin.split_once("://"));
     matches!((origin, host), (Some((_, from)), Some(host)) if from.eq_ignore_ascii_case(host))

@@ -1,6 +1,6 @@
 #![doc = include_str!("../README.md")]
 
-// The programs of the manual's page, which stands outside of this package.
+// Runs the examples of the manual's `web` page as doctests. That file is outside this package.
 #[cfg(doctest)]
 #[doc = include_str!("../../outbox/docs/operate/web.md")]
 mod manual {}

@@ -1,22 +1,21 @@
-//! Addresses within the page, relative to where a request came in.
+//! Links between pages, relative to the URL of the current request.
 //!
-//! The page does not know where it is mounted, and a proxy may take a part of the path away. A relative address is
-//! right in all of these cases.
+//! The page does not know where it is mounted, and a proxy may strip a path prefix. Relative links work in all these cases.
 
-/// How to get from the address of a request to the others.
+/// Builds relative links from the URL of one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Links {
-    /// To the folder of the page's own paths; empty, or with a slash at its end.
+    /// The relative path to the page's root directory. It is empty or ends with a slash.
     folder: String,
     home: String,
 }
 
 impl Links {
-    /// Of a request with this path as the browser sent it, of which `inner` is what the page's own router got.
+    /// `path` is the path that the browser sent, and `inner` is the part of it that the page's router received.
     pub(crate) fn new(path: &str, inner: &str) -> Self {
         let inner = inner.trim_start_matches('/');
         if inner.is_empty() {
-            // `/outbox` and `/outbox/` are the first page, in different folders.
+            // `/outbox` and `/outbox/` both show the overview, but relative links resolve differently from each.
             let name = path.rsplit('/').next().unwrap_or_default();
             return match name {
                 "" => Self::at("./", "./"),
@@ -43,17 +42,17 @@ impl Links {
         }
     }
 
-    /// To the first page.
+    /// The link to the overview.
     pub(crate) fn home(&self) -> &str {
         &self.home
     }
 
-    /// To a path of the page's own, which begins without a slash.
+    /// The link to one of the page's paths, given without a leading slash.
     pub(crate) fn to(&self, path: &str) -> String {
         format!("{}{path}", self.folder)
     }
 
-    /// To a path with a query of one name.
+    /// The link to a path with one query parameter.
     pub(crate) fn with(&self, path: &str, name: &str, value: &str) -> String {
         let mut query = form_urlencoded::Serializer::new(String::new());
         query.append_pair(name, value);
@@ -65,7 +64,7 @@ impl Links {
 mod tests {
     use super::Links;
 
-    /// Where a relative address leads from a path.
+    /// Resolves a relative link as a browser would.
     fn resolved(from: &str, to: &str) -> String {
         let mut parts: Vec<_> = from.split('/').collect();
         parts.pop();
@@ -80,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_leads_to_the_same_place_from_everywhere() {
+    fn links_resolve_to_the_same_path_from_every_page() {
         for (path, inner, home, dead) in [
             ("/outbox", "/", "/outbox", "/outbox/dead"),
             ("/outbox/dead", "/dead", "/outbox", "/outbox/dead"),
@@ -108,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_stays_one() {
+    fn query_values_are_encoded() {
         let links = Links::new("/outbox", "/");
         let link = links.with("topic", "name", "a&b=c d/é");
         assert_eq!(link, "outbox/topic?name=a%26b%3Dc+d%2F%C3%A9");

@@ -1,7 +1,7 @@
-//! The page for the person at this machine, on a port of loopback.
+//! Serves the page on a loopback port, for the local user.
 //!
-//! Other programs and other people's pages reach that port as well. So a request has to name this machine, which a page
-//! that a foreign name server leads here does not, and to know the secret of the address that was printed.
+//! Other programs, and other sites open in the browser, can also reach that port. So a request must have a loopback `Host`
+//! header, which defeats DNS rebinding, and must present the secret from the printed URL.
 
 use std::{fmt, io, net::Ipv4Addr, sync::Arc};
 
@@ -22,8 +22,8 @@ use crate::{
     guard::{cookie, is_same, random},
 };
 
-/// The page on a port of this machine; made by [`Builder::local`].
-#[must_use = "`.serve(stop).await` answers requests"]
+/// A server for the web page on a loopback port. Created by [`Builder::local`].
+#[must_use = "call `.serve(stop).await` to handle requests"]
 pub struct Local {
     listener: TcpListener,
     routes: Router,
@@ -36,8 +36,8 @@ struct Door {
 }
 
 impl Builder {
-    /// Serves the page to the person at this machine alone, who may do everything, under this name. Port 0 is any free
-    /// one.
+    /// Binds the page to a port on `127.0.0.1`, for use on this machine only. The user has all permissions, and changes are
+    /// journaled under `name`. Pass port 0 to use any free port.
     ///
     /// ```no_run
     /// # async fn example(pool: &sqlx::SqlitePool) -> std::io::Result<()> {
@@ -49,7 +49,7 @@ impl Builder {
     ///
     /// # Errors
     ///
-    /// If the port is taken.
+    /// Fails if the port cannot be bound, for example because it is in use.
     pub async fn local(self, name: &str, port: u16) -> io::Result<Local> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
         let port = listener.local_addr()?.port();
@@ -69,7 +69,7 @@ impl Builder {
 }
 
 impl Local {
-    /// The address to open in a browser. Whoever has it may do everything.
+    /// The URL to open in a browser. It contains a secret, and anyone who has it gets all permissions.
     ///
     /// ```no_run
     /// # async fn example(pool: &sqlx::SqlitePool) -> std::io::Result<()> {
@@ -83,18 +83,18 @@ impl Local {
         &self.url
     }
 
-    /// Answers requests until `stop` ends, and those that are under way then.
+    /// Serves requests until `stop` completes, and then finishes the requests in progress.
     ///
     /// ```no_run
     /// # async fn example(pool: &sqlx::SqlitePool) -> std::io::Result<()> {
     /// let page = outbox_web::builder(pool).local("ann", 0).await?;
-    /// page.serve(std::future::pending()).await // for good
+    /// page.serve(std::future::pending()).await // never stops
     /// # }
     /// ```
     ///
     /// # Errors
     ///
-    /// None today.
+    /// This method currently never returns an error.
     pub async fn serve(self, stop: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
         axum::serve(self.listener, self.routes)
             .with_graceful_shutdown(stop)
@@ -103,7 +103,7 @@ impl Local {
 }
 
 impl fmt::Debug for Local {
-    /// Without the secret.
+    /// Omits the secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Local")
             .field("listener", &self.listener)
@@ -112,7 +112,7 @@ impl fmt::Debug for Local {
 }
 
 impl Door {
-    /// Cookies know no ports, so each page has one of another name.
+    /// The cookie's name. Cookies are not scoped by port, so the name includes the port.
     fn cookie(&self) -> String {
         format!("outbox_local_{}", self.port)
     }
@@ -128,7 +128,7 @@ impl Door {
 
 async fn guard(State(door): State<Arc<Door>>, request: Request, next: Next) -> Response {
     if !door.is_named(request.headers()) {
-        let text = format!("This page answers at 127.0.0.1:{} only.\n", door.port);
+        let text = format!("This page is available only at 127.0.0.1:{}.\n", door.port);
         return with_headers((StatusCode::FORBIDDEN, text).into_response());
     }
     let name = door.cookie();
@@ -138,15 +138,16 @@ async fn guard(State(door): State<Arc<Door>>, request: Request, next: Next) -> R
     let query = Fields::read(request.uri().query().unwrap_or_default().as_bytes());
     if request.uri().path() != "/" || !is_same(query.text("secret"), &door.secret) {
         let text =
-            "Open the address that the command has printed: it has the secret of this page.\n";
+            "Open the full URL that the command printed. It contains the secret that gives access to this page.\n";
         return with_headers((StatusCode::FORBIDDEN, text).into_response());
     }
-    // Not a redirect: a browser that comes from another page would go there without its new cookie.
+    // Refresh instead of redirecting: a browser that arrives from another site would follow a redirect without sending the new
+    // cookie.
     let page = html! {
         (DOCTYPE)
         title { "Outbox" }
         meta http-equiv="refresh" content="0; url=/";
-        p { a href="/" { "To the outbox" } }
+        p { a href="/" { "Continue to the outbox" } }
     };
     let mut response = with_headers(page.into_response());
     let known = format!("{name}={}; Path=/; HttpOnly; SameSite=Strict", door.secret);

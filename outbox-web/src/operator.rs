@@ -1,6 +1,7 @@
-//! Who asks, and what that person may do.
+//! Operators and their permissions.
 
-/// A person who uses the page, and what this person may change. Nothing, unless a method here says so.
+/// A user of the web page, with their permissions. An operator has read-only access, without payloads, until you grant
+/// permissions with the `may_*` methods.
 ///
 /// ```
 /// use outbox_web::Operator;
@@ -25,7 +26,7 @@ pub(crate) struct Rights {
 }
 
 impl Operator {
-    /// A person by the name that stands beside each change: a login or an address, say.
+    /// Creates an operator without permissions. The name, such as a login or an email address, is recorded with each change.
     ///
     /// ```
     /// let reader = outbox_web::Operator::new("ann@shop.example");
@@ -39,7 +40,7 @@ impl Operator {
         }
     }
 
-    /// The name that was given.
+    /// Returns the operator's name.
     ///
     /// ```
     /// assert_eq!(outbox_web::Operator::new("ann").name(), "ann");
@@ -49,7 +50,7 @@ impl Operator {
         &self.name
     }
 
-    /// May look at payloads and headers. Without this right nobody sees them on the page.
+    /// Allows viewing payloads and headers. Without this permission, the page never shows them.
     ///
     /// ```
     /// let support = outbox_web::Operator::new("ann").may_see_payloads();
@@ -61,7 +62,7 @@ impl Operator {
         self
     }
 
-    /// May give dead letters another chance: one, or all that died of one reason.
+    /// Allows redriving dead letters, individually or in bulk.
     ///
     /// ```
     /// let on_call = outbox_web::Operator::new("ann").may_redrive();
@@ -73,7 +74,8 @@ impl Operator {
         self
     }
 
-    /// May redrive a dead letter with another payload, and see the payload for that.
+    /// Allows replacing a dead letter's payload when redriving it, which also requires [`may_redrive`](Self::may_redrive).
+    /// Includes the permission to view payloads.
     ///
     /// ```
     /// let developer = outbox_web::Operator::new("ann").may_redrive().may_change_payloads();
@@ -86,7 +88,7 @@ impl Operator {
         self
     }
 
-    /// May delete dead letters, and let a key of an ordered topic go on without the message that holds it up.
+    /// Allows discarding dead letters, and skipping a dead letter that blocks a key of an ordered topic.
     ///
     /// ```
     /// let owner = outbox_web::Operator::new("ann").may_redrive().may_discard();
@@ -98,7 +100,7 @@ impl Operator {
         self
     }
 
-    /// May stop the deliveries of a topic, and let them go on.
+    /// Allows pausing and resuming topics.
     ///
     /// ```
     /// let on_call = outbox_web::Operator::new("ann").may_pause();
@@ -110,7 +112,7 @@ impl Operator {
         self
     }
 
-    /// May do all of it.
+    /// Grants all permissions.
     ///
     /// ```
     /// let admin = outbox_web::Operator::new("ann").may_do_everything();

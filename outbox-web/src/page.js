@@ -1,11 +1,11 @@
-// Renews the main part of a live page every few seconds, while it is seen and nobody is in the middle of something.
+// Refreshes the main element of a live page every few seconds, while the page is visible and the user is not interacting with it.
 "use strict";
 
-/** Most changes are over soon, so that the first looks come faster. */
+/** The first and the longest refresh interval in milliseconds. Most changes finish quickly, so early refreshes come faster. */
 const FIRST = 1000;
 const LAST = 5000;
 
-/** Somebody writes, has marked a text, or is about to press something. */
+/** Whether the user is typing, has selected text, or is pressing a control. */
 function isInUse(main) {
   const selection = getSelection();
   const fields = [...main.querySelectorAll("input:not([type=hidden]), textarea")];
@@ -16,14 +16,14 @@ function isInUse(main) {
   );
 }
 
-/** What a link or a button does, by which it is found again in the new part. */
+/** Identifies a link or button by what it does, so that it can be focused again after a refresh. */
 function purpose(control) {
   const fields = control.form ? [...new FormData(control.form).entries()] : [];
   return JSON.stringify([control.textContent, control.getAttribute("href"), fields]);
 }
 
 async function renewed(main) {
-  // What came of a form comes again by the same form.
+  // A page that resulted from a form is refreshed by submitting that form again.
   const form = main.querySelector("form[data-again]");
   const response = form
     ? await fetch(form.action, { method: "POST", body: new URLSearchParams(new FormData(form)) })

@@ -1,10 +1,10 @@
-//! Dead letters by topic and last error.
+//! Dead letters grouped by topic and last error.
 
 use outbox::{DeadLetters, Error};
 
-/// How many letters died of what.
+/// The number of dead letters for each topic and last error.
 pub(crate) struct Reasons {
-    /// The most frequent first.
+    /// Sorted by count, highest first.
     pub(crate) reasons: Vec<(Reason, u64)>,
     pub(crate) letters: u64,
 }
@@ -16,7 +16,7 @@ pub(crate) struct Reason {
 }
 
 impl Reasons {
-    /// Counts the latest of what is chosen.
+    /// Counts the newest of the selected dead letters.
     pub(crate) async fn of(chosen: DeadLetters) -> Result<Self, Error> {
         let reasons = chosen.reasons().await?.into_iter().map(|found| {
             let reason = Reason {

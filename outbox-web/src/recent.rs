@@ -1,4 +1,4 @@
-//! An answer of the database that is given again while it is fresh.
+//! A short-lived cache for a query result.
 
 use std::{
     sync::Arc,
@@ -7,8 +7,8 @@ use std::{
 
 use tokio::sync::Mutex;
 
-/// Many people may watch, and each of their pages asks every few seconds. So one question is asked at a time, and the
-/// database is busy with it for a tenth of the time at most.
+/// A cached query result. Many people may have the page open, and each browser refreshes every few seconds. So only one query
+/// runs at a time, and its result is cached long enough to keep the database busy at most a tenth of the time.
 pub(crate) struct Recent<T>(Mutex<Option<Answer<T>>>);
 
 struct Answer<T> {
@@ -16,10 +16,10 @@ struct Answer<T> {
     fresh_until: Instant,
 }
 
-/// How long an answer is fresh, in terms of what it cost.
+/// How long a result is cached, as a multiple of the query's duration.
 const REST: u32 = 9;
 
-/// No answer is older than this.
+/// Maximum time that a result is cached.
 const OLDEST: Duration = Duration::from_secs(5);
 
 impl<T> Default for Recent<T> {
@@ -29,7 +29,7 @@ impl<T> Default for Recent<T> {
 }
 
 impl<T> Recent<T> {
-    /// The answer that is there, or a new one.
+    /// Returns the cached result if it is fresh, and runs `ask` otherwise.
     pub(crate) async fn get<E>(
         &self,
         ask: impl AsyncFnOnce() -> Result<T, E>,
@@ -49,7 +49,7 @@ impl<T> Recent<T> {
         Ok(value)
     }
 
-    /// Makes the next question a new one.
+    /// Clears the cache.
     pub(crate) async fn forget(&self) {
         *self.0.lock().await = None;
     }

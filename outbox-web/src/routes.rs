@@ -1,4 +1,4 @@
-//! Which address does what.
+//! The route table.
 
 use std::sync::Arc;
 
@@ -17,7 +17,8 @@ use crate::{
     pages::{all, bulk, correct, dead, find, message, overview, topic},
 };
 
-/// A form with a payload, in which a character may take nine bytes. How large the payload may be, the outbox says.
+/// The body limit for a form with a payload, in which one character may take nine bytes when URL-encoded. The outbox enforces the
+/// limit on the payload itself.
 const PAYLOAD: usize = 16 << 20;
 
 pub(crate) fn routes(app: Arc<App>) -> Router {
@@ -56,7 +57,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
             .route("/topic/pass-over", post(topic::pass_over));
     }
     routes
-        .fallback(async || Failure::not_found("There is no such page."))
+        .fallback(async || Failure::not_found("This page does not exist."))
         .layer(from_fn_with_state(Arc::clone(&app), around))
         .with_state(app)
 }

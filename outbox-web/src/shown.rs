@@ -1,19 +1,19 @@
-//! Texts as people read them: ages, times, counts, and what others have written.
+//! Formatting for display: durations, times, counts and untrusted text.
 
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
 
-/// No more messages than this are counted.
+/// The limit at which message counts stop.
 pub(crate) const COUNTED: u64 = 10_000;
 
-/// A text that a publisher, a handler or an operator wrote. It stays text: what would steer the reader's eye, such as
-/// characters that turn the direction of writing, is written out, and it does not reach the text beside it.
+/// Renders untrusted text from a publisher, handler or operator. Markup is escaped, invisible characters such as bidirectional
+/// overrides are shown as escape sequences, and the text's direction cannot affect the text around it.
 pub(crate) fn foreign(text: &str) -> Markup {
     html! { bdi { (visible(text)) } }
 }
 
-/// As [`foreign`], without the rest of a long text.
+/// Like [`foreign`], but truncates the text to `longest` characters.
 pub(crate) fn beginning(text: &str, longest: usize) -> Markup {
     match text.char_indices().nth(longest) {
         None => foreign(text),
@@ -21,7 +21,7 @@ pub(crate) fn beginning(text: &str, longest: usize) -> Markup {
     }
 }
 
-/// A topic, which may be broken after its dots.
+/// Renders a topic name, allowing a line break after each dot.
 pub(crate) fn name(topic: &str) -> Markup {
     html! { bdi { @for part in topic.split_inclusive('.') { (visible(part)) wbr; } } }
 }
@@ -40,7 +40,7 @@ fn visible(text: &str) -> Markup {
     }
 }
 
-/// Whether a character is not seen, but changes how others are.
+/// Whether a character is invisible but can change how other characters are displayed.
 fn steers(c: char) -> bool {
     let hides = matches!(
         c,
@@ -49,7 +49,7 @@ fn steers(c: char) -> bool {
     hides || (c.is_control() && !matches!(c, '\n' | '\t'))
 }
 
-/// So many messages or more.
+/// Formats a count, with a `+` if it reached the limit.
 pub(crate) fn count(number: u64) -> String {
     match number {
         COUNTED.. => format!("{}+", thousands(COUNTED)),
@@ -57,7 +57,7 @@ pub(crate) fn count(number: u64) -> String {
     }
 }
 
-/// A count for a column, in which what is there stands out.
+/// Formats a count for a table column. Zeros are dimmed, so that other values are easy to spot.
 pub(crate) fn number(number: u64) -> Markup {
     html! {
         @match number {
@@ -67,7 +67,7 @@ pub(crate) fn number(number: u64) -> Markup {
     }
 }
 
-/// So many of a thing, in words.
+/// Formats a count with a noun in the singular or plural.
 pub(crate) fn counted(number: u64, thing: &str) -> String {
     match number {
         1 => format!("1 {thing}"),
@@ -87,7 +87,7 @@ fn thousands(number: u64) -> String {
     text
 }
 
-/// A length of time, in its two largest units.
+/// Formats a duration in its two largest units.
 pub(crate) fn age(age: Duration) -> String {
     const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3_600), ("min", 60), ("s", 1)];
     let secs = age.as_secs();
@@ -95,7 +95,7 @@ pub(crate) fn age(age: Duration) -> String {
     let first = first.unwrap_or(UNITS.len() - 1);
     let (name, unit) = UNITS[first];
     let text = format!("{} {name}", secs / unit);
-    // Nobody needs the seconds of an age of minutes.
+    // Seconds are omitted once the duration reaches a minute.
     match UNITS.get(first + 1) {
         Some((next, smaller)) if *next != "s" && secs % unit >= *smaller => {
             format!("{text} {} {next}", secs % unit / smaller)
@@ -104,22 +104,22 @@ pub(crate) fn age(age: Duration) -> String {
     }
 }
 
-/// How long ago a time was.
+/// The time elapsed since `time`.
 pub(crate) fn since(time: SystemTime) -> Duration {
     SystemTime::now().duration_since(time).unwrap_or_default()
 }
 
-/// An age with the time itself.
+/// Renders the time elapsed since `time`, with the exact time as a tooltip.
 pub(crate) fn ago(time: SystemTime) -> Markup {
     html! { time datetime=(stamp(time)) title=(written(time)) { (age(since(time))) } }
 }
 
-/// How long it is until a time.
+/// Formats the time remaining until `time`.
 pub(crate) fn ahead(time: SystemTime) -> String {
     age(time.duration_since(SystemTime::now()).unwrap_or_default())
 }
 
-/// A time of which the date matters.
+/// Renders an absolute date and time.
 pub(crate) fn moment(time: SystemTime) -> Markup {
     let text = written(time);
     let (day, hour) = text.split_once(' ').unwrap_or_default();
@@ -127,7 +127,7 @@ pub(crate) fn moment(time: SystemTime) -> Markup {
 }
 
 fn stamp(time: SystemTime) -> String {
-    // Only years after 9999 can't be written.
+    // Formatting fails only for years after 9999.
     let time = time.min(SystemTime::UNIX_EPOCH + Duration::from_secs(253_402_300_799));
     humantime::format_rfc3339_seconds(time).to_string()
 }
@@ -136,8 +136,7 @@ fn written(time: SystemTime) -> String {
     stamp(time).replace('T', " ").replace('Z', " UTC")
 }
 
-/// JSON with a line for each of its parts. It stays the same JSON: only space between them is added or left out, and
-/// characters that are not seen are escaped.
+/// Pretty-prints JSON without changing its meaning: only whitespace between tokens changes, and invisible characters are escaped.
 pub(crate) fn indented(json: &str) -> String {
     if serde_json::from_str::<&serde_json::value::RawValue>(json).is_err() {
         return json.to_owned();
@@ -152,7 +151,7 @@ pub(crate) fn indented(json: &str) -> String {
     while let Some(c) = parts.next() {
         if in_string {
             match steers(c) {
-                // All of them have four digits or less.
+                // Every such character fits in four hex digits.
                 true => text.push_str(&format!("\\u{:04x}", u32::from(c))),
                 false => text.push(c),
             }
@@ -210,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_stop_and_say_so() {
+    fn counts_at_the_limit_get_a_plus() {
         assert_eq!(count(9_999), "9,999");
         assert_eq!(count(10_000), "10,000+");
         assert_eq!(counted(1, "message"), "1 message");
@@ -218,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_text_has_no_markup_and_hides_nothing() {
+    fn untrusted_text_escapes_markup_and_invisible_characters() {
         let shown = |text| foreign(text).into_string();
         assert_eq!(shown("<b>&\"'"), "<bdi>&lt;b&gt;&amp;&quot;'</bdi>");
         assert_eq!(

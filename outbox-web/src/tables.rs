@@ -1,4 +1,4 @@
-//! The tables, whichever database they are in: what the page asks of the library.
+//! The library calls that the page needs, independent of the database type.
 
 use async_trait::async_trait;
 use outbox::{
@@ -7,7 +7,7 @@ use outbox::{
 };
 use uuid::Uuid;
 
-/// An application's pool, without its type.
+/// The application's pool, with its type erased.
 #[async_trait]
 pub(crate) trait Tables: Send + Sync {
     fn stats(&self, outbox: &Outbox) -> StatsQuery;

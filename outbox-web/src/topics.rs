@@ -1,4 +1,4 @@
-//! What is wrong with a topic, out of the statistics of all its versions.
+//! The status and problems of each topic, aggregated over its versions.
 
 use std::{
     collections::BTreeMap,
@@ -8,39 +8,39 @@ use std::{
 use outbox::{Paused, Stats, Unavailable};
 use uuid::Uuid;
 
-/// A topic and how it stands.
+/// A topic's counts and status.
 #[derive(Debug, Default)]
 pub(crate) struct Topic<'s> {
     pub(crate) name: &'s str,
     pub(crate) due: u64,
-    /// Those, by how long they have been due: under a minute, ten minutes, an hour, and longer.
+    /// The due messages by how long they have been due: under a minute, under ten minutes, under an hour, and longer.
     pub(crate) due_by_age: [u64; 4],
-    /// Delayed by its publisher, or in backoff.
+    /// Messages that were published with a delay or are in backoff.
     pub(crate) scheduled: u64,
-    /// Of those, the ones that have failed.
+    /// Messages that have failed and are waiting for a retry.
     pub(crate) failing: u64,
     pub(crate) failing_since: Option<SystemTime>,
     pub(crate) last_error: Option<&'s str>,
     pub(crate) last_failed: Option<Uuid>,
     pub(crate) dead: u64,
-    /// Keys that wait behind a message that failed.
+    /// Keys that are blocked by a failed message.
     pub(crate) held_up: u64,
     pub(crate) oldest_due: Option<Duration>,
-    /// Versions that wait while no live relay serves them.
+    /// Versions that have waiting messages and no live relay.
     pub(crate) unrouted: Vec<u32>,
     pub(crate) versions: usize,
-    /// By its name.
+    /// The pause of this topic alone, if any.
     pub(crate) paused: Option<&'s Paused>,
-    /// All topics are paused.
+    /// Whether all topics are paused.
     pub(crate) waits_with_all: bool,
     pub(crate) unavailable: Option<&'s Unavailable>,
 }
 
-/// Something that keeps messages from being delivered, the worst first.
+/// A problem that keeps messages from being delivered. The variants are ordered from most to least severe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Trouble {
     Unrouted,
-    /// Something that its handler or its sink needs.
+    /// A dependency of the topic's handler or sink is unavailable.
     Unavailable,
     Failing,
     HeldUp,
@@ -49,10 +49,10 @@ pub(crate) enum Trouble {
     Paused,
 }
 
-/// Relays that keep up deliver sooner.
+/// A topic is late if a message has been due for longer than this. Relays that keep up deliver sooner.
 const LATE: Duration = Duration::from_secs(60);
 
-/// All topics that have messages, a relay or a pause; the worst first.
+/// Lists every topic that has messages, a relay or a pause, with the most severe problems first.
 pub(crate) fn topics(stats: &Stats) -> Vec<Topic<'_>> {
     let mut topics = BTreeMap::new();
     let served = stats.relays.iter().flat_map(|relay| &relay.routes);
@@ -115,12 +115,12 @@ impl<'s> Topic<'s> {
         }
     }
 
-    /// All that waits.
+    /// The number of pending messages.
     pub(crate) fn waiting(&self) -> u64 {
         self.due + self.scheduled
     }
 
-    /// What is wrong, the worst first.
+    /// The topic's problems, most severe first.
     pub(crate) fn troubles(&self) -> Vec<Trouble> {
         let is_late = self.oldest_due.is_some_and(|age| age > LATE);
         let is_paused = self.paused.is_some() || self.waits_with_all;

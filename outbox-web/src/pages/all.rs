@@ -1,4 +1,4 @@
-//! The pause of all topics at once.
+//! Pausing and resuming all topics at once.
 
 use std::sync::Arc;
 
@@ -19,23 +19,23 @@ use crate::{
     shown::{ago, foreign},
 };
 
-/// Says so while all topics are paused.
+/// The notice that is shown while all topics are paused.
 pub(crate) fn notice(stats: &Stats) -> Markup {
     html! {
         @if let Some(paused) = &stats.all_paused {
             p.summary {
                 span.tag { "paused" }
-                " All topics, for " (ago(paused.paused_at)) ": "
+                " All topics have been paused for " (ago(paused.paused_at)) ": "
                 @match &paused.reason {
                     Some(reason) => (foreign(reason)),
-                    None => "no reason was given",
+                    None => "no reason given",
                 }
             }
         }
     }
 }
 
-/// What begins and ends it.
+/// The form that pauses or resumes all topics.
 pub(crate) fn section(visit: &Visit, stats: &Stats) -> Markup {
     html! {
         @if visit.rights().pause {
@@ -44,7 +44,7 @@ pub(crate) fn section(visit: &Visit, stats: &Stats) -> Markup {
                 (form(visit, "all/resume", &html! { button { "Resume all deliveries" } }))
             } @else {
                 (form(visit, "all/pause", &html! {
-                    label { "Pause all deliveries, because" input name="reason" required autocomplete="off"; }
+                    label { "Reason for pausing all topics" input name="reason" required autocomplete="off"; }
                     button.plain { "Pause all" }
                 }))
             }

@@ -1,4 +1,4 @@
-//! A change of many dead letters: a dry run that asks, the change, and how far it is.
+//! Bulk redrive and discard: the confirmation page, the operation itself, and its progress page.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,10 +23,10 @@ use crate::{
     shown::{COUNTED, count, counted},
 };
 
-/// How many reasons a dry run shows.
+/// Maximum number of reasons on the confirmation page.
 const FEW: usize = 10;
 
-/// What is to be done, by whom, and why.
+/// A bulk action, with its operator and reason.
 #[derive(Debug, Clone)]
 struct Change {
     verb: Verb,
@@ -41,12 +41,12 @@ enum Verb {
 }
 
 impl Change {
-    /// Out of a form, if the person may do it.
+    /// Reads the action from a form, and checks the operator's permission.
     fn of(fields: &Fields, visit: &Visit) -> Result<Self, Failure> {
         let (verb, person) = match fields.text("what") {
             "redrive" => (Verb::Redrive, visit.allowed(|rights| rights.redrive)?),
             "discard" => (Verb::Discard, visit.allowed(|rights| rights.discard)?),
-            _ => return Err(Failure::bad("The form does not say what to do.")),
+            _ => return Err(Failure::bad("The form does not specify a valid action.")),
         };
         Ok(Self {
             verb,
@@ -76,13 +76,13 @@ impl Change {
     }
 }
 
-/// How many there are; no more than can be said.
+/// Counts the matching dead letters, up to the display limit.
 async fn left(app: &App, filter: &Filter, at: Moment) -> Result<u64, Failure> {
     let all = at.choose(filter.choose(app.dead_letters()));
     Ok(all.redrive_all().limit(COUNTED).dry_run(true).await?)
 }
 
-/// Says how many it would be, and asks.
+/// Shows how many dead letters would be affected, and asks for confirmation.
 pub(crate) async fn ask(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
@@ -103,7 +103,7 @@ async fn question(
     let at = Moment::now();
     let letters = left(app, filter, at).await?;
     if letters == 0 {
-        return Err(Failure::not_found("No such dead letter is left."));
+        return Err(Failure::not_found("No dead letters match this filter."));
     }
     let reasons = Reasons::of(filter.choose(app.dead_letters())).await?;
     let (verb, button) = match change.verb {
@@ -115,13 +115,13 @@ async fn question(
     let main = html! {
         h1 { (title) }
         @if let Some(before) = before {
-            p.notice role="alert" { "More have died since you were asked: it was " (count(before)) ", and is " (count(letters)) " now." }
+            p.notice role="alert" { "More messages were dead-lettered in the meantime: the count rose from " (count(before)) " to " (count(letters)) ". Confirm again." }
         }
-        p { "These are all dead letters" (filter.words()) "." }
+        p { "This applies to all dead letters" (filter.words()) "." }
         p {
             @match change.verb {
-                Verb::Redrive => "They are due at once, with all their attempts. What fails again is dead again later.",
-                Verb::Discard => "They are never delivered. Their payloads are deleted; keys, errors and your reason are kept.",
+                Verb::Redrive => "The messages become due immediately, and their attempt counts are reset. Messages that keep failing are dead-lettered again.",
+                Verb::Discard => "The messages will never be delivered. Their payloads are deleted; their keys, their errors and your reason are kept.",
             }
         }
         (form(visit, "bulk/run", &html! {
@@ -130,7 +130,7 @@ async fn question(
             input type="hidden" name="count" value=(letters);
             input type="hidden" name="at" value=(at.text());
             label {
-                @if must_say_why { "Reason" } @else { "Reason, if there is one to note" }
+                @if must_say_why { "Reason" } @else { "Reason (optional)" }
                 input name="reason" value=(change.reason) required[must_say_why] autocomplete="off";
             }
             button class=[button] { (verb) " " (counted(letters, "message")) }
@@ -143,7 +143,7 @@ async fn question(
     Ok(page(visit, &title, Watch::Still, main))
 }
 
-/// Begins the change, which goes on by itself, and leads to its progress.
+/// Starts the operation in the background, and redirects to its progress page.
 pub(crate) async fn run(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
@@ -153,7 +153,7 @@ pub(crate) async fn run(
     let filter = Filter::unpacked(fields.text("filter"));
     if change.verb == Verb::Discard && change.reason.is_empty() {
         return Err(Failure::bad(
-            "Say why these messages are discarded: it is all that is left of them.",
+            "Enter a reason for discarding these messages. It is kept on record after they are deleted.",
         ));
     }
     let asked = fields.number("count");
@@ -162,14 +162,15 @@ pub(crate) async fn run(
         return Ok(again.into_response());
     }
     let at = Moment::of(&fields);
-    // The first one within the request: if the database refuses the change, the person is told.
+    // Change the first message within the request, so that the operator sees the error if the database rejects the change.
     change.begin(&app, &filter, at).limit(1).await?;
     tokio::spawn(carry_out(Arc::clone(&app), change, filter, at));
-    // The browser sends the same form there. Should the person reload that page, nothing begins anew.
+    // A 307 redirect makes the browser post the same form to the progress page. Reloading that page does not restart the
+    // operation.
     Ok(Redirect::temporary("progress").into_response())
 }
 
-/// How often a change is taken up again after an error, and how long after.
+/// Maximum number of tries for an operation that fails, and the delay between them.
 const TRIES: u32 = 10;
 const REST: Duration = Duration::from_secs(5);
 
@@ -178,12 +179,13 @@ async fn carry_out(app: Arc<App>, change: Change, filter: Filter, at: Moment) {
         let changed = change.begin(&app, &filter, at).await;
         app.forget().await;
         let Err(error) = changed else { return };
-        tracing::warn!(%error, tried, "a {} of dead letters was interrupted", change.name());
+        tracing::warn!(%error, tried, "bulk {} of dead letters was interrupted", change.name());
         tokio::time::sleep(REST).await;
     }
 }
 
-/// How far a change is, by what is left in the table: each instance of the application can say it.
+/// Shows the operation's progress. It is computed from the dead letters that remain in the table, so any instance of the
+/// application can report it.
 pub(crate) async fn progress(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
@@ -195,27 +197,27 @@ pub(crate) async fn progress(
     let left = left(&app, &filter, at).await?;
     let done = all.saturating_sub(left);
     let title = match (change.verb, left) {
-        (Verb::Redrive, 0) => format!("{} on their way again", counted(all, "message")),
+        (Verb::Redrive, 0) => format!("{} redriven", counted(all, "message")),
         (Verb::Redrive, _) => format!("Redriving {}", counted(all, "message")),
         (Verb::Discard, 0) => format!("{} discarded", counted(all, "message")),
         (Verb::Discard, _) => format!("Discarding {}", counted(all, "message")),
     };
     let main = html! {
         h1 { (title) }
-        progress max=(all) value=(done) aria-label="done" { (done) }
+        progress max=(all) value=(done) aria-label="Progress" { (done) }
         p role="status" {
-            @if left == 0 { "Done: no such dead letter is left." } @else { (count(left)) " left." }
+            @if left == 0 { "Done. No matching dead letters remain." } @else { (count(left)) " remaining." }
         }
         @if left > 0 {
-            p { "This goes on when you leave the page. If the number stands still, the application was stopped meanwhile, or others hold the messages: begin anew for the rest." }
+            p { "The operation continues if you leave this page. If the number stops falling, the application was stopped or other transactions have locked the messages. In that case, start the operation again for the rest." }
         }
         (again(&visit, "bulk/progress", &html! {
             @for name in ["what", "filter", "count", "at", "reason"] {
                 input type="hidden" name=(name) value=(fields.text(name));
             }
-            @if left > 0 { button.plain { "Look again" } }
+            @if left > 0 { button.plain { "Refresh" } }
         }))
-        p { a href=(visit.links().home()) { "To the topics" } }
+        p { a href=(visit.links().home()) { "Back to the overview" } }
     };
     let watch = if left > 0 { Watch::Live } else { Watch::Still };
     Ok(page(&visit, &title, watch, main))

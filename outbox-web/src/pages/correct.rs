@@ -1,4 +1,4 @@
-//! A dead letter with another payload.
+//! Redriving a dead letter with a corrected payload.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -20,7 +20,8 @@ use crate::{
     app::App, around::Visit, failure::Failure, fields::Fields, guard::Posted, shown::foreign,
 };
 
-/// Asks first if the new payload has other fields than the old one: a name may be mistyped.
+/// Redrives with the submitted payload. If its field names differ from the original's, asks for confirmation first, because a
+/// name may be mistyped.
 pub(crate) async fn correct(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
@@ -43,7 +44,7 @@ pub(crate) async fn correct(
     app.forget().await;
     match redriven {
         Ok(redriven) => done(id, redriven),
-        // What was written is not lost.
+        // Show the form again, so that the operator's edits are not lost.
         Err(error) if error.is_invalid() => {
             Ok(refusal(&visit, &draft, &error.to_string()).into_response())
         }
@@ -51,14 +52,14 @@ pub(crate) async fn correct(
     }
 }
 
-/// A payload as a person has it now, and the names of the fields that it had.
+/// The payload that the operator is editing, and the field names of the original.
 pub(super) struct Draft<'p> {
     pub(super) id: Uuid,
     pub(super) payload: &'p str,
     pub(super) before: &'p str,
 }
 
-/// The form; `agreed` are the changes that were asked about.
+/// The edit form. `agreed` holds the field changes that the operator is being asked to confirm.
 pub(super) fn edit(visit: &Visit, draft: &Draft<'_>, agreed: &str) -> Markup {
     let path = format!("messages/{}/correct", draft.id);
     let inside = html! {
@@ -79,9 +80,9 @@ fn question(visit: &Visit, draft: &Draft<'_>, changes: &Changes) -> Markup {
         html! { @for (n, name) in names.iter().enumerate() { @if n > 0 { ", " } strong { (foreign(name)) } } }
     };
     let main = html! {
-        h1 { "Are these the right fields?" }
-        @if !changes.missing.is_empty() { p { "The new payload lacks " (names(&changes.missing)) "." } }
-        @if !changes.new.is_empty() { p { "The old one did not have " (names(&changes.new)) "." } }
+        h1 { "Confirm the changed fields" }
+        @if !changes.missing.is_empty() { p { "Missing from the new payload: " (names(&changes.missing)) "." } }
+        @if !changes.new.is_empty() { p { "Not in the original payload: " (names(&changes.new)) "." } }
         (edit(visit, draft, &changes.packed()))
     };
     page(visit, "Payload", Watch::Still, main)
@@ -89,25 +90,25 @@ fn question(visit: &Visit, draft: &Draft<'_>, changes: &Changes) -> Markup {
 
 fn refusal(visit: &Visit, draft: &Draft<'_>, why: &str) -> Markup {
     let main = html! {
-        h1 { "This payload can’t be taken" }
+        h1 { "Invalid payload" }
         p.notice role="alert" { (foreign(why)) }
         (edit(visit, draft, ""))
     };
     page(visit, "Payload", Watch::Still, main)
 }
 
-/// The names of a payload's own fields.
+/// The names of a payload's top-level fields.
 #[derive(Debug, Default)]
 pub(super) struct Names(BTreeSet<String>);
 
 impl Names {
-    /// None, if it is no object.
+    /// Returns `None` if the payload is not a JSON object.
     pub(super) fn of(payload: &str) -> Option<Self> {
         let fields = serde_json::from_str::<Map<String, Value>>(payload).ok()?;
         Some(Self(fields.into_iter().map(|(name, _)| name).collect()))
     }
 
-    /// For a hidden field.
+    /// Encodes the names for a hidden field.
     pub(super) fn packed(&self) -> String {
         let mut packed = form_urlencoded::Serializer::new(String::new());
         for name in &self.0 {
@@ -122,7 +123,7 @@ impl Names {
     }
 }
 
-/// Names that only one of two payloads has.
+/// The field names that occur in only one of two payloads.
 #[derive(Debug, Default)]
 struct Changes {
     missing: Vec<String>,

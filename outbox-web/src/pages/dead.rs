@@ -1,4 +1,4 @@
-//! Dead letters: why they are dead, and each of them.
+//! The list of dead letters, and the tables that group them by reason.
 
 use std::sync::Arc;
 
@@ -18,14 +18,14 @@ use crate::{
     shown::{ago, beginning, count, counted, name},
 };
 
-/// How many letters a page has, and how many pages there are after the first: filters lead further.
+/// The number of dead letters on a page, and the number of pages after the first. Older dead letters are reached by filtering.
 const PAGE: usize = 50;
 const PAGES: u64 = 19;
 
-/// The longest text that is shown of an error where others stand beside it.
+/// Maximum number of characters of an error that a list shows.
 const LONGEST: usize = 240;
 
-/// By a link, which can fill in the filter.
+/// Handles GET. The query string can prefill the filter.
 pub(crate) async fn by_link(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
@@ -35,7 +35,7 @@ pub(crate) async fn by_link(
     list(&app, &visit, &Filter::of(&fields), 0).await
 }
 
-/// By a form, whose keys and errors stand in no proxy's log.
+/// Handles POST, which keeps keys and error texts out of proxy logs.
 pub(crate) async fn by_form(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
@@ -51,7 +51,7 @@ pub(crate) async fn by_form(
 
 async fn list(app: &App, visit: &Visit, filter: &Filter, number: usize) -> Result<Markup, Failure> {
     let (first, next) = (number * PAGE, (number + 1) * PAGE);
-    // One more tells whether there is another page.
+    // Fetch one extra row to find out whether there is another page.
     let most = u32::try_from(next + 1).unwrap_or(u32::MAX);
     let letters = filter.choose(app.dead_letters()).limit(most);
     let letters = letters.list().await?;
@@ -60,7 +60,7 @@ async fn list(app: &App, visit: &Visit, filter: &Filter, number: usize) -> Resul
     let letters = letters.unwrap_or_default();
     let main = html! {
         h1 { "Dead letters" }
-        p.lead { "Messages whose handler failed at every attempt. Once the cause is fixed, redrive them." }
+        p.lead { "These messages could not be delivered and will not be retried automatically. Fix the cause, then redrive them." }
         (choice(visit, filter))
         @if letters.is_empty() {
             p { "There are no " @if number > 0 { "more " } "dead letters" (filter.words()) "." }
@@ -71,7 +71,7 @@ async fn list(app: &App, visit: &Visit, filter: &Filter, number: usize) -> Resul
                 (form(visit, "dead", &html! {
                     input type="hidden" name="filter" value=(filter.packed());
                     input type="hidden" name="page" value=(number + 1);
-                    button { "Older ones" }
+                    button { "Show older" }
                 }))
             }
         }
@@ -95,16 +95,16 @@ fn choice(visit: &Visit, filter: &Filter) -> Markup {
     }
 }
 
-/// What can be done with all that a filter lets through.
+/// The buttons for bulk actions on all dead letters that match the filter.
 fn change(visit: &Visit, filter: &Filter) -> Markup {
     let rights = visit.rights();
     html! {
         @if rights.redrive || rights.discard {
             (form(visit, "bulk", &html! {
                 input type="hidden" name="filter" value=(filter.packed());
-                @if rights.redrive { button name="what" value="redrive" { "Redrive these…" } }
+                @if rights.redrive { button name="what" value="redrive" { "Redrive all matching…" } }
                 " "
-                @if rights.discard { button.plain name="what" value="discard" { "Discard these…" } }
+                @if rights.discard { button.plain name="what" value="discard" { "Discard all matching…" } }
             }))
         }
     }
@@ -145,12 +145,12 @@ pub(crate) fn last_error(error: Option<&str>) -> Markup {
     html! {
         @match error {
             Some(error) => span.error { (beginning(error, LONGEST)) },
-            None => "no error is known",
+            None => "no error recorded",
         }
     }
 }
 
-/// The first of the reasons, and how many died of each.
+/// A table of the most frequent reasons, with their counts.
 pub(crate) fn counts(reasons: &Reasons, most: usize) -> Markup {
     let more = reasons.reasons.len().saturating_sub(most);
     html! {
@@ -174,14 +174,14 @@ pub(crate) fn counts(reasons: &Reasons, most: usize) -> Markup {
     }
 }
 
-/// Whose reasons they are.
+/// Whether a table of reasons covers all topics or one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Of {
     AllTopics,
     OneTopic,
 }
 
-/// The first of the reasons, each with what can be done about it.
+/// A table of the most frequent reasons, each with its action buttons.
 pub(crate) fn reasons_table(visit: &Visit, reasons: &Reasons, most: usize, of: Of) -> Markup {
     let may_redrive = visit.rights().redrive;
     html! {
@@ -190,7 +190,7 @@ pub(crate) fn reasons_table(visit: &Visit, reasons: &Reasons, most: usize, of: O
                 tr {
                     th.number scope="col" { "Count" }
                     th scope="col" { "Last error" }
-                    th scope="col" { span.unseen { "What to do" } }
+                    th scope="col" { span.unseen { "Actions" } }
                 }
             }
             tbody {
@@ -210,7 +210,7 @@ pub(crate) fn reasons_table(visit: &Visit, reasons: &Reasons, most: usize, of: O
                             (form(visit, "dead", &html! {
                                 input type="hidden" name="filter" value=(filter.packed());
                                 button.plain { "Show" }
-                                // Without a text, the filter would be that of the whole topic.
+                                // Without an error text, the filter would match every dead letter of the topic.
                                 @if may_redrive && reason.error.as_deref().is_some_and(|error| !error.is_empty()) {
                                     " "
                                     button.plain name="what" value="redrive" formaction=(visit.links().to("bulk")) { "Redrive…" }
@@ -222,7 +222,7 @@ pub(crate) fn reasons_table(visit: &Visit, reasons: &Reasons, most: usize, of: O
             }
         }
         @if reasons.letters >= crate::shown::COUNTED {
-            p.note { "There are more; these are the latest " (counted(reasons.letters, "dead letter").replace('+', "")) "." }
+            p.note { "These counts cover only the newest " (counted(reasons.letters, "dead letter").replace('+', "")) "." }
         }
     }
 }

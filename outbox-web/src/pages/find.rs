@@ -1,4 +1,4 @@
-//! From what a person knows of a message to the message.
+//! Searching for messages.
 
 use std::sync::Arc;
 
@@ -20,7 +20,8 @@ use crate::{
     shown::{counted, foreign, moment},
 };
 
-/// By id; with a topic by dedup key or key. Not by a link, since proxies log addresses, and keys tell of people.
+/// Finds a message by id, or by topic and dedup key or key. This is a POST, because proxies log URLs and keys may be personal
+/// data.
 pub(crate) async fn find(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
@@ -29,7 +30,7 @@ pub(crate) async fn find(
     let Some(what) = fields.given("what") else {
         let topic = fields.given("topic");
         let topic = topic
-            .ok_or_else(|| Failure::bad("Give an id, a topic, or both a key and its topic."))?;
+            .ok_or_else(|| Failure::bad("Enter a message id, a topic, or a key and its topic."))?;
         let found = app.tables.some_messages(&app.outbox, topic).await?;
         return Ok(list(&visit, topic, None, &found).into_response());
     };
@@ -38,7 +39,7 @@ pub(crate) async fn find(
     }
     let Some(topic) = fields.given("topic") else {
         return Err(Failure::bad(
-            "That is not an id. To find a message by its key, give its topic as well.",
+            "That is not a message id. To search by key, also enter the topic.",
         ));
     };
     let named = MessageRef::dedup_key_of(topic, what);
@@ -59,29 +60,29 @@ fn to(id: Uuid) -> Response {
 fn list(visit: &Visit, topic: &str, key: Option<&str>, found: &Found) -> Markup {
     let main = html! {
         @if let Some(key) = key {
-            h1 { "Messages with the key " (foreign(key)) }
+            h1 { "Messages with key " (foreign(key)) }
         } @else {
-            h1 { "Some messages of " (foreign(topic)) }
+            h1 { "Recent messages in " (foreign(topic)) }
         }
         p.lead {
-            (counted(found.messages.len() as u64, "message")) " of " (foreign(topic)) " found."
+            (counted(found.messages.len() as u64, "message")) " found in " (foreign(topic)) "."
             @if key.is_none() {
-                " These are the latest of each state."
+                " These are the newest messages in each state."
             } @else if !found.complete {
-                " There may be more: the search ended after " (counted(found.looked_at, "message")) "."
+                " There may be more: the search stopped after scanning " (counted(found.looked_at, "message")) "."
             }
         }
         @if found.looked_at == 0 {
-            p { "The table has no message of this topic. Is it spelled right?" }
+            p { "The outbox has no messages in this topic. Check the spelling of the topic." }
         } @else if found.messages.is_empty() && found.complete {
-            p { "They were delivered and deleted, or never published." }
+            p { "Messages with this key were either delivered and deleted, or never published." }
         }
         @if !found.messages.is_empty() {
             table {
                 thead {
                     tr {
                         th.narrow scope="col" { "Published" }
-                        th scope="col" { "Where it stands" }
+                        th scope="col" { "Status" }
                     }
                 }
                 tbody {
@@ -97,5 +98,5 @@ fn list(visit: &Visit, topic: &str, key: Option<&str>, found: &Found) -> Markup 
             }
         }
     };
-    page(visit, "Found", Watch::Still, main)
+    page(visit, "Search results", Watch::Still, main)
 }

@@ -1,4 +1,4 @@
-//! What operators did.
+//! The journal of operator actions.
 
 use maud::{Markup, html};
 use outbox::{Error, JournalEntry};
@@ -9,8 +9,8 @@ use crate::{
     shown::{counted, foreign, moment, name},
 };
 
-/// The entries under a heading, if there are any. An application's role may write the journal and not read it.
-/// `here` is the message that the page is about.
+/// Renders the entries under a heading, or nothing if there are none. A read error becomes a note, because the application's role
+/// may be allowed to write the journal but not to read it. `here` is the message that the current page shows.
 pub(crate) fn section(
     visit: &Visit,
     entries: &Result<Vec<JournalEntry>, Error>,
@@ -20,10 +20,10 @@ pub(crate) fn section(
         @match entries {
             Ok(entries) if entries.is_empty() => {}
             Ok(entries) => {
-                h2 { "What operators did" }
+                h2 { "Journal" }
                 (table(visit, entries, here))
             }
-            Err(error) => p.note { "The journal can’t be read: " (foreign(&error.to_string())) }
+            Err(error) => p.note { "Could not read the journal: " (foreign(&error.to_string())) }
         }
     }
 }
@@ -33,9 +33,9 @@ fn table(visit: &Visit, entries: &[JournalEntry], here: Option<Uuid>) -> Markup 
         table {
             thead {
                 tr {
-                    th.narrow scope="col" { "When" }
-                    th scope="col" { "Who" }
-                    th scope="col" { "What" }
+                    th.narrow scope="col" { "Time" }
+                    th scope="col" { "Operator" }
+                    th scope="col" { "Action" }
                 }
             }
             tbody {
@@ -45,7 +45,7 @@ fn table(visit: &Visit, entries: &[JournalEntry], here: Option<Uuid>) -> Markup 
                         td {
                             @match &entry.operator {
                                 Some(name) => (foreign(name)),
-                                None => "no name",
+                                None => "unnamed",
                             }
                         }
                         td { (told(visit, entry, here)) }
@@ -59,18 +59,18 @@ fn table(visit: &Visit, entries: &[JournalEntry], here: Option<Uuid>) -> Markup 
 fn told(visit: &Visit, entry: &JournalEntry, here: Option<Uuid>) -> Markup {
     let did = match &*entry.action {
         "redrive" => "redrove",
-        "correct" => "redrove with another payload",
+        "correct" => "corrected and redrove",
         "discard" => "discarded",
         "purge" => "purged",
         "cancel" => "cancelled",
         "reschedule" => "rescheduled",
         "erase" => "erased the data of",
-        "look" => "looked at the payload of",
+        "look" => "viewed the payload of",
         "pause" => "paused",
         "resume" => "resumed",
-        "pass-over" => "let a key go on",
-        "unorder" => "took the order from",
-        "unsubscribe" => "ended the subscription of",
+        "pass-over" => "unblocked a key, affecting",
+        "unorder" => "removed the ordering of",
+        "unsubscribe" => "ended a subscription, affecting",
         other => other,
     };
     let is_here = here.is_some() && entry.message == here;
@@ -85,7 +85,7 @@ fn told(visit: &Visit, entry: &JournalEntry, here: Option<Uuid>) -> Markup {
         }
         @if is_of_topic && entry.topic.is_none() { " all topics" }
         @if let Some(topic) = entry.topic.as_deref().filter(|_| !is_here) {
-            @if !is_of_topic { " of" }
+            @if !is_of_topic { " in" }
             " " (name(topic))
         }
         @if let Some(reason) = &entry.reason { ": " (foreign(reason)) }

@@ -1,4 +1,4 @@
-//! The story of one message, and what can be done about it.
+//! The page of one message: its history and the available actions.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(crate) async fn show(
     told(&app, &visit, read(&id)?, None).await
 }
 
-/// With its payload, which is a change: the journal says who has looked.
+/// Shows the message with its payload. This is a POST, because the access is recorded in the journal.
 pub(crate) async fn look(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
@@ -45,10 +45,10 @@ pub(crate) async fn look(
     told(&app, &visit, id, contents).await
 }
 
-/// The id in an address.
+/// Parses the message id from a URL.
 pub(super) fn read(id: &str) -> Result<Uuid, Failure> {
     id.parse()
-        .map_err(|_| Failure::not_found(format!("{id:?} is not the id of a message.")))
+        .map_err(|_| Failure::not_found(format!("{id:?} is not a valid message id.")))
 }
 
 async fn told(
@@ -66,7 +66,7 @@ async fn told(
         .list()
         .await;
     let was_there = journal.as_ref().is_ok_and(|entries| !entries.is_empty());
-    // What is being read or changed stays as it is.
+    // Do not refresh the page while the operator is reading or editing the payload.
     let watch = match &contents {
         None => Watch::Live,
         Some(_) => Watch::Still,
@@ -97,38 +97,38 @@ async fn told(
     Ok(page(visit, "Message", watch, main))
 }
 
-/// Where it stands, and what comes next.
+/// Describes a message's status and what happens next.
 pub(crate) fn standing(visit: &Visit, standing: &Standing) -> Markup {
     html! {
         @match standing {
-            Standing::Due { since } => { "Due for " (ago(*since)) ": a relay takes it when its turn comes." }
-            Standing::Scheduled { until } => { "Published with a delay: it is due in " (ahead(*until)) "." }
-            Standing::Failing { until } => { "Failing: the next attempt comes in " (ahead(*until)) "." }
+            Standing::Due { since } => { "Due for " (ago(*since)) ", waiting for a relay to claim it." }
+            Standing::Scheduled { until } => { "Published with a delay, due in " (ahead(*until)) "." }
+            Standing::Failing { until } => { "Failing: the next attempt is in " (ahead(*until)) "." }
             Standing::Paused { reason } => {
-                "Its topic is paused"
+                "The topic is paused"
                 @if let Some(reason) = reason { ": " (foreign(reason)) }
                 "."
             }
             Standing::Unavailable { why, since, until } => {
-                "What its handler needs has been unavailable for " (ago(*since)) ": " (foreign(why)) ". "
+                "A dependency of the handler or sink has been unavailable for " (ago(*since)) ": " (foreign(why)) ". "
                 @match until {
-                    Some(until) => { "It goes on in " (ahead(*until)) "." }
-                    None => "It goes on by itself.",
+                    Some(until) => { "Delivery resumes in " (ahead(*until)) "." }
+                    None => "Delivery resumes automatically.",
                 }
             }
-            Standing::Unrouted => "No live relay serves its topic and version. Start one that does.",
+            Standing::Unrouted => "No live relay serves this topic and version. Start one that does.",
             Standing::HeldUp { by, is_dead } => {
-                "It waits for "
-                a href=(visit.links().to(&format!("messages/{by}"))) { "another message of its key" }
-                @if *is_dead { ", which is dead." } @else { ", which failed and is tried again." }
+                "Blocked by "
+                a href=(visit.links().to(&format!("messages/{by}"))) { "an earlier message with the same key" }
+                @if *is_dead { ", which is a dead letter." } @else { ", which failed and will be retried." }
             }
-            Standing::Running { .. } => "A relay has it: its handler runs, or soon will.",
+            Standing::Running { .. } => "Claimed by a relay. The handler is running or is about to.",
             Standing::Abandoned { since } => {
-                "The relay that had it has been gone for " (ago(*since)) ". The next one takes it."
+                "The lease expired " (ago(*since)) " ago without an outcome. The next relay will reclaim the message."
             }
             Standing::Delivered { at } => { "Delivered " (ago(*at)) " ago." }
             Standing::Dead { at } => {
-                "Dead for " (ago(*at)) ": its handler failed for good. Once the cause is fixed, redrive it."
+                "Dead-lettered " (ago(*at)) " ago. Fix the cause, then redrive the message."
             }
             Standing::Discarded { at, reason } => { "Discarded " (ago(*at)) " ago: " (foreign(reason)) }
             other => (foreign(&other.to_string())),
@@ -147,7 +147,7 @@ fn facts(story: &Story) -> Markup {
             dt { "Attempts" }
             dd {
                 (story.attempts)
-                @if story.redrives > 0 { " since the last of " (counted(story.redrives.into(), "redrive")) }
+                @if story.redrives > 0 { " since the last redrive (" (counted(story.redrives.into(), "redrive")) " in total)" }
             }
         }
     }
@@ -161,7 +161,7 @@ fn errors(story: &Story) -> Markup {
                 thead {
                     tr {
                         th.number scope="col" { "Attempt" }
-                        th.narrow scope="col" { "At" }
+                        th.narrow scope="col" { "Time" }
                         th scope="col" { "Error" }
                     }
                 }
@@ -187,7 +187,7 @@ fn is_dead(story: &Story) -> bool {
     matches!(story.standing, Standing::Dead { .. })
 }
 
-/// What a person would do first.
+/// The buttons for the most common actions, shown at the top of the page.
 fn actions(visit: &Visit, story: &Story, is_open: bool) -> Markup {
     let rights = visit.rights();
     let has_payload = !matches!(story.standing, Standing::Discarded { .. });
@@ -199,12 +199,12 @@ fn actions(visit: &Visit, story: &Story, is_open: bool) -> Markup {
             @if matches!(story.standing, Standing::Paused { .. }) && rights.pause {
                 (form(visit, "topic/resume", &html! {
                     input type="hidden" name="topic" value=(story.topic);
-                    button { "Resume deliveries of this topic" }
+                    button { "Resume this topic" }
                 }))
             }
             @if has_payload && rights.see_payloads && !is_open {
                 (form(visit, &to(story, "payload"), &html! {
-                    button.plain title="The journal will say that you did" { "Show the payload" }
+                    button.plain title="Viewing the payload is recorded in the journal" { "Show payload" }
                 }))
             }
         }
@@ -217,7 +217,7 @@ fn payload(visit: &Visit, story: &Story, contents: &Contents) -> Markup {
     html! {
         h2 { "Payload" }
         @if let Some(key) = &contents.sealed_with {
-            p { "It is sealed with key " strong { (foreign(key)) } "." }
+            p { "The payload is sealed (encrypted) with key " strong { (foreign(key)) } "." }
         } @else if is_dead(story) && rights.redrive && rights.change_payloads {
             @let before = Names::of(&contents.payload).unwrap_or_default().packed();
             (correct::edit(visit, &Draft { id: story.id, payload: &payload, before: &before }, ""))
@@ -234,9 +234,9 @@ fn payload(visit: &Visit, story: &Story, contents: &Contents) -> Markup {
 fn discarding(visit: &Visit, story: &Story) -> Markup {
     html! {
         @if is_dead(story) && visit.rights().discard {
-            h2 { "Give it up" }
+            h2 { "Discard this message" }
             (form(visit, &to(story, "discard"), &html! {
-                label { "Discard the message, because" input name="reason" required autocomplete="off"; }
+                label { "Reason for discarding" input name="reason" required autocomplete="off"; }
                 button.danger { "Discard" }
             }))
         }
@@ -247,12 +247,12 @@ fn back(id: Uuid) -> Response {
     Redirect::to(&format!("../{id}")).into_response()
 }
 
-/// A change of a dead letter may come too late.
+/// Redirects to the message's page, or fails if the message had stopped being a dead letter before the change.
 pub(super) fn done(id: Uuid, is_done: bool) -> Result<Response, Failure> {
     match is_done {
         true => Ok(back(id)),
         false => Err(Failure::bad(
-            "The message is not dead any more, and was not changed.",
+            "This message is not a dead letter any more. Nothing was changed.",
         )),
     }
 }
@@ -280,7 +280,7 @@ pub(crate) async fn discard(
     let person = visit.allowed(|rights| rights.discard)?;
     let id = read(&id)?;
     let reason = fields.given("reason");
-    let reason = reason.ok_or_else(|| Failure::bad("Say why the message is discarded."))?;
+    let reason = reason.ok_or_else(|| Failure::bad("Enter a reason for discarding the message."))?;
     let letters = app.tables.dead_letters(&app.operated_by(person));
     let discarded = letters.discard(id, reason).await?;
     app.forget().await;

@@ -1,4 +1,4 @@
-//! The pages, a file each, and what they have in common.
+//! The pages, one in each file, and their shared layout.
 
 pub(crate) mod all;
 pub(crate) mod bulk;
@@ -14,14 +14,14 @@ use maud::{DOCTYPE, Markup, html};
 
 use crate::{around::Visit, failure::Failure, shown::foreign};
 
-/// Whether a page is asked for anew every few seconds.
+/// Whether a page refreshes itself every few seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Watch {
     Live,
     Still,
 }
 
-/// A whole page around its main part.
+/// Wraps the main content in the page layout.
 pub(crate) fn page(visit: &Visit, title: &str, watch: Watch, main: Markup) -> Markup {
     let links = visit.links();
     html! {
@@ -42,7 +42,7 @@ pub(crate) fn page(visit: &Visit, title: &str, watch: Watch, main: Markup) -> Ma
                         span.who { (foreign(operator.name())) }
                     }
                 }
-                p #stale .notice hidden { "This page can’t be renewed now. It shows what was true before." }
+                p #stale .notice hidden { "This page could not be refreshed, so its data may be out of date." }
                 main data-live[watch == Watch::Live] { (main) }
             }
         }
@@ -52,11 +52,11 @@ pub(crate) fn page(visit: &Visit, title: &str, watch: Watch, main: Markup) -> Ma
 fn search(visit: &Visit) -> Markup {
     let inside = html! {
         label {
-            span.unseen { "Find a message, by its id, its dedup key or its key" }
+            span.unseen { "Find a message by id, dedup key or key" }
             input name="what" required placeholder="Id or key" autocomplete="off";
         }
         label {
-            span.unseen { "Its topic, unless you have the id" }
+            span.unseen { "Topic, required unless you search by id" }
             input name="topic" placeholder="Topic" autocomplete="off";
         }
         button.plain { "Find" }
@@ -68,12 +68,12 @@ pub(crate) fn failure(visit: &Visit, failure: &Failure) -> Markup {
     let main = html! {
         h1 { (failure.title) }
         p { (foreign(&failure.text)) }
-        p { a href=(visit.links().home()) { "To the first page" } }
+        p { a href=(visit.links().home()) { "Back to the overview" } }
     };
     page(visit, failure.title, Watch::Still, main)
 }
 
-/// A form that this page will take.
+/// A POST form that carries the CSRF token.
 pub(crate) fn form(visit: &Visit, path: &str, inside: &Markup) -> Markup {
     html! {
         form method="post" action=(visit.links().to(path)) {
@@ -83,7 +83,7 @@ pub(crate) fn form(visit: &Visit, path: &str, inside: &Markup) -> Markup {
     }
 }
 
-/// The form by which the same page comes again; the script sends it as well.
+/// A form that reloads the current page. The script also submits it to refresh the page.
 pub(crate) fn again(visit: &Visit, path: &str, inside: &Markup) -> Markup {
     html! {
         form method="post" action=(visit.links().to(path)) data-again {

@@ -1,4 +1,4 @@
-//! The first page: a line per topic, the worst first, and why letters are dead.
+//! The overview page: one row for each topic, with the most severe problems first, and dead letters grouped by reason.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::{
     topics::{Topic, Trouble, topics},
 };
 
-/// How many reasons are shown, and how many changes.
+/// Maximum numbers of dead-letter reasons and journal entries to show.
 const FEW: usize = 20;
 const LATEST: u32 = 5;
 
@@ -57,9 +57,9 @@ fn summary(topics: &[Topic<'_>]) -> Markup {
     html! {
         p.summary {
             @match (topics.len(), troubled, waiting) {
-                (0, ..) => "The outbox is empty, and no relay runs.",
+                (0, ..) => "The outbox is empty, and no relay is running.",
                 (_, 0, false) => "All messages are delivered.",
-                (_, 0, true) => "All topics are moving.",
+                (_, 0, true) => "No topics need attention.",
                 (all, 1, _) => { "1 of " (counted(all as u64, "topic")) " needs attention." }
                 (all, troubled, _) => { (troubled) " of " (counted(all as u64, "topic")) " need attention." }
             }
@@ -107,7 +107,7 @@ fn table(visit: &Visit, topics: &[Topic<'_>]) -> Markup {
     }
 }
 
-/// What is wrong, a line each: a word for the eye, then the sentence.
+/// Lists a topic's problems, one on each line: a short tag followed by a description.
 pub(crate) fn troubles(visit: &Visit, topic: &Topic<'_>) -> Markup {
     html! {
         ul.troubles {
@@ -136,8 +136,8 @@ fn told(visit: &Visit, topic: &Topic<'_>, trouble: Trouble) -> Markup {
                 @if let Some(lacks) = topic.unavailable {
                     " for " (ago(lacks.since)) ": " (dead::last_error(Some(&lacks.why)))
                     @match lacks.until {
-                        Some(until) => { " Messages wait, and go on in " (ahead(until)) "." }
-                        None => " Messages wait, and go on by themselves.",
+                        Some(until) => { " Delivery resumes in " (ahead(until)) "." }
+                        None => " Delivery resumes automatically.",
                     }
                 }
             }
@@ -146,20 +146,20 @@ fn told(visit: &Visit, topic: &Topic<'_>, trouble: Trouble) -> Markup {
                 @if let Some(since) = topic.failing_since { " for " (ago(since)) ": " } @else { " " }
                 (dead::last_error(topic.last_error))
                 @if let Some(id) = topic.last_failed {
-                    " " a href=(visit.links().to(&format!("messages/{id}"))) { "See the message" }
+                    " " a href=(visit.links().to(&format!("messages/{id}"))) { "View message" }
                 }
             }
             Trouble::HeldUp => {
-                span.tag.bad { "held up" }
-                " " (counted(topic.held_up, "key")) " behind a message that failed"
+                span.tag.bad { "blocked" }
+                " " (counted(topic.held_up, "key")) " waiting behind a failed message"
             }
             Trouble::Dead => {
                 span.tag.bad { "dead" }
-                " " (counted(topic.dead, "message")) " given up after the last attempt"
+                " " (counted(topic.dead, "message")) " dead-lettered"
             }
             Trouble::Late => {
                 span.tag.warn { "late" }
-                " The oldest message has been due for " (age(topic.oldest_due.unwrap_or_default())) ": the relays are behind."
+                " The oldest message has been due for " (age(topic.oldest_due.unwrap_or_default())) ". The relays are falling behind."
             }
             Trouble::Paused => {
                 span.tag { "paused" }
@@ -167,7 +167,7 @@ fn told(visit: &Visit, topic: &Topic<'_>, trouble: Trouble) -> Markup {
                     " for " (ago(paused.paused_at)) ": "
                     @match &paused.reason {
                         Some(reason) => (foreign(reason)),
-                        None => "no reason was given",
+                        None => "no reason given",
                     }
                 }
             }
@@ -198,14 +198,14 @@ fn relays(stats: &Stats) -> Markup {
     };
     html! {
         @if stats.relays.is_empty() {
-            p { "No relay was seen within 30 s: nothing is delivered until one runs." }
+            p { "No relay was seen in the last 30 s. Messages are not delivered until a relay is running." }
         } @else {
             table {
                 thead {
                     tr {
                         th.extra scope="col" { "Relay" }
-                        th scope="col" { "Runs for" }
-                        th scope="col" { "Seen" }
+                        th scope="col" { "Uptime" }
+                        th scope="col" { "Last seen" }
                         th scope="col" { "Topics" }
                     }
                 }

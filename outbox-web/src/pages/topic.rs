@@ -1,4 +1,4 @@
-//! One topic: how it stands, and its pause.
+//! The page of one topic: its counts, blocked keys and dead letters, and the pause form.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub(crate) async fn show(
     let topic = topics.iter().find(|topic| topic.name == name);
     let topic = topic.ok_or_else(|| {
         Failure::not_found(format!(
-            "There is no topic {name:?} now: no message of it is kept, and no live relay serves it."
+            "Topic {name:?} was not found: it has no stored messages, and no live relay serves it."
         ))
     })?;
     let held_up = match topic.held_up {
@@ -53,7 +53,7 @@ pub(crate) async fn show(
         (overview::troubles(&visit, topic))
         (counts(&stats, name))
         @if !held_up.is_empty() {
-            h2 { "Held-up keys" }
+            h2 { "Blocked keys" }
             (keys(&visit, name, &held_up))
         }
         @if let Some(reasons) = reasons {
@@ -62,7 +62,7 @@ pub(crate) async fn show(
         }
         (form(&visit, "find", &html! {
             input type="hidden" name="topic" value=(name);
-            button.plain { "Show some messages" }
+            button.plain { "Show recent messages" }
         }))
         (pause(&visit, topic))
     };
@@ -80,7 +80,7 @@ fn counts(stats: &Stats, name: &str) -> Markup {
                     th.number scope="col" { "Failing" }
                     th.number scope="col" { "Running" }
                     th.number scope="col" { "Dead" }
-                    th.number.extra scope="col" { "Kept" }
+                    th.number.extra scope="col" { "Delivered" }
                 }
             }
             tbody {
@@ -110,7 +110,7 @@ fn pause(visit: &Visit, topic: &Topic<'_>) -> Markup {
             } @else {
                 (form(visit, "topic/pause", &html! {
                     (name)
-                    label { "Pause deliveries, because" input name="reason" required autocomplete="off"; }
+                    label { "Reason for pausing" input name="reason" required autocomplete="off"; }
                     button.plain { "Pause" }
                 }))
             }
@@ -125,7 +125,7 @@ fn keys(visit: &Visit, topic: &str, keys: &[HeldUpKey]) -> Markup {
             thead {
                 tr {
                     th scope="col" { "Key" }
-                    th scope="col" { "Held up by" }
+                    th scope="col" { "Blocked by" }
                     th.number scope="col" { "Waiting" }
                 }
             }
@@ -135,7 +135,7 @@ fn keys(visit: &Visit, topic: &str, keys: &[HeldUpKey]) -> Markup {
                         th scope="row" { (beginning(key.key.as_deref().unwrap_or("no key"), 80)) }
                         td {
                             a href=(visit.links().to(&format!("messages/{}", key.id))) {
-                                @if key.is_dead { "a dead letter" } @else { "a message that is tried again" }
+                                @if key.is_dead { "a dead letter" } @else { "a message that will be retried" }
                             }
                             @if let Some(at) = key.failed_at { ", failed " (ago(at)) " ago" }
                             ": " (dead::last_error(Some(&key.error)))
@@ -143,7 +143,7 @@ fn keys(visit: &Visit, topic: &str, keys: &[HeldUpKey]) -> Markup {
                                 (form(visit, "topic/pass-over", &html! {
                                     input type="hidden" name="topic" value=(topic);
                                     input type="hidden" name="key" value=(packed(name));
-                                    button.plain { "Go on without it" }
+                                    button.plain { "Skip message" }
                                 }))
                             }
                         }
@@ -155,7 +155,7 @@ fn keys(visit: &Visit, topic: &str, keys: &[HeldUpKey]) -> Markup {
     }
 }
 
-/// Browsers change the ends of lines in a value.
+/// URL-encodes a value for a hidden field, because browsers normalize line endings in form values.
 fn packed(value: &str) -> String {
     form_urlencoded::byte_serialize(value.as_bytes()).collect()
 }

@@ -1,4 +1,4 @@
-//! A headless Chromium of the test's own, driven as a person would: by what is written on links, buttons and labels.
+//! A headless Chromium for each test. Like a user, it finds links, buttons and fields by their text.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -11,10 +11,10 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// Longer than a page takes on a machine that does many other things.
+/// A timeout that is long enough for a page to load on a busy machine.
 const LONG: Duration = Duration::from_secs(120);
 
-/// Chromium with a fresh profile, and the ChromeDriver that it obeys: both end with it.
+/// Chromium with a fresh profile, and the ChromeDriver that controls it. Dropping this value ends both.
 pub(crate) struct Browser {
     driver: Child,
     client: reqwest::Client,
@@ -22,7 +22,7 @@ pub(crate) struct Browser {
     _profile: TempDir,
 }
 
-/// How the browser is set up.
+/// The browser's settings.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Setup {
     pub(crate) scripts: bool,
@@ -45,7 +45,7 @@ impl Default for Setup {
 impl Browser {
     /// # Panics
     ///
-    /// Without the programs: `scripts/setup` installs them.
+    /// Panics if Chromium or ChromeDriver is missing. `scripts/setup` installs them.
     pub(crate) async fn start(setup: Setup) -> Self {
         let (driver, port) = start_driver();
         let profile = tempfile::tempdir().expect("a folder");
@@ -66,7 +66,7 @@ impl Browser {
         browser
     }
 
-    /// Opens an address.
+    /// Opens a URL.
     pub(crate) async fn open(&self, url: &str) {
         let opened = self.ask("url", json!({"url": url})).await;
         opened.unwrap_or_else(|error| panic!("{url}: {error}"));
@@ -102,9 +102,9 @@ impl Browser {
         }
     }
 
-    /// The text that a person sees.
+    /// The page's visible text.
     pub(crate) async fn shown(&self) -> String {
-        // The page may be on its way.
+        // The page may still be loading.
         match self.element("//body").await {
             Ok(body) => self.text_of(&body).await.unwrap_or_default(),
             Err(_) => String::new(),
@@ -122,7 +122,7 @@ impl Browser {
         self.press_in("//body", text)
     }
 
-    /// The same within a part of the page.
+    /// Like `press`, but only within the part of the page that `part` selects.
     #[track_caller]
     pub(crate) fn press_in(&self, part: &str, text: &str) -> impl Future<Output = ()> {
         let text = format!("[normalize-space()='{text}']");
@@ -130,7 +130,7 @@ impl Browser {
         self.act(path, "click", json!({}))
     }
 
-    /// Writes into the field with this label.
+    /// Types into the field with this label.
     #[track_caller]
     pub(crate) fn fill(&self, label: &str, text: &str) -> impl Future<Output = ()> {
         let path = format!(
@@ -143,7 +143,7 @@ impl Browser {
         }
     }
 
-    /// Tries until it can be done: a live page is replaced now and then.
+    /// Retries until the action succeeds, because a refresh can replace the element at any time.
     #[track_caller]
     fn act(&self, path: String, action: &'static str, with: Value) -> impl Future<Output = ()> {
         let (began, caller) = (Instant::now(), std::panic::Location::caller());
@@ -175,7 +175,7 @@ impl Browser {
         id.map(str::to_owned).ok_or_else(|| format!("{found}"))
     }
 
-    /// The value of an expression in the page.
+    /// Evaluates a JavaScript expression in the page.
     pub(crate) async fn eval(&self, expression: &str) -> Value {
         let script = json!({"script": format!("return {expression}"), "args": []});
         let value = self.ask("execute/sync", script).await;
@@ -187,7 +187,7 @@ impl Browser {
         address.as_str().unwrap_or_default().to_owned()
     }
 
-    /// A picture of the page: PNG in base64.
+    /// A screenshot of the page, as a base64-encoded PNG.
     pub(crate) async fn picture(&self) -> String {
         let picture = self.get("screenshot").await.expect("a picture");
         picture.as_str().unwrap_or_default().to_owned()
@@ -203,14 +203,14 @@ impl Browser {
         answer(self.client.get(format!("{}/{path}", self.session))).await
     }
 
-    /// Ends the browser.
+    /// Closes the browser.
     pub(crate) async fn close(self) {
         let closed = answer(self.client.delete(&self.session)).await;
         closed.expect("the browser ends");
     }
 }
 
-/// A ChromeDriver and its port. Now and then one ends without a port, hence several tries.
+/// Starts a ChromeDriver and returns it with its port. It occasionally exits without reporting a port, so this retries.
 fn start_driver() -> (Child, u16) {
     let mut said = Vec::new();
     for _ in 0..5 {
@@ -218,7 +218,7 @@ fn start_driver() -> (Child, u16) {
             .arg("--port=0")
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
-            // The browser's processes end with the group.
+            // A separate process group lets `drop` kill the browser's processes too.
             .process_group(0)
             .spawn()
             .expect("chromedriver starts; `scripts/setup` installs it");
@@ -234,7 +234,7 @@ fn start_driver() -> (Child, u16) {
         let ended = driver.wait();
         said.push(format!("{ended:?}"));
     }
-    panic!("chromedriver names no port: {said:#?}");
+    panic!("chromedriver did not report a port: {said:#?}");
 }
 
 async fn answer(request: reqwest::RequestBuilder) -> Result<Value, String> {
@@ -250,7 +250,7 @@ async fn answer(request: reqwest::RequestBuilder) -> Result<Value, String> {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // Its group, since a test that failed leaves the browser behind.
+        // Kill the whole process group, because a failed test leaves the browser running.
         outbox_tests::worker::signal("-KILL", -i64::from(self.driver.id()));
         let _ = self.driver.wait();
     }
@@ -269,7 +269,7 @@ fn options(setup: Setup, profile: &Path) -> Value {
         "--hide-scrollbars".to_owned(),
         format!("--user-data-dir={}", profile.display()),
     ];
-    // Chromium does not start for root without it. The folder belongs to the user who runs this.
+    // Chromium does not start as root without `--no-sandbox`. The profile directory's owner is the current user.
     let user = profile.metadata().map(|folder| folder.uid());
     if user.is_ok_and(|user| user == 0) {
         arguments.push("--no-sandbox".to_owned());
@@ -280,7 +280,7 @@ fn options(setup: Setup, profile: &Path) -> Value {
     let scripts = if setup.scripts { 1 } else { 2 };
     json!({
         "args": arguments,
-        // As a phone has it: a window can't be so narrow.
+        // Emulate a phone, because a desktop window cannot be made this narrow.
         "mobileEmulation": {"deviceMetrics": {"width": setup.width, "height": setup.height, "pixelRatio": 1, "touch": false}},
         "prefs": {"profile.managed_default_content_settings.javascript": scripts},
     })

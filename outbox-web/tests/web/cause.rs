@@ -1,4 +1,4 @@
-//! The first page names the cause, whatever stops the messages.
+//! The overview shows why messages are not being delivered.
 
 use axum::{
     Router,
@@ -17,7 +17,7 @@ use tower::ServiceExt as _;
 use crate::shop::page;
 
 on_every_database![
-    what_a_handler_lacks_is_on_the_first_page,
+    overview_shows_a_handlers_outage,
     some_messages_are_shown_without_a_key,
 ];
 
@@ -27,7 +27,7 @@ async fn shown(page: &Router, request: Request<Body>) -> String {
     String::from_utf8(body.expect("a body").into()).expect("a text")
 }
 
-async fn what_a_handler_lacks_is_on_the_first_page(db: Db) {
+async fn overview_shows_a_handlers_outage(db: Db) {
     let recorder =
         Recorder::new(|_| async { Err(HandlerError::unavailable("the bank <b>is</b> closed")) });
     db.publish(&Task::named("waits")).await;
@@ -37,7 +37,7 @@ async fn what_a_handler_lacks_is_on_the_first_page(db: Db) {
         let request = Request::get("/outbox").body(Body::empty());
         shown(&app, request.expect("a request"))
     };
-    // The relay says it with its next heartbeat, and the page counts every few seconds.
+    // The relay reports the outage with its next heartbeat, and the page caches statistics for a few seconds.
     let told = |page: &String| page.contains("the bank &lt;b&gt;is&lt;/b&gt; closed");
     let page = eventually(secs(60), first, told).await;
     assert!(page.contains("unavailable"), "{page}");
@@ -57,6 +57,6 @@ async fn some_messages_are_shown_without_a_key(db: Db) {
         let request = request.body(Body::from(fields)).expect("a request");
         let page = shown(&app, request).await;
         assert_eq!(page.contains(&id.to_string()), found, "{page}");
-        assert_eq!(page.contains("spelled right?"), !found, "{page}");
+        assert_eq!(page.contains("Check the spelling"), !found, "{page}");
     }
 }

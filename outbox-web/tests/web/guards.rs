@@ -1,4 +1,4 @@
-//! What keeps strangers from changing anything, and the headers that go with each answer.
+//! Permission and CSRF checks, and the headers of every response.
 
 use axum::{
     Router,
@@ -18,7 +18,7 @@ use crate::{
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
-/// All that changes something, with a form that would do it.
+/// Routes that make changes, each with a valid form body.
 const CHANGES: [(&str, &str); 7] = [
     (
         "/outbox/bulk/run",
@@ -48,7 +48,7 @@ async fn dead_letter(db: &Db, error: &str) -> uuid::Uuid {
     id
 }
 
-/// What the database has that a form could change.
+/// The state that a form could change: the numbers of dead letters and pauses.
 async fn state(db: &Db) -> (i64, i64) {
     let paused = db.scalar("SELECT count(*) FROM outbox_paused").await;
     (db.count("state = 'dead'").await, paused)
@@ -64,7 +64,7 @@ async fn text(response: Response) -> String {
     String::from_utf8(body.expect("a body").into()).expect("a text")
 }
 
-/// A form as the page's own would be sent, but for these headers.
+/// A form submission with these headers.
 fn form(path: &str, fields: &str, headers: &[(&str, &str)]) -> Request<Body> {
     let mut request =
         Request::post(path).header("content-type", "application/x-www-form-urlencoded");
@@ -81,7 +81,7 @@ fn cookie() -> String {
 }
 
 #[tokio::test]
-async fn every_answer_has_the_headers() {
+async fn every_response_has_the_security_headers() {
     let db = Db::sqlite().await;
     let page = page_for_ann(&db);
     for (method, path, status) in [
@@ -111,7 +111,7 @@ async fn every_answer_has_the_headers() {
         }
         let shown = text(answer).await;
         assert!(!shown.is_empty(), "{method} {path}");
-        assert!(!shown.contains("http"), "it names no other place: {shown}");
+        assert!(!shown.contains("http"), "the page must not refer to other sites: {shown}");
     }
     db.remove().await;
 }
@@ -138,7 +138,7 @@ async fn without_operators_nothing_can_be_changed() {
 }
 
 #[tokio::test]
-async fn a_person_needs_the_right() {
+async fn changes_require_permission() {
     let db = Db::sqlite().await;
     dead_letter(&db, "timeout").await;
     let page = page(&db).operators(|request| {
@@ -156,9 +156,9 @@ async fn a_person_needs_the_right() {
             assert_eq!(answer.status(), StatusCode::FORBIDDEN, "{path}");
             let shown = text(answer).await;
             let why = if user.is_empty() {
-                "does not know you"
+                "does not recognize you"
             } else {
-                "bob has no right"
+                "bob does not have permission"
             };
             assert!(shown.contains(why), "{shown}");
         }
@@ -193,7 +193,7 @@ async fn a_form_needs_its_token_and_comes_from_the_page() {
             TOKEN,
             vec![cookie, host, ("origin", "https://shop.example:8443")],
         ),
-        // What the browser says of the page counts, not the address that the page has.
+        // `Sec-Fetch-Site` takes precedence over a matching `Origin`.
         (
             TOKEN,
             vec![
@@ -269,7 +269,7 @@ async fn a_link_fills_in_a_filter_and_changes_nothing() {
     db.remove().await;
 }
 
-/// To a browser two ports of one machine are the same site: it sends the page's cookie along.
+/// Browsers treat two ports of one host as the same site, so they send the page's cookie with the form.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_page_of_another_port_can_not_send_a_form() {
     let db = Db::sqlite().await;
@@ -290,14 +290,14 @@ async fn a_page_of_another_port_can_not_send_a_form() {
     let elsewhere = Router::new().route("/", get(async move || Html(elsewhere)));
     browser.open(&serve_all(elsewhere).await).await;
     browser.press("Win a prize").await;
-    browser.sees("This form was sent by another site").await;
+    browser.sees("This form was submitted from another site").await;
     assert_eq!(state(&db).await, (1, 0));
     browser.close().await;
     db.remove().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_asks_again_if_there_are_more_by_then() {
+async fn bulk_action_asks_again_if_the_count_has_grown() {
     let db = Db::sqlite().await;
     dead_letter(&db, "timeout").await;
     let browser = Browser::start(Setup::default()).await;
@@ -307,7 +307,7 @@ async fn a_change_asks_again_if_there_are_more_by_then() {
     dead_letter(&db, "timeout").await;
     browser.press("Redrive 1 message").await;
     let shown = browser.sees("Redrive 2 dead letters?").await;
-    assert!(shown.contains("it was 1, and is 2 now"), "{shown}");
+    assert!(shown.contains("the count rose from 1 to 2"), "{shown}");
     assert_eq!(state(&db).await, (2, 0));
     browser.press("Redrive 2 messages").await;
     eventually(LONG, async || state(&db).await, |left| *left == (0, 0)).await;
@@ -316,7 +316,7 @@ async fn a_change_asks_again_if_there_are_more_by_then() {
 }
 
 #[tokio::test]
-async fn a_message_is_changed_or_shown_only_to_who_may() {
+async fn message_actions_require_permission() {
     let db = Db::sqlite().await;
     let id = dead_letter(&db, "timeout").await;
     let page = page(&db).operators(|_| Some(Operator::new("bob").may_pause()));
@@ -337,14 +337,14 @@ async fn a_message_is_changed_or_shown_only_to_who_may() {
         .await;
         assert_eq!(answer.status(), StatusCode::FORBIDDEN, "{path}");
         let shown = text(answer).await;
-        assert!(shown.contains("bob has no right"), "{shown}");
+        assert!(shown.contains("bob does not have permission"), "{shown}");
     }
     assert_eq!(state(&db).await, (1, 0));
     db.remove().await;
 }
 
 #[tokio::test]
-async fn all_deliveries_are_paused_and_go_on() {
+async fn all_topics_are_paused_and_resumed() {
     let db = Db::sqlite().await;
     shop::order(&db, "order-1", "").await;
     let page = page_for_ann(&db);
@@ -359,7 +359,7 @@ async fn all_deliveries_are_paused_and_go_on() {
     assert_eq!(answer.status(), StatusCode::SEE_OTHER);
     let shown = first().await;
     for told in [
-        "All topics, for ",
+        "All topics have been paused for ",
         "release &lt;42&gt;",
         "Resume all deliveries",
         " all topics: ",
@@ -370,7 +370,7 @@ async fn all_deliveries_are_paused_and_go_on() {
     let answer = ask(&page, form("/outbox/all/resume", &fields, &from_here)).await;
     assert_eq!(answer.status(), StatusCode::SEE_OTHER);
     let shown = first().await;
-    assert!(shown.contains("Pause all deliveries"), "{shown}");
-    assert!(!shown.contains("All topics, for "), "{shown}");
+    assert!(shown.contains("Reason for pausing all topics"), "{shown}");
+    assert!(!shown.contains("All topics have been paused for "), "{shown}");
     db.remove().await;
 }

@@ -1,4 +1,4 @@
-//! The page for the person at this machine.
+//! The page served on a loopback port.
 
 use outbox_tests::Db;
 use outbox_web::Local;
@@ -9,7 +9,7 @@ use crate::{
     shop::{order, page},
 };
 
-/// The page on a free port; its address without the secret, and with it.
+/// Serves the page on a free port. Returns its URL without the secret, and with it.
 async fn started(db: &Db) -> (String, String) {
     let local: Local = page(db).local("ann", 0).await.expect("a port");
     let url = local.url().to_owned();
@@ -25,7 +25,7 @@ fn client() -> Client {
 }
 
 #[tokio::test]
-async fn it_wants_the_secret_and_its_own_name() {
+async fn local_page_requires_the_secret_and_a_loopback_host() {
     let db = Db::sqlite().await;
     let (bare, url) = started(&db).await;
     let port = bare.rsplit_once(':').expect("a port").1;
@@ -56,7 +56,7 @@ async fn it_wants_the_secret_and_its_own_name() {
     ] {
         assert_eq!(status(&bare, host, cookie).await, StatusCode::OK, "{host}");
     }
-    // A name that leads here today, and led to somebody's page a minute ago.
+    // Other hosts are refused. With DNS rebinding, another site's name could resolve to this machine.
     for host in [
         "evil.example",
         &format!("evil.example:{port}"),
@@ -78,7 +78,7 @@ async fn it_wants_the_secret_and_its_own_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_browser_opens_it_by_the_printed_address() {
+async fn browser_opens_the_printed_url() {
     let db = Db::sqlite().await;
     let id = order(&db, "order-1", "").await;
     let (bare, url) = started(&db).await;
@@ -92,7 +92,7 @@ async fn a_browser_opens_it_by_the_printed_address() {
     );
     browser.press("orders.placed").await;
     browser
-        .fill("Pause deliveries, because", "a bad release")
+        .fill("Reason for pausing", "a bad release")
         .await;
     browser.press("Pause").await;
     browser.sees("a bad release").await;

@@ -1,4 +1,4 @@
-//! The page on a phone, without scripts, and as it renews itself.
+//! The page on a phone and without scripts, its automatic refresh, and its contrast.
 
 use outbox_tests::{Db, eventually, wait::LONG};
 
@@ -53,7 +53,7 @@ async fn nothing_scrolls_sideways_on_a_phone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_works_without_scripts() {
+async fn page_works_without_scripts() {
     let (db, _, page) = stuck().await;
     let setup = Setup {
         scripts: false,
@@ -76,7 +76,7 @@ async fn it_works_without_scripts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_renews_itself_unless_somebody_writes() {
+async fn page_refreshes_unless_the_user_is_typing() {
     let (db, _, page) = stuck().await;
     let pause = async |reason: &str| {
         db.execute(&format!(
@@ -87,9 +87,9 @@ async fn it_renews_itself_unless_somebody_writes() {
     let browser = Browser::start(Setup::default()).await;
     let topic = format!("{page}/topic?name=orders.placed");
     browser.open(&topic).await;
-    browser.fill("Pause deliveries, because", "a bad rel").await;
+    browser.fill("Reason for pausing", "a bad rel").await;
     pause("the moon is full").await;
-    // What the script does every few seconds.
+    // Trigger the refresh that the script runs every few seconds.
     browser.eval("renew()").await;
     let written = browser
         .eval("document.querySelector('[name=reason]').value")
@@ -104,7 +104,7 @@ async fn it_renews_itself_unless_somebody_writes() {
     db.remove().await;
 }
 
-/// The least contrast of a text with what is behind it, and that text.
+/// A script that returns the lowest contrast ratio between any text and its background, and that text.
 const CONTRAST: &str = "(() => {
     const parts = (color) => color.match(/[\\d.]+/g).map(Number);
     const light = (color) => {
@@ -125,7 +125,7 @@ const CONTRAST: &str = "(() => {
 })()";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn texts_stand_out_in_light_and_in_the_dark() {
+async fn text_has_enough_contrast_in_light_and_dark_mode() {
     let (db, _, page) = stuck().await;
     for dark in [false, true] {
         let setup = Setup {

@@ -1,4 +1,4 @@
-//! The page as people use it: in a browser, against real databases; and its answers, as a browser or a stranger gets them.
+//! Tests of the web page against real databases, both in a browser and with plain HTTP requests.
 #![cfg(unix)]
 
 mod browser;

@@ -1,4 +1,4 @@
-//! What others wrote stays text: payloads, keys, errors and reasons.
+//! Markup in payloads, keys, errors and reasons is shown as text.
 
 use outbox_tests::{Db, eventually, on_every_database, wait::LONG};
 
@@ -9,12 +9,12 @@ use crate::{
 
 on_every_database![markup_stays_text];
 
-/// `{order}` is the key, which has the same.
+/// `{order}` is replaced by the key, which contains the same markup.
 const ERROR: &str = "no such mailbox: {order}";
 
 const MARKUP: &str = "</td></textarea><script>document.title='run'</script><img src=x onerror=\"document.title='run'\">'&amp;\u{202e}";
 
-/// What turns the direction of writing is written out.
+/// `MARKUP` as the page shows it, with the bidirectional override as an escape sequence.
 const SHOWN: &str = "</td></textarea><script>document.title='run'</script><img src=x onerror=\"document.title='run'\">'&amp;\\u{202e}";
 
 async fn markup_stays_text(db: Db) {
@@ -38,21 +38,21 @@ async fn markup_stays_text(db: Db) {
         let images = browser
             .eval("document.images.length + document.scripts.length")
             .await;
-        assert_eq!(images, 1, "the page's own script alone");
+        assert_eq!(images, 1, "only the page's own script");
     };
     browser.open(&page).await;
     is_text(&format!("no such mailbox: {SHOWN}")).await;
 
     browser.press("orders.placed").await;
     browser
-        .fill("Pause deliveries, because", &MARKUP.replace('\u{202e}', ""))
+        .fill("Reason for pausing", &MARKUP.replace('\u{202e}', ""))
         .await;
     browser.press("Pause").await;
     is_text(&SHOWN.replace("\\u{202e}", "")).await;
 
     browser.open(&format!("{page}/messages/{id}")).await;
     is_text(&format!("no such mailbox: {SHOWN}")).await;
-    browser.press("Show the payload").await;
+    browser.press("Show payload").await;
     browser.sees("Redrive with this payload").await;
     let payload = browser
         .eval("document.querySelector('textarea').value")

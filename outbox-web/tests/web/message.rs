@@ -1,4 +1,4 @@
-//! One message: found by what a person knows of it, and delivered with a corrected payload.
+//! Finding a message, correcting its payload, and skipping it when it blocks a key.
 
 use outbox_tests::{Db, eventually, keys::Keys, on_every_database, recorder::Task, wait::LONG};
 
@@ -10,7 +10,7 @@ use crate::{
 on_every_database![
     a_message_is_found_by_its_key_and_corrected,
     a_sealed_payload_is_shown_as_sealed,
-    a_held_up_key_goes_on
+    skipping_a_dead_letter_unblocks_its_key
 ];
 
 async fn a_message_is_found_by_its_key_and_corrected(db: Db) {
@@ -26,35 +26,35 @@ async fn a_message_is_found_by_its_key_and_corrected(db: Db) {
     browser.open(&page).await;
     browser.fill("Find a message", "order-1").await;
     browser.press("Find").await;
-    browser.sees("give its topic as well").await;
+    browser.sees("also enter the topic").await;
     browser.fill("Find a message", "order-1").await;
-    browser.fill("Its topic", "orders.placed").await;
+    browser.fill("Topic, required", "orders.placed").await;
     browser.press("Find").await;
-    let shown = browser.sees("its handler failed for good").await;
+    let shown = browser.sees("then redrive the message").await;
     assert!(shown.contains("order-1"), "{shown}");
     assert!(
         !shown.contains("by the door"),
-        "nobody asked for the payload: {shown}"
+        "the payload is hidden until requested: {shown}"
     );
 
-    browser.press("Show the payload").await;
+    browser.press("Show payload").await;
     browser.sees("Redrive with this payload").await;
     browser.fill("JSON", "{order: 1}").await;
     browser.press("Redrive with this payload").await;
-    let shown = browser.sees("This payload can’t be taken").await;
-    assert!(shown.contains("{order: 1}"), "it is still there: {shown}");
+    let shown = browser.sees("Invalid payload").await;
+    assert!(shown.contains("{order: 1}"), "the edit is kept: {shown}");
     let payload = r#"{"order": "order-1", "nöte": "at the window"}"#;
     browser.fill("JSON", payload).await;
     browser.press("Redrive with this payload").await;
-    let shown = browser.sees("Are these the right fields?").await;
-    assert!(shown.contains("The new payload lacks note."), "{shown}");
-    assert!(shown.contains("The old one did not have nöte."), "{shown}");
+    let shown = browser.sees("Confirm the changed fields").await;
+    assert!(shown.contains("Missing from the new payload: note."), "{shown}");
+    assert!(shown.contains("Not in the original payload: nöte."), "{shown}");
     assert_eq!(dead().await, 2);
 
-    // What was agreed to is not what is sent now.
+    // The fields differ from those that the page asked about, so it asks again.
     browser.fill("JSON", &payload.replace("nöte", "noet")).await;
     browser.press("Redrive with this payload").await;
-    browser.sees("The old one did not have noet.").await;
+    browser.sees("Not in the original payload: noet.").await;
     assert_eq!(dead().await, 2);
 
     mails.mend();
@@ -62,10 +62,10 @@ async fn a_message_is_found_by_its_key_and_corrected(db: Db) {
     browser.press("Redrive with this payload").await;
     browser.sees("was delivered and deleted.").await;
     let shown = browser
-        .sees("redrove with another payload this message")
+        .sees("corrected and redrove this message")
         .await;
     assert!(
-        shown.contains("looked at the payload of this message"),
+        shown.contains("viewed the payload of this message"),
         "{shown}"
     );
     assert_eq!(db.count("true").await, 1);
@@ -73,7 +73,7 @@ async fn a_message_is_found_by_its_key_and_corrected(db: Db) {
     browser.open(&format!("{page}/dead")).await;
     browser.press("order-2").await;
     browser
-        .fill("Discard the message, because", "a test order")
+        .fill("Reason for discarding", "a test order")
         .await;
     browser.press("Discard").await;
     browser.sees("ago: a test order").await;
@@ -82,7 +82,7 @@ async fn a_message_is_found_by_its_key_and_corrected(db: Db) {
     relay.shutdown().await.expect("the relay stops");
 }
 
-async fn a_held_up_key_goes_on(db: Db) {
+async fn skipping_a_dead_letter_unblocks_its_key(db: Db) {
     let relay = relay(&db, &Mails::broken("")).await;
     for cents in 1..=3 {
         let account = "Grüße\r\n&+ 7".to_owned();
@@ -94,18 +94,18 @@ async fn a_held_up_key_goes_on(db: Db) {
     let browser = Browser::start(Setup::default()).await;
     let page = serve(page_for_ann(&db)).await;
     browser.open(&page).await;
-    let shown = browser.sees("1 key behind a message that failed").await;
+    let shown = browser.sees("1 key waiting behind a failed message").await;
     assert!(!shown.contains("no relay"), "{shown}");
     browser.press("accounts.changed").await;
     browser.press("a dead letter").await;
-    browser.sees("its handler failed for good").await;
+    browser.sees("then redrive the message").await;
 
     browser.open(&page).await;
     browser.press("accounts.changed").await;
-    let shown = browser.sees("Held-up keys").await;
+    let shown = browser.sees("Blocked keys").await;
     assert!(shown.contains("the account is closed"), "{shown}");
-    browser.press("Go on without it").await;
-    browser.misses("Held-up keys").await;
+    browser.press("Skip message").await;
+    browser.misses("Blocked keys").await;
     eventually(LONG, async || db.count("true").await, |left| *left == 1).await;
     assert_eq!(dead().await, 1, "it stays a dead letter");
     browser.close().await;
@@ -123,10 +123,10 @@ async fn several_messages_of_a_key_are_listed() {
     let browser = Browser::start(Setup::default()).await;
     browser.open(&serve(page_for_ann(&db)).await).await;
     browser.fill("Find a message", "order-1").await;
-    browser.fill("Its topic", "orders.placed").await;
+    browser.fill("Topic, required", "orders.placed").await;
     browser.press("Find").await;
-    let shown = browser.sees("2 messages of orders.placed found").await;
-    assert!(shown.contains("No live relay serves its topic"), "{shown}");
+    let shown = browser.sees("2 messages found in orders.placed").await;
+    assert!(shown.contains("No live relay serves this topic"), "{shown}");
     let address = browser.address().await;
     assert!(
         !address.contains("order-1"),
@@ -151,8 +151,8 @@ async fn a_sealed_payload_is_shown_as_sealed(db: Db) {
     let browser = Browser::start(Setup::default()).await;
     let page = serve(page_for_ann(&db)).await;
     browser.open(&format!("{page}/messages/{id}")).await;
-    browser.press("Show the payload").await;
-    let shown = browser.sees("It is sealed with key <b>2026.").await;
+    browser.press("Show payload").await;
+    let shown = browser.sees("The payload is sealed (encrypted) with key <b>2026.").await;
     assert!(!shown.contains("Redrive with this payload"), "{shown}");
     browser.close().await;
 }

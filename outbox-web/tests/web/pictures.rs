@@ -1,6 +1,6 @@
-//! A busy shop with something of everything: the order of its topics, and the pictures of the manual.
+//! A shop with every kind of problem. Tests the order of topics on the overview, and takes the manual's screenshots.
 //!
-//! `OUTBOX_TEST_PICTURES=outbox/docs/operate cargo test -p outbox-web --test web pictures` makes them anew.
+//! `OUTBOX_TEST_PICTURES=outbox/docs/operate cargo test -p outbox-web --test web pictures` regenerates them.
 
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ const HOUR: u64 = 60 * MINUTE;
 struct Busy(Db);
 
 impl Busy {
-    /// So many messages of a topic, due this long ago.
+    /// Inserts `count` messages that became due `ago` seconds ago.
     async fn wait(&self, topic: &str, count: u64, ago: u64) {
         for n in 0..count {
             let due = self.0.ago(secs(ago) - millis(n * 100));
@@ -31,7 +31,7 @@ impl Busy {
         }
     }
 
-    /// So many that failed this long ago and are tried again soon.
+    /// Inserts `count` messages that failed `ago` seconds ago and will be retried soon.
     async fn fail(&self, topic: &str, count: u64, ago: u64, error: &str) {
         for n in 0..count {
             let (due, errors) = (self.0.ahead(secs(120 + n)), self.errors(ago, error).await);
@@ -105,7 +105,7 @@ async fn busy_shop() -> Db {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_worst_comes_first() {
+async fn topics_are_sorted_by_severity() {
     let db = busy_shop().await;
     let page = serve(page_for_ann(&db)).await;
     let setup = Setup {
@@ -123,7 +123,7 @@ async fn the_worst_comes_first() {
         "orders.placed",
         "failing for 14 min: 550 no such mailbox",
         "payments.settled",
-        "44 messages given up",
+        "44 messages dead-lettered",
         "reports.requested",
         "paused for 45 min: the warehouse is rebuilt until noon",
         "customers.changed",
@@ -139,7 +139,7 @@ async fn the_worst_comes_first() {
     db.remove().await;
 }
 
-/// Writes a picture of the page, if a folder is named.
+/// Takes a screenshot, and saves it if `OUTBOX_TEST_PICTURES` names a folder.
 async fn keep(name: &str, browser: &Browser) {
     let picture = BASE64_STANDARD.decode(browser.picture().await);
     let picture = picture.expect("base64");

@@ -1,4 +1,4 @@
-//! A shop whose mails do not go out until somebody mends the mail server, with the page under `/outbox`.
+//! A test application whose mail server fails until a test repairs it. It mounts the page at `/outbox`.
 
 use std::{
     future::IntoFuture as _,
@@ -44,7 +44,7 @@ pub(crate) struct AccountChanged {
     pub(crate) cents: i64,
 }
 
-/// Takes all but the first change.
+/// Fails for the first change and accepts all others.
 #[outbox::handler]
 async fn book(change: AccountChanged) -> std::io::Result<()> {
     match change.cents {
@@ -61,7 +61,7 @@ pub(crate) struct Shop {
     mails: Mails,
 }
 
-/// Whether they go out, and what is said if they do not.
+/// A fake mail server: whether it works, and the error that it returns if not.
 #[derive(Clone)]
 pub(crate) struct Mails {
     work: Arc<AtomicBool>,
@@ -81,7 +81,7 @@ impl Mails {
     }
 }
 
-/// A relay that gives up at the second attempt.
+/// Starts a relay that dead-letters a message after two failed attempts.
 pub(crate) async fn relay(db: &Db, mails: &Mails) -> RelayHandle {
     let shop = Shop {
         mails: mails.clone(),
@@ -97,18 +97,18 @@ pub(crate) async fn order(db: &Db, order: &str, note: &str) -> uuid::Uuid {
     db.publish(&placed).await.id
 }
 
-/// The page of this database, where nothing can be changed.
+/// A builder for this database's page, which is read-only by default.
 pub(crate) fn page(db: &Db) -> Builder {
     each!(db, pool => outbox_web::builder(pool)).outbox(db.outbox())
 }
 
-/// The same for Ann, who may do everything.
+/// The page for Ann, an operator with all permissions.
 pub(crate) fn page_for_ann(db: &Db) -> Router {
     let ann = |_: &_| Some(Operator::new("ann").may_do_everything());
     page(db).operators(ann).router()
 }
 
-/// Serves the page as a part of an application; its address.
+/// Serves the page nested in an application, and returns its URL.
 pub(crate) async fn serve(page: Router) -> String {
     serve_all(Router::new().nest("/outbox", page)).await + "/outbox"
 }

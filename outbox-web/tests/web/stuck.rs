@@ -1,4 +1,4 @@
-//! "Messages of orders.placed are stuck": from the first page to all of them delivered.
+//! An operator finds stuck messages on the overview and redrives them until all are delivered.
 
 use outbox_tests::{Db, eventually, on_every_database, wait::LONG};
 
@@ -7,9 +7,9 @@ use crate::{
     shop::{Mails, order, page_for_ann, relay, serve},
 };
 
-on_every_database![stuck_messages_are_found_and_go_on];
+on_every_database![stuck_messages_are_found_and_redriven];
 
-async fn stuck_messages_are_found_and_go_on(db: Db) {
+async fn stuck_messages_are_found_and_redriven(db: Db) {
     let mails = Mails::broken("421 the mail server is full");
     let relay = relay(&db, &mails).await;
     for n in 1..=3 {
@@ -22,18 +22,18 @@ async fn stuck_messages_are_found_and_go_on(db: Db) {
     browser.open(&serve(page_for_ann(&db)).await).await;
     let shown = browser.sees("421 the mail server is full").await;
     assert!(shown.contains("1 of 2 topics needs attention."), "{shown}");
-    assert!(shown.contains("3 messages given up"), "{shown}");
+    assert!(shown.contains("3 messages dead-lettered"), "{shown}");
 
-    // The cause is gone. The page says what would happen, and asks.
+    // Fix the cause. The page then shows what the redrive would do, and asks for confirmation.
     mails.mend();
     browser.press("Redrive…").await;
     browser.sees("Redrive 3 dead letters?").await;
-    assert_eq!(dead().await, 3, "nothing happens before the answer");
+    assert_eq!(dead().await, 3, "nothing changes before the confirmation");
     browser.press("Redrive 3 messages").await;
-    browser.sees("3 messages on their way again").await;
+    browser.sees("3 messages redriven").await;
     eventually(LONG, async || db.count("true").await, |left| *left == 0).await;
 
-    browser.press("To the topics").await;
+    browser.press("Back to the overview").await;
     browser.sees("All messages are delivered.").await;
     browser.close().await;
     relay.shutdown().await.expect("the relay stops");
