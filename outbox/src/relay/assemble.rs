@@ -8,8 +8,8 @@ use std::{
 use super::{
     Relay, RelayBuilder, Setup,
     environment::Environment,
+    fan_out::subscribed::Subscribed,
     served::{Ordered, Served},
-    subscribed::Subscribed,
 };
 use crate::{DatabasePool, Error, Outbox, lane::Order, meter, router::Entry, store};
 

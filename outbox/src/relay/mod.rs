@@ -17,10 +17,11 @@ mod deliver;
 mod environment;
 mod error_text;
 mod failing;
-mod hand_out;
+mod fan_out;
 mod health;
 mod log_limit;
 mod many;
+mod ordered;
 mod preflight;
 mod report;
 mod run;
@@ -29,7 +30,6 @@ mod schedules;
 mod served;
 mod sink_check;
 mod state;
-mod subscribed;
 mod tags;
 #[cfg(feature = "testing")]
 mod testing;
@@ -55,14 +55,15 @@ use self::{
     connection::Connection,
     counts::Counters,
     dead_letter_hook::OnDeadLetter,
-    deliver::{in_flight::InFlight, in_order::Hand},
+    deliver::in_flight::InFlight,
     environment::Environment,
     error_text::ErrorTexts,
+    fan_out::subscribed::Subscribed,
     health::{HealthState, Running},
     log_limit::LogLimiter,
     many::OneOfMany,
+    ordered::deliver::Hand,
     served::{Ordered, Part, Served},
-    subscribed::Subscribed,
     wake::Wake,
 };
 pub use self::{

@@ -9,7 +9,7 @@ use super::{
     Setup,
     config::Config,
     connection::{Connection, with_session, within},
-    subscribed::Subscribed,
+    fan_out::subscribed::Subscribed,
 };
 use crate::{
     Error,

@@ -19,7 +19,7 @@ use super::{
     activity::Task,
     claim,
     deliver::{renew, settle},
-    hand_out, unwrapped,
+    fan_out, ordered, unwrapped,
     upkeep::purge,
     wake::{in_process, listener},
 };
@@ -79,7 +79,7 @@ impl<S: Send + Sync + 'static> Run<S> {
                 done.clone(),
             );
             helpers.push(tokio::spawn(settler));
-            let holder = claim::lanes::run(Arc::clone(&self), done.clone(), drained);
+            let holder = ordered::run(Arc::clone(&self), done.clone(), drained);
             helpers.push(tokio::spawn(holder));
         }
 
@@ -116,8 +116,8 @@ impl<S: Send + Sync + 'static> Run<S> {
             tasks.push(tokio::spawn(task));
         }
         tasks.push(tokio::spawn(purge::run(Arc::clone(self), done.clone())));
-        let hand_out = hand_out::run(Arc::clone(self), done.clone());
-        tasks.push(tokio::spawn(hand_out));
+        let fan_out = fan_out::run(Arc::clone(self), done.clone());
+        tasks.push(tokio::spawn(fan_out));
         #[cfg(feature = "schedule")]
         if !self.setup.schedules.is_empty() {
             let schedules = schedules::run(Arc::clone(self), done.clone());
@@ -134,7 +134,7 @@ impl<S: Send + Sync + 'static> Run<S> {
     ) -> Claimed {
         let mut claims = pin!(async {
             if self.mode == Mode::Drain {
-                hand_out::drain(self).await?;
+                fan_out::drain(self).await?;
             }
             claim::run(self).await?;
             // Without an answer that task has panicked, which its end tells.

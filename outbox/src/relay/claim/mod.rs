@@ -5,7 +5,6 @@ mod capacity;
 mod cooldown;
 mod fetch;
 mod isolation;
-pub(super) mod lanes;
 mod one_by_one;
 mod paused;
 mod prefetch;

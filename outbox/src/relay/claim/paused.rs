@@ -9,7 +9,7 @@ use super::Claimer;
 use crate::{
     Error,
     error::Context as _,
-    relay::{Mode, connection::within, hand_out},
+    relay::{Mode, connection::within, fan_out},
     store::{Route, has_subscribers},
 };
 
@@ -79,7 +79,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             return Ok(false);
         }
         if run.mode == Mode::Drain {
-            hand_out::drain(run).await?;
+            fan_out::drain(run).await?;
         }
         self.watermarks.reset();
         Ok(true)

@@ -40,7 +40,7 @@ enum Ended {
 }
 
 /// Starts the calls that deliver rows of one route.
-pub(super) fn spawn<S: Send + Sync + 'static>(
+pub(crate) fn spawn<S: Send + Sync + 'static>(
     tasks: &TaskTracker,
     served: &Served<S>,
     callee: Callee<S>,

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// How a delivery ended.
-pub(super) enum End {
+pub(crate) enum End {
     Verdict(Verdict),
     /// The lease is over; whatever the handler did, this relay may not say so any more.
     LeaseLost,
@@ -48,7 +48,7 @@ pub(super) async fn handle<S: Send + Sync + 'static>(
 }
 
 /// Waits until the handler may start, then runs it. What only a wait needs is boxed: this future is moved for each message.
-pub(super) async fn attempt<S: Send + Sync + 'static>(
+pub(crate) async fn attempt<S: Send + Sync + 'static>(
     leased: &mut Leased<S>,
     start: Start<S>,
     claimed_at: Instant,

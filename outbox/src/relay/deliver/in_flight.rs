@@ -12,11 +12,12 @@ use slab::Slab;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-use super::{
-    in_order::{Counts, InHand},
-    limits::Place,
+use super::limits::Place;
+use crate::{
+    lease::Lease,
+    relay::ordered::deliver::{Counts, InHand},
+    store::LeaseId,
 };
-use crate::{lease::Lease, store::LeaseId};
 
 /// All leases of one relay. A row is in here from its claim until its settle is acknowledged, or
 /// its lease is lost; the task that takes it out is the one to count it.
@@ -124,7 +125,7 @@ impl InFlight {
     }
 
     /// Goes through the rows of an ordered topic.
-    pub(super) fn each_of(&self, topic: &Arc<Counts>, mut tell: impl FnMut(Uuid, &InHand)) {
+    pub(crate) fn each_of(&self, topic: &Arc<Counts>, mut tell: impl FnMut(Uuid, &InHand)) {
         for (_, held) in &locked(&self.leases).0 {
             if let Some(in_hand) = &held.place.1
                 && in_hand.is_of(topic)

@@ -2,18 +2,16 @@
 //! settled.
 
 pub(super) mod availability;
-mod call;
+pub(super) mod call;
 pub(super) mod dispatch;
 mod expiry;
-mod gather;
 mod group;
-mod handle;
+pub(super) mod handle;
 pub(super) mod in_flight;
-pub(super) mod in_order;
 pub(super) mod leased;
 pub(super) mod limits;
 pub(super) mod renew;
-mod rows;
+pub(super) mod rows;
 pub(super) mod settle;
 pub(super) mod side_by_side;
 mod span;

@@ -12,19 +12,19 @@ use crate::{handler::Delivery, relay::backoff::random, store::Verdict};
 const LOOK: Duration = Duration::from_millis(500);
 
 /// A row on its way into a call with others.
-pub(super) struct Joining<S: 'static> {
-    pub(super) leased: Box<Leased<S>>,
-    pub(super) claimed_at: Instant,
+pub(crate) struct Joining<S: 'static> {
+    pub(crate) leased: Box<Leased<S>>,
+    pub(crate) claimed_at: Instant,
     /// Gets the verdict in place of the table: the task that keeps the order of the message's key.
-    pub(super) judged: Option<Judged<S>>,
+    pub(crate) judged: Option<Judged<S>>,
     /// What the handler has of it, which it is told by if it has to stop. A sink has none.
-    pub(super) delivery: Option<Delivery>,
+    pub(crate) delivery: Option<Delivery>,
 }
 
-pub(super) type Judged<S> = oneshot::Sender<(Box<Leased<S>>, Verdict)>;
+pub(crate) type Judged<S> = oneshot::Sender<(Box<Leased<S>>, Verdict)>;
 
 impl<S: 'static> Joining<S> {
-    pub(super) fn new(
+    pub(crate) fn new(
         leased: Box<Leased<S>>,
         claimed_at: Instant,
         judged: Option<Judged<S>>,

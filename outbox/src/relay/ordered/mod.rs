@@ -3,8 +3,10 @@
 //! A lane is taken from the table alone. What its last holder left is restored first, once none of its leases lasts. After
 //! anything that leaves a doubt (a lease that was lost, a lane that ran out) the whole topic begins anew in the same way.
 
+pub(super) mod deliver;
+mod fan_out;
 mod fetch;
-mod hand_out;
+mod gather;
 mod hold;
 mod prefetch;
 mod watermark;
@@ -20,8 +22,14 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use self::{fetch::Claimed, hand_out::Readers, prefetch::LanePrefetch, watermark::LaneWatermark};
-use super::CLAIM_BATCH;
+use self::{
+    deliver::{Ending, Hand, OfKey},
+    fan_out::Readers,
+    fetch::Claimed,
+    prefetch::LanePrefetch,
+    watermark::LaneWatermark,
+};
+use super::claim::CLAIM_BATCH;
 use crate::{
     Error,
     lane::{LANES, LaneKey},
@@ -30,10 +38,7 @@ use crate::{
         activity::Task,
         backoff::{Backoff, random},
         connection::{Connection, with_session},
-        deliver::{
-            in_order::{Ending, Hand, OfKey},
-            side_by_side::SideBySide,
-        },
+        deliver::side_by_side::SideBySide,
         health::Operation,
         wake::poll::committed,
     },

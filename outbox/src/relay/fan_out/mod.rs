@@ -2,6 +2,8 @@
 //!
 //! Each relay that serves one of them does it for all, so that no service needs that of another one to run.
 
+pub(super) mod subscribed;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

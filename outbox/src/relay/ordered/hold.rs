@@ -5,7 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Holder, Lane, Round, watermark::LaneWatermark};
+use super::{
+    Holder, Lane, Round,
+    deliver::{Ending, HeldUp},
+    watermark::LaneWatermark,
+};
 use crate::{
     Error,
     error::Context as _,
@@ -13,7 +17,6 @@ use crate::{
     relay::{
         Mode,
         connection::{Connection, with_session},
-        deliver::in_order::{Ending, HeldUp},
         health::Operation,
     },
     store::{ALIVE, KeptLane, LiveRelay, Restored, Restorer, relay_id},

@@ -7,7 +7,8 @@ use std::{
 
 use super::{
     CLAIM_BATCH, Holder, Lane, Round, Topic,
-    hand_out::{self, Readers},
+    deliver::{self, InOrder},
+    fan_out::{self, Readers},
 };
 use crate::{
     Error,
@@ -18,10 +19,7 @@ use crate::{
         activity::Task,
         connection::{Connection, with_session},
         counts::add,
-        deliver::{
-            in_order::{self, InOrder},
-            leased::Leased,
-        },
+        deliver::leased::Leased,
     },
     store::{MessageVersion, OrderedClaim, OrderedRow, Place, Route, Watermark, relay_id},
 };
@@ -124,7 +122,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     async fn claim_lanes(&mut self, topic: usize) -> Result<Round, Error> {
         let known = &mut self.topics[topic];
         // A row that somebody has locked holds up a claim: not that of all lanes for long.
-        let is_refused = known.is_refused || known.handed_out < hand_out::MOST;
+        let is_refused = known.is_refused || known.handed_out < fan_out::MOST;
         let at_once = match known.careful || is_refused {
             true => 1,
             false => self.run.setup.store.lanes_at_once(),
@@ -440,6 +438,6 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 false => in_order.push((key, row)),
             }
         }
-        in_order::add(self.run, topic, &self.keys, in_order, from_line);
+        deliver::add(self.run, topic, &self.keys, in_order, from_line);
     }
 }

@@ -4,7 +4,7 @@ use std::{collections::HashSet, time::Duration};
 
 use uuid::Uuid;
 
-use super::{Claimed, Holder, fetch::number_of};
+use super::{Claimed, Holder, deliver::Ending, fetch::number_of};
 use crate::{
     Error,
     error::Context as _,
@@ -12,8 +12,7 @@ use crate::{
     relay::{
         Mode,
         connection::{Connection, with_session, within},
-        deliver::in_order::Ending,
-        hand_out::may_hand_out,
+        fan_out::may_hand_out,
         health::Operation,
         served::{Ordered, Part},
     },

@@ -8,8 +8,14 @@ use std::{
 
 use tokio::sync::oneshot;
 
-use super::{call, in_flight::locked, leased::Leased, rows::Joining};
-use crate::{relay::Run, router::Callee, store::Verdict};
+use crate::{
+    relay::{
+        Run,
+        deliver::{call, in_flight::locked, leased::Leased, rows::Joining},
+    },
+    router::Callee,
+    store::Verdict,
+};
 
 /// Messages that the next call takes.
 pub(super) struct Gathered<S: 'static>(Mutex<Vec<Joining<S>>>);

@@ -4,17 +4,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::watch;
 
-use super::served::Served;
 use crate::{
     Error,
     error::Context as _,
+    relay::served::Served,
     router::Entry,
     store::{Route, Store, Subscribing},
 };
 
 /// What a relay knows of topics that have several subscribers.
 #[derive(Debug, Default)]
-pub(super) struct Subscribed {
+pub(crate) struct Subscribed {
     /// Where messages are published for its handlers with names.
     named: Vec<Route>,
     /// The same for those without, all of them.
@@ -36,7 +36,7 @@ struct Handler {
 
 impl Subscribed {
     /// Of a router's entries, and of what serves those without an order.
-    pub(super) fn of<S>(entries: &[Entry<S>], served: &[Served<S>]) -> Self {
+    pub(crate) fn of<S>(entries: &[Entry<S>], served: &[Served<S>]) -> Self {
         let (mut named, mut unnamed) = (Vec::new(), Vec::new());
         for served in served {
             let published = Route {
@@ -66,12 +66,12 @@ impl Subscribed {
     }
 
     /// Whether messages come to handlers without names by way of their own places.
-    pub(super) fn with_others(&self) -> bool {
+    pub(crate) fn with_others(&self) -> bool {
         self.with_others.load(Ordering::Relaxed)
     }
 
     /// These are the topics of handlers without names to which others subscribe now; whether there are new ones.
-    pub(super) fn shares(&self, topics: Vec<&'static str>) -> bool {
+    pub(crate) fn shares(&self, topics: Vec<&'static str>) -> bool {
         let mut are_new = false;
         self.shared.send_if_modified(|shared| {
             are_new = topics.iter().any(|topic| !shared.contains(topic));
@@ -84,22 +84,22 @@ impl Subscribed {
     }
 
     /// How many routes its handlers without names have.
-    pub(super) fn without_names(&self) -> usize {
+    pub(crate) fn without_names(&self) -> usize {
         self.unnamed.len()
     }
 
     /// Whether any handler subscribes by its name.
-    pub(super) fn has_names(&self) -> bool {
+    pub(crate) fn has_names(&self) -> bool {
         self.handlers.iter().any(|handler| !handler.name.is_empty())
     }
 
     /// Tells when other topics are shared.
-    pub(super) fn changes(&self) -> watch::Receiver<Vec<&'static str>> {
+    pub(crate) fn changes(&self) -> watch::Receiver<Vec<&'static str>> {
         self.shared.subscribe()
     }
 
     /// Where messages are published that this relay hands out.
-    pub(super) fn published(&self) -> Vec<Route> {
+    pub(crate) fn published(&self) -> Vec<Route> {
         let shared = self.shared.borrow();
         let unnamed = self.unnamed.iter();
         let unnamed = unnamed
@@ -110,7 +110,7 @@ impl Subscribed {
 
     /// Puts all on the list, before the relay claims anything. One that has no names leaves the list alone until it finds
     /// others on it.
-    pub(super) async fn join(&self, store: &dyn Store) -> Result<(), Error> {
+    pub(crate) async fn join(&self, store: &dyn Store) -> Result<(), Error> {
         if self.has_names() {
             for handler in &self.handlers {
                 handler.join(store).await?;
@@ -120,7 +120,7 @@ impl Subscribed {
     }
 
     /// Puts the handlers without names on the list to whose topics others subscribe: these may all have names.
-    pub(super) async fn join_others(
+    pub(crate) async fn join_others(
         &self,
         store: &dyn Store,
         topics: &[&str],

@@ -14,16 +14,19 @@ use std::{
 
 use foldhash::fast::RandomState;
 
-use super::{
-    gather::{Gathered, joined},
-    handle::{End, attempt},
-    in_flight::{InFlight, locked},
-    leased::Leased,
-    side_by_side::{Job, SideBySide},
-};
+use super::gather::{Gathered, joined};
 use crate::{
     lane::{LANES, LaneKey},
-    relay::{Run, served::Ordered},
+    relay::{
+        Run,
+        deliver::{
+            handle::{End, attempt},
+            in_flight::{InFlight, locked},
+            leased::Leased,
+            side_by_side::{Job, SideBySide},
+        },
+        served::Ordered,
+    },
     router::Work,
     store::{self, Claimed, DbTime, Place, Verdict},
 };
@@ -34,7 +37,7 @@ pub(crate) struct Hand<S: 'static> {
     /// Whether `Keys::ending` is set, to be read without the lock.
     is_ending: AtomicBool,
     counts: Arc<Counts>,
-    pub(super) gathered: Gathered<S>,
+    pub(crate) gathered: Gathered<S>,
 }
 
 /// A claimed row of an ordered topic.
@@ -100,13 +103,13 @@ pub(crate) struct Counts {
 #[derive(Debug)]
 pub(crate) struct InHand {
     counts: Arc<Counts>,
-    pub(super) key: LaneKey,
-    pub(super) due_at: DbTime,
+    pub(crate) key: LaneKey,
+    pub(crate) due_at: DbTime,
 }
 
 impl InHand {
     /// Whether it is of this topic.
-    pub(super) fn is_of(&self, counts: &Arc<Counts>) -> bool {
+    pub(crate) fn is_of(&self, counts: &Arc<Counts>) -> bool {
         Arc::ptr_eq(&self.counts, counts)
     }
 }
