@@ -71,7 +71,6 @@ pub(crate) fn failed(operation: &'static str) {
 }
 
 /// Counts a database operation that is retried after a deadlock or a lock timeout.
-#[cfg(feature = "mysql")]
 pub(crate) fn repeated(operation: &'static str) {
     #[cfg(feature = "metrics")]
     metrics::counter!("outbox_store_repeats_total", "operation" => operation).increment(1);

@@ -149,7 +149,7 @@ impl Erase {
         Ok(erased)
     }
 
-    async fn rows(&mut self, store: &dyn Admin) -> Result<Erased, Error> {
+    async fn rows(&mut self, store: &Admin) -> Result<Erased, Error> {
         let mut erased = Erased::default();
         let along = match self.dry_run {
             true => &ALONG[..4],

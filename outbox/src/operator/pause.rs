@@ -203,7 +203,7 @@ impl Outbox {
 const PAUSING: &str = "pausing a topic";
 const RESUMING: &str = "resuming a topic";
 
-async fn change(admin: &dyn Admin, change: Pausing<'_>, entry: &Entry) -> Result<bool, Error> {
+async fn change(admin: &Admin, change: Pausing<'_>, entry: &Entry) -> Result<bool, Error> {
     let doing = match change {
         Pausing::Pause { .. } | Pausing::PauseAll { .. } => PAUSING,
         _ => RESUMING,
@@ -212,13 +212,13 @@ async fn change(admin: &dyn Admin, change: Pausing<'_>, entry: &Entry) -> Result
 }
 
 /// Whether the topic has a fan-out guard, the internal pause that exists while it has subscribers.
-pub(crate) async fn is_fenced(admin: &dyn Admin, topic: &str) -> Result<bool, sqlx::Error> {
+pub(crate) async fn is_fenced(admin: &Admin, topic: &str) -> Result<bool, sqlx::Error> {
     Ok(has_subscribers(&admin.paused().await?, topic))
 }
 
 /// Finds, among the pauses, the topics whose handlers reported an outage until a given time.
 pub(crate) async fn unavailable(
-    admin: &dyn Admin,
+    admin: &Admin,
     paused: &[Paused],
 ) -> Result<Vec<Unavailable>, sqlx::Error> {
     let mut waits = paused

@@ -20,7 +20,7 @@ const CHUNK: u32 = 20_000;
 
 /// A search through a topic's routes, lanes and key queues, one at a time.
 pub(super) struct Search<'a> {
-    store: &'a dyn Admin,
+    store: &'a Admin,
     key: Option<&'a str>,
     /// The parts of the table that remain to be searched; the next one is last.
     left: Vec<(String, MessageVersion, Phase)>,
@@ -31,7 +31,7 @@ pub(super) struct Search<'a> {
 impl<'a> Search<'a> {
     /// Prepares a search of the rows in these phases, in the given order.
     pub(super) async fn new(
-        store: &'a dyn Admin,
+        store: &'a Admin,
         topic: &str,
         key: Option<&'a str>,
         phases: &[Phase],

@@ -326,7 +326,7 @@ impl Outbox {
 
 /// Records the access in the journal, and only then reads the message's payload and headers.
 pub(super) async fn open(
-    store: &dyn Admin,
+    store: &Admin,
     signature: &Signature,
     row: &MessageRow,
 ) -> Result<Option<Contents>, Error> {

@@ -193,7 +193,7 @@ impl Outbox {
 }
 
 /// Whether the topic is ordered, judging by the live relays and the stored messages.
-async fn is_ordered(admin: &dyn Admin, topic: &str) -> Result<bool, Error> {
+async fn is_ordered(admin: &Admin, topic: &str) -> Result<bool, Error> {
     let relays = admin.relays(ALIVE).await.context(DOING)?;
     let mut ordered = relays.iter().flat_map(|relay| &relay.ordered);
     let counts = admin.stats(Some(1)).await.context(DOING)?;
@@ -207,7 +207,7 @@ const FOLLOWED: Duration = Duration::from_secs(10);
 /// Fails if a relay is delivering this subscriber's messages in order, because adding or removing messages could break that
 /// order. With `may_be_paused`, a running relay is allowed if the subscriber has been paused for long enough.
 pub(super) async fn stand_still(
-    admin: &dyn Admin,
+    admin: &Admin,
     place: &str,
     may_be_paused: bool,
 ) -> Result<(), Error> {

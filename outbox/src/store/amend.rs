@@ -2,8 +2,7 @@
 
 use uuid::Uuid;
 
-use super::{Due, Entry, On, Prepared};
-#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
+use super::{Due, Entry, Executor, On, Prepared};
 use crate::error::Context as _;
 use crate::{Error, MessageState, subscriber::is_place};
 
@@ -49,34 +48,31 @@ pub(crate) enum Amended {
 /// has an entry in the journal.
 pub(crate) async fn amend(
     outbox: &Prepared,
-    on: On<'_>,
+    mut on: On<'_>,
     target: &Target,
     amendment: Amendment,
     entry: Option<&Entry>,
 ) -> Result<Amended, Error> {
-    /// On a connection of sqlx's, with the entry in the journal.
-    #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
-    macro_rules! amend {
-        ($store:ident, $connection:ident) => {{
-            let amended = super::$store::amend(outbox, &mut *$connection, target, amendment);
-            let amended = amended.await.context(amendment.operation())?;
-            if let Some(entry) = entry.filter(|_| amended == Amended::Done) {
-                let noted = super::$store::note(outbox, $connection, entry).await;
-                noted.context(amendment.operation())?;
-            }
-            Ok(amended)
-        }};
-    }
-    match on {
+    let amended: Result<Amended, sqlx::Error> = match on.reborrow() {
         #[cfg(feature = "mysql")]
-        On::Mysql(connection) => amend!(mysql, connection),
+        On::Mysql(connection) => super::mysql::amend(outbox, connection, target, amendment).await,
         #[cfg(feature = "postgres")]
-        On::Postgres(connection) => amend!(postgres, connection),
+        On::Postgres(connection) => {
+            super::postgres::amend(outbox, connection, target, amendment).await
+        }
         #[cfg(feature = "sqlite")]
-        On::Sqlite(connection) => amend!(sqlite, connection),
-        On::Driver(_) if entry.is_some() => Err(Error::config(
-            "a change in a person's name is journaled, which takes a transaction of sqlx 0.9; use an outbox without a name",
-        )),
-        On::Driver(foreign) => super::by_text::amend(outbox, foreign, target, amendment).await,
+        On::Sqlite(connection) => super::sqlite::amend(outbox, connection, target, amendment).await,
+        On::Driver(_) if entry.is_some() => {
+            return Err(Error::config(
+                "a change in a person's name is journaled, which takes a transaction of sqlx 0.9; use an outbox without a name",
+            ));
+        }
+        On::Driver(foreign) => Ok(super::by_text::amend(outbox, foreign, target, amendment).await?),
+    };
+    let amended = amended.context(amendment.operation())?;
+    if let Some(entry) = entry.filter(|_| amended == Amended::Done) {
+        let noted = Executor::borrowing(outbox, on).note(entry).await;
+        noted.context(amendment.operation())?;
     }
+    Ok(amended)
 }

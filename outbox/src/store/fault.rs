@@ -174,7 +174,6 @@ fn of_a_proxy(code: u16) -> bool {
 }
 
 /// How a transaction lost a race for a lock.
-#[cfg(feature = "mysql")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LostRace {
     /// It was chosen to end a deadlock.
@@ -183,7 +182,6 @@ pub(super) enum LostRace {
     Lock,
 }
 
-#[cfg(feature = "mysql")]
 impl LostRace {
     pub(super) fn of(error: &Driver) -> Option<Self> {
         match Code::of(error)? {
@@ -193,6 +191,11 @@ impl LostRace {
             _ => None,
         }
     }
+}
+
+/// The role lacks a privilege on a table, on MySQL.
+pub(super) fn is_denied(error: &Driver) -> bool {
+    matches!(Code::of(error), Some(Code::Mysql(1142)))
 }
 
 /// A unique key is taken, on MySQL.

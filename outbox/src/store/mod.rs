@@ -1,34 +1,29 @@
-//! The seam between the library and the databases. All SQL stands below this folder.
+//! The seam between the library and the databases. All SQL is below this folder.
 //!
-//! Each verb has a contract here and an implementation of the same name in each database's folder,
-//! with its statements in `sql/`:
+//! The operations on a message's hot path have a contract here, and an implementation of the same name in each database's folder:
 //!
-//! | contract | who asks | what for |
+//! | contract | caller | purpose |
 //! |---|---|---|
-//! | [`publish`], [`amend`] | publishers | writing, cancelling and delaying messages in their transaction |
-//! | [`claim`], [`listed`], [`settle`] | relays | leasing rows, and recording outcomes |
-//! | [`lanes`] | relays | the same in the order of keys |
-//! | [`subscribers`] | relays, operators | giving each subscriber its messages, and who subscribes |
-//! | [`register`], [`purge`] | relays, operators | live relays, pauses, and deleting old rows |
-//! | [`dead_letters`], [`stats`] | operators | looking, redriving, discarding |
-//! | [`story`], [`journal`], [`erase`] | operators | one message, who did what, and what is forgotten |
-//! | [`survey`] | relays with many outboxes | which there are, and which have work |
-//! | [`migrate`] | all | the tables themselves |
+//! | [`publish`], [`amend`] | publishers | write, cancel and reschedule messages in the caller's transaction |
+//! | [`claim`], [`listed`], [`settle`] | relays | lease rows, and record outcomes |
+//! | [`lanes`] | relays | the same for ordered topics |
+//! | [`subscribers`] | relays | fan-out |
+//! | [`migrate`] | all | create and upgrade the tables |
+//!
+//! All other operations are written once, in [`admin`]. In both cases, the statements are in each database's `sql/` folder.
 //!
 //! [`Store`] is one outbox in one database; [`Session`] is one connection that a relay owns. They
 //! assume neither RETURNING, nor arrays, nor one statement per step: what a step needs, it does
 //! inside one transaction of its own. The rule under all of it: every statement that changes a row
 //! repeats the state, and the token where there is one, that it relies on in its outer WHERE.
 
+mod admin;
 mod amend;
 mod by_text;
 mod claim;
-mod dead_letters;
 mod depth;
 mod driver;
-mod erase;
 mod fault;
-mod journal;
 mod lanes;
 #[cfg(any(feature = "mysql", feature = "sqlite"))]
 mod lent;
@@ -39,32 +34,23 @@ mod migrate;
 #[cfg(feature = "mysql")]
 mod mysql;
 mod notify;
-mod pauses;
 mod pool;
 #[cfg(feature = "postgres")]
 mod postgres;
 mod prepared;
 mod publish;
-mod purge;
 #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
 mod reclaim;
-mod register;
 pub(crate) mod relay_id;
+mod retry;
 mod row;
-#[cfg(feature = "schedule")]
-mod schedules;
 mod session;
 mod settle;
 mod sql;
 #[cfg(feature = "sqlite")]
 mod sqlite;
-mod stats;
-mod story;
 mod subscribers;
-mod survey;
 mod table;
-#[cfg(feature = "testing")]
-pub(crate) mod testing;
 mod time;
 mod wake;
 
@@ -73,28 +59,39 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use tokio::sync::watch;
 
+#[cfg(feature = "schedule")]
+pub(crate) use self::admin::schedules::{LastTicks, NextTick, Ticked};
+#[cfg(feature = "testing")]
+pub(crate) use self::admin::testing;
 #[cfg(feature = "axum-0_8")]
 pub(crate) use self::by_text::{roll_back_request, start_request};
-#[cfg(feature = "schedule")]
-pub(crate) use self::schedules::{LastTicks, NextTick, Ticked};
 pub(crate) use self::{
+    admin::{
+        Access, Admin, Executor,
+        dead_letters::{Action, Chunk, Corrected, Cursor, Filter, Page, PayloadType},
+        journal::{Entry, JournalPage, Signature},
+        pauses::{
+            ALL, ENVIRONMENT, Pausing, environment, has_subscribers, is_own_reason, pause_of,
+        },
+        purge::{PurgeKind, PurgeTarget, Settled},
+        register::{ALIVE, served},
+        stats::{FailingCount, RouteCount},
+        story::{Look, MessageRow, Phase},
+        subscriptions::{Subscribed, Subscribing},
+        survey::Wanted,
+    },
     amend::{Amended, Amendment, Target, amend},
     by_text::{
         ASKING_THE_INBOX, Handled, Predecessor, advance, free_dedup_key, handled, is_free,
         keep_result, predecessor, receive, replace, settle, stored_spellings,
     },
     claim::{Claim, Claimed, Claims, Probe, Reclaimed, Route, Watermark},
-    dead_letters::{
-        Action, Chunk, ChunkResult, Corrected, Cursor, DeadLetterBox, Filter, Page, PayloadType,
-    },
     depth::{Depth, DepthLimit, exceeded as depth_exceeded},
     driver::{Foreign, Open},
-    erase::Erasures,
     fault::{
         Fault, Foreseen, fault, is_connection, is_down, is_missing_table, is_outdated,
         is_read_only, is_replica, is_retryable, is_stale_statement,
     },
-    journal::{Entry, JournalPage, Journals, Signature},
     lanes::{
         COUNTED, FirstInLine, Hand, KeptLane, Lanes, Line, OrderedClaim, OrderedRow, Place,
         Restored, Restorer, Snapshot,
@@ -103,34 +100,28 @@ pub(crate) use self::{
     message_version::{MessageVersion, Tag},
     migrate::{Version, compatible},
     notify::{Listener, ListenerFactory, Notification, NotifyGate},
-    pauses::{
-        ALL, ENVIRONMENT, Pauses, Pausing, environment, has_subscribers, is_own_reason, pause_of,
-    },
     pool::{Handle, connect_briefly},
     prepared::{Prepared, Settings},
     publish::{Due, Envelope, On, insert},
-    purge::{PurgeKind, PurgeTarget, Purges, Settled},
-    register::{ALIVE, Heartbeats, served},
     session::{Limits, Session},
     settle::{Address, FailureText, LeaseId, Renewed, Settlement, Settles, Told, Verdict},
-    stats::{FailingCount, RouteCount, Statistics},
-    story::{Look, Looked, MessageRow, Phase, Stories},
-    subscribers::{HandOut, HandOutInOrder, HandsOut, Subscribed, Subscribing, Subscriptions},
-    survey::{Surveys, Wanted},
+    subscribers::{HandOut, HandOutInOrder, HandsOut},
     table::Table,
     time::{DbTime, micros},
 };
 pub use self::{
-    dead_letters::{DeadLetter, DeadReason, Discarded, Failure, Inspected},
+    admin::{
+        dead_letters::{DeadLetter, DeadReason, Discarded, Failure, Inspected},
+        journal::JournalEntry,
+        pauses::Paused,
+        register::{LiveRelay, Unavailable},
+        story::Contents,
+    },
     driver::{Answering, Dialect, Driver, DriverError},
-    journal::JournalEntry,
     listener::ListenerAddress,
     migrate::MigrationScript,
-    pauses::Paused,
     pool::{DatabasePool, DatabaseUrl, connect},
     publish::{Fate, Published},
-    register::{LiveRelay, Unavailable},
-    story::Contents,
 };
 use crate::{Error, lane::LANES};
 
@@ -138,7 +129,7 @@ use crate::{Error, lane::LANES};
 #[async_trait]
 pub(crate) trait Store: Send + Sync {
     /// What an operator may ask of it.
-    fn admin(&self) -> &dyn Admin;
+    fn admin(&self) -> &Admin;
 
     /// Where the table is: server, database and table, without a password.
     fn place(&self) -> String;
@@ -199,30 +190,6 @@ pub(crate) trait Store: Send + Sync {
     fn published(&self) -> Option<watch::Receiver<()>> {
         None
     }
-
-    /// The same outbox as the test kit sees it.
-    #[cfg(feature = "testing")]
-    fn testing(&self) -> &dyn testing::Testing;
-}
-
-/// All that an operator may ask, through the application's pool.
-pub(crate) trait Admin:
-    Statistics + DeadLetterBox + Erasures + Journals + Pauses + Stories + Subscriptions + Send + Sync
-{
-}
-
-impl<
-    S: Statistics
-        + DeadLetterBox
-        + Erasures
-        + Journals
-        + Pauses
-        + Stories
-        + Subscriptions
-        + Send
-        + Sync,
-> Admin for S
-{
 }
 
 /// What a relay does beside delivering, by rights that not every relay needs.

@@ -6,7 +6,7 @@ use sqlx::pool::PoolOptions;
 
 #[cfg(feature = "postgres")]
 use super::postgres::Servers;
-use super::{DepthLimit, Prepared, Store};
+use super::{DepthLimit, Dialect, Prepared, Store};
 use crate::Error;
 
 /// A connection pool of a supported database: `sqlx::PgPool` (feature `postgres`),
@@ -76,6 +76,19 @@ impl PooledDatabase for sqlx::Postgres {
 impl PooledDatabase for sqlx::Sqlite {
     fn handle(pool: sqlx::SqlitePool) -> Handle {
         Handle(Database::Sqlite(pool))
+    }
+}
+
+impl Database {
+    pub(super) fn dialect(&self) -> Dialect {
+        match *self {
+            #[cfg(feature = "mysql")]
+            Self::Mysql(_) => Dialect::Mysql,
+            #[cfg(feature = "postgres")]
+            Self::Postgres(_) => Dialect::Postgres,
+            #[cfg(feature = "sqlite")]
+            Self::Sqlite(_) => Dialect::Sqlite,
+        }
     }
 }
 

@@ -64,6 +64,37 @@ pub(super) trait Columns {
     }
 }
 
+/// A row of any of the databases.
+pub(super) struct Row(Box<dyn Columns + Send + Sync>);
+
+impl Row {
+    pub(super) fn new(row: impl Columns + Send + Sync + 'static) -> Self {
+        Self(Box::new(row))
+    }
+}
+
+macro_rules! delegate {
+    ($($method:ident -> $value:ty,)+) => {$(
+        fn $method(&self, column: usize) -> Result<$value, sqlx::Error> {
+            self.0.$method(column)
+        }
+    )+};
+}
+
+/// Delegates every method that a database implements or overrides.
+impl Columns for Row {
+    delegate! {
+        id -> Uuid,
+        maybe_id -> Option<Uuid>,
+        maybe_text -> Option<String>,
+        whole_text -> Result<Option<String>, FromUtf8Error>,
+        int -> i32,
+        maybe_big -> Option<i64>,
+        maybe_time -> Option<DbTime>,
+        maybe_age -> Option<Duration>,
+    }
+}
+
 /// A number of rows as a database takes it.
 #[cfg(any(feature = "postgres", feature = "sqlite"))]
 pub(super) fn limit(rows: u64) -> i64 {

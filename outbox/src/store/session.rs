@@ -5,14 +5,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{Claims, HandsOut, Heartbeats, Lanes, ListedClaims, Purges, Settles, Surveys};
-#[cfg(feature = "schedule")]
-use super::{LastTicks, NextTick, Ticked};
+use super::{Access, Claims, Executor, HandsOut, Lanes, ListedClaims, Settles};
 
 /// A connection that belongs to a relay. An operation that fails leaves no transaction open.
 #[async_trait]
 pub(crate) trait Session:
-    Claims + Lanes + ListedClaims + Settles + Heartbeats + Purges + HandsOut + Surveys + Send + Sync
+    Claims + Lanes + ListedClaims + Settles + HandsOut + Send + Sync
 {
     /// Asks whether the server still answers. No statement.
     async fn ping(&mut self) -> Result<(), sqlx::Error>;
@@ -20,13 +18,13 @@ pub(crate) trait Session:
     /// Ends the connection in an orderly way.
     async fn close(self: Box<Self>);
 
-    /// Tells how far these schedules are.
-    #[cfg(feature = "schedule")]
-    async fn last_ticks(&mut self, schedules: &[&str]) -> Result<LastTicks, sqlx::Error>;
+    /// Lends the connection to an operation of [`admin`](super::admin).
+    async fn executor(&mut self, access: Access) -> Result<Executor<'_>, sqlx::Error>;
 
-    /// Moves a schedule on, and publishes its messages in the same transaction.
-    #[cfg(feature = "schedule")]
-    async fn tick(&mut self, tick: &NextTick<'_>) -> Result<Ticked, sqlx::Error>;
+    /// How long an operation is [retried](super::retry) while other transactions hold the locks that it needs.
+    fn patience(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// Whether anything was committed since the last probe; only where the store has a watch interval.
     async fn changed(&mut self) -> Result<bool, sqlx::Error> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{Claims, DbTime, Entry, OrderedClaim, Probe, Route, Watermark, row::Columns};
+use super::{Claims, OrderedClaim, Probe, Route, Watermark, row::Columns};
 use crate::lane::{LaneKey, lane};
 
 /// What a relay does for all subscribers of a topic.
@@ -111,71 +111,3 @@ pub(super) type Fresh = (Uuid, bool);
 
 /// Such messages, by the topic or the lane that they were published to.
 pub(super) type ByPlace = BTreeMap<String, Vec<Fresh>>;
-
-/// An entry of the list.
-#[derive(Debug)]
-pub(crate) struct Subscribed {
-    pub(crate) topic: String,
-    pub(crate) name: String,
-    pub(crate) since: DbTime,
-}
-
-impl Subscribed {
-    pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
-        Ok(Self {
-            topic: row.text(0)?,
-            name: row.text(1)?,
-            since: row.time(2)?,
-        })
-    }
-}
-
-/// Who subscribes to what.
-#[async_trait]
-pub(crate) trait Subscriptions {
-    /// All subscribers, by topic and name.
-    async fn subscribers(&self) -> Result<Vec<Subscribed>, sqlx::Error>;
-
-    /// Of these rows, those that were published in a time, each with the id that the message had then.
-    async fn published_as(
-        &self,
-        ids: &[Uuid],
-        time: (DbTime, Option<DbTime>),
-    ) -> Result<Vec<(Uuid, Uuid)>, sqlx::Error>;
-
-    /// Makes one change; how many entries of the list or messages it were. One by hand has an entry in the journal.
-    async fn change_subscribers(
-        &self,
-        change: &Subscribing<'_>,
-        entry: Option<&Entry>,
-    ) -> Result<u64, sqlx::Error>;
-}
-
-/// A change of who subscribes to what, or of what a subscriber has.
-#[derive(Debug)]
-pub(crate) enum Subscribing<'a> {
-    /// The first one to join a topic brings in the handler without a name, which may have been there before. Not so if all
-    /// have names.
-    Join {
-        topic: &'a str,
-        name: &'a str,
-        all_have_names: bool,
-    },
-    /// This one leaves; all, if there is no name. With the last one the topic is as it was before.
-    Leave {
-        topic: &'a str,
-        name: Option<&'a str>,
-        /// The handler without a name stays, even alone: relays may have some of its messages in hand, which come before what is
-        /// published next.
-        in_order: bool,
-    },
-    /// Gives a subscriber these rows, each with the id that the message was published by.
-    Copy {
-        messages: &'a [(Uuid, Uuid)],
-        to: &'a str,
-    },
-    /// Moves messages to a topic, or to the place of a subscriber.
-    Move { ids: &'a [Uuid], to: &'a str },
-    /// Deletes messages that wait.
-    Drop { ids: &'a [Uuid] },
-}

@@ -133,7 +133,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
     /// that it handles. For other errors, see [`Relay::drain`].
     pub async fn settle(&self) -> Result<Counts, Error> {
         let mut all = Counts::default();
-        let ended = self.relay.store().testing().end_backoffs().await;
+        let ended = self.relay.store().admin().end_backoffs().await;
         ended.context("ending backoffs")?;
         for _ in 0..ROUNDS {
             let counts = self.rigged(None, true).drain().await?;
@@ -176,8 +176,8 @@ impl<S: Send + Sync + 'static> Kit<S> {
     /// transaction is writing. [`Error::is_schema_mismatch`] if the table is missing. Also [`Error::is_connection`] and
     /// [`Error::is_timeout`].
     pub async fn deliver_one(&self, id: Uuid) -> Result<Outcome, Error> {
-        let store = self.relay.store().testing();
-        let Some(before) = store.look(id).await.context(LOOKING)? else {
+        let store = self.relay.store().admin();
+        let Some(before) = store.standing(id).await.context(LOOKING)? else {
             return Ok(Outcome::Gone);
         };
         if let Some(nothing) = before.nothing_to_do() {
@@ -220,7 +220,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
         if counts.lease_lost > 0 {
             return Ok(Outcome::LeaseLost);
         }
-        let Some(after) = store.look(id).await.context(LOOKING)? else {
+        let Some(after) = store.standing(id).await.context(LOOKING)? else {
             return Ok(Outcome::Gone);
         };
         Ok(if counts.given_back > 0 {
@@ -325,7 +325,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
                 "can't advance the clock by {by:?}: the maximum is 100 years"
             )));
         }
-        let advanced = self.relay.store().testing().advance(by).await;
+        let advanced = self.relay.store().admin().advance(by).await;
         advanced.context("advancing the clock")
     }
 

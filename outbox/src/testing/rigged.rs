@@ -14,18 +14,15 @@ use std::{
 use async_trait::async_trait;
 use uuid::Uuid;
 
-#[cfg(feature = "schedule")]
-use crate::store::{LastTicks, NextTick, Ticked};
 use crate::{
     Error,
     lifecycle::Retry,
     store::{
-        Admin, Claim, Claimed, Claims, DbTime, Entry, FirstInLine, HandOut, HandOutInOrder,
-        HandsOut, Heartbeats, KeptLane, Lanes, LeaseId, Limits, Line, ListedClaims,
-        ListenerAddress, ListenerFactory, MessageVersion, MigrationScript, MissingRights,
-        OrderedClaim, OrderedRow, Probe, PurgeTarget, Purges, Reclaimed, Renewed, Restored,
-        Restorer, Route, Session, Settled, Settlement, Settles, Store, Surveys, Table, Uses,
-        Verdict, Version, Wanted, Watermark, testing::Testing,
+        Access, Admin, Claim, Claimed, Claims, DbTime, Entry, Executor, FirstInLine, HandOut,
+        HandOutInOrder, HandsOut, KeptLane, Lanes, LeaseId, Limits, Line, ListedClaims,
+        ListenerAddress, ListenerFactory, MigrationScript, MissingRights, OrderedClaim, OrderedRow,
+        Probe, Reclaimed, Renewed, Restored, Restorer, Route, Session, Settlement, Settles, Store,
+        Uses, Verdict, Version, Watermark,
     },
 };
 
@@ -77,7 +74,7 @@ impl Rigged {
             ids.into_iter().filter(|id| losses.contains(id)).collect()
         };
         for &id in &lost {
-            self.store.testing().expire(id).await?;
+            self.store.admin().expire(id).await?;
             self.losses.forget(id);
         }
         if !lost.is_empty() {
@@ -105,7 +102,7 @@ struct RiggedSession {
 
 #[async_trait]
 impl Store for Arc<Rigged> {
-    fn admin(&self) -> &dyn Admin {
+    fn admin(&self) -> &Admin {
         self.store.admin()
     }
 
@@ -159,10 +156,6 @@ impl Store for Arc<Rigged> {
     fn watch_interval(&self) -> Option<Duration> {
         self.store.watch_interval()
     }
-
-    fn testing(&self) -> &dyn Testing {
-        self.store.testing()
-    }
 }
 
 #[async_trait]
@@ -201,7 +194,7 @@ impl Claims for RiggedSession {
         match &self.rigged.only {
             None => self.session.reclaim(claim, retry, alone).await,
             Some(only) => {
-                let testing = self.rigged.store.testing();
+                let testing = self.rigged.store.admin();
                 testing.take_one(claim, retry, only.id).await
             }
         }
@@ -312,62 +305,6 @@ impl Settles for RiggedSession {
 }
 
 #[async_trait]
-impl Heartbeats for RiggedSession {
-    async fn heartbeat(
-        &mut self,
-        relay: Uuid,
-        served: &str,
-        forget: Duration,
-    ) -> Result<(), sqlx::Error> {
-        self.session.heartbeat(relay, served, forget).await
-    }
-
-    async fn unregister(&mut self, relay: Uuid) -> Result<(), sqlx::Error> {
-        self.session.unregister(relay).await
-    }
-}
-
-#[async_trait]
-impl Purges for RiggedSession {
-    async fn acquire_lock(
-        &mut self,
-        lock: &'static str,
-        relay: Uuid,
-        hold: Duration,
-    ) -> Result<bool, sqlx::Error> {
-        self.session.acquire_lock(lock, relay, hold).await
-    }
-
-    async fn settled_routes(
-        &mut self,
-        settled: Settled,
-    ) -> Result<Vec<(String, MessageVersion)>, sqlx::Error> {
-        self.session.settled_routes(settled).await
-    }
-
-    async fn has_inbox(&mut self) -> Result<bool, sqlx::Error> {
-        self.session.has_inbox().await
-    }
-
-    async fn count_old(
-        &mut self,
-        target: &PurgeTarget,
-        limit: Option<u64>,
-    ) -> Result<u64, sqlx::Error> {
-        self.session.count_old(target, limit).await
-    }
-
-    async fn purge(
-        &mut self,
-        target: &PurgeTarget,
-        limit: u64,
-        entry: Option<&Entry>,
-    ) -> Result<u64, sqlx::Error> {
-        self.session.purge(target, limit, entry).await
-    }
-}
-
-#[async_trait]
 impl HandsOut for RiggedSession {
     async fn probe_published(
         &mut self,
@@ -390,21 +327,6 @@ impl HandsOut for RiggedSession {
 }
 
 #[async_trait]
-impl Surveys for RiggedSession {
-    async fn schemas_with(&mut self, table: &str) -> Result<Vec<String>, sqlx::Error> {
-        self.session.schemas_with(table).await
-    }
-
-    async fn with_work(
-        &mut self,
-        tables: &[&Table],
-        wanted: &Wanted,
-    ) -> Result<Vec<usize>, sqlx::Error> {
-        self.session.with_work(tables, wanted).await
-    }
-}
-
-#[async_trait]
 impl Session for RiggedSession {
     async fn ping(&mut self) -> Result<(), sqlx::Error> {
         self.session.ping().await
@@ -414,14 +336,12 @@ impl Session for RiggedSession {
         self.session.close().await;
     }
 
-    #[cfg(feature = "schedule")]
-    async fn last_ticks(&mut self, schedules: &[&str]) -> Result<LastTicks, sqlx::Error> {
-        self.session.last_ticks(schedules).await
+    async fn executor(&mut self, access: Access) -> Result<Executor<'_>, sqlx::Error> {
+        self.session.executor(access).await
     }
 
-    #[cfg(feature = "schedule")]
-    async fn tick(&mut self, tick: &NextTick<'_>) -> Result<Ticked, sqlx::Error> {
-        self.session.tick(tick).await
+    fn patience(&self) -> Duration {
+        self.session.patience()
     }
 
     async fn changed(&mut self) -> Result<bool, sqlx::Error> {

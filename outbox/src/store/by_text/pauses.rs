@@ -6,9 +6,9 @@ use serde_json::json;
 
 use super::super::{
     Dialect, On, Prepared, Unavailable,
+    admin::pauses::{ALL, ENVIRONMENT, Pausing, WITH_ALL, told, wait_of},
     fault::is_duplicate,
     micros,
-    pauses::{ALL, ENVIRONMENT, Pausing, WITH_ALL, told, wait_of},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use super::super::subscribers::{Fresh, InOrder};
 use super::{
     super::{
         DbTime, Dialect, On, Prepared, Subscribing,
-        pauses::{ALL, WITH_ALL},
+        admin::pauses::{ALL, WITH_ALL},
     },
     Worded,
     pauses::{pause_of, reason},

@@ -11,11 +11,11 @@ use super::{
     super::{
         Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Route, Watermark, micros,
         reclaim::{Expired, ExpiredRows, Run, reclaim},
+        retry::retry,
         row::{Columns as _, MAX_COUNT, routes_json, stored},
         sql::statements,
     },
     Query, ended,
-    retry::retry,
     session::Connected,
     values::{hex, ids_json},
 };
@@ -26,7 +26,7 @@ statements!("sql/claim.sql":
 );
 
 /// The clock's question, for the pool's connections as well.
-pub(super) fn now(outbox: &Prepared) -> Query {
+fn now(outbox: &Prepared) -> Query {
     super::query(&outbox.mysql().claim.now)
 }
 

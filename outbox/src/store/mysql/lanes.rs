@@ -11,14 +11,13 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        COUNTED, Entry, FirstInLine, KeptLane, Lanes, Line, MessageVersion, OrderedClaim,
-        OrderedRow, Place, Prepared, Restored, Restorer, micros,
+        COUNTED, Entry, Executor, FirstInLine, KeptLane, Lanes, Line, MessageVersion, On,
+        OrderedClaim, OrderedRow, Place, Prepared, Restored, Restorer, micros,
+        retry::retry,
         row::{Columns as _, MAX_COUNT},
         sql::statements,
     },
     Query, ended,
-    journal::note,
-    retry::retry,
     session::Connected,
     values::{hex, ids_json},
 };
@@ -98,11 +97,9 @@ impl Lanes for Connected {
         let outbox = self.outbox.clone();
         let statements = outbox.mysql();
         let (first, end) = (format!("{topic}/"), format!("{topic}0"));
-        let routes = statements
-            .routes
-            .between(self.connection(), &first, Some(&end));
+        let routes = routes(&outbox, self.connection(), &first, &end).await?;
         let mut lines: HashMap<LaneKey, Line> = HashMap::new();
-        for (place, version) in routes.await? {
+        for (place, version) in routes {
             let Some(key) = LaneKey::of_line(&place) else {
                 continue;
             };
@@ -173,10 +170,8 @@ impl Lanes for Connected {
         let outbox = self.outbox.clone();
         let statements = outbox.mysql();
         let (first, end) = (format!("{topic}/"), format!("{topic}0"));
-        let routes = statements
-            .routes
-            .between(self.connection(), &first, Some(&end));
-        let changes = routes.await?.into_iter().map(|(place, version)| {
+        let routes = routes(&outbox, self.connection(), &first, &end).await?;
+        let changes = routes.into_iter().map(|(place, version)| {
             super::query(&statements.lanes.gather)
                 .bind(topic.to_owned())
                 .bind(place)
@@ -197,9 +192,9 @@ impl Connected {
             for change in changes {
                 changed += change.execute(&mut *tx).await?.rows_affected();
             }
-            if changed > 0 {
-                note(&outbox, &mut tx, &entry.of(changed)).await?;
-            }
+            Executor::borrowing(&outbox, On::Mysql(&mut tx))
+                .note_change(Some(entry), changed)
+                .await?;
             Ok(changed)
         };
         let changed = changed.await;
@@ -235,11 +230,7 @@ impl Connected {
         let outbox = self.outbox.clone();
         // A lane `07`, its lines `07k...`, and nothing from `07l` on.
         let end = format!("{lane}l");
-        let routes = outbox
-            .mysql()
-            .routes
-            .between(self.connection(), lane, Some(&end));
-        let routes = routes.await?;
+        let routes = routes(&outbox, self.connection(), lane, &end).await?;
         let mut tx = self.begin().await?;
         let restored = restore(&outbox, &mut tx, &routes).await;
         ended(tx, restored).await
@@ -260,8 +251,7 @@ async fn versions(
     place: &str,
 ) -> Result<Vec<MessageVersion>, sqlx::Error> {
     let end = format!("{place}\0");
-    let routes = &outbox.mysql().routes;
-    let routes = routes.between(connection, place, Some(&end)).await?;
+    let routes = routes(outbox, connection, place, &end).await?;
     Ok(routes.into_iter().map(|(_, version)| version).collect())
 }
 
@@ -422,4 +412,16 @@ async fn spread(
         spread.execute(tx).await?;
     }
     Ok(moved)
+}
+
+/// The routes whose topic is at least `first` and less than `end`.
+async fn routes(
+    outbox: &Prepared,
+    connection: &mut MySqlConnection,
+    first: &str,
+    end: &str,
+) -> Result<Vec<(String, MessageVersion)>, sqlx::Error> {
+    Executor::borrowing(outbox, On::Mysql(connection))
+        .routes(first, Some(end))
+        .await
 }

@@ -5,12 +5,11 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, DbTime, ListedClaims, Reclaimed, reclaim::reclaim, row::Columns as _,
+        Claim, DbTime, ListedClaims, Reclaimed, reclaim::reclaim, retry::retry, row::Columns as _,
         sql::statements,
     },
     claim::{Rows, claim_due},
     ended,
-    retry::retry,
     session::Connected,
     values::ids_json,
 };

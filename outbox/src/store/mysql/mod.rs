@@ -12,29 +12,20 @@
 //!   be told. `/*M! .. */` is for MariaDB alone.
 //! * `CONVERT(CONVERT(? USING utf8mb4) USING ascii)`: topics are ASCII, and no other text can be compared with them; its
 //!   characters become question marks. Without the inner CONVERT, MySQL refuses a parameter that has such characters.
+//! * `?1`, `?2`: the statements that [`admin`](super::admin) runs number their parameters, and [`bind`] turns those into plain `?`.
 //! * `LONGTEXT /*M! CHARACTER SET utf8mb4 */`: by itself, MariaDB takes the character set of the database, which may
 //!   know no character of four bytes.
 
 mod amend;
 mod claim;
-mod dead_letters;
-mod erase;
-mod journal;
 mod lanes;
 mod listed;
 mod migrate;
 mod publish;
-mod purge;
-mod register;
-mod retry;
 mod rights;
-mod routes;
 mod session;
 mod settle;
-mod stats;
-mod story;
 mod subscribers;
-mod survey;
 #[cfg(feature = "testing")]
 mod testing;
 mod values;
@@ -44,18 +35,19 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use sqlx::{
-    AssertSqlSafe, Connection as _, Executor as _, MySqlConnection, MySqlPool, Transaction,
-    mysql::{MySqlArguments, MySqlDatabaseError, MySqlRow},
+    AssertSqlSafe, Executor as _, MySqlPool, Transaction,
+    mysql::{MySqlArguments, MySqlDatabaseError},
 };
 use tokio::sync::watch;
 
 use self::session::Connected;
 #[cfg(feature = "testing")]
-pub(super) use self::testing::waiting;
-pub(super) use self::{amend::amend, journal::note, publish::insert};
+pub(super) use self::testing::take_one;
+pub(super) use self::{amend::amend, publish::insert, values::bind};
 use super::{
-    Admin, Limits, ListenerAddress, ListenerFactory, MigrationScript, MissingRights, Prepared,
-    Session, Settings, Store, Table, Uses, Version, lent::Lent,
+    Access, Admin, Limits, ListenerAddress, ListenerFactory, MigrationScript, MissingRights,
+    Prepared, Session, Settings, Store, Table, Uses, Version, admin::Connection, lent::Lent,
+    pool::Database,
 };
 use crate::Error;
 
@@ -68,14 +60,6 @@ pub(super) struct Statements {
     listed: listed::Statements,
     settle: settle::Statements,
     amend: amend::Statements,
-    dead_letters: dead_letters::Statements,
-    erase: erase::Statements,
-    journal: journal::Statements,
-    purge: purge::Statements,
-    register: register::Statements,
-    routes: routes::Statements,
-    stats: stats::Statements,
-    story: story::Statements,
     subscribers: subscribers::Statements,
     #[cfg(feature = "testing")]
     testing: testing::Statements,
@@ -91,14 +75,6 @@ impl Statements {
             listed: listed::Statements::new(render),
             settle: settle::Statements::new(render),
             amend: amend::Statements::new(render),
-            dead_letters: dead_letters::Statements::new(render),
-            erase: erase::Statements::new(render),
-            journal: journal::Statements::new(render),
-            purge: purge::Statements::new(render),
-            register: register::Statements::new(render),
-            routes: routes::Statements::new(render),
-            stats: stats::Statements::new(render),
-            story: story::Statements::new(render),
             subscribers: subscribers::Statements::new(render),
             #[cfg(feature = "testing")]
             testing: testing::Statements::new(render),
@@ -117,6 +93,7 @@ fn rendered(table: &Table, sql: &str) -> String {
 /// An outbox in MySQL or MariaDB.
 #[derive(Debug)]
 pub(super) struct Mysql {
+    admin: Admin,
     outbox: Prepared,
     pool: MySqlPool,
 }
@@ -124,51 +101,35 @@ pub(super) struct Mysql {
 impl Mysql {
     pub(super) fn new(outbox: &Prepared, pool: MySqlPool) -> Self {
         Self {
+            admin: Admin::new(outbox, Database::Mysql(pool.clone())),
             outbox: outbox.clone(),
             pool,
         }
     }
 
-    fn statements(&self) -> &Statements {
-        self.outbox.mysql()
-    }
-
-    /// One of the pool's connections, for a call of several statements. All others are made by the functions below.
+    /// One of the pool's connections, for a call of several statements.
     async fn lend(&self) -> Result<Lent<sqlx::MySql>, sqlx::Error> {
         Lent::of(&self.pool).await
     }
-
-    async fn rows(&self, query: Query) -> Result<Vec<MySqlRow>, sqlx::Error> {
-        let mut connection = self.lend().await?;
-        let rows = query.fetch_all(&mut *connection).await;
-        connection.back();
-        rows
-    }
-
-    /// The only row that there may be.
-    async fn row(&self, query: Query) -> Result<Option<MySqlRow>, sqlx::Error> {
-        Ok(self.rows(query).await?.pop())
-    }
-
-    /// How many rows it has written or deleted. Of an UPDATE, that says nothing about rows that were as they should be:
-    /// the pool's options decide whether those count.
-    #[cfg(feature = "testing")]
-    async fn run(&self, query: Query) -> Result<u64, sqlx::Error> {
-        let mut connection = self.lend().await?;
-        let done = query.execute(&mut *connection).await;
-        connection.back();
-        done.map(|done| done.rows_affected())
-    }
 }
 
-/// A transaction on one of the pool's connections, for the operator's statements: in one at REPEATABLE READ, they
-/// would lock the gaps between rows, in which others publish.
-async fn begin(
-    connection: &mut MySqlConnection,
-) -> Result<Transaction<'_, sqlx::MySql>, sqlx::Error> {
-    const NEXT: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE";
-    connection.execute(NEXT).await?;
-    connection.begin().await
+/// Lends a connection of the application's pool for an operator's call.
+pub(super) async fn from_pool(
+    pool: &MySqlPool,
+    access: Access,
+) -> Result<Connection<'static>, sqlx::Error> {
+    // At REPEATABLE READ, the statements would lock the gaps between rows, into which publishers insert.
+    const ISOLATION: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE";
+    let mut lent = Lent::of(pool).await?;
+    let in_transaction = access == Access::Transaction;
+    if in_transaction {
+        lent.execute(ISOLATION).await?;
+        lent.execute("BEGIN").await?;
+    }
+    Ok(Connection::MysqlPool {
+        lent,
+        in_transaction,
+    })
 }
 
 /// Ends a transaction as its work has ended. One that is dropped instead keeps its locks until the
@@ -202,8 +163,8 @@ fn code(error: &sqlx::Error) -> Option<u16> {
 
 #[async_trait]
 impl Store for Mysql {
-    fn admin(&self) -> &dyn Admin {
-        self
+    fn admin(&self) -> &Admin {
+        &self.admin
     }
 
     fn place(&self) -> String {
@@ -269,10 +230,5 @@ impl Store for Mysql {
         Err(Error::config(
             "`.listener(..)` is for Postgres; remove it: on MySQL and MariaDB the relay polls",
         ))
-    }
-
-    #[cfg(feature = "testing")]
-    fn testing(&self) -> &dyn super::testing::Testing {
-        self
     }
 }

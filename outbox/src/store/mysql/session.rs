@@ -8,17 +8,8 @@ use sqlx::{
     mysql::MySqlConnectOptions,
 };
 
-#[cfg(feature = "schedule")]
 use super::{
-    super::{
-        LastTicks, NextTick, On, Ticked,
-        by_text::{last_ticks, tick},
-    },
-    ended,
-    retry::retry,
-};
-use super::{
-    super::{Limits, Prepared, Session},
+    super::{Access, Executor, Limits, On, Prepared, Session, admin::Connection},
     version::Server,
 };
 use crate::{Error, error::Context as _};
@@ -71,33 +62,17 @@ impl Session for Connected {
         let _ = self.connection.close().await;
     }
 
-    #[cfg(feature = "schedule")]
-    async fn last_ticks(&mut self, schedules: &[&str]) -> Result<LastTicks, sqlx::Error> {
-        retry!(self.patience, "schedule", self.try_last_ticks(schedules))
-    }
-
-    #[cfg(feature = "schedule")]
-    async fn tick(&mut self, next: &NextTick<'_>) -> Result<Ticked, sqlx::Error> {
-        retry!(self.patience, "schedule", self.try_tick(next))
-    }
-}
-
-#[cfg(feature = "schedule")]
-impl Connected {
-    async fn try_last_ticks(&mut self, schedules: &[&str]) -> Result<LastTicks, sqlx::Error> {
+    async fn executor(&mut self, access: Access) -> Result<Executor<'_>, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let mut tx = self.begin().await?;
-        let ticks = last_ticks(&outbox, &mut On::Mysql(&mut tx), schedules).await;
-        ended(tx, ticks).await
+        Ok(match access {
+            Access::Transaction => Executor::new(&outbox, Connection::Mysql(self.begin().await?)),
+            Access::Read | Access::Write => {
+                Executor::borrowing(&outbox, On::Mysql(&mut self.connection))
+            }
+        })
     }
 
-    async fn try_tick(&mut self, next: &NextTick<'_>) -> Result<Ticked, sqlx::Error> {
-        let outbox = self.outbox.clone();
-        let mut tx = self.begin().await?;
-        match tick(&outbox, On::Mysql(&mut tx), next).await {
-            // Its messages are refused, and the schedule stays where it is.
-            Ok(Err(refused)) => tx.rollback().await.map(|()| Err(refused)),
-            ticked => ended(tx, ticked).await,
-        }
+    fn patience(&self) -> Duration {
+        self.patience
     }
 }

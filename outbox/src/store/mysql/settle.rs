@@ -14,11 +14,11 @@ use uuid::Uuid;
 use super::{
     super::{
         LeaseId, Prepared, Renewed, Settlement, Settles, Verdict, micros,
+        retry::retry,
         row::{Columns as _, stored},
         sql::statements,
     },
     Query, ended,
-    retry::retry,
     session::Connected,
     values::hex,
 };

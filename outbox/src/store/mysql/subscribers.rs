@@ -2,24 +2,17 @@
 
 use async_trait::async_trait;
 use sqlx::MySqlConnection;
-use uuid::Uuid;
 
 use super::{
     super::{
-        DbTime, Entry, HandOut, HandOutInOrder, HandsOut, On, Prepared, Subscribed, Subscribing,
-        Subscriptions,
-        by_text::{self, change_subscribers, published_as},
-        sql::statements,
-        subscribers::InOrder,
+        DbTime, HandOut, HandOutInOrder, HandsOut, On, Prepared, by_text, retry::retry,
+        sql::statements, subscribers::InOrder,
     },
-    Mysql, ended,
-    journal::note,
-    lanes,
-    retry::retry,
+    ended, lanes,
     session::Connected,
 };
 
-statements!("sql/subscribers.sql": fresh, list);
+statements!("sql/subscribers.sql": fresh);
 
 #[async_trait]
 impl HandsOut for Connected {
@@ -100,44 +93,4 @@ async fn next(
         messages += restore.execute(tx).await?.rows_affected();
     }
     Ok(messages)
-}
-
-#[async_trait]
-impl Subscriptions for Mysql {
-    async fn subscribers(&self) -> Result<Vec<Subscribed>, sqlx::Error> {
-        let rows = self.rows(super::query(&self.statements().subscribers.list));
-        let rows = rows.await?;
-        rows.iter().map(Subscribed::read).collect()
-    }
-
-    async fn published_as(
-        &self,
-        ids: &[Uuid],
-        time: (DbTime, Option<DbTime>),
-    ) -> Result<Vec<(Uuid, Uuid)>, sqlx::Error> {
-        let mut connection = self.lend().await?;
-        let found = published_as(&self.outbox, &mut On::Mysql(&mut connection), ids, time).await;
-        connection.back();
-        found
-    }
-
-    async fn change_subscribers(
-        &self,
-        change: &Subscribing<'_>,
-        entry: Option<&Entry>,
-    ) -> Result<u64, sqlx::Error> {
-        let mut connection = self.lend().await?;
-        let mut tx = super::begin(&mut connection).await?;
-        let changed = async {
-            let changed = change_subscribers(&self.outbox, &mut On::Mysql(&mut tx), change).await?;
-            if let Some(entry) = entry.filter(|_| changed > 0) {
-                note(&self.outbox, &mut tx, &entry.of(changed)).await?;
-            }
-            Ok(changed)
-        };
-        let changed = changed.await;
-        let changed = ended(tx, changed).await;
-        connection.back();
-        changed
-    }
 }

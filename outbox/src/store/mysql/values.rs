@@ -6,7 +6,15 @@ use serde_json::{Value, json};
 use sqlx::{Row as _, mysql::MySqlRow};
 use uuid::Uuid;
 
-use super::super::{DbTime, row::Columns};
+use super::{
+    super::{
+        DbTime,
+        admin::statement::{Sql, Value as Parameter},
+        micros,
+        row::Columns,
+    },
+    Query,
+};
 
 impl Columns for MySqlRow {
     fn id(&self, column: usize) -> Result<Uuid, sqlx::Error> {
@@ -51,4 +59,33 @@ pub(super) fn hex(id: Uuid) -> String {
 /// The ids that a statement's JSON_TABLE lists.
 pub(super) fn ids_json(ids: impl IntoIterator<Item = Uuid>) -> String {
     Value::from_iter(ids.into_iter().map(|id| json!(hex(id)))).to_string()
+}
+
+/// Replaces each numbered parameter by a plain `?`, and binds the values in the order in which the text uses them.
+pub(in crate::store) fn bind(Sql { text, values }: Sql) -> Query {
+    let mut parts = text.split('?');
+    let (mut plain, mut used) = (parts.next().unwrap_or_default().to_owned(), Vec::new());
+    for part in parts {
+        let rest = part.trim_start_matches(|c: char| c.is_ascii_digit());
+        let number: usize = part[..part.len() - rest.len()]
+            .parse()
+            .expect("every parameter has a number");
+        used.push(values[number - 1].clone());
+        plain.push('?');
+        plain.push_str(rest);
+    }
+    used.into_iter()
+        .fold(super::query(&plain.into()), |query, value| match value {
+            Parameter::Text(text) => query.bind(text),
+            Parameter::DedupKey(key) => query.bind(key.into_bytes()),
+            Parameter::Id(id) => query.bind(id),
+            Parameter::Ids(ids) => query.bind(ids_json(ids)),
+            Parameter::Int(number) => query.bind(number),
+            Parameter::Bool(flag) => query.bind(flag),
+            Parameter::Count(rows) => query.bind(rows.unwrap_or(u64::MAX)),
+            Parameter::Time(time) | Parameter::Since(time) => query.bind(time.map(DbTime::micros)),
+            Parameter::Duration(duration) => query.bind(micros(duration)),
+            Parameter::Texts(texts) => query.bind(json!(texts).to_string()),
+            Parameter::Ints(numbers) => query.bind(json!(numbers).to_string()),
+        })
 }

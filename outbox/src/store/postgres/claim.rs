@@ -20,7 +20,7 @@ use crate::lifecycle::Retry;
 statements!("sql/claim.sql": now, probe, claim, expired, reclaim, dead_letter);
 
 /// The clock's question, for the pool's connections as well.
-pub(super) fn now(outbox: &Prepared) -> Query {
+fn now(outbox: &Prepared) -> Query {
     super::query(outbox, &outbox.postgres().claim.now)
 }
 

@@ -8,12 +8,11 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        COUNTED, Claimed, DbTime, Entry, FirstInLine, Hand, KeptLane, Lanes, Line, OrderedClaim,
-        OrderedRow, Place, Prepared, Restored, Restorer, Snapshot, micros, row::Columns as _,
-        sql::statements,
+        COUNTED, Claimed, DbTime, Entry, Executor, FirstInLine, Hand, KeptLane, Lanes, Line, On,
+        OrderedClaim, OrderedRow, Place, Prepared, Restored, Restorer, Snapshot, micros,
+        row::Columns as _, sql::statements,
     },
     Query,
-    journal::note,
     session::Connected,
     signals,
 };
@@ -251,9 +250,9 @@ impl Connected {
         let outbox = self.outbox.clone();
         let mut tx = self.begin().await?;
         let changed = query.fetch_all(&mut *tx).await?.len() as u64;
-        if changed > 0 {
-            note(&outbox, &mut tx, &entry.of(changed)).await?;
-        }
+        Executor::borrowing(&outbox, On::Postgres(&mut tx))
+            .note_change(Some(entry), changed)
+            .await?;
         tx.commit().await.map(|()| changed)
     }
 }

@@ -143,7 +143,7 @@ pub(super) fn scripts(table: &Table) -> Vec<MigrationScript> {
 
 pub(super) async fn versions(store: &Postgres) -> Result<Vec<Version>, Error> {
     const OPERATION: &str = "checking the outbox's tables";
-    let mut tx = store.begin().await.context(OPERATION)?;
+    let mut tx = super::begin(&store.servers).await.context(OPERATION)?;
     history(store, &mut tx).await.context(OPERATION)
 }
 

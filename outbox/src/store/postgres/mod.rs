@@ -2,27 +2,19 @@
 
 mod amend;
 mod claim;
-mod dead_letters;
-mod erase;
 mod indexes;
-mod journal;
 mod lanes;
 mod listed;
 mod migrate;
 mod notify;
 mod publish;
-mod purge;
-mod register;
 mod rights;
 mod row_security;
 mod servers;
 mod session;
 mod settle;
 mod signals;
-mod stats;
-mod story;
 mod subscribers;
-mod survey;
 #[cfg(feature = "testing")]
 mod testing;
 mod values;
@@ -36,17 +28,17 @@ use sqlx::{
 };
 
 #[cfg(feature = "testing")]
-pub(super) use self::testing::waiting;
+pub(super) use self::testing::take_one;
 pub(super) use self::{
     amend::amend,
-    journal::note,
     publish::insert,
     servers::{Servers, addresses},
+    values::bind,
 };
 use self::{session::Connected, signals::Signals};
 use super::{
     Admin, Limits, ListenerAddress, ListenerFactory, MigrationScript, MissingRights, Prepared,
-    Session, Settings, Store, Uses, Version,
+    Session, Settings, Store, Uses, Version, pool::Database,
 };
 use crate::Error;
 
@@ -59,13 +51,6 @@ pub(super) struct Statements {
     settle: settle::Statements,
     lanes: lanes::Statements,
     amend: amend::Statements,
-    dead_letters: dead_letters::Statements,
-    erase: erase::Statements,
-    journal: journal::Statements,
-    purge: purge::Statements,
-    register: register::Statements,
-    stats: stats::Statements,
-    story: story::Statements,
     subscribers: subscribers::Statements,
     #[cfg(feature = "testing")]
     testing: testing::Statements,
@@ -86,13 +71,6 @@ impl Statements {
             settle: settle::Statements::new(render),
             lanes: lanes::Statements::new(render).joined(),
             amend: amend::Statements::new(render, signals),
-            dead_letters: dead_letters::Statements::new(render, signals),
-            erase: erase::Statements::new(render),
-            journal: journal::Statements::new(render),
-            purge: purge::Statements::new(render),
-            register: register::Statements::new(render),
-            stats: stats::Statements::new(render),
-            story: story::Statements::new(render),
             subscribers: subscribers::Statements::new(render, signals),
             #[cfg(feature = "testing")]
             testing: testing::Statements::new(render),
@@ -103,6 +81,7 @@ impl Statements {
 /// An outbox in Postgres.
 #[derive(Debug)]
 pub(super) struct Postgres {
+    admin: Admin,
     outbox: Prepared,
     servers: Arc<Servers>,
 }
@@ -110,32 +89,30 @@ pub(super) struct Postgres {
 impl Postgres {
     pub(super) fn new(outbox: &Prepared, servers: Arc<Servers>) -> Self {
         Self {
+            admin: Admin::new(outbox, Database::Postgres(Arc::clone(&servers))),
             outbox: outbox.clone(),
             servers,
         }
     }
 
-    fn statements(&self) -> &Statements {
-        self.outbox.postgres()
-    }
-
-    /// A transaction on one of the pool's connections, for the operator's statements. As a relay's, they find their rows
-    /// by an index, whatever the statistics say. Their filters are optional: a plan for the ones that are given is worth
-    /// its making.
-    async fn begin(&self) -> Result<Transaction<'_, sqlx::Postgres>, sqlx::Error> {
-        const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; SET LOCAL jit = off; \
-            SET LOCAL plan_cache_mode = force_custom_plan; SET LOCAL enable_seqscan = off; \
-            SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off";
-        self.servers.begin(BEGIN).await
-    }
-
     /// Runs one statement in a transaction of its own.
     async fn run(&self, query: Query) -> Result<Vec<PgRow>, sqlx::Error> {
-        let mut tx = self.begin().await?;
+        let mut tx = begin(&self.servers).await?;
         let rows = query.fetch_all(&mut *tx).await?;
         tx.commit().await?;
         Ok(rows)
     }
+}
+
+/// Begins a transaction on one of the pool's connections, for an operator's call. Like a relay's statements, these find their rows
+/// by an index, whatever the statistics say. Their filters are optional, so a plan for the given values is worth its cost.
+pub(super) async fn begin(
+    servers: &Servers,
+) -> Result<Transaction<'static, sqlx::Postgres>, sqlx::Error> {
+    const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; SET LOCAL jit = off; \
+        SET LOCAL plan_cache_mode = force_custom_plan; SET LOCAL enable_seqscan = off; \
+        SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off";
+    servers.begin(BEGIN).await
 }
 
 type Query = sqlx::query::Query<'static, sqlx::Postgres, PgArguments>;
@@ -153,8 +130,8 @@ fn planned_now(outbox: &Prepared, sql: &Arc<str>) -> Query {
 
 #[async_trait]
 impl Store for Postgres {
-    fn admin(&self) -> &dyn Admin {
-        self
+    fn admin(&self) -> &Admin {
+        &self.admin
     }
 
     fn place(&self) -> String {
@@ -222,10 +199,5 @@ impl Store for Postgres {
             servers: Servers::at(address.postgres()?, &PgPoolOptions::new()),
             signals: Signals::of(&self.outbox.settings().table),
         }))
-    }
-
-    #[cfg(feature = "testing")]
-    fn testing(&self) -> &dyn super::testing::Testing {
-        self
     }
 }

@@ -14,13 +14,8 @@ use sqlx::{
 };
 use uuid::Uuid;
 
-#[cfg(feature = "schedule")]
-use super::super::{
-    LastTicks, NextTick, On, Ticked,
-    by_text::{last_ticks, tick},
-};
 use super::{
-    super::{Limits, Prepared, Session},
+    super::{Access, Executor, Limits, On, Prepared, Session, admin::Connection},
     Query, notify,
     servers::{Chosen, Servers},
     signals,
@@ -207,24 +202,19 @@ impl Session for Connected {
         let _ = self.connection.close().await;
     }
 
-    #[cfg(feature = "schedule")]
-    async fn last_ticks(&mut self, schedules: &[&str]) -> Result<LastTicks, sqlx::Error> {
+    async fn executor(&mut self, access: Access) -> Result<Executor<'_>, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let mut tx = self.begin().await?;
-        let ticks = last_ticks(&outbox, &mut On::Postgres(&mut tx), schedules).await?;
-        tx.commit().await.map(|()| ticks)
-    }
-
-    #[cfg(feature = "schedule")]
-    async fn tick(&mut self, next: &NextTick<'_>) -> Result<Ticked, sqlx::Error> {
-        let outbox = self.outbox.clone();
-        let mut tx = self.begin().await?;
-        let ticked = tick(&outbox, On::Postgres(&mut tx), next).await?;
-        match ticked {
-            Ok(true) => tx.commit().await?,
-            _ => tx.rollback().await?,
+        if access == Access::Transaction || outbox.settings().transaction_pooling {
+            return Ok(Executor::new(
+                &outbox,
+                Connection::Postgres(self.begin().await?),
+            ));
         }
-        Ok(ticked)
+        self.server.check()?;
+        Ok(Executor::borrowing(
+            &outbox,
+            On::Postgres(&mut self.connection),
+        ))
     }
 
     async fn test_listeners(&mut self, test: Uuid) -> Result<(), sqlx::Error> {

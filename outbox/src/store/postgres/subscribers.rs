@@ -4,22 +4,15 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use sqlx::PgConnection;
-use uuid::Uuid;
 
 use super::{
     super::{
-        DbTime, Entry, HandOut, HandOutInOrder, HandsOut, On, Prepared, Subscribed, Subscribing,
-        Subscriptions,
-        by_text::{
-            change_subscribers, copy_of, drop_repeated, end_replacing, move_to, published_as,
-            subscribers_of,
-        },
+        DbTime, HandOut, HandOutInOrder, HandsOut, On, Prepared,
+        by_text::{copy_of, drop_repeated, end_replacing, move_to, subscribers_of},
         row::Columns as _,
         sql::block,
         subscribers::{ByPlace, InOrder},
     },
-    Postgres,
-    journal::note,
     lanes,
     session::Connected,
     signals::{Notifying, Signals},
@@ -31,7 +24,6 @@ pub(super) struct Statements {
     fresh: Arc<str>,
     copy: Arc<str>,
     move_to: Notifying,
-    list: Arc<str>,
 }
 
 impl Statements {
@@ -41,7 +33,6 @@ impl Statements {
             fresh: render(block!("sql/subscribers.sql", fresh)),
             copy: render(block!("sql/subscribers.sql", copy)),
             move_to: Notifying::returning_ids(move_to, signals),
-            list: render(block!("sql/subscribers.sql", list)),
         }
     }
 }
@@ -128,35 +119,4 @@ async fn give(
         move_to.bind(to).bind(ids).execute(&mut *tx).await?;
     }
     Ok(Some(given))
-}
-
-#[async_trait]
-impl Subscriptions for Postgres {
-    async fn subscribers(&self) -> Result<Vec<Subscribed>, sqlx::Error> {
-        let query = super::query(&self.outbox, &self.statements().subscribers.list);
-        let rows = self.run(query).await?;
-        rows.iter().map(Subscribed::read).collect()
-    }
-
-    async fn published_as(
-        &self,
-        ids: &[Uuid],
-        time: (DbTime, Option<DbTime>),
-    ) -> Result<Vec<(Uuid, Uuid)>, sqlx::Error> {
-        let mut tx = self.begin().await?;
-        published_as(&self.outbox, &mut On::Postgres(&mut tx), ids, time).await
-    }
-
-    async fn change_subscribers(
-        &self,
-        change: &Subscribing<'_>,
-        entry: Option<&Entry>,
-    ) -> Result<u64, sqlx::Error> {
-        let mut tx = self.begin().await?;
-        let changed = change_subscribers(&self.outbox, &mut On::Postgres(&mut tx), change).await?;
-        if let Some(entry) = entry.filter(|_| changed > 0) {
-            note(&self.outbox, &mut tx, &entry.of(changed)).await?;
-        }
-        tx.commit().await.map(|()| changed)
-    }
 }

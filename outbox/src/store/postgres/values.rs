@@ -9,7 +9,15 @@ use sqlx::{
 };
 use uuid::Uuid;
 
-use super::super::{Address, DbTime, row::Columns};
+use super::{
+    super::{
+        Address, DbTime, Prepared,
+        admin::statement::{Sql, Value},
+        micros,
+        row::{Columns, limit},
+    },
+    Query,
+};
 
 /// From 1970, where our times begin, to 2000, where those of the wire begin.
 const MICROS_TO_2000: i64 = 946_684_800_000_000;
@@ -58,6 +66,25 @@ impl Columns for PgRow {
         });
         time.map_err(|error| undecodable(column, error))
     }
+}
+
+pub(in crate::store) fn bind(outbox: &Prepared, Sql { text, values }: Sql) -> Query {
+    values.into_iter().fold(
+        super::query(outbox, &text.into()),
+        |query, value| match value {
+            Value::Text(text) => query.bind(text),
+            Value::DedupKey(key) => query.bind(key),
+            Value::Id(id) => query.bind(id),
+            Value::Ids(ids) => query.bind(ids),
+            Value::Int(number) => query.bind(number),
+            Value::Bool(flag) => query.bind(flag),
+            Value::Count(rows) => query.bind(rows.map(limit)),
+            Value::Time(time) | Value::Since(time) => query.bind(time.map(DbTime::micros)),
+            Value::Duration(duration) => query.bind(micros(duration)),
+            Value::Texts(texts) => query.bind(texts),
+            Value::Ints(numbers) => query.bind(numbers),
+        },
+    )
 }
 
 /// The numbers of types and of their arrays, which are the same in every Postgres.

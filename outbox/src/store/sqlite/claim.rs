@@ -22,7 +22,7 @@ use crate::lifecycle::Retry;
 statements!("sql/claim.sql": now, probe, claim, claimed, claimed_at_once, expired, reclaim, dead_letter);
 
 /// The clock's question, for the pool's connections as well.
-pub(super) fn now(outbox: &Prepared) -> Query {
+fn now(outbox: &Prepared) -> Query {
     super::query(&outbox.sqlite().claim.now)
 }
 

@@ -13,11 +13,10 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        COUNTED, DbTime, Entry, FirstInLine, KeptLane, Lanes, Line, OrderedClaim, OrderedRow,
-        Place, Prepared, Restored, Restorer, row::Columns as _, sql::statements,
+        COUNTED, DbTime, Entry, Executor, FirstInLine, KeptLane, Lanes, Line, On, OrderedClaim,
+        OrderedRow, Place, Prepared, Restored, Restorer, row::Columns as _, sql::statements,
     },
     Connected, Query,
-    journal::note,
     values::millis,
 };
 use crate::lane::{LaneKey, lane};
@@ -167,9 +166,9 @@ impl Connected {
         let _held = write_lock.acquire().await;
         let mut tx = self.begin().await?;
         let changed = query.execute(&mut *tx).await?.rows_affected();
-        if changed > 0 {
-            note(&outbox, &mut tx, &entry.of(changed)).await?;
-        }
+        Executor::borrowing(&outbox, On::Sqlite(&mut tx))
+            .note_change(Some(entry), changed)
+            .await?;
         tx.commit().await.map(|()| changed)
     }
 

@@ -9,22 +9,14 @@
 
 mod amend;
 mod claim;
-mod dead_letters;
-mod erase;
-mod journal;
 mod lanes;
 mod listed;
 mod migrate;
 #[cfg(test)]
 mod plans;
 mod publish;
-mod purge;
-mod register;
 mod settle;
-mod stats;
-mod story;
 mod subscribers;
-mod survey;
 #[cfg(feature = "testing")]
 mod testing;
 mod values;
@@ -39,17 +31,13 @@ use sqlx::{
 };
 
 #[cfg(feature = "testing")]
-pub(super) use self::testing::waiting;
+pub(super) use self::testing::take_one;
 use self::write_lock::WriteLock;
-pub(super) use self::{amend::amend, journal::note, publish::insert};
+pub(super) use self::{amend::amend, publish::insert, values::bind};
 use super::{
-    Admin, Limits, ListenerAddress, ListenerFactory, MigrationScript, MissingRights, Prepared,
-    Session, Settings, Store, Uses, Version,
-};
-#[cfg(feature = "schedule")]
-use super::{
-    LastTicks, NextTick, On, Ticked,
-    by_text::{last_ticks, tick},
+    Access, Admin, Executor, Limits, ListenerAddress, ListenerFactory, MigrationScript,
+    MissingRights, On, Prepared, Session, Settings, Store, Uses, Version, admin::Connection,
+    pool::Database,
 };
 use crate::{Error, error::Context as _};
 
@@ -62,13 +50,6 @@ pub(super) struct Statements {
     listed: listed::Statements,
     settle: settle::Statements,
     amend: amend::Statements,
-    dead_letters: dead_letters::Statements,
-    erase: erase::Statements,
-    journal: journal::Statements,
-    purge: purge::Statements,
-    register: register::Statements,
-    stats: stats::Statements,
-    story: story::Statements,
     subscribers: subscribers::Statements,
     #[cfg(feature = "testing")]
     testing: testing::Statements,
@@ -87,13 +68,6 @@ impl Statements {
             listed: listed::Statements::new(render),
             settle: settle::Statements::new(render),
             amend: amend::Statements::new(render),
-            dead_letters: dead_letters::Statements::new(render),
-            erase: erase::Statements::new(render),
-            journal: journal::Statements::new(render),
-            purge: purge::Statements::new(render),
-            register: register::Statements::new(render),
-            stats: stats::Statements::new(render),
-            story: story::Statements::new(render),
             subscribers: subscribers::Statements::new(render),
             #[cfg(feature = "testing")]
             testing: testing::Statements::new(render),
@@ -104,6 +78,7 @@ impl Statements {
 /// An outbox in a SQLite file.
 #[derive(Debug)]
 pub(super) struct Sqlite {
+    admin: Admin,
     outbox: Prepared,
     pool: SqlitePool,
     write_lock: Arc<WriteLock>,
@@ -124,20 +99,27 @@ impl Sqlite {
             }
         }
         Ok(Self {
+            admin: Admin::new(outbox, Database::Sqlite(pool.clone())),
             outbox: outbox.clone(),
             pool,
             write_lock: Arc::default(),
         })
     }
+}
 
-    fn statements(&self) -> &Statements {
-        self.outbox.sqlite()
+/// Takes a connection from the application's pool for an operator's call.
+pub(super) async fn from_pool(
+    pool: &SqlitePool,
+    access: Access,
+) -> Result<Connection<'static>, sqlx::Error> {
+    if access == Access::Read {
+        return pool.acquire().await.map(Connection::SqlitePool);
     }
-
-    /// A writing transaction on one of the pool's connections, for the operator's statements.
-    async fn begin(&self) -> Result<Transaction<'_, sqlx::Sqlite>, sqlx::Error> {
-        self.pool.begin_with("BEGIN IMMEDIATE").await
-    }
+    let tx = pool.begin_with("BEGIN IMMEDIATE").await?;
+    Ok(Connection::Sqlite {
+        tx,
+        write_lock: None,
+    })
 }
 
 type Query = sqlx::query::Query<'static, sqlx::Sqlite, SqliteArguments>;
@@ -163,8 +145,8 @@ fn refuse_memory(options: &SqliteConnectOptions) -> Result<(), Error> {
 
 #[async_trait]
 impl Store for Sqlite {
-    fn admin(&self) -> &dyn Admin {
-        self
+    fn admin(&self) -> &Admin {
+        &self.admin
     }
 
     fn place(&self) -> String {
@@ -236,11 +218,6 @@ impl Store for Sqlite {
             "`.listener(..)` is for Postgres; remove it: on SQLite the relay notices commits by itself",
         ))
     }
-
-    #[cfg(feature = "testing")]
-    fn testing(&self) -> &dyn super::testing::Testing {
-        self
-    }
 }
 
 /// A connection of a relay's own.
@@ -273,28 +250,19 @@ impl Session for Connected {
         let _ = self.connection.close().await;
     }
 
-    #[cfg(feature = "schedule")]
-    async fn last_ticks(&mut self, schedules: &[&str]) -> Result<LastTicks, sqlx::Error> {
-        let outbox = self.outbox.clone();
-        let write_lock = Arc::clone(&self.write_lock);
-        let _held = write_lock.acquire().await;
-        let mut tx = self.begin().await?;
-        let ticks = last_ticks(&outbox, &mut On::Sqlite(&mut tx), schedules).await?;
-        tx.commit().await.map(|()| ticks)
-    }
-
-    #[cfg(feature = "schedule")]
-    async fn tick(&mut self, next: &NextTick<'_>) -> Result<Ticked, sqlx::Error> {
-        let outbox = self.outbox.clone();
-        let write_lock = Arc::clone(&self.write_lock);
-        let _held = write_lock.acquire().await;
-        let mut tx = self.begin().await?;
-        let ticked = tick(&outbox, On::Sqlite(&mut tx), next).await?;
-        match ticked {
-            Ok(true) => tx.commit().await?,
-            _ => tx.rollback().await?,
+    async fn executor(&mut self, access: Access) -> Result<Executor<'_>, sqlx::Error> {
+        if access == Access::Read {
+            return Ok(Executor::borrowing(
+                &self.outbox,
+                On::Sqlite(&mut self.connection),
+            ));
         }
-        Ok(ticked)
+        let write_lock = Some(self.write_lock.acquire().await);
+        let tx = self.connection.begin_with("BEGIN IMMEDIATE").await?;
+        Ok(Executor::new(
+            &self.outbox,
+            Connection::Sqlite { tx, write_lock },
+        ))
     }
 
     async fn changed(&mut self) -> Result<bool, sqlx::Error> {

@@ -4,10 +4,8 @@ use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use sqlx::{AssertSqlSafe, Connection as _, Row as _, SqliteConnection, SqlitePool};
 
-use super::{
-    DEFAULT_SCHEMA, amend, claim, dead_letters, listed, publish, purge, register, settle, stats,
-};
-use crate::store::Table;
+use super::{DEFAULT_SCHEMA, amend, claim, listed, publish, settle};
+use crate::store::{Table, sql::find};
 
 /// Each statement's plan.
 async fn plans(file: &str, statements: &[Arc<str>]) -> BTreeMap<Arc<str>, Vec<String>> {
@@ -43,10 +41,19 @@ async fn no_plan_depends_on_statistics() {
     listed::Statements::new(render);
     settle::Statements::new(render);
     amend::Statements::new(render);
-    dead_letters::Statements::new(render);
-    purge::Statements::new(render);
-    register::Statements::new(render);
-    stats::Statements::new(render);
+    for file in [
+        include_str!("sql/dead_letters.sql"),
+        include_str!("sql/purge.sql"),
+        include_str!("sql/register.sql"),
+        include_str!("sql/stats.sql"),
+    ] {
+        for name in file
+            .lines()
+            .filter_map(|line| line.strip_prefix("-- name: "))
+        {
+            render(find(file, name));
+        }
+    }
     let statements = statements.take();
     assert!(statements.len() > 30);
 

@@ -3,22 +3,15 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use uuid::Uuid;
 
 use super::{
     super::{
-        DbTime, Entry, HandOut, HandOutInOrder, HandsOut, On, Subscribed, Subscribing,
-        Subscriptions,
-        by_text::{self, change_subscribers, published_as},
-        sql::statements,
-        subscribers::InOrder,
+        HandOut, HandOutInOrder, HandsOut, On, by_text, sql::statements, subscribers::InOrder,
     },
-    Connected, Sqlite,
-    journal::note,
-    lanes,
+    Connected, lanes,
 };
 
-statements!("sql/subscribers.sql": fresh, list);
+statements!("sql/subscribers.sql": fresh);
 
 #[async_trait]
 impl HandsOut for Connected {
@@ -56,36 +49,5 @@ impl HandsOut for Connected {
         let next = InOrder::of(hand_out, rows);
         let messages = by_text::hand_out_in_order(&outbox, &mut On::Sqlite(&mut tx), next).await?;
         tx.commit().await.map(|()| messages)
-    }
-}
-
-#[async_trait]
-impl Subscriptions for Sqlite {
-    async fn subscribers(&self) -> Result<Vec<Subscribed>, sqlx::Error> {
-        let query = super::query(&self.statements().subscribers.list);
-        let rows = query.fetch_all(&self.pool).await?;
-        rows.iter().map(Subscribed::read).collect()
-    }
-
-    async fn published_as(
-        &self,
-        ids: &[Uuid],
-        time: (DbTime, Option<DbTime>),
-    ) -> Result<Vec<(Uuid, Uuid)>, sqlx::Error> {
-        let mut connection = self.pool.acquire().await?;
-        published_as(&self.outbox, &mut On::Sqlite(&mut connection), ids, time).await
-    }
-
-    async fn change_subscribers(
-        &self,
-        change: &Subscribing<'_>,
-        entry: Option<&Entry>,
-    ) -> Result<u64, sqlx::Error> {
-        let mut tx = self.begin().await?;
-        let changed = change_subscribers(&self.outbox, &mut On::Sqlite(&mut tx), change).await?;
-        if let Some(entry) = entry.filter(|_| changed > 0) {
-            note(&self.outbox, &mut tx, &entry.of(changed)).await?;
-        }
-        tx.commit().await.map(|()| changed)
     }
 }

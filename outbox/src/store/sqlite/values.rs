@@ -2,10 +2,19 @@
 
 use std::{string::FromUtf8Error, time::Duration};
 
+use serde_json::json;
 use sqlx::{Row as _, sqlite::SqliteRow};
 use uuid::Uuid;
 
-use super::super::{DbTime, micros, row::Columns};
+use super::{
+    super::{
+        DbTime,
+        admin::statement::{Sql, Value},
+        micros,
+        row::{Columns, limit},
+    },
+    Query,
+};
 
 impl Columns for SqliteRow {
     fn id(&self, column: usize) -> Result<Uuid, sqlx::Error> {
@@ -54,4 +63,23 @@ impl Columns for SqliteRow {
 /// Milliseconds, rounded up: never earlier than asked for.
 pub(super) fn millis(duration: Duration) -> i64 {
     DbTime::from_micros(micros(duration)).ceil_millis()
+}
+
+pub(in crate::store) fn bind(Sql { text, values }: Sql) -> Query {
+    values
+        .into_iter()
+        .fold(super::query(&text.into()), |query, value| match value {
+            Value::Text(text) => query.bind(text),
+            Value::DedupKey(key) => query.bind(key),
+            Value::Id(id) => query.bind(id.map(|id| id.to_string())),
+            Value::Ids(ids) => query.bind(json!(ids).to_string()),
+            Value::Int(number) => query.bind(number),
+            Value::Bool(flag) => query.bind(flag),
+            Value::Count(rows) => query.bind(rows.map(limit)),
+            Value::Time(time) => query.bind(time.map(DbTime::floor_millis)),
+            Value::Since(time) => query.bind(time.map(DbTime::ceil_millis)),
+            Value::Duration(duration) => query.bind(millis(duration)),
+            Value::Texts(texts) => query.bind(json!(texts).to_string()),
+            Value::Ints(numbers) => query.bind(json!(numbers).to_string()),
+        })
 }

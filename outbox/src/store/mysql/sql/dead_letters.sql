@@ -5,32 +5,32 @@ SELECT o.id, o.topic, o.version, o.`key`, o.attempts, o.redrives, o.errors,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', COALESCE(o.settled_at, o.created_at))
 FROM `outbox` AS o FORCE INDEX (dead)
 WHERE o.state = 'dead'
-    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '1970-01-01')
-    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '9999-12-31')
-    AND (? IS NULL OR CONVERT(CONVERT(? USING utf8mb4) USING ascii) COLLATE ascii_bin
+    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?5 MICROSECOND), '1970-01-01')
+    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?4 MICROSECOND), '9999-12-31')
+    AND (?1 IS NULL OR CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
         IN (SUBSTRING_INDEX(o.topic, '/', 1), SUBSTRING_INDEX(o.topic, '@', 1)))
-    AND (? IS NULL OR o.`key` = ?)
-    AND (? IS NULL OR INSTR(
+    AND (?2 IS NULL OR o.`key` = ?2)
+    AND (?3 IS NULL OR INSTR(
         JSON_UNQUOTE(JSON_EXTRACT(o.errors,
             CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].text'))) COLLATE utf8mb4_bin,
-        ?) > 0)
-    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '9999-12-31')
-    AND (? IS NULL OR (o.died_at, o.id) < ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), ?))
+        ?3) > 0)
+    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?6 MICROSECOND), '9999-12-31')
+    AND (?6 IS NULL OR (o.died_at, o.id) < ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?6 MICROSECOND), ?7))
 ORDER BY o.died_at DESC, o.id DESC
-LIMIT ?;
+LIMIT ?8;
 
 -- name: count
 SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (dead)
 WHERE o.state = 'dead'
-    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '1970-01-01')
-    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '9999-12-31')
-    AND (? IS NULL OR CONVERT(CONVERT(? USING utf8mb4) USING ascii) COLLATE ascii_bin
+    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?5 MICROSECOND), '1970-01-01')
+    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?4 MICROSECOND), '9999-12-31')
+    AND (?1 IS NULL OR CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
         IN (SUBSTRING_INDEX(o.topic, '/', 1), SUBSTRING_INDEX(o.topic, '@', 1)))
-    AND (? IS NULL OR o.`key` = ?)
-    AND (? IS NULL OR INSTR(
+    AND (?2 IS NULL OR o.`key` = ?2)
+    AND (?3 IS NULL OR INSTR(
         JSON_UNQUOTE(JSON_EXTRACT(o.errors,
             CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].text'))) COLLATE utf8mb4_bin,
-        ?) > 0) LIMIT ?) AS counted;
+        ?3) > 0) LIMIT ?6) AS counted;
 
 -- name: reasons
 -- Of the latest ones.
@@ -40,53 +40,53 @@ FROM (
         CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].text'))) AS error
     FROM `outbox` AS o FORCE INDEX (dead)
     WHERE o.state = 'dead'
-        AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '1970-01-01')
-        AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '9999-12-31')
-        AND (? IS NULL OR CONVERT(CONVERT(? USING utf8mb4) USING ascii) COLLATE ascii_bin
+        AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?5 MICROSECOND), '1970-01-01')
+        AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?4 MICROSECOND), '9999-12-31')
+        AND (?1 IS NULL OR CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
             IN (SUBSTRING_INDEX(o.topic, '/', 1), SUBSTRING_INDEX(o.topic, '@', 1)))
-        AND (? IS NULL OR o.`key` = ?)
-        AND (? IS NULL OR INSTR(
+        AND (?2 IS NULL OR o.`key` = ?2)
+        AND (?3 IS NULL OR INSTR(
             JSON_UNQUOTE(JSON_EXTRACT(o.errors,
                 CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].text'))) COLLATE utf8mb4_bin,
-            ?) > 0)
+            ?3) > 0)
     ORDER BY o.died_at DESC, o.id DESC
-    LIMIT ?) AS latest
+    LIMIT ?6) AS latest
 GROUP BY latest.topic, latest.error
 ORDER BY 3 DESC, 1, 2;
 
 -- name: named
 -- What the journal tells of a dead letter that is changed by its id. Its payload only if another one replaces that.
-SELECT o.topic, IF(?, o.`key`, NULL), IF(?, o.payload, NULL) FROM `outbox` AS o
-WHERE o.id = ? AND o.state = 'dead'
+SELECT o.topic, IF(?2, o.`key`, NULL), IF(?2, o.payload, NULL) FROM `outbox` AS o
+WHERE o.id = ?1 AND o.state = 'dead'
 FOR UPDATE;
 
 -- name: redrive
 -- In an ordered topic it goes back to its old place. It does not expire any more.
-UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
+UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 SET o.state = 'pending', o.attempts = 0, o.unsettled = 0, o.redrives = LEAST(o.redrives + 1, 2000000000),
     o.token = NULL,
-    o.payload = IFNULL(?, o.payload), o.version = IFNULL(?, o.version),
+    o.payload = IFNULL(?2, o.payload), o.version = IFNULL(?4, o.version),
     o.headers = IF(INSTR(o.headers, '"outbox-expires"') > 0,
         CONVERT(JSON_REPLACE(o.headers, '$."outbox-expires"', 'never') USING utf8mb4) COLLATE utf8mb4_bin, o.headers),
     o.available_at = IF(INSTR(o.topic, '/') > 0, o.available_at, UTC_TIMESTAMP(6)),
     o.leased_until = NULL, o.settled_at = NULL
-WHERE o.state = 'dead' AND (? IS NULL OR (? IN (SUBSTRING_INDEX(o.topic, '/', 1), SUBSTRING_INDEX(o.topic, '@', 1))
-    AND o.version BETWEEN ? AND ?));
+WHERE o.state = 'dead' AND (?3 IS NULL OR (?3 IN (SUBSTRING_INDEX(o.topic, '/', 1), SUBSTRING_INDEX(o.topic, '@', 1))
+    AND o.version BETWEEN ?5 AND ?4));
 
 -- name: note
 -- A message may be published again under the id of one that was discarded.
 REPLACE INTO `outbox_discarded`
     (id, topic, version, `key`, attempts, redrives, errors, reason, created_at, died_at)
-SELECT o.id, SUBSTRING_INDEX(o.topic, '/', 1), o.version, o.`key`, o.attempts, o.redrives, o.errors, ?, o.created_at,
+SELECT o.id, SUBSTRING_INDEX(o.topic, '/', 1), o.version, o.`key`, o.attempts, o.redrives, o.errors, ?2, o.created_at,
     COALESCE(o.settled_at, o.created_at)
-FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
+FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 WHERE o.state = 'dead'
 FOR UPDATE /*!80001 OF o */;
 
 -- name: discard
-DELETE o FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
+DELETE o FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 WHERE o.state = 'dead';
 
@@ -94,19 +94,19 @@ WHERE o.state = 'dead';
 SELECT o.id, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.died_at)
 FROM `outbox` AS o FORCE INDEX (dead)
 WHERE o.state = 'dead'
-    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '1970-01-01')
-    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '9999-12-31')
-    AND (? IS NULL OR CONVERT(CONVERT(? USING utf8mb4) USING ascii) COLLATE ascii_bin
+    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?5 MICROSECOND), '1970-01-01')
+    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?4 MICROSECOND), '9999-12-31')
+    AND (?1 IS NULL OR CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
         IN (SUBSTRING_INDEX(o.topic, '/', 1), SUBSTRING_INDEX(o.topic, '@', 1)))
-    AND (? IS NULL OR o.`key` = ?)
-    AND (? IS NULL OR INSTR(
+    AND (?2 IS NULL OR o.`key` = ?2)
+    AND (?3 IS NULL OR INSTR(
         JSON_UNQUOTE(JSON_EXTRACT(o.errors,
             CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].text'))) COLLATE utf8mb4_bin,
-        ?) > 0)
-    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '1970-01-01')
-    AND (? IS NULL OR (o.died_at, o.id) > ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), ?))
+        ?3) > 0)
+    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?6 MICROSECOND), '1970-01-01')
+    AND (?6 IS NULL OR (o.died_at, o.id) > ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?6 MICROSECOND), ?7))
 ORDER BY o.died_at, o.id
-LIMIT ?
+LIMIT ?8
 FOR UPDATE SKIP LOCKED;
 
 -- name: discarded
@@ -114,8 +114,8 @@ SELECT id, topic, version, `key`, attempts, redrives, errors,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', created_at), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', died_at),
     reason, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', discarded_at)
 FROM `outbox_discarded` FORCE INDEX (discarded_at)
-WHERE (? IS NULL OR topic = CONVERT(CONVERT(? USING utf8mb4) USING ascii) COLLATE ascii_bin)
-    AND discarded_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '9999-12-31')
-    AND (? IS NULL OR (discarded_at, id) < ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), ?))
+WHERE (?1 IS NULL OR topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin)
+    AND discarded_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND), '9999-12-31')
+    AND (?2 IS NULL OR (discarded_at, id) < ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND), ?3))
 ORDER BY discarded_at DESC, id DESC
-LIMIT ?;
+LIMIT ?4;

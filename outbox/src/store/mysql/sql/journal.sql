@@ -1,7 +1,7 @@
 -- name: note
 INSERT INTO `outbox_journal`
     (id, part, operator, role, action, topic, message, `key`, filter, count, reason, replaced)
-VALUES (?, ?, ?, CURRENT_USER(), ?, CONVERT(CONVERT(? USING utf8mb4) USING ascii), ?, ?, ?, ?, ?, ?);
+VALUES (?1, ?2, ?3, CURRENT_USER(), ?4, CONVERT(CONVERT(?5 USING utf8mb4) USING ascii), ?6, ?7, ?8, ?9, ?10, ?11);
 
 -- name: list
 -- The parts of a change that took several transactions are one entry.
@@ -10,8 +10,8 @@ SELECT j.id, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', j.at), j.operator, j.role,
     j.replaced
 FROM `outbox_journal` AS j
 WHERE j.part = 0
-    AND (? IS NULL OR j.topic = CONVERT(CONVERT(? USING utf8mb4) USING ascii) COLLATE ascii_bin)
-    AND (? IS NULL OR j.message = ?)
-    AND (? IS NULL OR j.id < ?)
+    AND (?1 IS NULL OR j.topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin)
+    AND (?2 IS NULL OR j.message = ?2)
+    AND (?3 IS NULL OR j.id < ?3)
 ORDER BY j.id DESC
-LIMIT ?;
+LIMIT ?4;

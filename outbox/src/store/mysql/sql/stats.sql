@@ -1,42 +1,42 @@
--- name: counts
+-- name: stats
 -- Of one route. All by index, and no index entry is looked at once the limit is reached. Rows that are leased, or
 -- were and never settled, are few: no more than what relays have in flight.
 SELECT (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
-            LIMIT ?) AS counted),
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
+            LIMIT ?1) AS counted),
     (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'leased' AND o.state = 'pending'
-            LIMIT ?) AS counted),
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'leased' AND o.state = 'pending'
+            LIMIT ?1) AS counted),
     (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6)
-            LIMIT ?) AS counted),
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6)
+            LIMIT ?1) AS counted),
     (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'leased' AND o.state = 'processing'
-            LIMIT ?) AS counted),
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'leased' AND o.state = 'processing'
+            LIMIT ?1) AS counted),
     (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'leased' AND o.state = 'processing'
-        AND o.phase_at <= UTC_TIMESTAMP(6) LIMIT ?) AS counted),
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'leased' AND o.state = 'processing'
+        AND o.phase_at <= UTC_TIMESTAMP(6) LIMIT ?1) AS counted),
     (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'delivered' LIMIT ?) AS counted),
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'delivered' LIMIT ?1) AS counted),
     (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'dead' LIMIT ?) AS counted),
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'dead' LIMIT ?1) AS counted),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
         - TIMESTAMPDIFF(MICROSECOND, '1970-01-01', (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
             ORDER BY o.phase_at LIMIT 1)),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
         - TIMESTAMPDIFF(MICROSECOND, '1970-01-01',
             (SELECT MIN(o.available_at) FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'leased' AND o.state = 'pending')),
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'leased' AND o.state = 'pending')),
     (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 MINUTE
-            LIMIT ?) AS counted),
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 MINUTE
+            LIMIT ?1) AS counted),
     (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 10 MINUTE
-            LIMIT ?) AS counted),
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 10 MINUTE
+            LIMIT ?1) AS counted),
     (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 HOUR
-            LIMIT ?) AS counted);
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 HOUR
+            LIMIT ?1) AS counted);
 
 -- name: failing
 -- What waits for its next attempt in one route: how many, when the first of them failed first, and the latest error, which
@@ -52,13 +52,13 @@ FROM (
         JSON_UNQUOTE(JSON_EXTRACT(n.errors, CONCAT('$[', GREATEST(JSON_LENGTH(n.errors) - 1, 0), '].text'))) AS text
     FROM (
         (SELECT o.id, o.attempts, o.errors FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6)
+        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6)
         ORDER BY o.phase_at
-        LIMIT ?)
+        LIMIT ?1)
         UNION ALL
         SELECT first.id, first.attempts, first.errors
         FROM (SELECT o.id, o.attempts, o.errors, o.leased_until FROM `outbox` AS o FORCE INDEX (phase)
-            WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending' AND INSTR(o.topic, '/') > 0
+            WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND INSTR(o.topic, '/') > 0
             ORDER BY o.phase_at, o.id
             LIMIT 1) AS first
         WHERE first.leased_until > UTC_TIMESTAMP(6)) AS n
@@ -68,4 +68,4 @@ FROM (
 SELECT id, routes, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', started_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
         - TIMESTAMPDIFF(MICROSECOND, '1970-01-01', seen_at)
-FROM `outbox_relays` WHERE seen_at > UTC_TIMESTAMP(6) - INTERVAL ? MICROSECOND ORDER BY started_at, id;
+FROM `outbox_relays` WHERE seen_at > UTC_TIMESTAMP(6) - INTERVAL ?1 MICROSECOND ORDER BY started_at, id;

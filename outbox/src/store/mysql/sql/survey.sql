@@ -1,12 +1,12 @@
 -- name: schemas
 -- Binds the name of a table. The schemas that have such a table.
-SELECT CAST(table_schema AS CHAR) FROM information_schema.tables WHERE table_name = ? AND table_type = 'BASE TABLE';
+SELECT CAST(table_schema AS CHAR) FROM information_schema.tables WHERE table_name = ?1 AND table_type = 'BASE TABLE';
 
 -- name: has_work
 -- Binds `[[topic, version], ...]` and `[ordered topic, ...]`. One part of a UNION: its number, if a row of these routes is due or its
 -- lease has expired, or if one waits in a lane or a line.
 SELECT 'number' FROM DUAL
-WHERE (SELECT 1 FROM JSON_TABLE(?, '$[*]' COLUMNS (topic VARCHAR(255) PATH '$[0]', version INT PATH '$[1]')) AS route
+WHERE (SELECT 1 FROM JSON_TABLE(?1, '$[*]' COLUMNS (topic VARCHAR(255) PATH '$[0]', version INT PATH '$[1]')) AS route
         WHERE (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (phase)
                 WHERE o.topic = CONVERT(CONVERT(route.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
                     AND o.version = route.version AND o.phase = 'pending'
@@ -16,7 +16,7 @@ WHERE (SELECT 1 FROM JSON_TABLE(?, '$[*]' COLUMNS (topic VARCHAR(255) PATH '$[0]
                     AND o.version = route.version AND o.phase = 'leased'
                 ORDER BY /*!80001 o.topic, o.version, o.phase, */ o.phase_at LIMIT 1) <= UTC_TIMESTAMP(6)
         LIMIT 1) IS NOT NULL
-    OR (SELECT 1 FROM JSON_TABLE(?, '$[*]' COLUMNS (topic VARCHAR(255) PATH '$')) AS in_order
+    OR (SELECT 1 FROM JSON_TABLE(?2, '$[*]' COLUMNS (topic VARCHAR(255) PATH '$')) AS in_order
         STRAIGHT_JOIN `outbox` AS o FORCE INDEX (phase)
             ON o.topic > CONVERT(CONVERT(CONCAT(in_order.topic, '/') USING utf8mb4) USING ascii) COLLATE ascii_bin
             AND o.topic < CONVERT(CONVERT(CONCAT(in_order.topic, '0') USING utf8mb4) USING ascii) COLLATE ascii_bin

@@ -1,15 +1,15 @@
 -- name: waiting
 SELECT id, `key`, payload, headers, dedup_key, TIMESTAMPDIFF(MICROSECOND, created_at, available_at)
 FROM `outbox`
-WHERE SUBSTRING_INDEX(topic, '/', 1) = ?
-    AND ? IN (version, CASE WHEN version BETWEEN 2140010000 AND 2141169999 THEN version % 10000 END)
+WHERE SUBSTRING_INDEX(topic, '/', 1) = ?1
+    AND ?2 IN (version, CASE WHEN version BETWEEN 2140010000 AND 2141169999 THEN version % 10000 END)
     AND state IN ('pending', 'processing')
 ORDER BY created_at, id;
 
 -- name: look
 SELECT topic, version, state, unsettled, TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), available_at),
     TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), leased_until), errors
-FROM `outbox` WHERE id = ?;
+FROM `outbox` WHERE id = ?1;
 
 -- name: due
 -- A row that somebody has locked is left to them, as by every claim.
@@ -27,30 +27,30 @@ WHERE id = ? AND unsettled > 0 AND state IN ('pending', 'processing') AND leased
 
 -- name: expire
 UPDATE `outbox`
-SET token = ?, leased_until = UTC_TIMESTAMP(6) + INTERVAL 1000 MICROSECOND
-WHERE id = ? AND unsettled > 0 AND state = 'processing';
+SET token = ?2, leased_until = UTC_TIMESTAMP(6) + INTERVAL 1000 MICROSECOND
+WHERE id = ?1 AND unsettled > 0 AND state = 'processing';
 
 -- name: advance_messages
 UPDATE `outbox`
-SET available_at = GREATEST(available_at - INTERVAL ? MICROSECOND, '1970-01-01'),
-    leased_until = GREATEST(leased_until - INTERVAL ? MICROSECOND, '1970-01-01'),
-    created_at = GREATEST(created_at - INTERVAL ? MICROSECOND, '1970-01-01'),
-    settled_at = GREATEST(settled_at - INTERVAL ? MICROSECOND, '1970-01-01'),
-    errors = JSON_REPLACE(errors, '$[0].at', CAST(GREATEST(JSON_EXTRACT(errors, '$[0].at') - ?, 0) AS SIGNED),
-        '$[1].at', CAST(GREATEST(JSON_EXTRACT(errors, '$[1].at') - ?, 0) AS SIGNED), '$[2].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[2].at') - ?, 0) AS SIGNED), '$[3].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[3].at') - ?, 0) AS SIGNED), '$[4].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[4].at') - ?, 0) AS SIGNED), '$[5].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[5].at') - ?, 0) AS SIGNED), '$[6].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[6].at') - ?, 0) AS SIGNED), '$[7].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[7].at') - ?, 0) AS SIGNED), '$[8].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[8].at') - ?, 0) AS SIGNED), '$[9].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[9].at') - ?, 0) AS SIGNED));
+SET available_at = GREATEST(available_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    leased_until = GREATEST(leased_until - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    created_at = GREATEST(created_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    settled_at = GREATEST(settled_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    errors = JSON_REPLACE(errors, '$[0].at', CAST(GREATEST(JSON_EXTRACT(errors, '$[0].at') - ?1 DIV 1000, 0) AS SIGNED),
+        '$[1].at', CAST(GREATEST(JSON_EXTRACT(errors, '$[1].at') - ?1 DIV 1000, 0) AS SIGNED), '$[2].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[2].at') - ?1 DIV 1000, 0) AS SIGNED), '$[3].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[3].at') - ?1 DIV 1000, 0) AS SIGNED), '$[4].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[4].at') - ?1 DIV 1000, 0) AS SIGNED), '$[5].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[5].at') - ?1 DIV 1000, 0) AS SIGNED), '$[6].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[6].at') - ?1 DIV 1000, 0) AS SIGNED), '$[7].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[7].at') - ?1 DIV 1000, 0) AS SIGNED), '$[8].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[8].at') - ?1 DIV 1000, 0) AS SIGNED), '$[9].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[9].at') - ?1 DIV 1000, 0) AS SIGNED));
 
 -- name: advance_relays
 UPDATE `outbox_relays`
-SET started_at = GREATEST(started_at - INTERVAL ? MICROSECOND, '1970-01-01'),
-    seen_at = GREATEST(seen_at - INTERVAL ? MICROSECOND, '1970-01-01');
+SET started_at = GREATEST(started_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    seen_at = GREATEST(seen_at - INTERVAL ?1 MICROSECOND, '1970-01-01');
 
 -- name: end_backoffs
 UPDATE `outbox` SET available_at = UTC_TIMESTAMP(6)
@@ -62,28 +62,28 @@ UPDATE `outbox` SET leased_until = UTC_TIMESTAMP(6)
 WHERE state = 'pending' AND unsettled = 0 AND leased_until > UTC_TIMESTAMP(6);
 
 -- name: advance_journal
-UPDATE `outbox_journal` SET at = GREATEST(at - INTERVAL ? MICROSECOND, '1970-01-01');
+UPDATE `outbox_journal` SET at = GREATEST(at - INTERVAL ?1 MICROSECOND, '1970-01-01');
 
 -- name: advance_paused
 UPDATE `outbox_paused`
-SET paused_at = GREATEST(paused_at - INTERVAL ? MICROSECOND, '1970-01-01');
+SET paused_at = GREATEST(paused_at - INTERVAL ?1 MICROSECOND, '1970-01-01');
 
 -- name: advance_locks
 UPDATE `outbox_duties`
-SET held_until = GREATEST(held_until - INTERVAL ? MICROSECOND, '1970-01-01');
+SET held_until = GREATEST(held_until - INTERVAL ?1 MICROSECOND, '1970-01-01');
 
 -- name: advance_discarded
 UPDATE `outbox_discarded`
-SET created_at = GREATEST(created_at - INTERVAL ? MICROSECOND, '1970-01-01'),
-    died_at = GREATEST(died_at - INTERVAL ? MICROSECOND, '1970-01-01'),
-    discarded_at = GREATEST(discarded_at - INTERVAL ? MICROSECOND, '1970-01-01'),
-    errors = JSON_REPLACE(errors, '$[0].at', CAST(GREATEST(JSON_EXTRACT(errors, '$[0].at') - ?, 0) AS SIGNED),
-        '$[1].at', CAST(GREATEST(JSON_EXTRACT(errors, '$[1].at') - ?, 0) AS SIGNED), '$[2].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[2].at') - ?, 0) AS SIGNED), '$[3].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[3].at') - ?, 0) AS SIGNED), '$[4].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[4].at') - ?, 0) AS SIGNED), '$[5].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[5].at') - ?, 0) AS SIGNED), '$[6].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[6].at') - ?, 0) AS SIGNED), '$[7].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[7].at') - ?, 0) AS SIGNED), '$[8].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[8].at') - ?, 0) AS SIGNED), '$[9].at',
-        CAST(GREATEST(JSON_EXTRACT(errors, '$[9].at') - ?, 0) AS SIGNED));
+SET created_at = GREATEST(created_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    died_at = GREATEST(died_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    discarded_at = GREATEST(discarded_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    errors = JSON_REPLACE(errors, '$[0].at', CAST(GREATEST(JSON_EXTRACT(errors, '$[0].at') - ?1 DIV 1000, 0) AS SIGNED),
+        '$[1].at', CAST(GREATEST(JSON_EXTRACT(errors, '$[1].at') - ?1 DIV 1000, 0) AS SIGNED), '$[2].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[2].at') - ?1 DIV 1000, 0) AS SIGNED), '$[3].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[3].at') - ?1 DIV 1000, 0) AS SIGNED), '$[4].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[4].at') - ?1 DIV 1000, 0) AS SIGNED), '$[5].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[5].at') - ?1 DIV 1000, 0) AS SIGNED), '$[6].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[6].at') - ?1 DIV 1000, 0) AS SIGNED), '$[7].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[7].at') - ?1 DIV 1000, 0) AS SIGNED), '$[8].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[8].at') - ?1 DIV 1000, 0) AS SIGNED), '$[9].at',
+        CAST(GREATEST(JSON_EXTRACT(errors, '$[9].at') - ?1 DIV 1000, 0) AS SIGNED));

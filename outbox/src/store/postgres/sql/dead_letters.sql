@@ -71,26 +71,12 @@ SET state = 'pending', attempts = 0, unsettled = 0, redrives = LEAST(o.redrives 
         THEN regexp_replace(o.headers::text, '([{,]\s*"outbox-expires"\s*:\s*")([^"\\]|\\.)*', '\1never')::json ELSE o.headers END,
     available_at = CASE WHEN strpos(o.topic, '/') > 0 THEN o.available_at ELSE statement_timestamp() END,
     leased_until = NULL, settled_at = NULL
-WHERE o.id = $1 AND o.state || '' = 'dead'
-    AND ($3::text IS NULL OR ($3 IN (split_part(o.topic, '/', 1), split_part(o.topic, '@', 1))
-        AND o.version BETWEEN $5::int AND $4::int))
-RETURNING o.id;
-
--- name: redrive_many
-UPDATE "public"."outbox" AS o
-SET state = 'pending', attempts = 0, unsettled = 0, redrives = LEAST(o.redrives + 1, 2000000000),
-    token = NULL,
-    payload = coalesce($2::json, o.payload), version = coalesce($4::int, o.version),
-    headers = CASE WHEN strpos(o.headers::text, '"outbox-expires"') > 0
-        THEN regexp_replace(o.headers::text, '([{,]\s*"outbox-expires"\s*:\s*")([^"\\]|\\.)*', '\1never')::json ELSE o.headers END,
-    available_at = CASE WHEN strpos(o.topic, '/') > 0 THEN o.available_at ELSE statement_timestamp() END,
-    leased_until = NULL, settled_at = NULL
 WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'dead'
     AND ($3::text IS NULL OR ($3 IN (split_part(o.topic, '/', 1), split_part(o.topic, '@', 1))
         AND o.version BETWEEN $5::int AND $4::int))
 RETURNING o.id;
 
--- name: discard_many
+-- name: discard
 -- A message may be published again under the id of one that was discarded.
 WITH discarded AS (
     DELETE FROM "public"."outbox" AS o

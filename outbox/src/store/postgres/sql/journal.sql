@@ -14,3 +14,12 @@ WHERE j.part = 0
     AND ($3::uuid IS NULL OR j.id < $3)
 ORDER BY j.id DESC
 LIMIT $4;
+
+-- name: savepoint
+SAVEPOINT journal_entry;
+
+-- name: roll_back
+ROLLBACK TO SAVEPOINT journal_entry;
+
+-- name: release
+RELEASE SAVEPOINT journal_entry;

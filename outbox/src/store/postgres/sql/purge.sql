@@ -61,11 +61,11 @@ WHERE o.id = ANY(ARRAY(
     AND o.topic = $1 COLLATE "C" AND o.version = $2 AND o.state || '' = 'dead'
         AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $3 * interval '1 microsecond';
 
--- name: count_notes
+-- name: notes_count
 SELECT count(*) FROM (SELECT FROM "public"."outbox_discarded" AS o
     WHERE o.discarded_at <= timestamptz 'epoch' + $1 * interval '1 microsecond' LIMIT $2) AS few;
 
--- name: purge_notes
+-- name: notes_purge
 -- Here and below no row is locked first: that would take a right to UPDATE, which a relay has not.
 DELETE FROM "public"."outbox_discarded" AS o
 WHERE o.id = ANY(ARRAY(
@@ -89,11 +89,11 @@ SELECT 1 FROM pg_catalog.pg_class
 WHERE oid = to_regclass('"public"."outbox_inbox"') AND has_table_privilege(oid, 'SELECT')
     AND has_table_privilege(oid, 'DELETE');
 
--- name: count_received
+-- name: received_count
 SELECT count(*) FROM (SELECT FROM "public"."outbox_inbox" AS i
     WHERE i.handled_at <= timestamptz 'epoch' + $1 * interval '1 microsecond' LIMIT $2) AS few;
 
--- name: purge_received
+-- name: received_purge
 DELETE FROM "public"."outbox_inbox" AS i
 WHERE i.ctid = ANY(ARRAY(
         SELECT i.ctid FROM "public"."outbox_inbox" AS i
@@ -102,11 +102,11 @@ WHERE i.ctid = ANY(ARRAY(
         LIMIT $2))
     AND i.handled_at <= timestamptz 'epoch' + $1 * interval '1 microsecond';
 
--- name: count_journal
+-- name: journal_count
 SELECT count(*) FROM (SELECT FROM "public"."outbox_journal" AS j
     WHERE j.at <= timestamptz 'epoch' + $1 * interval '1 microsecond' LIMIT $2) AS few;
 
--- name: purge_journal
+-- name: journal_purge
 DELETE FROM "public"."outbox_journal" AS j
 WHERE j.ctid = ANY(ARRAY(
         SELECT j.ctid FROM "public"."outbox_journal" AS j

@@ -16,3 +16,6 @@ DELETE FROM "public"."outbox_relays" WHERE id = $1;
 -- name: paused
 SELECT topic, reason, paused_at
 FROM "public"."outbox_paused";
+
+-- name: notify
+SELECT pg_notify($1, '');

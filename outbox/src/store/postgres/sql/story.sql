@@ -23,7 +23,7 @@ WHERE o.id = $1;
 -- name: contents
 SELECT o.payload::text, o.headers::text FROM "public"."outbox" AS o WHERE o.id = $1;
 
--- name: waiting
+-- name: pending
 -- The next rows are read by the index of their state, the latest first. Of those without the key, the last one tells how far
 -- it came. Without a key, all are wanted.
 SELECT id, at, found::int::bigint, n FROM (

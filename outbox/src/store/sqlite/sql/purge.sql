@@ -66,11 +66,11 @@ WHERE id IN (
         LIMIT ?4)
     AND topic = ?1 AND version = ?2 AND state = 'dead' AND ifnull(settled_at, created_at) <= ?3;
 
--- name: count_notes
+-- name: notes_count
 SELECT count(*) FROM (SELECT 1 FROM "main"."outbox_discarded" INDEXED BY "outbox_discarded_at"
     WHERE discarded_at <= ?1 LIMIT ifnull(?2, -1));
 
--- name: purge_notes
+-- name: notes_purge
 DELETE FROM "main"."outbox_discarded" INDEXED BY "sqlite_autoindex_outbox_discarded_1"
 WHERE id IN (
         SELECT id FROM "main"."outbox_discarded" INDEXED BY "outbox_discarded_at"
@@ -87,21 +87,21 @@ WHERE duty.holder = excluded.holder OR duty.held_until
 -- name: has_inbox
 SELECT 1 FROM "main".sqlite_schema WHERE type = 'table' AND '"' || name || '"' = '"outbox_inbox"';
 
--- name: count_received
+-- name: received_count
 SELECT count(*) FROM (SELECT 1 FROM "main"."outbox_inbox" INDEXED BY "outbox_inbox_at"
     WHERE handled_at <= ?1 LIMIT ifnull(?2, -1));
 
--- name: purge_received
+-- name: received_purge
 DELETE FROM "main"."outbox_inbox"
 WHERE rowid IN (
     SELECT rowid FROM "main"."outbox_inbox" INDEXED BY "outbox_inbox_at"
     WHERE handled_at <= ?1 ORDER BY handled_at LIMIT ?2);
 
--- name: count_journal
+-- name: journal_count
 SELECT count(*) FROM (SELECT 1 FROM "main"."outbox_journal" INDEXED BY "outbox_journal_at"
     WHERE at <= ?1 LIMIT ifnull(?2, -1));
 
--- name: purge_journal
+-- name: journal_purge
 DELETE FROM "main"."outbox_journal"
 WHERE rowid IN (
     SELECT rowid FROM "main"."outbox_journal" INDEXED BY "outbox_journal_at"

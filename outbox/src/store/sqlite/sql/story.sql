@@ -18,7 +18,7 @@ WHERE id = ?1;
 -- name: contents
 SELECT payload, headers FROM "main"."outbox" WHERE id = ?1;
 
--- name: waiting
+-- name: pending
 -- The next rows are read by the index of their state, the latest first. Of those without the key, the last one tells how far
 -- it came. Without a key, all are wanted.
 SELECT id, at, found, n FROM (

@@ -6,56 +6,158 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use async_trait::async_trait;
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::{DbTime, Entry, MessageVersion, Tag, row::Columns};
-use crate::{Error, lane::topic_of};
+use super::{
+    Access, Admin, Executor, one,
+    statement::{File, Statement, Value, sql_file},
+};
+use crate::{
+    Error,
+    lane::topic_of,
+    store::{DbTime, Dialect, Entry, MessageVersion, Tag, retry::retry, row::Columns},
+};
 
-/// What an operator asks about dead letters.
-///
-/// Whatever changes many rows does so in chunks, each in a transaction of its own. A chunk skips rows
-/// that another transaction has locked, and repeats in its outer WHERE what it relies on. Each change writes its entry into
-/// the journal.
-#[async_trait]
-pub(crate) trait DeadLetterBox {
-    /// Dead letters, the latest first.
-    async fn dead_letters(&self, page: &Page) -> Result<Vec<DeadLetter>, sqlx::Error>;
+const SQL: &File = sql_file!("dead_letters");
 
-    /// How many dead letters the filter lets through; no more than `limit` are counted.
-    async fn count_dead(&self, filter: &Filter, limit: Option<u64>) -> Result<u64, sqlx::Error>;
+/// Changes to many rows happen in chunks, each in its own transaction. A chunk skips rows that another transaction has locked.
+/// Every change writes a journal entry in the same transaction.
+impl Admin {
+    /// Lists dead letters, newest first.
+    pub(crate) async fn dead_letters(&self, page: &Page) -> Result<Vec<DeadLetter>, sqlx::Error> {
+        let list = after(page.filter.of("list"), page.after).bind(page.limit);
+        self.read(list)
+            .await?
+            .iter()
+            .map(DeadLetter::read)
+            .collect()
+    }
 
-    /// The latest dead letters that the filter lets through, counted by topic and last error; no more than `limit`.
-    async fn dead_reasons(
+    /// Counts the dead letters that match the filter, up to `limit`.
+    pub(crate) async fn count_dead(
+        &self,
+        filter: &Filter,
+        limit: Option<u64>,
+    ) -> Result<u64, sqlx::Error> {
+        one(self.read(filter.of("count").bind(limit)).await?)?.rows(0)
+    }
+
+    /// Groups the newest `limit` matching dead letters by topic and last error.
+    pub(crate) async fn dead_reasons(
         &self,
         filter: &Filter,
         limit: u32,
-    ) -> Result<Vec<DeadReason>, sqlx::Error>;
+    ) -> Result<Vec<DeadReason>, sqlx::Error> {
+        let rows = self.read(filter.of("reasons").bind(limit)).await?;
+        rows.iter().map(DeadReason::read).collect()
+    }
 
-    /// Makes a dead row pending again, with another payload if one is given; false if there is none of
-    /// this id (and, for another payload, of its topic and version).
-    async fn redrive(
+    /// Makes a dead letter pending again, optionally with a corrected payload. Returns false if no dead letter has this id, or if
+    /// the correction is for another topic or version.
+    pub(crate) async fn redrive(
         &self,
         id: Uuid,
         corrected: Option<&Corrected>,
         entry: Entry,
-    ) -> Result<bool, sqlx::Error>;
+    ) -> Result<bool, sqlx::Error> {
+        let redriven = self
+            .change_one(id, &Action::Redrive, corrected, entry)
+            .await;
+        self.outbox.published().send_replace(());
+        redriven
+    }
 
-    /// Deletes a dead row and notes why; false if there is none of this id.
-    async fn discard(&self, id: Uuid, reason: &str, entry: Entry) -> Result<bool, sqlx::Error>;
+    /// Deletes a dead letter and records the reason. Returns false if no dead letter has this id.
+    pub(crate) async fn discard(
+        &self,
+        id: Uuid,
+        reason: &str,
+        entry: Entry,
+    ) -> Result<bool, sqlx::Error> {
+        let discard = Action::Discard(reason.to_owned());
+        self.change_one(id, &discard, None, entry).await
+    }
 
-    /// Redrives or discards one chunk of dead letters, the oldest first.
-    async fn sweep(
+    /// Redrives or discards one chunk of dead letters, oldest first. A sweep is long, so a deadlock does not end it.
+    pub(crate) async fn sweep(
         &self,
         filter: &Filter,
         action: &Action,
         chunk: Chunk,
         entry: &Entry,
-    ) -> Result<ChunkResult, sqlx::Error>;
+    ) -> Result<ChunkResult, sqlx::Error> {
+        let swept = retry!(
+            Duration::ZERO,
+            "sweep",
+            self.try_sweep(filter, action, chunk, entry)
+        )?;
+        if matches!(action, Action::Redrive) {
+            self.outbox.published().send_replace(());
+        }
+        Ok(swept)
+    }
 
-    /// What was discarded, the latest first.
-    async fn discarded(&self, page: &Page) -> Result<Vec<Discarded>, sqlx::Error>;
+    /// Lists discarded messages, newest first.
+    pub(crate) async fn discarded(&self, page: &Page) -> Result<Vec<Discarded>, sqlx::Error> {
+        let list = SQL
+            .statement("discarded")
+            .bind(page.filter.topic.as_deref());
+        let rows = self.read(after(list, page.after).bind(page.limit)).await?;
+        rows.iter().map(Discarded::read).collect()
+    }
+
+    async fn change_one(
+        &self,
+        id: Uuid,
+        action: &Action,
+        corrected: Option<&Corrected>,
+        entry: Entry,
+    ) -> Result<bool, sqlx::Error> {
+        let mut tx = self.executor(Access::Transaction).await?;
+        let changed = async {
+            let named = SQL.statement("named").bind(id).bind(corrected.is_some());
+            let Some(row) = tx.rows(named).await?.pop() else {
+                return Ok(false);
+            };
+            let changed = action.apply(&mut tx, &[id], corrected).await?;
+            tx.note_change(Some(&entry.names(id, &row)?), changed)
+                .await?;
+            Ok(changed > 0)
+        }
+        .await;
+        tx.end(changed).await
+    }
+
+    async fn try_sweep(
+        &self,
+        filter: &Filter,
+        action: &Action,
+        chunk: Chunk,
+        entry: &Entry,
+    ) -> Result<ChunkResult, sqlx::Error> {
+        let mut tx = self.executor(Access::Transaction).await?;
+        let swept = async {
+            let next = after(filter.of("sweep"), chunk.after).bind(chunk.limit);
+            let cursors = Cursor::read(&tx.rows(next).await?)?;
+            let ids: Vec<_> = cursors.iter().map(|cursor| cursor.id).collect();
+            let changed = action.apply(&mut tx, &ids, None).await?;
+            tx.note_change(Some(entry), changed).await?;
+            Ok(ChunkResult {
+                changed,
+                next: cursors.last().copied(),
+            })
+        }
+        .await;
+        tx.end(swept).await
+    }
+}
+
+/// Binds the cursor as the next two parameters.
+pub(super) fn after(statement: Statement, cursor: Option<Cursor>) -> Statement {
+    statement
+        .bind(cursor.map(|cursor| cursor.at))
+        .bind(cursor.map(|cursor| cursor.id))
 }
 
 /// Which dead letters.
@@ -69,6 +171,18 @@ pub(crate) struct Filter {
     pub(crate) until: Option<DbTime>,
     /// They were dead-lettered at this time or after it.
     pub(crate) since: Option<DbTime>,
+}
+
+impl Filter {
+    /// The statement of this name, with the filter as its first five parameters.
+    fn of(&self, name: &'static str) -> Statement {
+        SQL.statement(name)
+            .bind(self.topic.as_deref())
+            .bind(self.key.as_deref())
+            .bind(self.error.as_deref())
+            .bind(self.until)
+            .bind(Value::Since(self.since))
+    }
 }
 
 /// Where a page begins, or a sweep goes on: after this entry.
@@ -105,6 +219,39 @@ pub(crate) struct Page {
 pub(crate) enum Action {
     Redrive,
     Discard(String),
+}
+
+impl Action {
+    /// Changes those of these rows that are dead letters, and returns their number.
+    async fn apply(
+        &self,
+        tx: &mut Executor<'_>,
+        ids: &[Uuid],
+        corrected: Option<&Corrected>,
+    ) -> Result<u64, sqlx::Error> {
+        match self {
+            _ if ids.is_empty() => Ok(0),
+            Self::Redrive => {
+                let made = corrected.and_then(|corrected| corrected.made);
+                let redrive = SQL
+                    .statement("redrive")
+                    .bind(ids)
+                    .bind(corrected.map(|corrected| &*corrected.payload))
+                    .bind(made.map(|made| made.topic))
+                    .bind(made.map(|made| made.version))
+                    .bind(made.map(|made| made.oldest));
+                tx.change(redrive.waking()).await
+            }
+            Self::Discard(reason) => {
+                let statement = |name| SQL.statement(name).bind(ids).bind(&**reason);
+                // Postgres does both in one statement. Elsewhere the first one locks the rows until the second one deletes them.
+                if tx.dialect != Dialect::Postgres {
+                    tx.change(statement("note")).await?;
+                }
+                tx.change(statement("discard")).await
+            }
+        }
+    }
 }
 
 /// The next rows of a sweep.

@@ -4,17 +4,19 @@
 
 use std::time::{Duration, SystemTime};
 
-use async_trait::async_trait;
 use serde_json::{Value, json};
 
-use super::{Entry, Unavailable, row::Columns};
-use crate::subscriber::FENCE;
+use super::{Access, Admin, register::SQL};
+use crate::{
+    store::{Dialect, Entry, Unavailable, by_text, row::Columns, wake::Signals},
+    subscriber::FENCE,
+};
 
 /// In the place of a topic: all of them are paused. No topic has it in its name.
 pub(crate) const ALL: &str = "*";
 
 /// Why a topic is paused that only waits with all others. For ever, since its pause is ended by it.
-pub(super) const WITH_ALL: &str = "all topics are paused until `outbox resume --all`";
+pub(in crate::store) const WITH_ALL: &str = "all topics are paused until `outbox resume --all`";
 
 /// Behind the topic: its handlers wait, for what they need. The row's time is the end of that. No topic has a slash.
 const UNTIL: &str = "/until";
@@ -23,22 +25,50 @@ const UNTIL: &str = "/until";
 pub(crate) const ENVIRONMENT: &str = "/environment";
 
 /// The row of such a wait.
-pub(super) fn wait_of(topic: &str) -> String {
+pub(in crate::store) fn wait_of(topic: &str) -> String {
     format!("{topic}{UNTIL}")
 }
 
-/// What an operator asks of topics.
-#[async_trait]
-pub(crate) trait Pauses {
-    /// Makes one change, and notes it in the journal; false if there was nothing to change.
-    async fn change_pauses(&self, change: &Pausing<'_>, entry: &Entry)
-    -> Result<bool, sqlx::Error>;
+impl Admin {
+    /// Makes one change and journals it. Returns false if there was nothing to change.
+    pub(crate) async fn change_pauses(
+        &self,
+        change: &Pausing<'_>,
+        entry: &Entry,
+    ) -> Result<bool, sqlx::Error> {
+        let settings = self.outbox.settings();
+        let mut tx = self.executor(Access::Transaction).await?;
+        let changed = async {
+            let changed = by_text::change_pauses(&self.outbox, &mut tx.on(), change).await?;
+            if changed {
+                tx.note(entry).await?;
+            }
+            if changed && change.resumes() && settings.wake && tx.dialect == Dialect::Postgres {
+                let channel = Signals::of(&settings.table).channel();
+                tx.change(SQL.statement("notify").bind(&*channel)).await?;
+            }
+            Ok(changed)
+        }
+        .await;
+        tx.end(changed).await
+    }
 
-    /// Has all relays wait for so long until they call the handlers of a topic, and no shorter than before.
-    async fn wait(&self, unavailable: &Unavailable, left: Duration) -> Result<(), sqlx::Error>;
+    /// Keeps all relays from calling the handlers of a topic for `left`. Never shortens an existing wait.
+    pub(crate) async fn wait(
+        &self,
+        unavailable: &Unavailable,
+        left: Duration,
+    ) -> Result<(), sqlx::Error> {
+        let mut db = self.executor(Access::Write).await?;
+        let done = by_text::wait(&self.outbox, &mut db.on(), unavailable, left).await;
+        db.end(done).await
+    }
 
-    /// What is paused, in no order.
-    async fn paused(&self) -> Result<Vec<Paused>, sqlx::Error>;
+    /// Lists all pauses, in no particular order.
+    pub(crate) async fn paused(&self) -> Result<Vec<Paused>, sqlx::Error> {
+        let rows = self.read(SQL.statement("paused")).await?;
+        rows.iter().map(Paused::read).collect()
+    }
 }
 
 /// A change of what is paused.
@@ -65,11 +95,7 @@ pub(crate) enum Pausing<'a> {
 }
 
 impl Pausing<'_> {
-    #[cfg_attr(
-        not(feature = "postgres"),
-        expect(dead_code, reason = "other databases tell no relay of it")
-    )]
-    pub(super) fn resumes(&self) -> bool {
+    pub(in crate::store) fn resumes(&self) -> bool {
         !matches!(self, Self::Pause { .. } | Self::PauseAll { .. })
     }
 }
@@ -136,7 +162,7 @@ impl Paused {
     }
 
     /// Reads topic, reason and time.
-    pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
+    pub(in crate::store) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
         Ok(Self {
             topic: row.text(0)?,
             reason: row.maybe_text(1)?,
@@ -146,7 +172,7 @@ impl Paused {
 }
 
 /// What stands in the row of a wait, in the place of a reason.
-pub(super) fn told(unavailable: &Unavailable) -> String {
+pub(in crate::store) fn told(unavailable: &Unavailable) -> String {
     let since = unavailable.since.duration_since(SystemTime::UNIX_EPOCH);
     json!({
         "handler": unavailable.handler,

@@ -2,26 +2,64 @@
 
 use std::time::{Duration, SystemTime};
 
-use async_trait::async_trait;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{MessageVersion, Route, row::Columns};
-use crate::lane::{is_in_order, topic_of};
+use super::{
+    Access,
+    statement::{File, sql_file},
+};
+use crate::{
+    lane::{is_in_order, topic_of},
+    store::{MessageVersion, Route, Session, migrate::LATEST, retry::retry, row::Columns},
+};
 
-/// What a relay tells of itself.
-#[async_trait]
-pub(crate) trait Heartbeats {
-    /// Notes that this relay lives and what it [says](says) of itself; forgets relays not seen for `forget`.
-    async fn heartbeat(
+pub(super) const SQL: &File = sql_file!("register");
+
+impl dyn Session + '_ {
+    /// Records that this relay is alive and what it [serves](served). Deletes the relays that were not seen for `forget`.
+    pub(crate) async fn heartbeat(
         &mut self,
         relay: Uuid,
         served: &str,
         forget: Duration,
-    ) -> Result<(), sqlx::Error>;
+    ) -> Result<(), sqlx::Error> {
+        retry!(
+            self.patience(),
+            "register",
+            self.try_heartbeat(relay, served, forget)
+        )
+    }
 
-    /// Notes that this relay is gone.
-    async fn unregister(&mut self, relay: Uuid) -> Result<(), sqlx::Error>;
+    /// Records that this relay has stopped.
+    pub(crate) async fn unregister(&mut self, relay: Uuid) -> Result<(), sqlx::Error> {
+        let db = self.executor(Access::Write).await?;
+        db.only(SQL.statement("unregister").bind(relay))
+            .await
+            .map(drop)
+    }
+
+    /// Needs no transaction. On MySQL, two relays would deadlock in one, because each deletion scans the other relay's locked row.
+    async fn try_heartbeat(
+        &mut self,
+        relay: Uuid,
+        served: &str,
+        forget: Duration,
+    ) -> Result<(), sqlx::Error> {
+        let mut db = self.executor(Access::Write).await?;
+        let done = async {
+            db.change(
+                SQL.statement("heartbeat")
+                    .bind(relay)
+                    .bind(served)
+                    .bind(LATEST),
+            )
+            .await?;
+            db.change(SQL.statement("forget").bind(forget)).await
+        }
+        .await;
+        db.end(done).await.map(drop)
+    }
 }
 
 /// What a relay serves, and which topics lack what their handlers need, as the register stores it:

@@ -1,9 +1,9 @@
-//! Retries a transaction after a deadlock or a lock timeout. Each attempt is a transaction of its own, so
-//! that one which was lost has changed nothing.
+//! Retries an operation after a deadlock or a lock timeout on MySQL. Each attempt is a separate transaction, so a failed attempt
+//! has changed nothing.
 
 use std::time::{Duration, Instant};
 
-use super::super::fault::LostRace;
+use super::fault::LostRace;
 use crate::meter;
 
 /// The attempts of one operation.
@@ -50,7 +50,7 @@ impl Attempts {
 /// `retry!(patience, "settle", settle(session, batch))`.
 macro_rules! retry {
     ($patience:expr, $name:literal, $operation:expr) => {{
-        let mut attempts = crate::store::mysql::retry::Attempts::new($patience);
+        let mut attempts = crate::store::retry::Attempts::new($patience);
         loop {
             match $operation.await {
                 Err(error) if attempts.again($name, &error).await => {}

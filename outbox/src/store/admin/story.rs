@@ -2,26 +2,84 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{Cursor, DbTime, DeadLetter, Discarded, MessageVersion, Target, row::Columns};
-use crate::{Failure, MessageState, lane::topic_of, seal};
+use super::{
+    Admin,
+    dead_letters::after,
+    statement::{File, Value, sql_file},
+};
+use crate::{
+    Failure, MessageState,
+    lane::{is_lane, topic_of},
+    seal,
+    store::{Cursor, DbTime, DeadLetter, Dialect, Discarded, MessageVersion, Target, row::Columns},
+};
 
-/// What an operator asks about one message.
-#[async_trait]
-pub(crate) trait Stories {
-    /// The row of a message, without its contents.
-    async fn message(&self, target: &Target) -> Result<Option<MessageRow>, sqlx::Error>;
+const SQL: &File = sql_file!("story");
 
-    /// The note on a message that was discarded.
-    async fn discarded_message(&self, id: Uuid) -> Result<Option<Discarded>, sqlx::Error>;
+impl Admin {
+    /// Reads the row of a message, without its payload and headers.
+    pub(crate) async fn message(&self, target: &Target) -> Result<Option<MessageRow>, sqlx::Error> {
+        let find = match target {
+            Target::Id(id) => SQL.statement("by_id").bind(*id),
+            Target::DedupKey { topic, key } => SQL
+                .statement("by_dedup_key")
+                .bind(&**topic)
+                .bind(Value::DedupKey(key.clone())),
+        };
+        let Some(row) = self.read(find).await?.pop() else {
+            return Ok(None);
+        };
+        let mut row = MessageRow::read(&row)?;
+        if self.database.dialect() == Dialect::Postgres && row.token == Some(Uuid::nil()) {
+            let lane = SQL.statement("lane").bind(&*row.place).bind(row.id);
+            row.tell_by_lane(self.read(lane).await?.first())?;
+        }
+        Ok(Some(row))
+    }
 
-    /// What a message says.
-    async fn contents(&self, id: Uuid) -> Result<Option<Contents>, sqlx::Error>;
+    /// Reads the record of a discarded message.
+    pub(crate) async fn discarded_message(
+        &self,
+        id: Uuid,
+    ) -> Result<Option<Discarded>, sqlx::Error> {
+        let rows = self.read(SQL.statement("discarded").bind(id)).await?;
+        rows.first().map(Discarded::read).transpose()
+    }
 
-    /// Looks at the next rows of a place, the latest first.
-    async fn look(&self, look: &Look<'_>) -> Result<Looked, sqlx::Error>;
+    /// Reads the payload and the headers of a message.
+    pub(crate) async fn contents(&self, id: Uuid) -> Result<Option<Contents>, sqlx::Error> {
+        let rows = self.read(SQL.statement("contents").bind(id)).await?;
+        rows.first().map(Contents::read).transpose()
+    }
+
+    /// Scans the next rows of a route, newest first.
+    pub(crate) async fn look(&self, look: &Look<'_>) -> Result<Looked, sqlx::Error> {
+        let phase = match look.phase {
+            Phase::Leased => "leased",
+            Phase::Dead => "dead",
+            Phase::Waiting => "pending",
+            Phase::Delivered => "delivered",
+        };
+        let name = match (self.database.dialect(), look.phase) {
+            // One index covers all phases there.
+            (Dialect::Mysql, _) => "look",
+            (Dialect::Postgres, Phase::Waiting) if is_lane(look.place) => "in_lane",
+            (Dialect::Postgres, Phase::Leased) if is_lane(look.place) => "in_hand",
+            _ => phase,
+        };
+        let next = SQL
+            .statement(name)
+            .bind(look.place)
+            .bind(look.version)
+            .bind(look.key);
+        Looked::read(
+            &self
+                .read(after(next, look.after).bind(look.limit).bind(phase))
+                .await?,
+        )
+    }
 }
 
 /// The columns of a row that tell its story.
@@ -76,7 +134,6 @@ impl MessageRow {
 impl MessageRow {
     /// Reads what its lane tells of a row on Postgres that was not written since it was published: whether it is in hand, under
     /// which lease, and whose.
-    #[cfg(feature = "postgres")]
     pub(super) fn tell_by_lane(&mut self, lane: Option<&impl Columns>) -> Result<(), sqlx::Error> {
         (self.state, self.leased_until, self.token) = (MessageState::Pending, None, None);
         if let Some(lane) = lane

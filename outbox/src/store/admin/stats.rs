@@ -2,26 +2,116 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{DbTime, LiveRelay, MessageVersion, row::Columns};
-use crate::lane::{LaneKey, is_in_order, topic_of};
+use super::{
+    Access, Admin, Executor, one,
+    statement::{File, Value, sql_file},
+};
+use crate::{
+    lane::{LaneKey, is_in_order, is_lane, topic_of},
+    store::{
+        DbTime, Dialect, LiveRelay, MessageVersion,
+        row::{Columns, Row},
+    },
+};
 
-/// What an operator asks about an outbox as a whole.
-#[async_trait]
-pub(crate) trait Statistics {
-    /// The database's clock.
-    async fn clock(&self) -> Result<DbTime, sqlx::Error>;
+const SQL: &File = sql_file!("stats");
+const CLAIM: &File = sql_file!("claim");
 
-    /// Rows per route and state, in no order. No more than `limit` of each are counted.
-    async fn stats(&self, limit: Option<u64>) -> Result<Vec<RouteCount>, sqlx::Error>;
+impl Admin {
+    /// Reads the database's clock.
+    pub(crate) async fn clock(&self) -> Result<DbTime, sqlx::Error> {
+        one(self.read(CLAIM.statement("now")).await?)?.time(0)
+    }
 
-    /// What waits for its next attempt, per route that has such rows. Of each, no more than `limit` rows are looked at.
-    async fn failing(&self, limit: Option<u64>) -> Result<Vec<FailingCount>, sqlx::Error>;
+    /// Counts the rows of each route by state, in no particular order. Each count stops at `limit`.
+    pub(crate) async fn stats(&self, limit: Option<u64>) -> Result<Vec<RouteCount>, sqlx::Error> {
+        let mut db = self.executor(Access::Read).await?;
+        let counts = async {
+            let mut counts = Vec::new();
+            for (place, version, row, first) in by_route(&mut db, "stats", limit).await? {
+                counts.push(RouteCount::read(&row, first, place, version)?);
+            }
+            if db.dialect == Dialect::Postgres {
+                count_in_lanes(&mut db, &mut counts, limit).await?;
+            }
+            Ok(counts)
+        }
+        .await;
+        db.end(counts).await
+    }
 
-    /// Relays that were seen within `alive`, the latest started last.
-    async fn relays(&self, alive: Duration) -> Result<Vec<LiveRelay>, sqlx::Error>;
+    /// Describes the messages that wait for a retry, for each route that has any. Reads at most `limit` rows of each route.
+    pub(crate) async fn failing(
+        &self,
+        limit: Option<u64>,
+    ) -> Result<Vec<FailingCount>, sqlx::Error> {
+        let mut db = self.executor(Access::Read).await?;
+        let rows = by_route(&mut db, "failing", limit).await;
+        let mut failing = Vec::new();
+        for (place, version, row, first) in db.end(rows).await? {
+            failing.push(FailingCount::read(&row, first, &place, version)?);
+        }
+        failing.retain(|failing| failing.count > 0);
+        Ok(failing)
+    }
+
+    /// Lists the relays that were seen within `alive`, in the order in which they started.
+    pub(crate) async fn relays(&self, alive: Duration) -> Result<Vec<LiveRelay>, sqlx::Error> {
+        let rows = self.read(SQL.statement("relays").bind(alive)).await?;
+        rows.iter().map(LiveRelay::read).collect()
+    }
+}
+
+/// Returns one row for each route, with the index of its first column of results. MySQL needs one statement for each route.
+async fn by_route(
+    db: &mut Executor<'_>,
+    name: &'static str,
+    limit: Option<u64>,
+) -> Result<Vec<(String, MessageVersion, Row, usize)>, sqlx::Error> {
+    let (statement, mut found) = (SQL.statement(name).bind(limit), Vec::new());
+    if db.dialect == Dialect::Mysql {
+        for (place, version) in db.routes("", None).await? {
+            let row = one(db
+                .rows(statement.clone().bind(&*place).bind(version))
+                .await?)?;
+            found.push((place, version, row, 0));
+        }
+    } else {
+        for row in db.rows(statement).await? {
+            found.push((row.text(0)?, row.version(1)?, row, 2));
+        }
+    }
+    Ok(found)
+}
+
+/// On Postgres, all rows of a lane are stored as `processing`. Only the lane's own row says which of them are in flight.
+async fn count_in_lanes(
+    db: &mut Executor<'_>,
+    counts: &mut [RouteCount],
+    limit: Option<u64>,
+) -> Result<(), sqlx::Error> {
+    let lanes: Vec<_> = counts
+        .iter_mut()
+        .filter(|count| is_lane(&count.place))
+        .collect();
+    if lanes.is_empty() {
+        return Ok(());
+    }
+    let (places, versions) = lanes
+        .iter()
+        .map(|count| (count.place.clone(), count.version.column()))
+        .unzip();
+    let statement = SQL
+        .statement("in_lanes")
+        .bind(Value::Texts(places))
+        .bind(Value::Ints(versions));
+    let rows = db.rows(statement.bind(limit)).await?;
+    for (count, row) in lanes.into_iter().zip(&rows) {
+        count.wait_in_lane(row)?;
+    }
+    Ok(())
 }
 
 /// Rows of one route that failed and will be tried again.
@@ -121,7 +211,6 @@ impl RouteCount {
 
     /// Reads what a lane of Postgres tells of its rows, which all look as if they were leased: how many wait, since when, and how
     /// many have done so for a minute, ten minutes and an hour; how many are in hand, and how many of these leases have expired.
-    #[cfg(feature = "postgres")]
     pub(super) fn wait_in_lane(&mut self, row: &impl Columns) -> Result<(), sqlx::Error> {
         self.due += row.rows(0)?;
         self.oldest_due = self.oldest_due.max(row.maybe_age(1)?);

@@ -2,20 +2,90 @@
 
 use std::{fmt, time::SystemTime};
 
-use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::row::Columns;
-use crate::lane::topic_of;
+use super::{
+    Access, Admin, Executor,
+    statement::{File, sql_file},
+};
+use crate::{
+    lane::topic_of,
+    store::{Dialect, fault::is_closed, row::Columns},
+};
 
-/// What an operator asks of the journal.
-#[async_trait]
-pub(crate) trait Journals {
-    /// Writes an entry by itself, for what changes no row.
-    async fn note(&self, entry: &Entry) -> Result<(), sqlx::Error>;
+const SQL: &File = sql_file!("journal");
 
-    /// Entries, the latest first.
-    async fn journal(&self, page: &JournalPage) -> Result<Vec<JournalEntry>, sqlx::Error>;
+impl Admin {
+    /// Writes an entry for an action that changes no row.
+    pub(crate) async fn note(&self, entry: &Entry) -> Result<(), sqlx::Error> {
+        let mut tx = self.executor(Access::Write).await?;
+        let noted = tx.note(entry).await;
+        tx.end(noted).await
+    }
+
+    /// Lists entries, newest first.
+    pub(crate) async fn journal(
+        &self,
+        page: &JournalPage,
+    ) -> Result<Vec<JournalEntry>, sqlx::Error> {
+        let list = SQL
+            .statement("list")
+            .bind(page.topic.as_deref())
+            .bind(page.message)
+            .bind(page.before)
+            .bind(page.limit);
+        self.read(list)
+            .await?
+            .iter()
+            .map(JournalEntry::read)
+            .collect()
+    }
+}
+
+impl Executor<'_> {
+    /// Writes the entry, if there is one, for a change of `rows` rows, and returns `rows`. A change of no rows is not journaled.
+    pub(in crate::store) async fn note_change(
+        &mut self,
+        entry: Option<&Entry>,
+        rows: u64,
+    ) -> Result<u64, sqlx::Error> {
+        if let Some(entry) = entry.filter(|_| rows > 0) {
+            self.note(&entry.of(rows)).await?;
+        }
+        Ok(rows)
+    }
+
+    /// Writes an entry in the transaction of its change. If the entry is optional and this role cannot write the journal, the
+    /// transaction continues without it.
+    pub(in crate::store) async fn note(&mut self, entry: &Entry) -> Result<(), sqlx::Error> {
+        let note = SQL
+            .statement("note")
+            .bind(entry.id)
+            .bind(entry.part)
+            .bind(entry.signature.operator.as_deref())
+            .bind(entry.action)
+            .bind(entry.topic.as_deref())
+            .bind(entry.message)
+            .bind(entry.key.as_deref())
+            .bind(entry.filter.as_deref())
+            .bind(entry.count)
+            .bind(entry.reason.as_deref())
+            .bind(entry.replaced.as_deref());
+        // On Postgres, a failed statement aborts its whole transaction.
+        let savepoint = !entry.is_required() && self.dialect == Dialect::Postgres;
+        if savepoint {
+            self.change(SQL.statement("savepoint")).await?;
+        }
+        match self.change(note).await {
+            Err(error) if entry.is_required() || !is_closed(&error) => return Err(error),
+            Err(_) if savepoint => _ = self.change(SQL.statement("roll_back")).await?,
+            _ => {}
+        }
+        if savepoint {
+            self.change(SQL.statement("release")).await?;
+        }
+        Ok(())
+    }
 }
 
 /// What is written of a change, in its own transaction.

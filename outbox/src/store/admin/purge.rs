@@ -1,0 +1,231 @@
+//! Purges: deleting what settled long ago, in chunks, by one relay at a time.
+
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::{
+    Access, Executor, one,
+    statement::{File, Statement, sql_file},
+};
+use crate::store::{
+    DbTime, Dialect, Entry, MessageVersion, Session,
+    fault::{is_denied, is_duplicate},
+    retry::retry,
+    row::Columns as _,
+};
+
+const SQL: &File = sql_file!("purge");
+
+impl dyn Session + '_ {
+    /// Takes or renews the maintenance lock of this name, for `hold` from now. Returns false while another relay holds it.
+    pub(crate) async fn acquire_lock(
+        &mut self,
+        lock: &'static str,
+        relay: Uuid,
+        hold: Duration,
+    ) -> Result<bool, sqlx::Error> {
+        retry!(
+            self.patience(),
+            "purge",
+            self.try_acquire_lock(lock, relay, hold)
+        )
+    }
+
+    /// Lists the routes that have rows in this state.
+    pub(crate) async fn settled_routes(
+        &mut self,
+        settled: Settled,
+    ) -> Result<Vec<(String, MessageVersion)>, sqlx::Error> {
+        let (name, phase) = match settled {
+            Settled::Delivered => ("delivered_routes", "delivered"),
+            Settled::Dead => ("dead_routes", "dead"),
+        };
+        let mut db = self.executor(Access::Read).await?;
+        let routes = async {
+            if db.dialect != Dialect::Mysql {
+                let rows = db.rows(SQL.statement(name)).await?;
+                return rows
+                    .iter()
+                    .map(|row| Ok((row.text(0)?, row.version(1)?)))
+                    .collect();
+            }
+            let mut routes = Vec::new();
+            for (topic, version) in db.routes("", None).await? {
+                let any = SQL
+                    .statement("route")
+                    .bind(&*topic)
+                    .bind(version)
+                    .bind(phase);
+                if !db.rows(any).await?.is_empty() {
+                    routes.push((topic, version));
+                }
+            }
+            Ok(routes)
+        }
+        .await;
+        db.end(routes).await
+    }
+
+    /// Returns whether there is an inbox that this session may purge.
+    pub(crate) async fn has_inbox(&mut self) -> Result<bool, sqlx::Error> {
+        let mut db = self.executor(Access::Read).await?;
+        let found = async {
+            let table = &db.outbox.settings().table;
+            let find = SQL
+                .statement("has_inbox")
+                .bind(table.schema())
+                .bind(&*format!("{}_inbox", table.name()));
+            let exists = !db.rows(find).await?.is_empty();
+            if !exists || db.dialect != Dialect::Mysql {
+                return Ok(exists);
+            }
+            match db.change(SQL.statement("may_purge_inbox")).await {
+                Err(error) if is_denied(&error) => Ok(false),
+                allowed => allowed.map(|_| true),
+            }
+        }
+        .await;
+        db.end(found).await
+    }
+
+    /// Counts the rows that a purge would delete, up to `limit`.
+    pub(crate) async fn count_old(
+        &mut self,
+        target: &PurgeTarget,
+        limit: Option<u64>,
+    ) -> Result<u64, sqlx::Error> {
+        let (count, ..) = target.kind.statements();
+        let db = self.executor(Access::Read).await?;
+        one(db.only(target.bind(count).bind(limit)).await?)?.rows(0)
+    }
+
+    /// Deletes at most `limit` rows, oldest first, and returns their number. An operator's purge has a journal entry.
+    pub(crate) async fn purge(
+        &mut self,
+        target: &PurgeTarget,
+        limit: u64,
+        entry: Option<&Entry>,
+    ) -> Result<u64, sqlx::Error> {
+        retry!(
+            self.patience(),
+            "purge",
+            self.try_purge(target, limit, entry)
+        )
+    }
+
+    async fn try_purge(
+        &mut self,
+        target: &PurgeTarget,
+        limit: u64,
+        entry: Option<&Entry>,
+    ) -> Result<u64, sqlx::Error> {
+        let mut tx = self.executor(Access::Transaction).await?;
+        let purged = async {
+            let purged = delete(&mut tx, target, limit).await?;
+            tx.note_change(entry, purged).await
+        }
+        .await;
+        tx.end(purged).await
+    }
+
+    async fn try_acquire_lock(
+        &mut self,
+        lock: &str,
+        relay: Uuid,
+        hold: Duration,
+    ) -> Result<bool, sqlx::Error> {
+        let statement = |name| SQL.statement(name).bind(lock).bind(relay).bind(hold);
+        let mut db = self.executor(Access::Write).await?;
+        let acquired = async {
+            if db.dialect != Dialect::Mysql {
+                return Ok(db.change(statement("acquire_lock")).await? == 1);
+            }
+            db.change(statement("keep_lock")).await?;
+            if let Some(row) = db.rows(statement("lock_holder")).await?.pop() {
+                return Ok(row.id(0)? == relay);
+            }
+            match db.change(statement("first_lock")).await {
+                Err(error) if is_duplicate(&error) => Ok(false),
+                taken => taken.map(|_| true),
+            }
+        }
+        .await;
+        db.end(acquired).await
+    }
+}
+
+async fn delete(
+    tx: &mut Executor<'_>,
+    target: &PurgeTarget,
+    limit: u64,
+) -> Result<u64, sqlx::Error> {
+    let (_, purge, next) = target.kind.statements();
+    let Some(next) = next.filter(|_| tx.dialect == Dialect::Mysql) else {
+        return tx.change(target.bind(purge).bind(limit)).await;
+    };
+    let rows = tx.rows(target.bind(next).bind(limit)).await?;
+    let ids: Vec<_> = rows.iter().map(|row| row.id(0)).collect::<Result<_, _>>()?;
+    if ids.is_empty() {
+        return Ok(0);
+    }
+    tx.change(SQL.statement(purge).bind(&*ids).bind(target.until))
+        .await
+}
+
+/// States that only a purge, or an operator, ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Settled {
+    Delivered,
+    Dead,
+}
+
+/// What a purge deletes: what settled at a time or before it.
+#[derive(Debug)]
+pub(crate) struct PurgeTarget {
+    pub(crate) kind: PurgeKind,
+    pub(crate) until: DbTime,
+}
+
+impl PurgeTarget {
+    fn bind(&self, name: &'static str) -> Statement {
+        let mut statement = SQL.statement(name);
+        if let PurgeKind::Rows { topic, version, .. } = &self.kind {
+            statement = statement.bind(&**topic).bind(*version);
+        }
+        statement.bind(self.until)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum PurgeKind {
+    Rows {
+        settled: Settled,
+        topic: String,
+        version: MessageVersion,
+    },
+    /// The notes on what was discarded.
+    Notes,
+    /// What the consumers of an inbox have handled.
+    Received,
+    /// What operators did.
+    Journal,
+}
+
+impl PurgeKind {
+    /// The names of the statements that count and delete. A DELETE on MySQL cannot skip locked rows, so a third statement first
+    /// selects and locks the rows of the tables that others update.
+    fn statements(&self) -> (&'static str, &'static str, Option<&'static str>) {
+        match self {
+            Self::Rows { settled, .. } => match settled {
+                Settled::Delivered => {
+                    ("delivered_count", "delivered_purge", Some("delivered_next"))
+                }
+                Settled::Dead => ("dead_count", "dead_purge", Some("dead_next")),
+            },
+            Self::Notes => ("notes_count", "notes_purge", Some("notes_next")),
+            Self::Received => ("received_count", "received_purge", None),
+            Self::Journal => ("journal_count", "journal_purge", None),
+        }
+    }
+}

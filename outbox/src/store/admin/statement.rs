@@ -1,0 +1,148 @@
+//! A named statement with its parameters, independent of the database that will run it.
+
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use crate::store::{DbTime, Dialect, MessageVersion, Prepared, Table, sql::find, wake::Signals};
+
+/// The `.sql` files of one name, one for each database.
+#[derive(Debug)]
+pub(super) struct File {
+    pub(super) mysql: &'static str,
+    pub(super) postgres: &'static str,
+    pub(super) sqlite: &'static str,
+}
+
+/// Includes the files of this name, for the databases whose features are on.
+macro_rules! sql_file {
+    ($name:literal) => {
+        &$crate::store::admin::statement::File {
+            mysql: sql_file!("mysql", $name),
+            postgres: sql_file!("postgres", $name),
+            sqlite: sql_file!("sqlite", $name),
+        }
+    };
+    ($database:literal, $name:literal) => {
+        match cfg!(feature = $database) {
+            true => include_str!(concat!("../", $database, "/sql/", $name, ".sql")),
+            false => "",
+        }
+    };
+}
+pub(super) use sql_file;
+
+impl File {
+    pub(super) fn statement(&'static self, name: &'static str) -> Statement {
+        Statement {
+            file: self,
+            name,
+            values: Vec::new(),
+            wakes: false,
+        }
+    }
+
+    /// The text of a statement, with the names of these tables.
+    pub(super) fn text(&self, name: &str, table: &Table, dialect: Dialect) -> String {
+        match dialect {
+            Dialect::Mysql => table.render_in_backticks(find(self.mysql, name)),
+            Dialect::Postgres => table.render(find(self.postgres, name), "public"),
+            Dialect::Sqlite => table.render(find(self.sqlite, name), "main"),
+        }
+    }
+}
+
+/// A statement of a [`File`]. Its text refers to the values by number, and does not have to use all of them.
+#[derive(Debug, Clone)]
+pub(super) struct Statement {
+    file: &'static File,
+    name: &'static str,
+    values: Vec<Value>,
+    wakes: bool,
+}
+
+impl Statement {
+    pub(super) fn bind(mut self, value: impl Into<Value>) -> Self {
+        self.values.push(value.into());
+        self
+    }
+
+    /// Makes Postgres notify listening relays at the commit. The statement must return the column `id`.
+    pub(super) fn waking(self) -> Self {
+        Self {
+            wakes: true,
+            ..self
+        }
+    }
+
+    pub(super) fn render(self, outbox: &Prepared, dialect: Dialect) -> Sql {
+        let settings = outbox.settings();
+        let mut text = self.file.text(self.name, &settings.table, dialect);
+        if self.wakes && settings.wake && dialect == Dialect::Postgres {
+            text = Signals::of(&settings.table).notifying("id", &text);
+        }
+        Sql {
+            text,
+            values: self.values,
+        }
+    }
+}
+
+/// A statement in the dialect of one database.
+#[derive(Debug)]
+pub(in crate::store) struct Sql {
+    pub(in crate::store) text: String,
+    pub(in crate::store) values: Vec<Value>,
+}
+
+/// A parameter. Each database's function `bind` converts it to that database's type and unit.
+#[derive(Debug, Clone)]
+pub(in crate::store) enum Value {
+    Text(Option<String>),
+    /// MySQL compares dedup keys as bytes.
+    DedupKey(String),
+    Id(Option<Uuid>),
+    /// Lists are arrays on Postgres, and JSON on the other databases.
+    Ids(Vec<Uuid>),
+    Int(Option<i32>),
+    Bool(bool),
+    /// A number of rows. `None` means no limit.
+    Count(Option<u64>),
+    /// SQLite rounds it down to a millisecond.
+    Time(Option<DbTime>),
+    /// A lower bound, which SQLite rounds up to a millisecond.
+    Since(Option<DbTime>),
+    Duration(Duration),
+    Texts(Vec<String>),
+    Ints(Vec<i32>),
+}
+
+macro_rules! values {
+    ($($from:ty => $convert:expr,)+) => {$(
+        impl From<$from> for Value {
+            fn from(value: $from) -> Self {
+                let convert: fn($from) -> Self = $convert;
+                convert(value)
+            }
+        }
+    )+};
+}
+
+values! {
+    &str => |text| Self::Text(Some(text.to_owned())),
+    Option<&str> => |text| Self::Text(text.map(str::to_owned)),
+    Option<String> => Self::Text,
+    Uuid => |id| Self::Id(Some(id)),
+    Option<Uuid> => Self::Id,
+    &[Uuid] => |ids| Self::Ids(ids.to_vec()),
+    i32 => |number| Self::Int(Some(number)),
+    MessageVersion => |version| Self::Int(Some(version.column())),
+    Option<MessageVersion> => |version| Self::Int(version.map(MessageVersion::column)),
+    bool => Self::Bool,
+    u32 => |rows| Self::Count(Some(rows.into())),
+    u64 => |rows| Self::Count(Some(rows)),
+    Option<u64> => Self::Count,
+    DbTime => |time| Self::Time(Some(time)),
+    Option<DbTime> => Self::Time,
+    Duration => Self::Duration,
+}

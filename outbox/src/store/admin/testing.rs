@@ -1,0 +1,182 @@
+//! What only the test kit asks of a database.
+
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::{
+    Access, Admin, Executor,
+    statement::{File, sql_file},
+};
+use crate::{
+    Error, MessageState,
+    error::Context as _,
+    lifecycle::Retry,
+    store::{Claim, MessageVersion, On, Prepared, Reclaimed, by_text, row::Columns},
+};
+
+const SQL: &File = sql_file!("testing");
+
+pub(crate) const READING: &str = "reading what was published";
+
+impl Admin {
+    /// Reads the state of a row. Returns `None` if no row has this id.
+    pub(crate) async fn standing(&self, id: Uuid) -> Result<Option<Standing>, sqlx::Error> {
+        let rows = self.read(SQL.statement("look").bind(id)).await?;
+        rows.first().map(Standing::read).transpose()
+    }
+
+    /// Claims only this row, if it is pending and due. If its lease has expired, [`Retry::reclaim`] decides. The route and the
+    /// limit of `claim` are ignored.
+    pub(crate) async fn take_one(
+        &self,
+        claim: &Claim,
+        retry: &Retry,
+        id: Uuid,
+    ) -> Result<Reclaimed, sqlx::Error> {
+        let mut tx = self.executor(Access::Transaction).await?;
+        let _ = (claim, retry, id);
+        let taken = match tx.on() {
+            #[cfg(feature = "mysql")]
+            On::Mysql(tx) => {
+                crate::store::mysql::take_one(&self.outbox, tx, claim, retry, id).await
+            }
+            #[cfg(feature = "postgres")]
+            On::Postgres(tx) => {
+                crate::store::postgres::take_one(&self.outbox, tx, claim, retry, id).await
+            }
+            #[cfg(feature = "sqlite")]
+            On::Sqlite(tx) => {
+                crate::store::sqlite::take_one(&self.outbox, tx, claim, retry, id).await
+            }
+            On::Driver(_) => unreachable!("a pool has only connections of sqlx"),
+        };
+        tx.end(taken).await
+    }
+
+    /// Ends the lease on this row, if there is one, and replaces its token, so that its relay finds the lease lost. The lease
+    /// expires just after now, so that a drain that has already begun does not reclaim the row.
+    pub(crate) async fn expire(&self, id: Uuid) -> Result<(), sqlx::Error> {
+        let expire = SQL.statement("expire").bind(id).bind(Uuid::new_v4());
+        self.executor(Access::Write)
+            .await?
+            .only(expire)
+            .await
+            .map(drop)
+    }
+
+    /// Makes all messages that wait for a retry due now.
+    pub(crate) async fn end_backoffs(&self) -> Result<(), sqlx::Error> {
+        for name in ["end_backoffs", "end_held_up"] {
+            self.executor(Access::Write)
+                .await?
+                .only(SQL.statement(name))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Moves all times in the outbox's tables into the past, but not before 1970.
+    pub(crate) async fn advance(&self, by: Duration) -> Result<(), sqlx::Error> {
+        let mut tx = self.executor(Access::Transaction).await?;
+        let advanced = async {
+            for name in [
+                "advance_messages",
+                "advance_relays",
+                "advance_paused",
+                "advance_locks",
+                "advance_discarded",
+                "advance_journal",
+            ] {
+                tx.change(SQL.statement(name).bind(by)).await?;
+            }
+            Ok(())
+        }
+        .await;
+        tx.end(advanced).await
+    }
+}
+
+/// How a row stands.
+#[derive(Debug)]
+pub(crate) struct Standing {
+    pub(crate) topic: String,
+    pub(crate) version: MessageVersion,
+    pub(crate) state: MessageState,
+    pub(crate) unsettled: u32,
+    /// How far away its due time is, in microseconds; zero or less is now.
+    pub(crate) due_in: i64,
+    /// The same of its lease's deadline.
+    pub(crate) leased_for: Option<i64>,
+    /// The column.
+    pub(crate) errors: String,
+}
+
+impl Standing {
+    /// Reads the columns in the order of the fields.
+    pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
+        Ok(Self {
+            topic: row.text(0)?,
+            version: row.version(1)?,
+            state: MessageState::parse(&row.text(2)?).unwrap_or(MessageState::Pending),
+            unsettled: row.count(3)?,
+            due_in: row.maybe_big(4)?.unwrap_or_default(),
+            leased_for: row.maybe_big(5)?,
+            errors: row.text(6)?,
+        })
+    }
+}
+
+/// A message that has been published and not been delivered yet.
+#[derive(Debug)]
+pub(crate) struct Waiting {
+    pub(crate) id: Uuid,
+    pub(crate) key: Option<String>,
+    pub(crate) payload: String,
+    pub(crate) headers: Option<String>,
+    pub(crate) dedup_key: Option<String>,
+    /// For how long after its publish it is not due, in microseconds.
+    pub(crate) delay: i64,
+    /// A text of it is not UTF-8, which SQLite lets through.
+    pub(crate) unreadable: bool,
+}
+
+impl Waiting {
+    /// Reads id, key, payload, headers, dedup key and delay.
+    pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
+        let texts = [1, 2, 3, 4].map(|column| row.whole_text(column));
+        let [key, payload, headers, dedup_key] = texts;
+        let texts = [key?, payload?, headers?, dedup_key?];
+        let unreadable = texts.iter().any(Result::is_err);
+        let [key, payload, headers, dedup_key] = texts.map(Result::unwrap_or_default);
+        Ok(Self {
+            id: row.id(0)?,
+            key,
+            payload: payload.unwrap_or_default(),
+            headers,
+            dedup_key,
+            delay: row.maybe_big(5)?.unwrap_or_default(),
+            unreadable,
+        })
+    }
+}
+
+/// The messages of this topic and version that the transaction sees as pending or processing, in the
+/// order of their publishing.
+pub(crate) async fn waiting(
+    outbox: &Prepared,
+    on: On<'_>,
+    topic: &'static str,
+    version: MessageVersion,
+) -> Result<Vec<Waiting>, Error> {
+    if let On::Driver(foreign) = on {
+        return by_text::waiting(outbox, foreign, topic, version).await;
+    }
+    let waiting = SQL.statement("waiting").bind(topic).bind(version);
+    let rows = Executor::borrowing(outbox, on)
+        .only(waiting)
+        .await
+        .context(READING)?;
+    let waiting: Result<_, _> = rows.iter().map(Waiting::read).collect();
+    waiting.context(READING)
+}
