@@ -1,7 +1,7 @@
-//! Routes with a backlog, from which all relays claim as fast as they can.
+//! Tracks routes with a backlog, from which all relays claim as fast as they can.
 //!
-//! Claims that run at the same time walk over each other's rows: with fifty of them, that is most of what the database does. So a claim
-//! from a backlog gives way if several others are under way, and its relay comes back a little later.
+//! Concurrent claims scan past each other's rows. With dozens of relays, that becomes most of the database's work. A claim from a
+//! backlog therefore *gives way* if several other claims are running: it returns no rows, and its relay tries again a little later.
 
 use std::{
     collections::HashMap,
@@ -10,7 +10,8 @@ use std::{
 
 use crate::store::{Claim, Probe};
 
-/// Smaller claims are soon walked over, and spend their time waiting for their commit: many of them have to run at once.
+/// The smallest claim that gives way. Smaller claims are cheap to scan past and spend most of their time waiting for their commit, so
+/// many of them need to run at once.
 const LARGE: usize = 100;
 
 /// The backlog of each route that has one.
@@ -19,27 +20,28 @@ pub(super) struct Backlogs(HashMap<usize, Backlog>);
 
 #[derive(Debug)]
 struct Backlog {
-    /// When a claim last got all that it asked for.
+    /// When a claim last returned as many rows as it asked for.
     seen_at: Instant,
-    /// The most rows that one claim has brought.
+    /// The most rows that a single claim has returned.
     largest: usize,
 }
 
 impl Backlogs {
-    /// Whether a claim of so many rows gives way. After a large claim all do, or the relay would take the backlog by the small claims
-    /// that fill the rest of its room. Not for longer than `patience`: the others may hang.
+    /// Whether a claim for `rows` rows should give way. After one large claim, all claims give way. Otherwise the relay would take the
+    /// backlog through the small claims that top up its prefetch. The relay gives way for at most `patience`, because the other claims
+    /// may be hanging.
     pub(super) fn gives_way(&self, route: usize, rows: usize, patience: Duration) -> bool {
         self.0.get(&route).is_some_and(|backlog| {
             rows.max(backlog.largest) >= LARGE && backlog.seen_at.elapsed() < patience
         })
     }
 
-    /// Whether a claim that has brought so many rows may have given way.
+    /// Whether a claim that returned `rows` rows may have given way.
     pub(super) fn gave_way(&self, route: usize, rows: usize) -> bool {
         rows == 0 && self.0.contains_key(&route)
     }
 
-    /// A claim has brought so many rows.
+    /// Records that a claim returned `rows` rows.
     pub(super) fn claimed(&mut self, route: usize, claim: &Claim, rows: usize) {
         if rows >= claim.limit as usize {
             let before = self.0.get(&route).map_or(0, |backlog| backlog.largest);
@@ -53,7 +55,7 @@ impl Backlogs {
         }
     }
 
-    /// Forgets the routes in which nothing is due.
+    /// Forgets the routes that have no due rows.
     pub(super) fn probed(&mut self, probe: &Probe) {
         self.0.retain(|route, _| probe.is_due(*route));
     }

@@ -1,23 +1,23 @@
-//! How many rows a claim asks for, and when there is room for them.
+//! Decides how many rows a claim asks for, and when the relay has room for them.
 
 use std::time::Instant;
 
 use super::{Claimer, Found, Step};
 use crate::Error;
 
-/// While several routes are due they share the free room, but none gets less than this: a claim has
-/// to be worth its round trip.
+/// The smallest part of the free capacity that a route gets when several routes are due. A smaller claim would not be worth its round
+/// trip.
 pub(super) const MIN_SHARE: usize = 16;
 
-/// How much one claim may take.
+/// The capacity that is available to one claim.
 pub(super) struct Room {
-    /// How many rows of the route the relay would hold if it held nothing else.
+    /// How many rows of this route would fill the relay if it held no other rows.
     pub(super) filling: usize,
     pub(super) rows: usize,
 }
 
 impl<S: Send + Sync + 'static> Claimer<'_, S> {
-    /// Whether to claim: when half of the room is free or nothing runs, so that batches stay large.
+    /// Whether the relay should claim. To keep claims large, it waits until half of its capacity is free or no handler is running.
     pub(super) fn has_room(&self) -> bool {
         let run = self.run;
         if self.isolation.holds() {
@@ -27,8 +27,8 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         run.in_flight.half_free() || (nothing_runs && run.in_flight.free(run.in_flight.size()) > 0)
     }
 
-    /// Waits until rows leave. While claims cease for an isolated run, it looks at each poll whether
-    /// the message for it is still there.
+    /// Waits until a row leaves the in-flight set. While claiming is suspended ahead of an isolated run, also checks at each poll
+    /// whether the message that needs the run is still there.
     pub(super) async fn wait_for_room(&mut self) -> Result<Step, Error> {
         let run = self.run;
         let ceased = self.isolation.holds() && !self.isolation.runs();
@@ -49,7 +49,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         Ok(Step::Again)
     }
 
-    /// How many rows to claim: those whose leases have expired share with no others.
+    /// Returns how many rows to claim. Due routes divide the free capacity among themselves, but a reclaim may use all of it.
     pub(super) fn room(&mut self, found: Found, allowance: usize) -> Room {
         let (filling, least) = match found {
             Found::Due(route) => (self.filling(route), MIN_SHARE),
@@ -63,7 +63,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         }
     }
 
-    /// How many rows of this route its handler's limits allow to claim.
+    /// How many rows of this route the handler's limits allow the relay to claim.
     pub(super) fn allowance(&self, route: usize) -> usize {
         self.run.setup.served[route].allowance()
     }

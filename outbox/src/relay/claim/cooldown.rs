@@ -1,52 +1,50 @@
-//! The minimum time between claims while little is published at a time.
+//! The cooldown: a minimum time between claims while messages arrive often, but only a few at a time.
 
 use std::time::{Duration, Instant};
 
-/// Claims that follow each other faster than this are busy: a cooldown follows.
+/// A relay counts as busy if its claims are less than this far apart. Only a busy relay cools down.
 const BUSY_INTERVAL: Duration = Duration::from_millis(15);
 
-/// How long a busy relay waits after a claim that took all there was. Each claim costs the database
-/// a transaction, and one of a few rows more costs hardly more. Nor need publishers notify the relay
-/// meanwhile.
+/// How long a busy relay waits after a claim that took all due rows. Each claim costs the database a transaction, and a few extra rows
+/// add little to that cost. Publishers also don't need to notify the relay during the wait.
 const CLAIM_COOLDOWN: Duration = Duration::from_millis(4);
 
-/// Decides when a relay that has claimed all there was looks again.
+/// Decides when a relay probes again after it has claimed all due rows.
 #[derive(Debug, Default)]
 pub(super) struct Cooldown {
-    /// When a claim brought rows last, and whether that was just after the one before.
+    /// When a claim last returned rows. `busy` is set if that claim closely followed the previous one.
     claimed_at: Option<Instant>,
     busy: bool,
     until: Option<Instant>,
-    /// How many rows the relay had claimed when it was notified last.
+    /// How many rows the relay had claimed at the last notification.
     claimed_when_notified: Option<u64>,
 }
 
 impl Cooldown {
-    /// A claim brought rows.
+    /// Records that a claim returned rows.
     pub(super) fn claimed(&mut self, now: Instant) {
         self.busy = self.just_claimed(now);
         self.claimed_at = Some(now);
     }
 
-    /// A claim took all there was.
+    /// Records that a claim took all due rows.
     pub(super) fn emptied(&mut self, now: Instant) {
         if self.busy {
             self.until = Some(now + CLAIM_COOLDOWN);
         }
     }
 
-    /// A probe found rows that wait for others.
+    /// Records that a probe found rows that are waiting for their batch to fill (`linger`).
     pub(super) fn lingers(&mut self, now: Instant) {
         self.until = Some(now + CLAIM_COOLDOWN);
     }
 
-    /// Until when to wait before the next probe.
+    /// Returns and clears the earliest time for the next probe.
     pub(super) fn take(&mut self) -> Option<Instant> {
         self.until.take()
     }
 
-    /// How long an idle relay may wait that wanted to wait this long: while it is busy, publishers
-    /// are not asked to notify.
+    /// Shortens an idle `wait` while the relay is busy, because publishers are not asked to send notifications then.
     pub(super) fn idle_wait(&self, wait: Duration, now: Instant) -> Duration {
         match self.busy && self.just_claimed(now) {
             true => wait.min(CLAIM_COOLDOWN),
@@ -54,8 +52,8 @@ impl Cooldown {
         }
     }
 
-    /// The relay was notified, and has claimed this many rows so far. True if it claimed none since
-    /// the notification before: other relays were faster.
+    /// Records a notification. `claimed` is the number of rows that the relay has claimed so far. Returns true if it has claimed none
+    /// since the previous notification, which means that other relays were faster.
     pub(super) fn lost_race(&mut self, claimed: u64) -> bool {
         self.claimed_when_notified.replace(claimed) == Some(claimed)
     }
@@ -77,7 +75,7 @@ mod tests {
         let (mut cooldown, now) = (Cooldown::default(), Instant::now());
         cooldown.claimed(now);
         cooldown.emptied(now);
-        assert_eq!(cooldown.take(), None, "the first claim is followed at once");
+        assert_eq!(cooldown.take(), None, "no cooldown follows the first claim");
         cooldown.claimed(now + SOON);
         cooldown.emptied(now + SOON);
         assert_eq!(cooldown.take(), Some(now + SOON + CLAIM_COOLDOWN));
@@ -89,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_relay_looks_soon_only_while_it_is_busy() {
+    fn idle_wait_is_shortened_only_while_the_relay_is_busy() {
         let (mut cooldown, now) = (Cooldown::default(), Instant::now());
         let poll = Duration::from_secs(1);
         cooldown.claimed(now);

@@ -1,4 +1,4 @@
-//! The statements of the claiming task: probe, claim and reclaim, and what follows from their rows.
+//! The statements of the claiming task (probe, claim and reclaim), and the handling of their results.
 
 use std::{
     sync::atomic::Ordering,
@@ -19,7 +19,7 @@ use crate::{
 };
 
 impl<S: Send + Sync + 'static> Claimer<'_, S> {
-    /// Asks which routes have rows to claim, and begins a round with them.
+    /// Finds the routes that have rows to claim, and starts a round with them.
     pub(super) async fn probe(&mut self) -> Result<Step, Error> {
         let (routes, cutoff) = (self.run.setup.routes(), self.cutoff);
         if self.full_scan_in().is_zero() {
@@ -60,7 +60,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             let due = probe.due.len();
             probe.linger(|route| self.run.setup.served[route].linger);
             if probe.due.len() < due {
-                // Each of those that follow may notify the relay.
+                // Every further message of the batch may notify the relay, so limit how often it probes.
                 self.cooldown.lingers(Instant::now());
             }
         }
@@ -82,13 +82,13 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         })
     }
 
-    /// How long until a probe has to scan each route from its beginning.
+    /// The time until a probe must scan every route from the beginning.
     pub(super) fn full_scan_in(&self) -> Duration {
         let poll_interval = self.run.setup.config.poll_interval;
         self.watermarks.full_scan_in(poll_interval)
     }
 
-    /// Claims at most `allowance` due rows; how many it got.
+    /// Claims at most `allowance` due rows, and returns how many it claimed.
     pub(super) async fn claim(&mut self, route: usize, allowance: usize) -> Result<usize, Error> {
         let Room { filling, rows } = self.room(Found::Due(route), allowance);
         let claim = self.request(route, rows);
@@ -98,20 +98,19 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         let full = rows.len() >= claim.limit as usize;
         self.watermarks.claimed(route, &rows, full);
         if self.run.mode == Mode::Serve {
-            // A drain ends with a claim that brings nothing.
+            // A drain never gives way, because it ends at the first claim that returns no rows.
             self.backlogs.claimed(route, &claim, rows.len());
         }
         let probe_is_fresh = self.probed_at.elapsed() < self.run.setup.config.poll_interval
             && !self.full_scan_in().is_zero();
         if full && self.run.claims_unasked() && probe_is_fresh {
-            // A single route shares with no other: the relay claims again without a probe, which only
-            // expired leases need.
+            // A single route competes with no other, so the relay claims again without a probe. It then needs probes only to find
+            // expired leases.
             self.round.again(Found::Due(route));
         }
         let claimed = self.start(route, rows, filling, &claim, sent);
         if claimed < super::capacity::MIN_SHARE {
-            // Another claim at once would keep the processor from these handlers, for which a caller may be
-            // waiting.
+            // An immediate second claim would take the CPU from these handlers, and a caller may be waiting for them.
             tokio::task::yield_now().await;
         }
         if !full && self.run.mode == Mode::Serve {
@@ -120,10 +119,10 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         Ok(claimed)
     }
 
-    /// Claims at most `allowance` rows whose leases have expired; how many it got.
+    /// Reclaims at most `allowance` rows whose leases have expired, and returns how many it reclaimed or dead-lettered.
     pub(super) async fn reclaim(&mut self, route: usize, allowance: usize) -> Result<usize, Error> {
         if self.run.renews_late.load(Ordering::Relaxed) {
-            // It would take rows from its own handlers.
+            // Renewals are overdue, so the relay would reclaim rows that its own handlers are still running.
             return Ok(0);
         }
         let Room { filling, rows } = self.room(Found::Expired(route), allowance);
@@ -151,7 +150,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         }
     }
 
-    /// Starts reclaimed rows, and reports those that were dead-lettered instead.
+    /// Starts delivering the reclaimed rows, and reports the rows that were dead-lettered instead.
     pub(super) fn accept(
         &mut self,
         route: usize,

@@ -1,34 +1,33 @@
-//! Isolated runs for suspected poison messages, and when claiming stops for them.
+//! Isolated runs for possible poison messages, and when claiming is suspended to allow them.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The longest that claims cease at a time.
+/// The longest time for which claiming is suspended at a stretch.
 const LONGEST_HOLD: Duration = Duration::from_secs(60 * 60);
 
-/// What a relay knows of messages that may crash it.
+/// Tracks messages that may crash the relay's process.
 ///
-/// One of them runs when the relay holds no other row. While there are others it waits for one lease; then
-/// the relay stops claiming until they are done, but no longer than the message has waited. If that was not
-/// enough, both times double: so a slow handler can neither stop all claims for ever nor keep a poison message
-/// from its run. After each isolated run, the others have one round first.
+/// Such a message runs only when the relay has no other row in flight. While there are other rows, it first waits for one lease
+/// period. The relay then suspends claiming until those rows are settled, but for no longer than the message has waited. If that is
+/// not enough, both periods double. A slow handler can therefore neither stop all claims forever nor keep a poison message from
+/// running. After each isolated run, the other messages go first for one round.
 #[derive(Debug)]
 pub(super) struct Isolation {
-    /// The row in flight is one.
+    /// The row in flight is an isolated run.
     running: bool,
-    /// Since when one waits for the others to be done.
+    /// When a message began to wait for its isolated run.
     since: Option<Instant>,
-    /// How long it waits, and how long claims then cease.
+    /// How long the message waits before claiming is suspended, and also how long the suspension lasts.
     patience: Duration,
     least_patience: Duration,
     seen_in_round: bool,
-    /// None can be looked at before a handler's limit allows it: those that wait go on waiting, but no
-    /// claims cease for them.
+    /// Handler limits prevent every reclaim in this round. A waiting message keeps waiting, but claiming is not suspended for it.
     skips_round: bool,
-    /// One has just run: the others come first, once.
+    /// An isolated run has just ended, so due messages go first in the next round.
     others_first: bool,
-    /// That round is under way; a message that is seen waiting in it need not wait again.
+    /// The current round is the first after an isolated run. A message that is found waiting in it skips the initial wait.
     next_at_once: bool,
 }
 
@@ -46,17 +45,17 @@ impl Isolation {
         }
     }
 
-    /// Whether one waits.
+    /// Whether a message is waiting for an isolated run.
     pub(super) fn waits(&self) -> bool {
         self.since.is_some() && !self.skips_round
     }
 
-    /// Whether one is in flight.
+    /// Whether an isolated run is in flight.
     pub(super) fn runs(&self) -> bool {
         self.running
     }
 
-    /// Whether nothing may be claimed before all rows in flight are done.
+    /// Whether claiming is suspended until no rows are in flight.
     pub(super) fn holds(&self) -> bool {
         self.running
             || (!self.skips_round
@@ -65,7 +64,7 @@ impl Isolation {
                     .is_some_and(|since| since.elapsed() >= self.patience))
     }
 
-    /// Lets the others go on where claims have ceased for too long.
+    /// Resumes claiming if it has been suspended for too long, and doubles the wait.
     pub(super) fn give_way(&mut self) {
         let too_long = self
             .since
@@ -76,12 +75,12 @@ impl Isolation {
         }
     }
 
-    /// One was claimed.
+    /// Records that a message was claimed for an isolated run.
     pub(super) fn started(&mut self) {
         self.running = true;
     }
 
-    /// No row is in flight. True if that means that one has run.
+    /// Records that no row is in flight. Returns true if this ends an isolated run.
     pub(super) fn ended(&mut self) -> bool {
         if self.running {
             (self.running, self.since) = (false, None);
@@ -92,24 +91,24 @@ impl Isolation {
         false
     }
 
-    /// Whether the round that begins belongs to the others first.
+    /// Starts a round. Returns true if due messages go before expired leases in it.
     pub(super) fn round_begins(&mut self) -> bool {
         (self.seen_in_round, self.skips_round) = (false, false);
         self.next_at_once = std::mem::take(&mut self.others_first);
         self.next_at_once
     }
 
-    /// None can be reclaimed in this round, for want of what their handlers' limits allow.
+    /// Records that handler limits prevent every reclaim in this round.
     pub(super) fn skip_round(&mut self) {
         self.skips_round = true;
     }
 
-    /// None can be reclaimed in this round.
+    /// Stops waiting, because this round has no expired leases.
     pub(super) fn forget(&mut self) {
         self.since = None;
     }
 
-    /// One could not run, since others are in flight.
+    /// Records that a message could not have its isolated run, because other rows are in flight.
     pub(super) fn seen(&mut self) {
         self.seen_in_round = true;
         let now = Instant::now();
@@ -119,7 +118,7 @@ impl Isolation {
         self.since.get_or_insert(now);
     }
 
-    /// None was seen in a whole round: it is gone, or another relay has it.
+    /// Ends a round. If no waiting message was seen in it, the message is gone or another relay has it.
     pub(super) fn round_ends(&mut self) {
         if !self.seen_in_round && !self.skips_round {
             self.since = None;
@@ -136,7 +135,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[tokio::test(start_paused = true)]
-    async fn claims_stop_for_as_long_as_a_suspect_has_waited_and_both_times_double() {
+    async fn claiming_is_suspended_as_long_as_the_message_waited_and_both_periods_double() {
         let mut isolation = Isolation::new(2 * SECOND);
         let mut seconds = String::new();
         for _ in 0..14 {

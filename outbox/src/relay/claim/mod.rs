@@ -1,4 +1,4 @@
-//! The claiming task: which routes have rows to claim, and whose turn it is.
+//! The claiming task. It finds the routes that have rows to claim, and claims from them in rotation.
 
 mod backlogs;
 mod capacity;
@@ -40,14 +40,14 @@ use crate::{
     store::{DbTime, Fault},
 };
 
-/// The most rows of one claim. Measured: larger claims are not faster.
+/// The most rows in one claim. In benchmarks, larger claims were not faster.
 pub(super) const CLAIM_BATCH: usize = 1_000;
 
-/// Claims until the relay is told to stop or, draining, until nothing is left to claim.
+/// Claims until the relay is stopped. In a drain, returns when nothing is left to claim.
 pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(), Error> {
     let config = &run.setup.config;
     if run.setup.routes.is_empty() {
-        // All its topics are ordered.
+        // All of the relay's topics are ordered, and the task in `ordered` claims those.
         run.activity.idle(Task::Claiming);
         if run.mode == Mode::Serve {
             run.stop.cancelled().await;
@@ -101,40 +101,39 @@ struct Claimer<'a, S: 'static> {
     /// Where the index scans of probes and claims begin.
     watermarks: Watermarks,
     probed_at: Instant,
-    /// The most rows of the next claim: less than a batch after a claim that timed out.
+    /// The row limit of the next claim. It drops below `CLAIM_BATCH` after a timeout.
     max_rows: usize,
-    /// How many rows of each route to hold; empty where the builder set one number for all.
+    /// The prefetch of each route. Empty if the builder set a fixed prefetch.
     prefetch: Vec<AdaptivePrefetch>,
-    /// What is to be handed to the handler of each route.
+    /// For each route, the claimed rows that are queued for its handler.
     handlings: Vec<Arc<SideBySide<Handling<S>>>>,
-    /// A drain takes what was due at this time of the database's.
+    /// A drain claims only rows that were due at this time, by the database's clock.
     cutoff: Option<DbTime>,
     isolation: Isolation,
     backoff: Backoff,
     cooldown: Cooldown,
     backlogs: Backlogs,
-    /// The round began without a probe: if it brings nothing, a probe has to tell when the next row
-    /// is due.
+    /// The round began without a probe. If it claims nothing, a probe must find out when the next row is due.
     unprobed: bool,
     paused: PausedRoutes,
-    /// Routes with rows that their handlers' limits have kept this relay from claiming.
+    /// Routes whose rows this relay could not claim because of their handlers' limits.
     held_back: Vec<usize>,
-    /// Rows whose claim the database refuses.
+    /// Rows that the database refuses to let the relay claim.
     refused: Refused,
 }
 
 impl<S> Run<S> {
-    /// Whether a claim needs no probe: a single route shares with no other, and its messages don't wait for each other.
+    /// Whether the relay can claim without probing first. It can if it has a single route, and that route has no `linger`.
     fn claims_unasked(&self) -> bool {
         self.setup.routes().len() == 1 && self.setup.served[0].linger.is_zero()
     }
 }
 
-/// What one step came to.
+/// The result of one step.
 enum Step {
-    /// There may be more to claim at once.
+    /// More rows may be ready to claim immediately.
     Again,
-    /// Nothing to claim now; the next row is due after this time.
+    /// There is nothing to claim. Holds the time until the next row is due.
     Idle(Option<Duration>),
 }
 
@@ -183,15 +182,14 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         Ok(())
     }
 
-    /// The database could not be asked: begins anew after a pause.
+    /// Handles a database failure: abandons the round and backs off.
     async fn pause_after(&mut self, error: &Error) {
         self.run.activity.busy(Task::Claiming);
         self.note(Operation::Claiming, Err(error));
         self.round.clear();
         self.watermarks.reset();
         if error.is_timeout() {
-            // The claim may have been too large. If it was done all the same, its rows come back
-            // once their lease expires.
+            // The claim may have been too large. If it committed despite the timeout, its rows are reclaimed when their leases expire.
             self.max_rows = (self.max_rows / 2).max(1);
         }
         let pause = tokio::time::sleep(self.backoff.next());
@@ -206,7 +204,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         Operation::ClaimingTopic(self.run.setup.routes[route].topic)
     }
 
-    /// One probe or one claim. A claim that was sent is never cancelled.
+    /// Runs one probe or one claim. A claim is never cancelled after it has been sent.
     async fn step(&mut self) -> Result<Step, Error> {
         let _claiming = self.run.setup.claiming().await;
         if !self.run.setup.has_turn() {
@@ -219,7 +217,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         }
         self.run.setup.check_tables().await?;
         if self.run.mode == Mode::Drain && self.cutoff.is_none() {
-            let now = with_session!(self.connection, "asking for the time", |session| session
+            let now = with_session!(self.connection, "reading the database's clock", |session| session
                 .now());
             self.cutoff = Some(now?);
         }
@@ -228,8 +226,8 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             && (self.isolation.ended()
                 || (self.isolation.waits() && !self.round.first_is_expired()))
         {
-            // What was found before an isolated run is out of date; and once nothing is in flight,
-            // a message that waits for such a run comes first.
+            // A probe from before an isolated run is out of date. And as soon as nothing is in flight, a message that is waiting for
+            // an isolated run goes first.
             self.round.clear();
         }
         let Some(found) = self.round.next() else {
@@ -242,7 +240,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
                 .availability
                 .is_unavailable();
             if self.run.mode == Mode::Serve || !is_unavailable {
-                // A drain does not wait for what a handler needs.
+                // A drain does not wait for an unavailable handler.
                 self.held_back.push(found.route());
             }
             return Ok(self.turn_ends());
@@ -273,17 +271,16 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         }
     }
 
-    /// A claim from this route failed. Unless the database as a whole is to blame, the other routes
-    /// go on.
+    /// Handles a failed claim. The other routes continue, unless the failure affects the whole database.
     async fn claim_refused(&mut self, found: Found, error: Error) -> Result<Step, Error> {
         let fault = self.connection.fault(&error);
         let is_refused = matches!(fault, Fault::Refused | Fault::Storage);
         if is_refused && self.refused.begin(found) {
-            // Postgres tells of an error before it lets go of the rows, and the next session would pass over them. Its next
-            // answer comes after that.
+            // Postgres reports an error before it releases the row locks, so the next session would skip those rows. The reply to a
+            // ping arrives only after the locks are released.
             let _ = with_session!(self.connection, "ending a refused claim", |session| session
                 .ping());
-            // One of its rows may be to blame, or the session: a new session looks for it at once.
+            // The cause may be one of the rows or the session, so search for the row immediately on a new session.
             self.connection.close_shared().await;
             self.watermarks.reset();
             self.round.at_once(found);
@@ -297,14 +294,13 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         Ok(self.turn_ends())
     }
 
-    /// What follows a route's turn in a round.
+    /// Returns the next step after a route has had its turn in the round.
     fn turn_ends(&mut self) -> Step {
-        // The routes that follow may wait for a poison message only if one was seen.
+        // Once the expired routes have had their turns, keep waiting for an isolated run only if a message still needs one.
         if !self.round.has_expired() {
             self.isolation.round_ends();
         }
-        // A probe that finds rows which no claim gets, since another transaction has them locked,
-        // must not become a busy loop.
+        // A probe may find rows that no claim can get, because another transaction has locked them. That must not become a busy loop.
         if self.round.is_empty_round() && !std::mem::take(&mut self.unprobed) {
             Step::Idle(self.round.back_off_ends())
         } else {
@@ -312,7 +308,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         }
     }
 
-    /// Waits until the next row is due or it is time to poll, or for a notification.
+    /// Waits until the next row is due, the next poll is due, or a notification arrives.
     async fn idle(&mut self, next: Option<Duration>) {
         let run = self.run;
         let poll_interval = self.full_scan_in().min(run.setup.config.poll_interval);
@@ -336,8 +332,8 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         }
     }
 
-    /// A notification reaches all relays, but one gets the row. A relay that lost the last race
-    /// probes first, which avoids empty claims; with a single route, the winner claims at once.
+    /// Handles a notification. Every relay receives it, but only one gets the row. A relay that lost the previous race probes first,
+    /// which avoids empty claims. The winner claims immediately if it has a single route.
     fn notified(&mut self) {
         let lost_race = self.cooldown.lost_race(self.run.counters.read().claimed);
         if !lost_race

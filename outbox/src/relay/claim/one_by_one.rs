@@ -1,6 +1,8 @@
-//! When the database refuses a claim: one row may be to blame, by a value that can't be read or a trigger's error, and the
-//! error names none. So the rows of that route are listed by their ids alone and claimed by halves, until what is refused
-//! stands alone. That stays behind and is tried again now and then; its neighbours are delivered.
+//! Recovery from a claim that the database refuses.
+//!
+//! A single row can cause the refusal, through an unreadable value or an error in a trigger, and the error does not name the row. The
+//! relay therefore lists only the ids of the route's rows, and bisects the list until it has isolated the refused row. That row stays
+//! in the table and is retried periodically, while the other rows are delivered.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -21,21 +23,21 @@ use crate::{
     store::{Fault, Probe},
 };
 
-/// How many refusals a route may cost in one turn. If nothing else came of it, the route is backed off.
+/// The most refused claims in one turn of a route. If the turn reaches this limit without claiming a row, the route is backed off.
 const MAX_REFUSALS: usize = 20;
 
-/// So many rows that were refused are tried again at a time, at most so far apart.
+/// How many refused rows are retried at a time. Retries are at most `LONGEST_PAUSE` apart.
 const RETRIED_AT_ONCE: usize = 8;
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
-/// A route that has this many of them is refused as a whole: the relay looks for nothing else behind them.
+/// With this many refused rows, the whole route counts as refused, and the relay stops searching it for other rows.
 const MAX_REFUSED: usize = 1_000;
 
-/// The routes in which a claim was refused, with what is known of their rows.
+/// The routes in which a claim was refused, and what is known about their rows.
 #[derive(Debug, Default)]
 pub(super) struct Refused {
     of: HashMap<Found, Rows>,
-    /// Routes that not even a look at them gets an answer from.
+    /// Routes for which even the probe fails.
     unseen: Vec<usize>,
     names: LogLimiter,
     last: Option<Error>,
@@ -43,14 +45,14 @@ pub(super) struct Refused {
 
 #[derive(Debug)]
 struct Rows {
-    /// Those that are refused by themselves, the longest ago first.
+    /// The rows that were refused when claimed alone, least recently refused first.
     known: VecDeque<Uuid>,
     again_at: Instant,
     backoff: Backoff,
 }
 
 impl Refused {
-    /// From now on the rows of this route are claimed one by one; false if they are already.
+    /// Switches the route to claiming by id. Returns false if it had already been switched.
     pub(super) fn begin(&mut self, found: Found) -> bool {
         let new = !self.has(found);
         self.of.entry(found).or_insert_with(|| Rows {
@@ -65,18 +67,18 @@ impl Refused {
         !self.of.is_empty() && self.of.contains_key(&found)
     }
 
-    /// The error of the last row that was left behind.
+    /// Takes the error of the most recently refused row.
     pub(super) fn take_error(&mut self) -> Option<Error> {
         self.last.take()
     }
 }
 
 impl Rows {
-    /// Which of the listed ones to claim now, at most `most`: some that were refused before, and new ones. `all` is whether
-    /// there are no others.
+    /// Chooses at most `most` of the `listed` rows to claim, and returns them as `[previously refused, new]`. `all` is true if the
+    /// list is complete.
     fn choose(&mut self, mut listed: Vec<Uuid>, all: bool, most: usize) -> [Vec<Uuid>; 2] {
         if all {
-            // Another relay or an operator has dealt with those that are not there.
+            // Another relay or an operator has dealt with the rows that are missing from the list.
             let there: HashSet<_> = listed.iter().collect();
             self.known.retain(|id| there.contains(id));
         }
@@ -95,7 +97,8 @@ impl Rows {
         [again, listed]
     }
 
-    /// These were not refused. If some of them had been before, the others may have their chance, too.
+    /// Records that these rows were not refused. If any of them had been refused before, the remaining refused rows are retried
+    /// immediately.
     fn worked(&mut self, ids: &[Uuid]) {
         let before = self.known.len();
         self.known.retain(|id| !ids.contains(id));
@@ -105,7 +108,7 @@ impl Rows {
         }
     }
 
-    /// This one was refused by itself; false if that was known.
+    /// Records that this row was refused when claimed alone. Returns false if that was already known.
     fn add(&mut self, id: Uuid) -> bool {
         let known = self.known.iter().position(|known| *known == id);
         let new = known.and_then(|at| self.known.remove(at)).is_none();
@@ -115,7 +118,7 @@ impl Rows {
 }
 
 impl<S: Send + Sync + 'static> Claimer<'_, S> {
-    /// Claims from a route in which a claim was refused.
+    /// Claims by id from a route in which a claim was refused.
     pub(super) async fn claim_one_by_one(
         &mut self,
         found: Found,
@@ -134,7 +137,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         let [again, new] = of.choose(listed, all, rows);
         let patience = match self.run.mode {
             Mode::Serve => MAX_REFUSALS,
-            // It takes no second look.
+            // A drain does not come back to the route later.
             Mode::Drain => usize::MAX,
         };
         let (mut claimed, mut refusals, mut lists) = (0, 0, vec![new, again]);
@@ -201,26 +204,26 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         let Some(of) = self.refused.of.get_mut(&found) else {
             return;
         };
-        if of.add(id) && self.refused.names.allow("messages that stay behind") {
-            tracing::warn!(%id, topic, "the message can't be claimed and stays behind: {error}");
+        if of.add(id) && self.refused.names.allow("messages that can't be claimed") {
+            tracing::warn!(%id, topic, "failed to claim the message, will skip it and retry later: {error}");
         }
         let why = match of.known.len() - 1 {
-            0 => format!("message {id} stays behind: {error}"),
-            others => format!("message {id} stays behind, and {others} more: {error}"),
+            0 => format!("message {id} can't be claimed: {error}"),
+            others => format!("message {id} and {others} more can't be claimed: {error}"),
         };
         let doing = self.claiming_topic(found.route());
         self.run.setup.health_state.note(doing, Err(why));
         self.refused.last = Some(error);
     }
 
-    /// Whether claims from the topic of this route are refused for some of its rows.
+    /// Whether the database refuses some rows of this route's topic.
     pub(super) fn leaves_behind(&self, route: usize) -> bool {
         let routes = self.run.setup.routes();
         let mut refused = self.refused.of.keys();
         refused.any(|found| routes[found.route()].topic == routes[route].topic)
     }
 
-    /// Forgets the routes in which nothing is left to claim.
+    /// Forgets the routes that have nothing left to claim.
     pub(super) fn forget_refused(&mut self, probe: &Probe) {
         if self.refused.of.is_empty() {
             return;
@@ -238,7 +241,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         }
     }
 
-    /// Looks at each route by itself, after a look at all of them was refused: the others go on.
+    /// Probes each route separately after the combined probe was refused, so that one bad route does not stop the others.
     pub(super) async fn probe_one_by_one(&mut self, refused: Error) -> Result<Probe, Error> {
         let (routes, cutoff) = (self.run.setup.routes(), self.cutoff);
         let (mut all, mut unseen) = (Probe::default(), Vec::new());
@@ -270,7 +273,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         Ok(all)
     }
 
-    /// A look at all routes works.
+    /// Records that the combined probe of all routes succeeded.
     pub(super) fn all_seen(&mut self) {
         for route in std::mem::take(&mut self.refused.unseen) {
             self.note(self.claiming_topic(route), Ok(()));

@@ -1,4 +1,4 @@
-//! Which topics an operator has paused, logged when it changes; and which ones have got subscribers.
+//! Tracks which topics an operator has paused and logs the changes. Also detects topics that have gained subscribers.
 
 use std::{
     collections::BTreeSet,
@@ -13,13 +13,13 @@ use crate::{
     store::{Route, has_subscribers},
 };
 
-/// The routes of paused topics, by position, as the last probe found them.
+/// The indexes of the routes that the last probe found paused.
 #[derive(Debug, Default)]
 pub(super) struct PausedRoutes {
     routes: Vec<usize>,
-    /// Those that are paused for other relays only, since their topics have subscribers.
+    /// The routes whose pause is a fan-out guard. Their topics have subscribers, and are paused only for older relays.
     fenced: Vec<usize>,
-    /// When they were told apart.
+    /// When the pauses were last listed to distinguish fan-out guards from operators' pauses.
     listed_at: Option<Instant>,
 }
 
@@ -28,14 +28,15 @@ impl PausedRoutes {
         self.routes.is_empty()
     }
 
-    /// Whether this was found before, and what a person has paused can't have got subscribers since.
+    /// Whether `paused` is unchanged and the last listing is still valid. A topic that an operator has paused can gain subscribers, so
+    /// such pauses are listed again after each poll interval.
     fn is_known(&self, paused: &[usize], poll_interval: Duration) -> bool {
         let is_recent = |listed_at: Instant| listed_at.elapsed() < poll_interval;
         self.routes == paused
             && (self.fenced.len() == paused.len() || self.listed_at.is_some_and(is_recent))
     }
 
-    /// Logs what an operator has paused or resumed since the last probe.
+    /// Logs the topics that an operator has paused or resumed since the last probe.
     fn update(&mut self, paused: &[usize], routes: &[Route]) {
         let topics = |of: &[usize], not_of: &[usize]| {
             let changed = of
@@ -54,8 +55,8 @@ impl PausedRoutes {
 }
 
 impl<S: Send + Sync + 'static> Claimer<'_, S> {
-    /// Notes which topics are paused. True if the relay has just learned that others subscribe to a topic of a handler
-    /// without a name, which gets its messages by another route from now on.
+    /// Records which routes are paused. Returns true if the relay has just learned that the topic of an unnamed handler has
+    /// subscribers. That handler then receives its messages through a different route.
     pub(super) async fn paused(&mut self, paused: &[usize]) -> Result<bool, Error> {
         const LISTING: &str = "listing paused topics";
         let (run, setup) = (self.run, &self.run.setup);
@@ -69,7 +70,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         let fenced = fenced.filter(|route| has_subscribers(&listed, routes[*route].topic));
         let mut fenced: Vec<_> = fenced.collect();
         std::mem::swap(&mut self.paused.fenced, &mut fenced);
-        // What was a fence and is no more has not been resumed by a person.
+        // The removal of a fan-out guard must not be logged as an operator's resume.
         self.paused.routes.retain(|route| !fenced.contains(route));
         self.paused.update(paused, routes);
         self.paused.listed_at = Some(Instant::now());

@@ -1,33 +1,32 @@
-//! How many rows of a handler a relay prefetches, unless the application sets it.
+//! Chooses how many rows a relay prefetches for a handler, unless the application sets the prefetch.
 //!
-//! Claims and settles of many rows cost less for each of them. But rows that wait in one relay are kept from the
-//! others and stand in the way of other topics, and a process that dies takes an attempt from all that it holds. So a
-//! relay holds what a handler is done with in a moment: thousands of rows where it takes microseconds, and few where
-//! it takes long.
+//! Large claims and settles cost less per row. But prefetched rows are not available to other relays, they take capacity from other
+//! topics, and each of them loses an attempt if the process crashes. A relay therefore prefetches only as many rows as the handler
+//! finishes in a short time: thousands if it takes microseconds, and few if it is slow.
 
 use std::time::{Duration, Instant};
 
-/// How long a handler should have enough to do.
+/// How long the prefetched rows should keep a handler busy.
 const TARGET_BUFFER: Duration = Duration::from_millis(50);
 
 /// Shorter samples are too noisy.
 const MIN_SAMPLE: Duration = Duration::from_millis(1);
 
-/// More rows bring no more speed.
+/// A larger prefetch does not increase throughput.
 const MAX_ROWS: usize = 4_000;
 
-/// Follows how fast a handler is done with its rows.
+/// A prefetch that adapts to the rate at which a handler finishes its rows.
 #[derive(Debug)]
 pub(super) struct AdaptivePrefetch {
     least: usize,
-    /// How many rows were done at that time.
+    /// How many rows had been finished at the time `at`.
     done: u64,
     at: Instant,
     rows: usize,
 }
 
 impl AdaptivePrefetch {
-    /// Never lets the relay hold less than `least` rows. Earlier runs of the relay may have `done` some.
+    /// Creates a prefetch that never drops below `least`. `done` is the number of rows that earlier runs of the relay finished.
     pub(super) fn new(least: usize, done: u64, now: Instant) -> Self {
         Self {
             least,
@@ -37,7 +36,7 @@ impl AdaptivePrefetch {
         }
     }
 
-    /// How many rows to hold, if this many are done by `now`.
+    /// Returns how many rows to prefetch, given that `done` rows have been finished by `now`.
     pub(super) fn rows(&mut self, done: u64, now: Instant) -> usize {
         let took = now.duration_since(self.at);
         if took >= MIN_SAMPLE {
@@ -45,7 +44,7 @@ impl AdaptivePrefetch {
                 u128::from(done - self.done) * TARGET_BUFFER.as_micros() / took.as_micros();
             let in_a_moment = usize::try_from(in_a_moment).unwrap_or(usize::MAX);
             let rows = match took < TARGET_BUFFER {
-                // One claim of a few tells little.
+                // A short sample is unreliable, so change the prefetch by at most a factor of two.
                 true => in_a_moment.clamp(self.rows / 2, self.rows * 2),
                 false => in_a_moment,
             };
@@ -61,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rows_follow_the_pace_within_their_bounds() {
+    fn prefetch_follows_the_handler_rate_within_its_bounds() {
         let start = Instant::now();
         let mut prefetch = AdaptivePrefetch::new(256, 0, start);
         let (mut rows, mut done, mut now) = (0, 0, start);
@@ -72,15 +71,15 @@ mod tests {
             }
             rows
         };
-        // 100,000 a second: 5,000 in a moment.
+        // 100,000 rows per second is 5,000 rows per `TARGET_BUFFER`.
         assert_eq!(claims(200, Duration::from_millis(2), 1), 512);
         assert_eq!(claims(200, Duration::from_millis(2), 9), MAX_ROWS);
-        // 20,000 a second, then nothing for a while.
+        // 20,000 rows per second, followed by a long pause.
         assert_eq!(claims(200, Duration::from_millis(10), 1), 2_000);
         assert_eq!(claims(200, Duration::from_millis(10), 9), 1_000);
         assert_eq!(claims(200, Duration::from_secs(9), 1), 256);
         assert_eq!(AdaptivePrefetch::new(9_000, 0, start).rows(1, now), 9_000);
-        // What an earlier run has done says nothing of this one.
+        // Rows that an earlier run finished do not count towards this run's rate.
         assert_eq!(
             AdaptivePrefetch::new(256, 90_000, start).rows(90_001, now),
             256

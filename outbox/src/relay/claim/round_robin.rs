@@ -1,4 +1,4 @@
-//! Round robin over the routes in which a probe found something; a route whose claims fail is backed off.
+//! Round robin over the routes in which a probe found rows. A route whose claims fail is backed off.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -10,10 +10,10 @@ use crate::{
     store::Probe,
 };
 
-/// About as long as a large claim takes.
+/// The first backoff of a route that gave way. It is about as long as a large claim takes.
 const GIVE_WAY: Duration = Duration::from_millis(20);
 
-/// A route, by its position, with rows to claim.
+/// The index of a route that has rows to claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Found {
     Due(usize),
@@ -28,20 +28,20 @@ impl Found {
     }
 }
 
-/// What the last probe found and the relay has not claimed from yet.
+/// The routes that the last probe found and that the relay has not yet claimed from.
 #[derive(Debug, Default)]
 pub(super) struct Round {
     found: VecDeque<Found>,
-    /// The number of each route's last turn. A route that its handler's limits have held back keeps its place, so that it comes
-    /// before the other routes of that handler the next time.
+    /// The sequence number of each route's last turn. A route that was held back by its handler's limits keeps its number, so it goes
+    /// before that handler's other routes in the next round.
     last_turns: HashMap<usize, u64>,
     turns: u64,
-    /// Routes that had no turn yet come in a random order: a short run may not get to all of them.
+    /// Whether routes that have not had a turn are shuffled. A short run may not reach all of them.
     shuffles: bool,
-    /// Rows that this round has brought.
+    /// The number of rows claimed in this round.
     claimed: usize,
-    /// Routes whose claims the database refuses or that gave way, each with the time of its next try. The others must
-    /// not suffer for them.
+    /// Routes whose claims were refused or gave way, each with the time of its next try. They are skipped until then, so that they
+    /// don't slow down the other routes.
     backed_off: HashMap<usize, (Instant, Backoff)>,
 }
 
@@ -53,11 +53,11 @@ impl Round {
         }
     }
 
-    /// Begins a round. Expired leases come first, since they have waited longest; unless it is the
-    /// others' turn. The rest goes in rotation.
+    /// Starts a round. Routes with expired leases go first, because their rows have waited longest, unless `others_first` is set. Due
+    /// routes go in rotation.
     pub(super) fn begin(&mut self, probe: &Probe, others_first: bool) {
         let now = Instant::now();
-        // Without rows no claim would end the back-off, and an idle relay would look again and again.
+        // Forget routes that have no rows. No claim would ever end their backoff, and an idle relay would probe repeatedly.
         self.backed_off.retain(|route, _| {
             probe.is_due(*route) || probe.expired().any(|expired| expired == *route)
         });
@@ -84,7 +84,7 @@ impl Round {
         self.claimed = 0;
     }
 
-    /// Begins a round of one route, without a probe; false if that route is backed off.
+    /// Starts a round with a single route, without a probe. Returns false if that route is backed off.
     pub(super) fn begin_with(&mut self, route: usize) -> bool {
         let is_eligible = !self.backed_off.contains_key(&route);
         if is_eligible {
@@ -106,7 +106,7 @@ impl Round {
         self.expired().next().is_some()
     }
 
-    /// The routes with expired rows that still have their turn.
+    /// The routes with expired leases that remain in this round.
     pub(super) fn expired(&self) -> impl Iterator<Item = usize> {
         self.found.iter().filter_map(|found| match found {
             Found::Expired(route) => Some(*route),
@@ -123,17 +123,17 @@ impl Round {
         self.found.is_empty()
     }
 
-    /// How many routes still have their turn.
+    /// The number of turns that remain in this round.
     pub(super) fn left(&self) -> usize {
         self.found.len()
     }
 
-    /// Whether the whole round has brought nothing.
+    /// Whether the round has ended without claiming a row.
     pub(super) fn is_empty_round(&self) -> bool {
         self.is_over() && self.claimed == 0
     }
 
-    /// A claim from this route brought this many rows.
+    /// Records that a claim from this route returned `claimed` rows.
     pub(super) fn served(&mut self, found: Found, claimed: usize) {
         self.backed_off.remove(&found.route());
         self.claimed += claimed;
@@ -153,12 +153,12 @@ impl Round {
         self.found.push_front(found);
     }
 
-    /// The database refused a claim from this route: it is skipped for a while.
+    /// Skips the route for a while, because the database refused a claim from it.
     pub(super) fn back_off(&mut self, found: Found) {
         self.skip(found, Backoff::default());
     }
 
-    /// Other relays claim from this route: it is skipped for a moment, and for longer each time.
+    /// Skips the route because other relays are claiming from it: briefly at first, and for longer each time.
     pub(super) fn give_way(&mut self, found: Found) {
         self.skip(found, Backoff::starting_at(GIVE_WAY));
     }
@@ -171,7 +171,7 @@ impl Round {
         *until = Instant::now() + backoff.next();
     }
 
-    /// How long until a route may play again.
+    /// The time until the earliest backoff ends.
     pub(super) fn back_off_ends(&self) -> Option<Duration> {
         let now = Instant::now();
         self.backed_off

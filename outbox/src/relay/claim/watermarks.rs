@@ -1,10 +1,11 @@
-//! Watermarks: where the index scans of a route begin.
+//! Watermarks: the positions at which the index scans of a route begin.
 //!
-//! Until a vacuum, and for as long as a snapshot is held anywhere, Postgres keeps the index entries of rows that
-//! were claimed or deleted, and they stand in front of those that are due. A look from the very beginning walks
-//! over all of them; one that begins at a mark does not. What comes to lie behind a mark (a row whose
-//! transaction was open for long, that another relay gave back, or that it leased for less time than this one
-//! does) is found by the next look at the whole.
+//! Postgres keeps the index entries of claimed and deleted rows until a vacuum, and for as long as any session holds an older
+//! snapshot. These dead entries sort before the due rows. A full scan has to step over all of them, but a scan that starts at a
+//! watermark does not.
+//!
+//! A row can appear behind a watermark: its transaction was open for a long time, another relay released it, or another relay uses a
+//! shorter lease than this one. The next full scan finds such rows.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -13,29 +14,30 @@ use std::{
 
 use crate::store::{Claimed, DbTime, Probe, Watermark};
 
-/// How far a mark stays behind the clock while there is no backlog: a transaction may stay open for this long
-/// after it has published, and its message is not late.
+/// How far a watermark trails the clock while there is no backlog. A transaction can stay open for this long after a publish without
+/// delaying its message.
 const MARGIN: Duration = Duration::from_secs(1);
 
-/// A look at the whole that takes long, since it walks over so much, may take this part of the time.
+/// Limits slow full scans to about one tenth of the relay's time.
 const TIME_SHARE: u32 = 10;
 
-/// For so long at most a relay leaves it to the others to look at the whole of a crowded route.
+/// The longest time for which a relay leaves full scans of a crowded route to other relays.
 const LEFT_TO_OTHERS: Duration = Duration::from_secs(20);
 
-/// One mark per route.
+/// One watermark per route.
 #[derive(Debug)]
 pub(in crate::relay) struct Watermarks {
     of: Vec<Watermark>,
-    /// How long this relay's leases last. A lease that another one begins from now on hardly ends before those.
+    /// The length of this relay's leases. A lease that another relay starts later is unlikely to end any sooner than this.
     lease: Duration,
     full_scan_at: Instant,
     full_scan_took: Duration,
-    /// There was reason to look at the whole since then.
+    /// A full scan has been requested since the last one.
     reset_requested: bool,
-    /// Routes that keep their marks until that time, or until their backlog is over.
+    /// Routes on which other relays are working through a backlog. Each keeps its watermark until the given time, or until the backlog
+    /// is gone.
     crowded: HashMap<usize, Instant>,
-    /// The next look is at the whole of all other routes.
+    /// The next probe is a full scan of every route that is not crowded.
     is_rewound: bool,
 }
 
@@ -60,20 +62,20 @@ impl Watermarks {
         self.of[route]
     }
 
-    /// The next look has to be at the whole.
+    /// Makes the next scan of every route a full scan.
     pub(in crate::relay) fn reset(&mut self) {
         self.of.fill(Watermark::default());
         self.reset_requested = false;
     }
 
-    /// Several other relays work off a backlog of this route. If each of fifty looked at its whole every second, the database would do
-    /// little else. `chance`, from 0 to 1, spreads their looks.
+    /// Marks the route as crowded: several other relays are working through its backlog. If dozens of relays each ran a full scan
+    /// every second, the database would do little else. `chance`, from 0 to 1, spreads their full scans over time.
     pub(super) fn leave_to_others(&mut self, route: usize, chance: f64) {
         let until = Instant::now() + LEFT_TO_OTHERS.mul_f64(chance);
         self.crowded.entry(route).or_insert(until);
     }
 
-    /// The next look is at the whole, but for crowded routes.
+    /// Makes the next scan a full scan, except for crowded routes.
     pub(super) fn rewind(&mut self) {
         self.crowded.retain(|_, until| *until > Instant::now());
         for (route, mark) in self.of.iter_mut().enumerate() {
@@ -85,7 +87,7 @@ impl Watermarks {
         self.reset_requested = false;
     }
 
-    /// The same, but if looks at the whole have just taken their part of the time, not yet.
+    /// Requests a rewind. The rewind is deferred if full scans have recently used up their part of the time.
     pub(in crate::relay) fn request_reset(&mut self) {
         self.reset_requested = true;
         if self.full_scan_in(Duration::ZERO).is_zero() {
@@ -93,7 +95,7 @@ impl Watermarks {
         }
     }
 
-    /// How long until a look at the whole is due again, if there has to be one each interval.
+    /// The time until the next full scan, given that one is needed every `interval`.
     pub(in crate::relay) fn full_scan_in(&self, interval: Duration) -> Duration {
         let interval = match self.reset_requested {
             true => interval.min(MARGIN),
@@ -103,7 +105,7 @@ impl Watermarks {
         interval.saturating_sub(self.full_scan_at.elapsed())
     }
 
-    /// What a probe that began at the marks has found; where there is a cutoff, it was asked no further.
+    /// Updates the watermarks from the result of a probe. `cutoff` is true if the probe searched only up to a drain's cutoff.
     pub(in crate::relay) fn probed(&mut self, probe: &Probe, took: Duration, cutoff: bool) {
         if std::mem::take(&mut self.is_rewound)
             || self.of.iter().all(|mark| *mark == Watermark::default())
@@ -118,7 +120,7 @@ impl Watermarks {
         self.reset_requested |= self.crowded.len() < crowded;
         for (route, mark) in self.of.iter_mut().enumerate() {
             mark.due = behind_now;
-            // Where a row is due, it was asked for ended leases alone, too.
+            // For a route with due rows, as with a cutoff, the probe searched only for leases that have already expired.
             let asked = if cutoff || due.contains(&route) {
                 behind_now
             } else {
@@ -138,8 +140,8 @@ impl Watermarks {
         }
     }
 
-    /// What a claim that began at the mark has brought, in the order of due times. If there is more, it goes on
-    /// where that ends.
+    /// Advances the watermark past the rows of a claim, which are sorted by due time. If there are `more` rows, the next claim
+    /// continues where this one ended.
     pub(in crate::relay) fn claimed(&mut self, route: usize, rows: &[Claimed], more: bool) {
         if let Some(last) = rows.last() {
             self.of[route].due = Some(match more {
@@ -158,7 +160,7 @@ fn behind(now: DbTime) -> DbTime {
 mod tests {
     use super::*;
 
-    /// Which of two routes keep their marks after a probe in which these were due.
+    /// Returns which of two routes keep their watermarks after a probe that finds the routes in `due`.
     fn kept(marks: &mut Watermarks, due: &[usize]) -> [bool; 2] {
         let mut probe = Probe::default();
         probe.due = due.iter().map(|route| (*route, probe.now)).collect();
@@ -168,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crowded_route_keeps_its_mark_for_a_time_of_its_backlog() {
+    fn a_crowded_route_keeps_its_watermark_until_its_backlog_or_time_ends() {
         let mut marks = Watermarks::new(2, Duration::from_secs(30));
         marks.leave_to_others(0, 1.0);
         assert_eq!(kept(&mut marks, &[0, 1]), [true, false]);
@@ -178,7 +180,7 @@ mod tests {
         assert_eq!(
             kept(&mut marks, &[0, 1]),
             [false, false],
-            "its time is over"
+            "the route's time as crowded has ended"
         );
     }
 }

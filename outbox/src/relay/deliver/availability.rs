@@ -1,5 +1,5 @@
-//! Whether what a handler needs is there: its mail server, its broker. While it is not, its messages wait, and one
-//! at a time finds out whether it is back.
+//! Tracks outages of a handler's dependency, such as its mail server or broker. During an outage the handler's messages wait, and one
+//! message at a time is delivered as a trial to test for recovery.
 
 use std::{
     sync::{
@@ -9,34 +9,34 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The first wait. Each one that follows without a success takes twice as long, up to the longest.
+/// The first wait of an outage. The wait doubles after each failed trial, up to `LONGEST_WAIT`.
 pub(super) const FIRST_WAIT: Duration = Duration::from_millis(250);
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
 /// The longest wait that a handler or a broker may ask for.
 const LONGEST_ASKED: Duration = Duration::from_secs(60 * 60);
 
-/// What one handler or sink has found out, for all versions of its topic and all runs of the relay.
+/// The availability of one handler or sink. It is shared by all versions of the topic and all runs of the relay.
 #[derive(Debug, Default)]
 pub(crate) struct Availability {
-    /// True while what the handler needs is unavailable. Otherwise no call takes the lock.
+    /// True during an outage. While it is false, no delivery takes the lock on `state`.
     is_unavailable: AtomicBool,
     state: Mutex<Outage>,
-    /// When a sink last answered for a message.
+    /// When the sink last answered for any message.
     heard: Mutex<Option<Instant>>,
 }
 
 #[derive(Debug, Default)]
 struct Outage {
-    /// The last wait; none while all is well.
+    /// The most recent wait, or `None` if there is no outage.
     wait: Option<Wait>,
-    /// An attempt finds out whether it is back.
+    /// A trial is running.
     on_trial: bool,
-    /// What other relays have yet to be told.
+    /// A wait that has not yet been reported to the other relays.
     untold: Option<Untold>,
 }
 
-/// When a wait ends, and why it is.
+/// The end of a wait and its reason, to be reported to the other relays.
 #[derive(Debug)]
 pub(super) struct Untold {
     pub(super) ends: Instant,
@@ -47,9 +47,9 @@ pub(super) struct Untold {
 struct Wait {
     began: Instant,
     length: Duration,
-    /// The wait is meant for all relays, so an operator may end it early.
+    /// The wait applies to all relays, so an operator can end it early.
     is_for_all: bool,
-    /// Since when the table says so to all relays. It ends there.
+    /// Since when the wait is known to be stored in the table. From then on, the table decides when it ends.
     shared_at: Option<Instant>,
 }
 
@@ -59,7 +59,7 @@ impl Wait {
     }
 }
 
-/// The right to call the handler.
+/// Permission to call the handler.
 #[derive(Debug)]
 pub(crate) struct Admitted {
     at: Instant,
@@ -67,7 +67,7 @@ pub(crate) struct Admitted {
 }
 
 impl Admitted {
-    /// Whether this attempt is to find out if it is back.
+    /// Whether this attempt is the trial that tests for recovery.
     pub(crate) fn is_trial(&self) -> bool {
         self.trial_of.is_some()
     }
@@ -82,7 +82,7 @@ impl Drop for Admitted {
 }
 
 impl Availability {
-    /// Whether the handler may be called at this time, which is now.
+    /// Returns permission to call the handler, or `None` if the message has to wait. `at` is the current time.
     pub(crate) fn admit(self: &Arc<Self>, at: Instant) -> Option<Admitted> {
         if !self.is_unavailable() {
             return Some(Admitted { at, trial_of: None });
@@ -99,21 +99,21 @@ impl Availability {
         }
     }
 
-    /// An attempt found it missing, and was asked to wait for at least this long. Returns how long its message has to
-    /// wait.
+    /// Records that an attempt found the dependency unavailable. `asked` is the minimum wait that the handler requested. Returns how
+    /// long to postpone the message.
     pub(crate) fn missing(&self, admitted: &Admitted, asked: Duration) -> Duration {
         let now = Instant::now();
         let mut outage = self.locked();
         let asked = asked.min(LONGEST_ASKED);
         let length = match outage.wait {
-            // An attempt that began before the wait matters only if it asks for a longer one.
+            // An attempt that began before the current wait matters only if it asks for a longer wait.
             Some(wait) if admitted.at <= wait.began => match wait.left(now) {
                 left if asked > left => FIRST_WAIT,
-                // A message that was postponed until the end of this wait would stay behind after a `resume`.
+                // If the message were postponed until the end of this wait, it would stay delayed after a `resume`.
                 _ if wait.is_for_all => return FIRST_WAIT,
                 left => return left.max(FIRST_WAIT),
             },
-            // A wait for all relays has the length zero once it is over.
+            // A wait for all relays has length zero once it has ended, hence the lower bound.
             Some(wait) => (wait.length * 2).clamp(FIRST_WAIT, LONGEST_WAIT),
             None => FIRST_WAIT,
         };
@@ -128,7 +128,7 @@ impl Availability {
         length
     }
 
-    /// An attempt was told for how long it is missing, which is for all relays to know.
+    /// Records that an attempt reported how long the outage will last. Such a wait applies to all relays.
     pub(crate) fn missing_for(&self, left: Duration, why: &str) {
         let (began, mut outage) = (Instant::now(), self.locked());
         let is_known = |wait: Wait| wait.left(began) + FIRST_WAIT > left;
@@ -148,22 +148,22 @@ impl Availability {
         self.is_unavailable.store(true, Ordering::Relaxed);
     }
 
-    /// What other relays have yet to be told, once.
+    /// Takes the wait that has not yet been reported to the other relays.
     pub(super) fn untold(&self) -> Option<Untold> {
         self.is_unavailable()
             .then(|| self.locked().untold.take())
             .flatten()
     }
 
-    /// The others have been told.
+    /// Records that the wait has been stored in the table for the other relays.
     pub(super) fn told(&self) {
         if let Some(wait) = &mut self.locked().wait {
             wait.shared_at = Some(Instant::now());
         }
     }
 
-    /// Follows what the table says to all relays, as it was asked at this time: for how long it is missing, or that no relay has
-    /// to wait any more.
+    /// Applies the wait for all relays that a probe read from the table at `asked_at`. `left` is the remaining time, or `None` if the
+    /// table holds no wait.
     pub(crate) fn follow(&self, left: Option<Duration>, asked_at: Instant) {
         if left.is_none() && !self.is_unavailable() {
             return;
@@ -194,7 +194,7 @@ impl Availability {
         }
     }
 
-    /// An attempt was answered. True if it had been unavailable until now.
+    /// Records that an attempt reached the dependency. Returns true if this ends an outage.
     pub(crate) fn answered(&self, admitted: &Admitted) -> bool {
         if !self.is_unavailable() {
             return false;
@@ -208,20 +208,20 @@ impl Availability {
         is_news
     }
 
-    /// A sink has answered for a message.
+    /// Records that the sink answered for a message.
     pub(crate) fn heard(&self) {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    /// Whether the sink has answered for other messages while this call waited. Only the second half of the wait counts:
-    /// the broker may have stood still since then.
+    /// Whether the sink answered for other messages while this call was waiting. Only the second half of the wait counts, because the
+    /// broker may have stalled after an earlier answer.
     pub(crate) fn heard_during(&self, admitted: &Admitted) -> bool {
         let heard = *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
         let half = admitted.at + admitted.at.elapsed() / 2;
         heard.is_some_and(|heard| heard >= half)
     }
 
-    /// Whether an attempt is under way that finds out if it is back.
+    /// Whether a trial is running.
     pub(crate) fn is_tried(&self) -> bool {
         self.is_unavailable() && self.locked().on_trial
     }
@@ -230,7 +230,7 @@ impl Availability {
         self.is_unavailable.load(Ordering::Relaxed)
     }
 
-    /// How much longer its messages wait; none if one may try.
+    /// The remaining wait, or `None` if a message may be attempted.
     pub(crate) fn waits(&self) -> Option<Duration> {
         if !self.is_unavailable() {
             return None;
@@ -253,7 +253,7 @@ mod tests {
         availability.admit(Instant::now()).expect("admitted")
     }
 
-    /// Lets the wait that is under way end.
+    /// Ends the current wait.
     fn waited(availability: &Availability) {
         let mut outage = availability.locked();
         let wait = outage.wait.as_mut().expect("a wait");
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn one_attempt_at_a_time_finds_out_whether_it_is_back() {
+    fn only_one_trial_runs_at_a_time() {
         let availability = Arc::new(Availability::default());
         let first = admitted(&availability);
         assert_eq!(availability.missing(&first, Duration::ZERO), FIRST_WAIT);
@@ -270,11 +270,11 @@ mod tests {
         let trial = admitted(&availability);
         assert!(
             availability.admit(Instant::now()).is_none(),
-            "one is on trial"
+            "a trial is running"
         );
-        assert!(availability.answered(&trial), "it is back");
+        assert!(availability.answered(&trial), "the trial ends the outage");
         let others = [admitted(&availability), admitted(&availability)];
-        assert!(!availability.answered(&others[0]), "that is known");
+        assert!(!availability.answered(&others[0]), "the outage has already ended");
     }
 
     #[test]
@@ -313,13 +313,13 @@ mod tests {
     }
 
     #[test]
-    fn what_began_before_the_wait_says_nothing_new() {
+    fn attempts_that_began_before_the_wait_do_not_change_it() {
         let availability = Arc::new(Availability::default());
         let [first, second, third] = [(); 3].map(|()| admitted(&availability));
         availability.missing(&first, Duration::ZERO);
         availability.missing(&second, Duration::ZERO);
         assert!(!availability.answered(&third));
         let wait = availability.locked().wait.expect("a wait");
-        assert_eq!(wait.length, FIRST_WAIT, "the second did not double it");
+        assert_eq!(wait.length, FIRST_WAIT, "the wait is not doubled");
     }
 }

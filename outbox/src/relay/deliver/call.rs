@@ -1,4 +1,4 @@
-//! Calls a sink, or a handler that takes many, with messages of one topic: one call, and an outcome for each of them.
+//! Calls a sink or a batch handler with messages of one topic. One call produces an outcome for each message.
 
 use std::{
     any::Any,
@@ -30,16 +30,16 @@ use crate::{
 
 /// How a call ended.
 enum Ended {
-    /// It has answered for each message or dropped it.
+    /// The callee returned, and has answered for or dropped every message.
     Returned,
     Panicked(Box<dyn Any + Send>),
     TimedOut(Duration),
     LeaseLost,
-    /// The relay's grace is over.
+    /// The relay's grace period has ended.
     Killed,
 }
 
-/// Starts the calls that deliver rows of one route.
+/// Spawns the calls that deliver these rows, which all belong to one route.
 pub(crate) fn spawn<S: Send + Sync + 'static>(
     tasks: &TaskTracker,
     served: &Served<S>,
@@ -58,7 +58,7 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
     let (run, route, attempt) = (Arc::clone(&first.run), first.route, first.row.attempts);
     let served = &run.setup.served[route];
     let mut rows = Rows::new(rows);
-    // What is too late uses up nothing of the handler's rate. It may become so while it waits.
+    // Expired messages must not count against the handler's rate. A message can also expire while it waits, so this is repeated below.
     let messages = rows.settle_expired();
     if messages == 0 {
         return;
@@ -92,14 +92,14 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
         return rows.settle_all(Leased::release);
     };
     if admitted.is_trial() {
-        // One message finds out whether it works again.
+        // A trial uses a single message.
         for number in first + 1..rows.all.len() {
             rows.settle(number, Leased::release);
         }
     }
     let (answers, mut answered) = mpsc::unbounded_channel();
     let messages = examined(&run, &mut rows, callee, &admitted, &answers);
-    // The channel ends with the last message that is neither answered nor dropped.
+    // The channel closes when every message has been answered or dropped.
     drop(answers);
     if messages.is_empty() {
         return;
@@ -124,7 +124,7 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
         }
         Err(panic) => Ended::Panicked(panic),
     };
-    // Answers that came right before the end.
+    // Process the answers that arrived just before the call ended.
     while let Ok(answer) = answered.try_recv() {
         tell(&run, served, &mut rows, &admitted, answer);
     }
@@ -146,7 +146,7 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
     rows.settle_all(|leased| run.unanswered(served, leased, &admitted, &failed, chance));
 }
 
-/// The messages of the call; those that can't be delivered are settled.
+/// Builds the messages for the call, and settles the rows that can't be delivered.
 fn examined<S: Send + Sync + 'static>(
     run: &Run<S>,
     rows: &mut Rows<S>,
@@ -199,12 +199,12 @@ fn examined<S: Send + Sync + 'static>(
     messages
 }
 
-/// Whether a message may leave. A handler decodes its messages itself.
+/// Checks that a message decodes before it goes to a sink. A handler decodes its messages itself.
 fn examine<S>(callee: Callee<S>, raw: Raw<'_>) -> Result<(), String> {
     let Callee::Sink(exit) = callee else {
         return Ok(());
     };
-    // It runs the user's code: `Deserialize` and the rules.
+    // This runs user code: `Deserialize` and the validation rules.
     match std::panic::catch_unwind(AssertUnwindSafe(|| (exit.examine)(raw))) {
         Ok(decoded) => decoded.map_err(|error| error.to_string()),
         Err(panic) => {
@@ -215,7 +215,7 @@ fn examine<S>(callee: Callee<S>, raw: Raw<'_>) -> Result<(), String> {
     }
 }
 
-/// Runs a call as long as it may run, and settles each message as its answer comes.
+/// Runs a call until it finishes or is interrupted, and settles each message as its answer arrives.
 async fn called<S: Send + Sync + 'static>(
     run: &Run<S>,
     served: &Served<S>,
@@ -227,7 +227,7 @@ async fn called<S: Send + Sync + 'static>(
     let mut call = AssertUnwindSafe(call).catch_unwind();
     let out_of_time = out_of_time(served.timeout);
     tokio::pin!(out_of_time);
-    // A task of the sink's own may answer after it has returned.
+    // A task that the sink spawned may answer after the sink has returned.
     let (mut has_returned, mut all_answered) = (false, false);
     let ended = loop {
         if has_returned && all_answered {
@@ -295,7 +295,8 @@ fn tell<S: Send + Sync + 'static>(
     }
 }
 
-/// The broker did not answer for a message. That is the message's fault only if it answered for others meanwhile.
+/// The failure for a message that the broker did not answer. It counts against the message only if the broker answered for other
+/// messages in the meantime. Otherwise it counts as an outage.
 fn silence<S>(served: &Served<S>, admitted: &Admitted, why: String) -> Failed {
     Failed {
         is_unavailable: !served.availability.heard_during(admitted),
@@ -304,7 +305,7 @@ fn silence<S>(served: &Served<S>, admitted: &Admitted, why: String) -> Failed {
 }
 
 impl<S> Run<S> {
-    /// The verdict on a message that the sink has said nothing definite of.
+    /// The verdict for a message that got no definite answer from the sink or handler.
     fn unanswered(
         &self,
         served: &Served<S>,

@@ -1,4 +1,4 @@
-//! Starts the delivery of what a claim has brought.
+//! Starts delivering the rows of a claim.
 
 use std::{sync::Arc, time::Instant};
 
@@ -18,7 +18,7 @@ use crate::{
     store::Claimed,
 };
 
-/// A row that is to be handed to its handler.
+/// A row that is queued for its handler.
 pub(crate) struct Handling<S: 'static> {
     row: Box<Leased<S>>,
     start: Start<S>,
@@ -31,8 +31,10 @@ impl<S: Send + Sync + 'static> Job for Handling<S> {
     }
 }
 
-/// Delivers the rows side by side: one by one, or in groups of as many as their handler or sink takes. `route` is their route's
-/// position, and `before` what waits of it; `filling` such rows fill the relay; `claimed_at` was taken before the claim was sent.
+/// Delivers the rows concurrently, either individually or in batches of the size that their handler or sink accepts.
+///
+/// `route` is the index of their route, and `before` holds that route's rows that are already queued. `filling` is the number of such
+/// rows that would fill the relay. `claimed_at` is an instant from before the claim was sent.
 pub(crate) fn spawn<S: Send + Sync + 'static>(
     run: &Arc<Run<S>>,
     route: usize,
@@ -56,7 +58,7 @@ pub(crate) fn spawn<S: Send + Sync + 'static>(
             });
             before.add(rows.collect());
         }
-        // The next claim need not wait until they are in groups.
+        // Build the batches in another task, so that the next claim does not have to wait.
         Work::Many(callee) => {
             let (run, rows) = (Arc::clone(run), Vec::from_iter(rows));
             run.deliveries.clone().spawn(async move {

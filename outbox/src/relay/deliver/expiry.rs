@@ -1,4 +1,4 @@
-//! Messages that are too late for an attempt.
+//! Detects messages that have expired before their attempt.
 
 use std::{collections::BTreeMap, time::Instant};
 
@@ -7,16 +7,16 @@ use crate::{
     store::{Claimed, Verdict},
 };
 
-/// A claimed message that expires.
+/// A claimed message that has an expiry.
 pub(super) struct Expiring {
-    /// By this process's clock: what the database's had left of it at the claim. Counted from the claim's answer on, so that
-    /// nothing expires before its time.
+    /// The expiry by this process's clock. It is the time that remained at the claim, by the database's clock, counted from the
+    /// claim's reply, so a message never expires early.
     until: Instant,
     expiry: Expiry,
 }
 
 impl Expiring {
-    /// `None` for a message that does not expire; and for a header that can't be read, of which [`take`] says so.
+    /// Returns `None` if the message does not expire, or if its header is invalid. [`take`] reports an invalid header.
     pub(super) fn of(row: &Claimed) -> Option<Self> {
         let headers = row.headers.as_deref();
         let headers = headers.filter(|headers| headers.contains(EXPIRES))?;
@@ -31,7 +31,7 @@ impl Expiring {
         Some(Self { until, expiry })
     }
 
-    /// What becomes of the message now; nothing as long as it may be tried.
+    /// The verdict for the message if it has expired, or `None` if it can still be attempted.
     pub(super) fn verdict(&self) -> Option<Verdict> {
         if Instant::now() < self.until {
             return None;
@@ -45,13 +45,13 @@ impl Expiring {
     }
 }
 
-/// Takes the header away, which is not for handlers; or says why the message can't be delivered.
+/// Removes the expiry header, which is not meant for handlers. If its value is invalid, returns the text for the dead letter.
 pub(super) fn take(headers: &mut BTreeMap<String, String>, row: &Claimed) -> Result<(), String> {
     let Some(value) = headers.remove(EXPIRES) else {
         return Ok(());
     };
     let expiry = Expiry::read(&value, row.created_at, row.due_at);
     expiry.map(drop).map_err(|_| {
-        format!("the header `{EXPIRES}` says no time; write seconds, such as `600` or `600 delete`")
+        format!("the header `{EXPIRES}` is not a valid duration; use a number of seconds, such as `600` or `600 delete`")
     })
 }

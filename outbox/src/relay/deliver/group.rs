@@ -1,4 +1,4 @@
-//! Which messages go into a call together.
+//! Splits messages into batches.
 
 use super::rows::Joining;
 use crate::{
@@ -6,15 +6,17 @@ use crate::{
     router::{Callee, Work},
 };
 
-/// A group that takes more.
+/// A batch that still has room.
 struct Open<S: 'static> {
     attempt: u32,
     bytes: usize,
     rows: Vec<Joining<S>>,
 }
 
-/// Cuts rows of one route into calls, in their order. A failure of a whole call does not say which of its messages is to
-/// blame: so a handler gets only those of the same attempt together, fewer with each. A sink answers for each message.
+/// Splits rows of one route into batches, preserving their order.
+///
+/// When a handler's whole call fails, the relay can't tell which message caused it. A handler's batch therefore contains only messages
+/// with the same attempt number, and batches shrink with each attempt. A sink answers for each message, so it needs neither rule.
 pub(super) fn grouped<S: 'static>(
     served: &Served<S>,
     rows: impl IntoIterator<Item = Joining<S>>,

@@ -1,4 +1,4 @@
-//! Runs handlers: one delivery of one message.
+//! Runs a handler for a single message.
 
 use std::{
     panic::AssertUnwindSafe,
@@ -28,9 +28,9 @@ use crate::{
 /// How a delivery ended.
 pub(crate) enum End {
     Verdict(Verdict),
-    /// The lease is over; whatever the handler did, this relay may not say so any more.
+    /// The lease has expired or was lost, so this relay can't record an outcome, whatever the handler did.
     LeaseLost,
-    /// The relay's grace is over.
+    /// The relay's grace period has ended.
     Abandoned,
 }
 
@@ -47,7 +47,8 @@ pub(super) async fn handle<S: Send + Sync + 'static>(
     }
 }
 
-/// Waits until the handler may start, then runs it. What only a wait needs is boxed: this future is moved for each message.
+/// Waits until the handler may start, then runs it. State that is needed only for waiting is boxed, because this future is moved for
+/// every message.
 pub(crate) async fn attempt<S: Send + Sync + 'static>(
     leased: &mut Leased<S>,
     start: Start<S>,
@@ -55,11 +56,11 @@ pub(crate) async fn attempt<S: Send + Sync + 'static>(
 ) -> End {
     let run = Arc::clone(&leased.run);
     let served = &run.setup.served[leased.route];
-    // What is too late uses up nothing of the handler's rate. It may become so while it waits.
+    // Expired messages must not count against the handler's rate. A message can also expire while it waits, so this is repeated below.
     if let Some(verdict) = leased.expired() {
         return End::Verdict(verdict);
     }
-    // A key with many messages must not keep its thread.
+    // A key with many messages must not monopolize its thread.
     consume_budget().await;
     let mut slots = served.limiter.start_now(&run.slots);
     if slots.is_none() {
@@ -99,7 +100,7 @@ pub(crate) async fn attempt<S: Send + Sync + 'static>(
     }
     let span = run.delivery_span(served, leased.row.id, leased.row.attempts);
     trace_context::adopt(&span, &headers);
-    // One that nobody records would still ask the crate `log` each time it is entered and left.
+    // A disabled span would still call into the `log` crate each time it is entered and exited.
     let entered = if span.is_disabled() {
         Span::none()
     } else {
@@ -108,7 +109,7 @@ pub(crate) async fn attempt<S: Send + Sync + 'static>(
     let delivery = leased.begins(claimed_at, headers, true);
     let (cancelled, lease) = (delivery.clone(), &leased.lease);
 
-    // Decoding runs the user's code, too: `Deserialize`, the rules, `FromRef`.
+    // Decoding also runs user code: `Deserialize`, the validation rules and `FromRef`.
     let started = std::panic::catch_unwind(AssertUnwindSafe(|| {
         let raw = Raw {
             version: served.version,
@@ -145,7 +146,7 @@ pub(crate) async fn attempt<S: Send + Sync + 'static>(
     judged(&span, lease, run.failed(served, leased, &failed, random()))
 }
 
-/// Ends a delivery with this verdict, whose error its span gets.
+/// Ends a delivery with this verdict, and records any error on its span.
 fn judged(span: &Span, lease: &Lease, verdict: Verdict) -> End {
     record_failure(span, &verdict, lease);
     End::Verdict(verdict)
@@ -159,8 +160,8 @@ enum Ended {
     Killed,
 }
 
-/// Runs the handler's future as long as it may run. The cancellation token fires before the future
-/// is dropped, so that what the handler spawned is told.
+/// Runs the handler's future until it finishes or is interrupted. The cancellation token fires before the future is dropped, so that
+/// tasks spawned by the handler are notified.
 async fn called<S>(
     run: &Run<S>,
     handler: BoxFuture<'static, Outcome>,
@@ -175,7 +176,7 @@ async fn called<S>(
             Ok(outcome) => Ended::Finished(outcome),
             Err(panic) => Ended::Panicked(panic),
         },
-        // Made only if the handler has to wait.
+        // This future is allocated only if the handler does not finish on its first poll.
         ended = async { Box::pin(interrupted(run, lease, timeout)).await } => ended,
     };
     if !matches!(ended, Ended::Finished(_)) {
@@ -185,7 +186,7 @@ async fn called<S>(
     ended
 }
 
-/// Waits until a handler may not run any longer.
+/// Waits until the handler has to be interrupted.
 async fn interrupted<S>(run: &Run<S>, lease: &Lease, timeout: Option<Duration>) -> Ended {
     tokio::select! {
         biased;

@@ -19,27 +19,27 @@ use crate::{
     store::LeaseId,
 };
 
-/// All leases of one relay. A row is in here from its claim until its settle is acknowledged, or
-/// its lease is lost; the task that takes it out is the one to count it.
+/// All leases of one relay. A row is in this set from its claim until its settle is acknowledged or its lease is lost. The task that
+/// removes a row also updates the counters for it, so no row is counted twice.
 #[derive(Debug)]
 pub(crate) struct InFlight {
-    /// How many rows fill it.
+    /// The capacity, in rows of full weight.
     size: usize,
-    /// How much of it is filled, in parts of a row.
+    /// The capacity in use, in units of `1 / PARTS` of a row.
     filled: AtomicU64,
     leases: Mutex<Leases>,
-    /// Told whenever a row leaves.
+    /// Notified whenever a row is removed.
     left: Notify,
 }
 
-/// Finds a row in flight. Once that has left, its index is another one's.
+/// A handle to an in-flight row. The index is reused after the row is removed, so lookups also compare the lease id.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ticket {
     pub(crate) lease: LeaseId,
     pub(crate) index: usize,
 }
 
-/// The rows of a claim stand side by side, where a hash table would miss the processor's cache for each.
+/// A slab keeps the rows of a claim adjacent in memory. A hash table would cause a cache miss for each row.
 #[derive(Debug, Default)]
 struct Leases(Slab<Held>);
 
@@ -59,15 +59,15 @@ impl Leases {
 struct Held {
     id: LeaseId,
     lease: Lease,
-    /// The deadline that stands in the table, or an earlier one.
+    /// The deadline that is stored in the table, or an earlier time.
     written: Instant,
     attempt: u32,
     parts: u64,
-    /// Counts for its handler's limit, and for its lane, as long as the row is in here.
+    /// Guards that count the row against its handler's limit and its lane while it is in flight.
     place: (Place, Option<InHand>),
 }
 
-/// A row that is dealt with fast fills less than a whole row's place.
+/// The weight of a full row. A row with a fast handler weighs less, so more such rows fit.
 const PARTS: u64 = 10_000;
 
 impl InFlight {
@@ -80,7 +80,7 @@ impl InFlight {
         }
     }
 
-    /// Takes a row in, at this attempt. `filling` such rows fill the relay.
+    /// Adds a row with its attempt number. `filling` is the number of such rows that would fill the relay.
     pub(crate) fn add(
         &self,
         id: LeaseId,
@@ -102,12 +102,12 @@ impl InFlight {
         Ticket { lease: id, index }
     }
 
-    /// Takes a row out; returns its attempt, or `None` if it was out already.
+    /// Removes a row. Returns its attempt number, or `None` if it had already been removed.
     pub(crate) fn remove(&self, id: Ticket) -> Option<u32> {
         self.remove_all([id])[0]
     }
 
-    /// Takes rows out; returns the attempt of each, or `None` if it was out already.
+    /// Removes rows. Returns the attempt number of each, or `None` for a row that had already been removed.
     pub(crate) fn remove_all(&self, ids: impl IntoIterator<Item = Ticket>) -> Vec<Option<u32>> {
         let (mut leases, mut parts) = (locked(&self.leases), 0);
         let attempts = ids.into_iter().map(|id| {
@@ -124,7 +124,7 @@ impl InFlight {
         attempts
     }
 
-    /// Goes through the rows of an ordered topic.
+    /// Calls `tell` for each in-flight row of an ordered topic.
     pub(crate) fn each_of(&self, topic: &Arc<Counts>, mut tell: impl FnMut(Uuid, &InHand)) {
         for (_, held) in &locked(&self.leases).0 {
             if let Some(in_hand) = &held.place.1
@@ -143,7 +143,7 @@ impl InFlight {
         locked(&self.leases).0.len()
     }
 
-    /// Waits until no outcome is on its way any more.
+    /// Waits until no outcome is waiting to be recorded.
     pub(crate) async fn settled(&self) {
         let settling = || {
             locked(&self.leases)
@@ -164,19 +164,19 @@ impl InFlight {
         (self.size as u64 * PARTS / filling as u64).max(1)
     }
 
-    /// How many more rows fit, if `filling` such rows fill the relay.
+    /// How many more rows fit, given that `filling` such rows would fill the relay.
     pub(crate) fn free(&self, filling: usize) -> usize {
         let parts = self.size as u64 * PARTS;
         let free = parts.saturating_sub(self.filled.load(Ordering::Relaxed));
         usize::try_from(free / self.parts(filling)).unwrap_or(usize::MAX)
     }
 
-    /// Whether half of the room is free, so that a claim is worth its round trip.
+    /// Whether half of the capacity is free, which makes a claim worth its round trip.
     pub(crate) fn half_free(&self) -> bool {
         self.free(self.size) * 2 >= self.size
     }
 
-    /// Waits until a row leaves, if `wait` says so. It is asked once this listens, so that no row leaves unnoticed.
+    /// Waits until a row is removed, if `wait` returns true. `wait` is called after subscribing to removals, so none is missed.
     pub(crate) async fn left(&self, wait: impl Fn() -> bool) {
         let left = self.left.notified();
         tokio::pin!(left);
@@ -200,7 +200,7 @@ impl InFlight {
             .collect()
     }
 
-    /// Whether the leases of these rows are still good at `now`.
+    /// Returns, for each of these rows, whether its lease is still valid at `now`.
     pub(crate) fn hold(&self, ids: impl Iterator<Item = Ticket>, now: Instant) -> Vec<bool> {
         let mut leases = locked(&self.leases);
         let is_held = |id| {
@@ -211,7 +211,7 @@ impl InFlight {
         ids.map(is_held).collect()
     }
 
-    /// Moves a deadline on.
+    /// Extends a row's lease to `deadline`.
     pub(crate) fn extend(&self, id: Ticket, deadline: Instant) {
         if let Some(held) = locked(&self.leases).get(id) {
             held.written = deadline;
@@ -219,10 +219,12 @@ impl InFlight {
         }
     }
 
-    /// Keeps a lease of this length that can't be moved, because another connection has the whole database locked, a while longer:
-    /// no other relay can reclaim the row. It ends all the same, one lease after its deadline at the first attempt, two at
-    /// the second, four at the third and so on. So a handler that hangs ends, and one whose own transaction holds the
-    /// database has the time for it at last.
+    /// Extends a lease locally when it can't be renewed because another connection has locked the whole database. That lock also keeps
+    /// other relays from reclaiming the row. `life` is the length of a lease.
+    ///
+    /// The extension is limited: to one lease past the stored deadline on the first attempt, two on the second, four on the third, and
+    /// so on. A hanging handler is therefore still stopped, while a handler whose own transaction holds the lock eventually gets
+    /// enough time.
     pub(crate) fn keep(&self, id: Ticket, life: Duration) {
         if let Some(held) = locked(&self.leases).get(id) {
             let longer = life.saturating_mul(1 << held.attempt.saturating_sub(1).min(16));
@@ -231,9 +233,9 @@ impl InFlight {
         }
     }
 
-    /// A renewal found the row locked. While its own settle is under way, or a transaction in which its handler has settled
-    /// it, that is what holds the lock, which keeps others off better than a lease: it counts as renewed. The token still
-    /// decides.
+    /// Handles a row that a renewal found locked. If the row is being settled, by this relay or in its handler's transaction, that
+    /// settle holds the lock. The lock excludes other relays even better than a lease, so the lease counts as renewed. The fencing
+    /// token still decides whether the settle succeeds.
     pub(crate) fn extend_settling(&self, id: Ticket, deadline: Instant) {
         let settling = locked(&self.leases)
             .get(id)
@@ -243,8 +245,9 @@ impl InFlight {
         }
     }
 
-    /// A renewal did not find the row under this token any more. While its own settle is under way, that is what took it. A
-    /// handler that has settled it in its own transaction may have committed, and may go on until `deadline`.
+    /// Handles a row that a renewal did not find under its fencing token. The lease is lost, with two exceptions. If this relay is
+    /// settling the row, that settle explains its absence. If the handler settled the row in its own transaction, that transaction may
+    /// have committed, and the handler may continue until `deadline`.
     pub(crate) fn taken(&self, id: Ticket, deadline: Instant) {
         if self.is_in_tx(id) {
             return self.extend(id, deadline);
@@ -256,7 +259,7 @@ impl InFlight {
         }
     }
 
-    /// Whether its handler has settled the row in a transaction of its own.
+    /// Whether the handler has settled the row in its own transaction.
     pub(crate) fn is_in_tx(&self, id: Ticket) -> bool {
         let mut leases = locked(&self.leases);
         leases.get(id).is_some_and(|held| held.lease.is_in_tx())

@@ -1,4 +1,4 @@
-//! A claimed row on its way to an outcome.
+//! A claimed row, from its claim until it has an outcome.
 
 use std::{
     collections::BTreeMap,
@@ -30,32 +30,33 @@ use crate::{
     store::{Claimed, LeaseId, Settlement, Told, Verdict},
 };
 
-/// A row that this relay has claimed. It is settled once; dropped before that, its lease counts as lost, so that
-/// no panic leaves a row to be renewed for ever.
+/// A row that this relay has claimed. It is settled at most once. If it is dropped unsettled, its lease counts as lost, so a panic
+/// can't leave a row that is renewed forever.
 pub(crate) struct Leased<S: 'static> {
     pub(crate) run: Arc<Run<S>>,
     pub(crate) route: usize,
     pub(crate) row: Claimed,
     pub(crate) lease: Lease,
-    /// How many claims of an ordered message have ended without a word, since it failed last.
+    /// For an ordered message, the number of claims that have ended without an outcome since its last failure.
     pub(crate) crashes: u32,
-    /// Its place among those of an ordered topic that were due at the same time, where the id does not tell.
+    /// For an ordered message, its position among those with the same due time, if the id does not determine that.
     pub(crate) place: i64,
-    /// The payload was sealed in the table, and has been opened.
+    /// The payload is stored sealed (encrypted), and has been decrypted.
     pub(super) was_sealed: bool,
     ticket: Ticket,
-    /// Of an ordered topic.
+    /// Set only for ordered topics.
     key: Option<LaneKey>,
     expiring: Option<Box<Expiring>>,
-    /// It was not tried any more.
+    /// The message expired and was not attempted.
     has_expired: bool,
-    /// Until its handler may start.
+    /// True until the handler may start.
     is_waiting: bool,
     is_open: bool,
 }
 
 impl<S: 'static> Leased<S> {
-    /// Counts the row as in flight; `filling` such rows fill the relay. In a box, since it is passed on a dozen times.
+    /// Registers the row as in flight. `filling` is the number of such rows that would fill the relay. The result is boxed because it
+    /// is moved many times.
     pub(crate) fn new(
         run: &Arc<Run<S>>,
         route: usize,
@@ -96,14 +97,14 @@ impl<S: 'static> Leased<S> {
         })
     }
 
-    /// Its handler may start.
+    /// Records that the row has stopped waiting for its handler to start.
     pub(crate) fn starts(&mut self) {
         if std::mem::take(&mut self.is_waiting) {
             self.run.setup.served[self.route].limiter.has_waited();
         }
     }
 
-    /// Has its outcome recorded.
+    /// Sends the outcome to the settling task.
     pub(crate) fn settle(mut self: Box<Self>, verdict: Verdict) {
         self.settle_and(verdict, None);
     }
@@ -111,7 +112,7 @@ impl<S: 'static> Leased<S> {
     fn settle_and(&mut self, verdict: Verdict, told: Option<Told>) {
         self.is_open = false;
         self.lease.settles();
-        // The settling task outlives all deliveries; without it nothing can be recorded.
+        // The settling task outlives all deliveries. If it is gone, nothing can be recorded anyway.
         let outcomes = match self.route < self.run.setup.routes.len() {
             true => &self.run.outcomes,
             false => &self.run.in_order,
@@ -130,8 +131,8 @@ impl<S: 'static> Leased<S> {
         });
     }
 
-    /// Has the outcome recorded of a handler that has settled the message in a transaction of its own; returns whether that
-    /// one was there first. Nothing if the lease was lost.
+    /// Settles a message that its handler has also settled in its own transaction. Resolves to whether that transaction committed
+    /// first, or to `None` if the lease was lost.
     pub(crate) fn settle_unless_committed(
         mut self: Box<Self>,
         verdict: Verdict,
@@ -141,13 +142,13 @@ impl<S: 'static> Leased<S> {
         async { committed.await.ok() }
     }
 
-    /// Leaves the row to its lease: the relay has to stop.
+    /// Abandons the row because the relay has to stop. The row is reclaimed after its lease expires.
     pub(crate) fn abandon(mut self) {
         self.is_open = false;
         self.run.in_flight.remove(self.ticket);
     }
 
-    /// What gives the row back as if it had not been claimed.
+    /// The verdict that releases the row, as if it had not been claimed.
     pub(crate) fn release(&self) -> Verdict {
         Verdict::Release {
             attempts: self.row.attempts.saturating_sub(1),
@@ -155,7 +156,7 @@ impl<S: 'static> Leased<S> {
         }
     }
 
-    /// What becomes of the message if it is too late for an attempt.
+    /// The verdict for the message if it has expired.
     pub(crate) fn expired(&mut self) -> Option<Verdict> {
         let verdict = self.expiring.as_deref().and_then(Expiring::verdict);
         self.has_expired = verdict.is_some();
@@ -165,8 +166,8 @@ impl<S: 'static> Leased<S> {
     /// The message's headers, or the reason why it can't be delivered.
     pub(crate) fn examine(&self, served: &Served<S>) -> Result<BTreeMap<String, String>, String> {
         let row = &self.row;
-        // The builder's limit may have been lowered since the row was last tried.
-        // What was lost in crashes was no attempt of its own, unless there is but one.
+        // The builder's `max_attempts` may have been lowered since the row's last attempt. Attempts lost to crashes don't count
+        // against the message here, unless only one attempt is allowed.
         if row.unsettled_before == 0
             && (self.crashes == 0 || served.retry.max_attempts == 1)
             && served.retry.reclaim(row.attempts.saturating_sub(1), 0) == Reclaim::Dead
@@ -184,7 +185,7 @@ impl<S: 'static> Leased<S> {
         let Some(headers) = &row.headers else {
             return Ok(BTreeMap::new());
         };
-        // serde's text would quote a value.
+        // serde's error text would quote a header value.
         let mut headers = serde_json::from_str(headers)
             .map_err(|_| "headers are not a JSON object of strings")?;
         expiry::take(&mut headers, row)?;
@@ -192,7 +193,7 @@ impl<S: 'static> Leased<S> {
         Ok(headers)
     }
 
-    /// Opens the payload, if it is sealed; or says what becomes of the message.
+    /// Decrypts the payload if it is sealed. On failure, returns the verdict for the message.
     pub(super) fn open_payload(
         &mut self,
         served: &Served<S>,
@@ -216,7 +217,8 @@ impl<S: 'static> Leased<S> {
         Ok(())
     }
 
-    /// Its delivery begins; returns what it is told. A handler may settle the message in a transaction of its own.
+    /// Starts the delivery, and returns the `Delivery` for the handler or sink. Only a handler can settle the message in its own
+    /// transaction.
     pub(crate) fn begins(
         &mut self,
         claimed_at: Instant,
@@ -259,7 +261,7 @@ impl<S: 'static> Leased<S> {
 
 impl<S: 'static> Drop for Leased<S> {
     fn drop(&mut self) {
-        // It waits no longer.
+        // Remove the row from the handler's count of waiting rows.
         self.starts();
         if self.is_open {
             let topic = self.run.setup.served[self.route].told_as;
@@ -269,19 +271,19 @@ impl<S: 'static> Drop for Leased<S> {
 }
 
 impl<S> Run<S> {
-    /// What it has in hand of a topic, if that is ordered: as its only handler, and as one of several.
+    /// The in-flight state of an ordered topic. A relay can have two: one as the topic's only handler, and one as a subscriber.
     fn hands_of(&self, topic: &str) -> impl Iterator<Item = &Hand<S>> {
         let hands = self.setup.ordered.iter().zip(&self.hands);
         hands.filter_map(move |(ordered, hand)| (ordered.told_as == topic).then_some(hand))
     }
 
-    /// Whether this ordered topic is handled again from the first message on whose outcome was lost.
+    /// Whether this ordered topic is being restarted. Delivery then resumes at the first message whose outcome was lost.
     pub(crate) fn begins_anew(&self, topic: &str) -> bool {
         self.hands_of(topic)
             .any(|hand| hand.ending() == Some(Ending::Lost))
     }
 
-    /// Drops a row whose lease is over; counts and logs it once.
+    /// Removes a row whose lease was lost, and counts and logs the loss once.
     pub(crate) fn lost(&self, ticket: Ticket, topic: &'static str) {
         if self.in_flight.remove(ticket).is_some() {
             self.hands_of(topic).for_each(|hand| hand.end(Ending::Lost));
@@ -290,7 +292,7 @@ impl<S> Run<S> {
             if !self.losses.allow("lost leases") {
                 return;
             }
-            tracing::warn!(id = %ticket.lease.message, topic, "lease lost: the outcome of this delivery is not recorded, another relay may run it again");
+            tracing::warn!(id = %ticket.lease.message, topic, "lease lost: the outcome of this delivery is not recorded, and the message may be delivered again");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! The limits of one handler: how many run at once, and how many start in a time.
+//! The limits of one handler: its concurrency and its rate.
 //!
-//! A claim asks for no more rows than may soon start, so that the others stay free for other relays; the
-//! limits themselves hold at the start of each handler.
+//! A claim asks only for rows that can start soon, so that the rest stay available to other relays. The limits themselves are enforced
+//! when each handler call starts.
 
 use std::{
     sync::{
@@ -15,40 +15,40 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::handler::Rate;
 
-/// Starts that follow each other faster are not claimed one by one: a claim has to be worth its round
-/// trip.
+/// The shortest wait for the rate limit before the next claim. At high rates rows are then claimed in groups, so that each claim is
+/// worth its round trip.
 const LEAST_WAIT: Duration = Duration::from_millis(20);
 
-/// The limits of one handler, and what of it is under way in this relay.
+/// The limits of one handler, and its current load in this relay.
 #[derive(Debug)]
 pub(crate) struct Limiter {
-    /// How many run at once.
+    /// The maximum number of concurrent calls.
     most: Option<usize>,
-    /// How many of its rows the relay holds at most.
+    /// The maximum number of the handler's rows in flight.
     most_held: usize,
-    /// A claim waits until it may take so many: else the calls of a handler that is slow would stay small for ever.
+    /// A claim waits until it can take this many rows. Otherwise the batches of a slow handler would stay small forever.
     least_claimed: usize,
-    /// For a sink, whose calls may all hang at once: the most rows that leave the others room. It follows how many rows
-    /// fill the relay.
+    /// For a sink, the maximum number of rows in flight that leaves room for other topics, since all of its calls may hang at once.
+    /// The value follows the relay's current prefetch.
     share: Option<AtomicUsize>,
     slots: Arc<Semaphore>,
     tokens: Option<Arc<Mutex<Tokens>>>,
-    /// Its rows in flight, and those that are done.
+    /// The number of the handler's rows in flight. `done` counts its finished rows.
     held: AtomicUsize,
     done: AtomicU64,
-    /// Those of them that have not started.
+    /// The number of in-flight rows that have not started.
     waiting: AtomicUsize,
 }
 
-/// Rows held for each one that may run: the next is at hand when one ends.
+/// The number of rows in flight per concurrent call, so that the next row is ready when a call ends.
 const HELD_PER_SLOT: usize = 2;
 
-/// A sink gets this part of the relay's slots and rows, so that one broker that is frozen does not stop all topics.
+/// A sink gets a quarter of the relay's slots and rows, so that one frozen broker does not stop all topics.
 const PART_OF_A_SINK: usize = 4;
 
 impl Limiter {
-    /// The limits that a handler's attribute sets, in a relay that holds this many rows. It takes `batch` messages at once,
-    /// and of what waits the relay holds whole batches.
+    /// Creates the limits that a handler's attribute sets, in a relay that holds `prefetch` rows. The handler takes `batch` messages
+    /// per call, and the relay prefetches whole batches.
     pub(crate) fn new(
         concurrency: Option<u32>,
         rate: Option<Rate>,
@@ -56,7 +56,7 @@ impl Limiter {
         batch: usize,
     ) -> Self {
         let most = concurrency.map(|handlers| handlers as usize);
-        // Half of the rows are for the other handlers, unless this one may run more of them.
+        // Leave half of the rows to other handlers, unless this handler's concurrency needs more.
         let half = prefetch / 2 / batch * batch;
         let most_held = most.map_or(usize::MAX, |most| {
             let running = most.saturating_mul(batch);
@@ -68,7 +68,7 @@ impl Limiter {
         }
     }
 
-    /// The limits of a sink that takes `batch` messages at once, in a relay with so many slots and rows.
+    /// Creates the limits of a sink that takes `batch` messages per call, in a relay with the given `slots` and `prefetch`.
     pub(crate) fn of_sink(
         concurrency: Option<u32>,
         rate: Option<Rate>,
@@ -101,7 +101,8 @@ impl Limiter {
         }
     }
 
-    /// The same handler in another outbox. Its concurrency and rate hold for both together; each counts the rows that it holds.
+    /// Creates a limiter for the same handler in another outbox. The two share their concurrency and rate, but count their rows
+    /// separately.
     pub(crate) fn sibling(&self) -> Self {
         let share = self
             .share
@@ -120,7 +121,7 @@ impl Limiter {
         self.most
     }
 
-    /// How many of its rows would fill the relay, if it may hold this many.
+    /// How many of the handler's rows would fill the relay, given that the handler may have `rows` in flight.
     pub(crate) fn filling(&self, rows: usize) -> usize {
         match self.share {
             Some(_) => rows.saturating_mul(PART_OF_A_SINK),
@@ -149,13 +150,12 @@ impl Limiter {
         by_concurrency.min(by_rate)
     }
 
-    /// How many of its rows the relay holds at most, if there is a limit.
+    /// The maximum number of the handler's rows in flight, if there is a limit.
     pub(crate) fn most_held(&self) -> Option<usize> {
         self.most.map(|_| self.most_held)
     }
 
-    /// How long to wait until the rate lets one more start than those that wait; `None` if it does so
-    /// already.
+    /// The time until the rate allows one more start beyond the rows that are already waiting. `None` if it allows one already.
     pub(crate) fn refilled(&self) -> Option<Duration> {
         let waiting = u32::try_from(self.waiting.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
         self.with_tokens(None, |tokens| {
@@ -171,17 +171,17 @@ impl Limiter {
         }
     }
 
-    /// Whether a row waits for its start.
+    /// Whether any row is waiting to start.
     pub(crate) fn has_waiting(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 
-    /// How many rows are done.
+    /// The number of finished rows.
     pub(crate) fn done(&self) -> u64 {
         self.done.load(Ordering::Relaxed)
     }
 
-    /// Counts a row as held until this is dropped; `filling` such rows fill the relay.
+    /// Counts a row as in flight until the returned guard is dropped. `filling` is the number of such rows that would fill the relay.
     pub(crate) fn hold(self: &Arc<Self>, filling: usize) -> Place {
         if let Some(share) = &self.share {
             share.store((filling / PART_OF_A_SINK).max(1), Ordering::Relaxed);
@@ -195,12 +195,13 @@ impl Limiter {
         self.waiting.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A row that was counted so has started, or is gone.
+    /// Records that a waiting row has started or was dropped.
     pub(crate) fn has_waited(&self) {
         self.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Lets a handler without limits of its own start, if a slot is free that nobody waits for.
+    /// Takes a slot without waiting. Succeeds only if the handler has no limits of its own and a slot is free that no other task is
+    /// waiting for.
     pub(crate) fn start_now<'a>(&self, slots: &'a Semaphore) -> Option<Permits<'a>> {
         if self.most.is_some() || self.tokens.is_some() {
             return None;
@@ -208,8 +209,8 @@ impl Limiter {
         slots.try_acquire().ok().map(|slot| (None, Some(slot)))
     }
 
-    /// Waits until a handler or a sink may start with so many messages: for its turn among its like, and one of the
-    /// relay's slots. None of those is taken while it waits for something else.
+    /// Waits until a handler or sink may start a call with `messages` messages. The call needs a concurrency permit of its handler,
+    /// tokens for the rate, and one of the relay's slots. It never holds a slot of the relay while it waits for the other two.
     pub(crate) async fn start<'a>(&'a self, slots: &'a Semaphore, messages: u32) -> Permits<'a> {
         // Neither semaphore is ever closed.
         let turn = match self.most {
@@ -230,10 +231,10 @@ impl Limiter {
     }
 }
 
-/// A turn among the calls of one handler, and one of the relay's slots.
+/// A concurrency permit of the handler, and one of the relay's slots.
 pub(crate) type Permits<'a> = (Option<SemaphorePermit<'a>>, Option<SemaphorePermit<'a>>);
 
-/// A row's place among those in flight.
+/// A guard that counts a row as in flight for its handler.
 #[derive(Debug)]
 pub(crate) struct Place(Arc<Limiter>);
 
@@ -244,11 +245,11 @@ impl Drop for Place {
     }
 }
 
-/// A bucket of tokens that fills at an even rate. It holds what a tenth of a second brings, at least one,
-/// so that never more start in any time than the rate allows for it and that tenth of a second.
+/// A token bucket that refills at a constant rate. It holds the tokens for a tenth of a second, and at least one. The starts in any
+/// period therefore never exceed what the rate allows for that period, plus one full bucket.
 #[derive(Debug)]
 struct Tokens {
-    /// One token comes in this time.
+    /// The time between two tokens.
     interval: Duration,
     size: u32,
     /// When the bucket will be full.
@@ -268,7 +269,7 @@ impl Tokens {
         }
     }
 
-    /// How many tokens there are.
+    /// The number of available tokens.
     fn available(&self, now: Instant) -> usize {
         let missing = self
             .full_at
@@ -278,7 +279,7 @@ impl Tokens {
         (self.size as usize).saturating_sub(usize::try_from(missing).unwrap_or(usize::MAX))
     }
 
-    /// How long until this many tokens have come; `None` if they are there.
+    /// The time until `tokens` tokens are available, or `None` if they already are.
     fn until(&self, tokens: u32, now: Instant) -> Option<Duration> {
         let missing = self.full_at.saturating_duration_since(now);
         let wait = missing
@@ -287,8 +288,8 @@ impl Tokens {
         (!wait.is_zero()).then_some(wait)
     }
 
-    /// Takes this many, or says how long until they are there. More than it holds are taken once it is full; those
-    /// that come next wait the longer.
+    /// Takes `tokens` tokens, or returns the time until they are available. A request that is larger than the bucket succeeds when the
+    /// bucket is full, and later requests wait correspondingly longer.
     fn take(&mut self, tokens: u32, now: Instant) -> Option<Duration> {
         let wait = self.until(tokens.min(self.size), now);
         if wait.is_none() {
@@ -306,9 +307,9 @@ mod tests {
     fn batches_leave_half_of_a_small_relay_to_others() {
         let most_held = |calls, prefetch| Limiter::new(Some(calls), None, prefetch, 100).most_held;
         assert_eq!(most_held(1, 256), 100);
-        assert_eq!(most_held(1, 400), 200, "the next one is at hand");
+        assert_eq!(most_held(1, 400), 200, "one batch is prefetched");
         assert_eq!(most_held(1, usize::MAX), 200);
-        assert_eq!(most_held(3, 256), 300, "so many may run");
+        assert_eq!(most_held(3, 256), 300, "three batches may run");
     }
 
     fn tokens(starts: u32, per: Duration) -> (Tokens, Instant) {
@@ -329,7 +330,7 @@ mod tests {
         assert_eq!(bucket.available(later), 2);
         assert_eq!((bucket.take(1, later), bucket.take(1, later)), (None, None));
         assert_eq!(bucket.take(1, later), Some(Duration::from_millis(5)));
-        // However long no token is taken, it holds no more.
+        // The bucket does not grow beyond its size, however long it is unused.
         assert_eq!(bucket.available(now + Duration::from_secs(3_600)), 10);
     }
 
@@ -344,13 +345,13 @@ mod tests {
     #[test]
     fn a_batch_that_is_larger_than_the_bucket_is_paid_for_afterwards() {
         let (mut bucket, now) = tokens(100, Duration::from_secs(1));
-        assert_eq!(bucket.take(30, now), None, "it is full, with 10");
+        assert_eq!(bucket.take(30, now), None, "the bucket is full at 10");
         assert_eq!(bucket.take(1, now), Some(Duration::from_millis(210)));
         assert_eq!(bucket.take(1, now + Duration::from_millis(210)), None);
     }
 
     #[test]
-    fn no_time_brings_more_than_its_rate_and_one_burst() {
+    fn starts_never_exceed_the_rate_plus_one_burst() {
         for (starts, per) in [(7, 1), (100, 1), (3, 60), (1_000_000_000, 1), (u32::MAX, 1)] {
             let (mut bucket, now) = tokens(starts, Duration::from_secs(per));
             let burst = bucket.size as usize;
@@ -363,7 +364,7 @@ mod tests {
             }
             let due = (at - now).as_nanos() / bucket.interval.as_nanos();
             assert!(
-                started <= burst + usize::try_from(due).expect("few"),
+                started <= burst + usize::try_from(due).expect("fits in usize"),
                 "{starts} in {per} s"
             );
         }

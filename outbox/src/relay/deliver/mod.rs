@@ -1,5 +1,4 @@
-//! From a claimed row to its recorded outcome: the handler runs, the lease is renewed, the outcome is
-//! settled.
+//! Takes a claimed row to its recorded outcome: runs the handler, renews the lease, and settles the row.
 
 pub(super) mod availability;
 pub(super) mod call;

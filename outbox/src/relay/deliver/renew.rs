@@ -18,10 +18,10 @@ use crate::{
     store::Fault,
 };
 
-/// Leases renewed by one statement.
+/// The most leases that one statement renews.
 const RENEW_BATCH: usize = 500;
 
-/// Renews leases at half of their life, on a connection that no claim and no settle can block.
+/// Renews leases when they are half over. Uses its own connection, so that no claim or settle can block it.
 pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: CancellationToken) {
     let lease = run.setup.config.lease;
     // Leaves time for a second try before the deadline.
@@ -50,7 +50,7 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
     connection.close().await;
 }
 
-/// Renews what has less than half of its lease left.
+/// Renews the leases that have less than half of their time left.
 async fn renew<S>(run: &Run<S>, connection: &mut Connection, life: Duration) -> Result<(), Error> {
     let leases = run.in_flight.ending_before(Instant::now() + life / 2);
     if leases.is_empty() {
@@ -60,7 +60,7 @@ async fn renew<S>(run: &Run<S>, connection: &mut Connection, life: Duration) -> 
     let mut result = Ok(());
     while let Some(batch) = batches.pop() {
         let ids: Vec<_> = batch.iter().map(|row| row.lease).collect();
-        // Taken before the renewal is sent: never later than the deadline in the row.
+        // Computed before the renewal is sent, so it is never later than the deadline in the row.
         let deadline = Instant::now() + life;
         let renewed = match with_session!(*connection, "renewing leases", |session| session
             .renew(&ids, life))
@@ -75,7 +75,7 @@ async fn renew<S>(run: &Run<S>, connection: &mut Connection, life: Duration) -> 
                 return Err(error);
             }
             Err(error) => {
-                // One row that is refused must not take the others' leases along.
+                // Bisect the batch, so that one refused row does not cost the other rows their leases.
                 if batch.len() > 1 {
                     batches.extend(<[_; 2]>::from(batch.split_at(batch.len() / 2)));
                 }

@@ -1,4 +1,4 @@
-//! The rows of one call, until each has its outcome.
+//! Tracks the rows of one call to a sink or batch handler until each has an outcome.
 
 use std::time::{Duration, Instant};
 
@@ -8,16 +8,16 @@ use tracing::Span;
 use super::{leased::Leased, span::record_failure};
 use crate::{handler::Delivery, relay::backoff::random, store::Verdict};
 
-/// The lease of the first row is watched, and those of the others are looked at this often.
+/// How often the leases of all rows are checked. Only the lease of the first row is watched continuously.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// A row on its way into a call with others.
+/// A row that is about to join a batch.
 pub(crate) struct Joining<S: 'static> {
     pub(crate) leased: Box<Leased<S>>,
     pub(crate) claimed_at: Instant,
-    /// Gets the verdict in place of the table: the task that keeps the order of the message's key.
+    /// For an ordered topic, the task that delivers the message's key. It receives the verdict instead of the settling task.
     pub(crate) judged: Option<Judged<S>>,
-    /// What the handler has of it, which it is told by if it has to stop. A sink has none.
+    /// The handler's `Delivery`, through which it is cancelled. A sink has none.
     pub(crate) delivery: Option<Delivery>,
 }
 
@@ -44,15 +44,15 @@ impl<S: 'static> Joining<S> {
     }
 }
 
-/// The rows of one call; none where one has its outcome.
+/// The rows of one call. An entry becomes `None` when its row has an outcome.
 pub(super) struct Rows<S: 'static> {
     pub(super) all: Vec<Option<Joining<S>>>,
-    /// That of the call, which tells of the first error.
+    /// The span of the call. It records the first error.
     pub(super) span: Span,
-    /// Those that fail together are put off for the same time, so that they can come back together.
+    /// The jitter for all rows. Rows that fail together get the same backoff, so that they can be retried together.
     pub(super) chance: f64,
     has_failed: bool,
-    /// When to look at all leases again.
+    /// When to check all leases again.
     look_at: Instant,
 }
 
@@ -78,7 +78,7 @@ impl<S: 'static> Rows<S> {
         self.has_failed = self.has_failed || record_failure(&self.span, &verdict, &leased.lease);
         match judged {
             None => leased.settle(verdict),
-            // Dropped there, it counts as lost.
+            // If the receiver is gone, the row is dropped and its lease counts as lost.
             Some(judged) => drop(judged.send((leased, verdict))),
         }
     }
@@ -89,7 +89,7 @@ impl<S: 'static> Rows<S> {
         }
     }
 
-    /// Settles the rows that are too late for an attempt; how many are left.
+    /// Settles the messages that have expired, and returns how many rows remain.
     pub(super) fn settle_expired(&mut self) -> usize {
         for number in 0..self.all.len() {
             let row = self.all[number].as_mut();
@@ -100,7 +100,7 @@ impl<S: 'static> Rows<S> {
         self.all.iter().flatten().count()
     }
 
-    /// Drops the rows whose lease is over; whether others are left without an outcome.
+    /// Drops the rows whose leases have ended, and returns whether any rows remain.
     pub(super) fn drop_over(&mut self) -> bool {
         self.look_at = Instant::now() + LOOK;
         for row in &mut self.all {
@@ -111,7 +111,7 @@ impl<S: 'static> Rows<S> {
         self.all.iter().any(Option::is_some)
     }
 
-    /// Waits until the lease of a row without an outcome may be over, which [`drop_over`](Self::drop_over) finds out.
+    /// Waits until the lease of a remaining row may have ended. Call [`drop_over`](Self::drop_over) to find out.
     pub(super) async fn lease_over(&self) {
         let Some(first) = self.all.iter().flatten().next() else {
             return std::future::pending().await;
@@ -119,12 +119,12 @@ impl<S: 'static> Rows<S> {
         let _ = tokio::time::timeout_at(self.look_at.into(), first.leased.lease.over()).await;
     }
 
-    /// Tells the handler that it has to stop.
+    /// Signals cancellation to the handler.
     pub(super) fn cancel(&self) {
         self.all.iter().flatten().for_each(Joining::cancel);
     }
 
-    /// Leaves the rows to their leases.
+    /// Abandons the rows. They are reclaimed after their leases expire.
     pub(super) fn abandon(self) {
         for row in self.all.into_iter().flatten() {
             row.leased.abandon();

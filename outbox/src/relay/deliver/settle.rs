@@ -27,41 +27,42 @@ use crate::{
     store::{Fault, Limits, Settlement, Verdict},
 };
 
-/// As many as a claim brings.
+/// The most outcomes in one settle. It matches the most rows in one claim.
 const SETTLE_BATCH: usize = 1_000;
 
-/// While so many more rows are in flight, their outcomes are worth a wait.
+/// If at least this many more rows are in flight, the settler waits briefly to include their outcomes in the batch.
 const WORTH_A_WAIT: usize = SETTLE_BATCH / 4;
 
-/// Settles that follow each other begin so far apart, since each costs the database a transaction; unless a
-/// batch is full, or the claims wait for room.
+/// The minimum time between the starts of two settles, since each costs the database a transaction. It does not apply if a batch is
+/// full or claims are waiting for room.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The longest wait for the lock of a row: one that is locked must not hold up a batch.
+/// The longest wait for a row lock. One locked row must not stall a whole batch.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// How long a row that can't be settled now (another transaction has it locked, or a trigger refuses it) waits
-/// for its next try. Each try may cost the others the wait for its lock, so it is not too often.
+/// The delay before retrying a row that can't be settled, because another transaction has locked it or a trigger refuses it. Each try
+/// can make the other rows wait for the lock timeout, so retries are infrequent.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often the database may refuse a row's outcome, which takes about as many seconds, before the
-/// row is left to its lease.
+/// How often the database may refuse a row's outcome before the relay gives up and lets the lease expire. Reaching this limit takes
+/// about one second per refusal.
 const MAX_REFUSALS: u32 = 10;
 
-/// Stands in the error column where the error's own text was refused by the database.
+/// Stored instead of an error text that the database refused.
 const UNSTORABLE: &str = "the attempt failed; the text of its error could not be stored";
 
-/// In which order outcomes reach the database.
+/// The order in which outcomes are recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// One that can't be recorded now lets the others pass.
+    /// Later outcomes may overtake one that can't be recorded yet.
     Any,
-    /// In that of their messages: after a crash, none is delivered again behind one that is done.
+    /// Outcomes are recorded in the order of their messages. After a crash, a message is then never redelivered once a later message
+    /// of its key has been settled.
     Kept,
 }
 
-/// Settles outcomes until `done`. Each row stays in flight, and so is renewed, until the
-/// database has acknowledged its settle or its lease is over.
+/// Settles outcomes until `done` is cancelled. Each row stays in flight, and its lease is renewed, until the database acknowledges the
+/// settle or the lease ends.
 pub(crate) async fn run<S: Send + Sync + 'static>(
     run: Arc<Run<S>>,
     outcomes: mpsc::UnboundedReceiver<Settlement>,
@@ -82,12 +83,12 @@ pub(crate) async fn run<S: Send + Sync + 'static>(
         refusals: LogLimiter::default(),
         next_at: Instant::now(),
     };
-    // After `done` no task waits for a settle: one that is under way is dropped with its connection.
+    // After `done`, no task waits for a settle, so a running settle is dropped along with its connection.
     let _ = done.run_until_cancelled(settler.settle()).await;
     settler.connection.close().await;
 }
 
-/// The limits of a session that settles.
+/// The timeouts for a session that settles.
 pub(crate) fn limits(timeout: Duration) -> Limits {
     Limits {
         statement: timeout,
@@ -101,7 +102,7 @@ struct Settler<'a, S: 'static> {
     outcomes: mpsc::UnboundedReceiver<Settlement>,
     order: Order,
     queue: VecDeque<Settlement>,
-    /// Keys of ordered topics that are handled again from a message on whose outcome was lost.
+    /// Keys of ordered topics that have lost an outcome. Their delivery will resume at that message.
     lost: HashSet<(&'static str, LaneKey)>,
     /// Rows that could not be settled, each with the time of its next try.
     stuck: Vec<(Instant, Settlement)>,
@@ -117,7 +118,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
             self.wait().await;
             self.rest().await;
             let now = Instant::now();
-            // A row that was stuck is tried alone: it must not spoil a batch again.
+            // Retry each stuck row alone, so that it can't fail another batch.
             for settlement in self.due(now) {
                 let batch = self.still_held(vec![settlement], now);
                 self.settle_batch(batch).await;
@@ -176,11 +177,11 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
             .note(Operation::Recording, result);
     }
 
-    /// Takes a batch off the queue, in which no row stands twice.
+    /// Takes a batch from the queue. No message appears twice in a batch.
     fn batch(&mut self) -> Vec<Settlement> {
         let most = self.queue.len().min(SETTLE_BATCH);
         let ids = self.queue.iter().take(most).map(|next| next.lease.message);
-        // Most often they rise.
+        // The ids are usually ascending, which rules out duplicates without a hash set.
         let rows = match ids.clone().is_sorted_by(|one, next| one < next) {
             true => most,
             false => {
@@ -194,8 +195,8 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
         }
     }
 
-    /// A settle that could not reach the database in time is over, like its lease. So are those of the next messages of
-    /// its key, if there is an order: without them it would be handled again after them.
+    /// Drops the outcomes whose leases ended before they could be recorded. For an ordered topic, also drops the later outcomes of the
+    /// same key. Otherwise the lost message would be redelivered after its successors had been settled.
     fn still_held(&mut self, mut batch: Vec<Settlement>, now: Instant) -> Vec<Settlement> {
         let run = self.run;
         self.lost.retain(|(topic, _)| run.begins_anew(topic));
@@ -217,7 +218,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
         self.run.lost(settlement.ticket(), settlement.topic);
     }
 
-    /// Settles a batch; one that is refused is halved until the row that is to blame stands alone.
+    /// Settles a batch. If the database refuses it, bisects the batch to isolate the row that is the cause.
     async fn settle_batch(&mut self, batch: Vec<Settlement>) {
         let mut batches = vec![batch];
         let mut refused = VecDeque::new();
@@ -259,13 +260,13 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
             }
         }
         if !refused.is_empty() {
-            // The session itself may have been to blame.
+            // The session itself may have been the cause.
             self.connection.close_shared().await;
             self.settle_refused(refused).await;
         }
     }
 
-    /// Settles these later: first of all, if there is an order.
+    /// Queues these outcomes again. If order matters, they go to the front.
     fn again(&mut self, settlements: impl Iterator<Item = Settlement>) {
         match self.order {
             Order::Any => self.queue.extend(settlements),
@@ -277,7 +278,8 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
         }
     }
 
-    /// What is tried next for a row that the others behind it have to wait for; `None` once it is left to its lease.
+    /// Handles a failed settle that later outcomes have to wait for. Returns the settlement to try next, or `None` once the relay
+    /// gives up and lets the lease expire.
     fn insist(&mut self, mut settlement: Settlement, error: &Error) -> Option<Settlement> {
         Operation::Recording.count_failure();
         tracing::warn!(id = %settlement.lease.message, "failed to record an outcome, will retry: {error}");
@@ -294,8 +296,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
         None
     }
 
-    /// Settles rows one by one whose outcomes were refused, on another session. What that one refuses as well, it gets in
-    /// plainer words.
+    /// Settles refused outcomes one at a time, on a new session. An outcome that is refused again is replaced by its fallback verdict.
     async fn settle_refused(&mut self, mut refused: VecDeque<Settlement>) {
         while let Some(mut settlement) = refused.pop_front() {
             let tried = self.try_to_settle(std::slice::from_ref(&settlement));
@@ -331,7 +332,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
         Ok(())
     }
 
-    /// Nothing can be settled now.
+    /// Reports a failure that affects all settles, and backs off.
     async fn pause(&mut self, error: &Error) {
         self.note(Err(error));
         tokio::time::sleep(self.backoff.next()).await;
@@ -344,7 +345,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
         }
     }
 
-    /// This row can't be settled now.
+    /// Schedules another try for a row that can't be settled yet.
     fn put_off(&mut self, mut settlement: Settlement, error: &Error) {
         self.tell(&settlement, error);
         if self.connection.fault(error) == Fault::Refused {
@@ -354,13 +355,13 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
             self.stuck
                 .push((Instant::now() + RETRY_INTERVAL, settlement));
         } else {
-            // Held any longer, it would take up room for ever.
+            // Give up, or the row would occupy the relay's capacity forever.
             self.run.lost(settlement.ticket(), settlement.topic);
         }
     }
 
     fn acknowledge(&self, batch: &[Settlement], settled: &[Uuid]) {
-        // Hardly ever one is missing.
+        // Rows are rarely missing, so build the set only when some are.
         let some = (settled.len() < batch.len()).then(|| settled.iter().collect::<HashSet<_>>());
         let was_settled = |settlement: &&Settlement| {
             let message = &settlement.lease.message;
@@ -382,7 +383,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
         }
     }
 
-    /// The outcome of this attempt is in the table.
+    /// Counts and reports an outcome that has been recorded.
     fn count(&self, settlement: &Settlement, number: u32) {
         let Settlement {
             lease,
@@ -433,7 +434,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
         add(counter, 1);
     }
 
-    /// The table had no such row under this lease.
+    /// Handles a settle that found no row under its fencing token.
     fn miss(&self, settlement: &Settlement) {
         let Settlement {
             lease,
@@ -445,7 +446,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
         if *is_resent || !self.run.in_flight.is_in_tx(settlement.ticket()) {
             return self.run.lost(settlement.ticket(), topic);
         }
-        // The transaction of its own handler has taken the row along.
+        // The handler's own transaction has already settled the row.
         if let Some(told) = told {
             told.tell(true);
         }
@@ -464,12 +465,12 @@ impl Settlement {
         }
     }
 
-    /// Its topic and key, if there is an order.
+    /// The message's topic and key, if the topic is ordered.
     fn place(&self) -> Option<(&'static str, LaneKey)> {
         self.key.map(|key| (self.topic, key))
     }
 
-    /// What a database may store that refuses the verdict as it is.
+    /// A fallback verdict that the database may accept after it has refused the original.
     fn plainer(&self) -> Option<Verdict> {
         let text = || UNSTORABLE.to_owned().into();
         match &self.verdict {
@@ -497,7 +498,7 @@ impl Settlement {
                     text: text(),
                 })
             }
-            // A row that can't be deleted can perhaps be marked.
+            // If the row can't be deleted, it may still be possible to mark it as delivered.
             Verdict::Delivered => Some(Verdict::Kept),
             _ => None,
         }

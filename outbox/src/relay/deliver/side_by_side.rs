@@ -1,4 +1,4 @@
-//! Does many jobs side by side, most of which need not wait for anything: so they need no tasks of their own.
+//! Runs many jobs concurrently on a few tasks. Most jobs finish without waiting, so they don't need a task of their own.
 
 use std::{
     collections::VecDeque,
@@ -13,25 +13,26 @@ use tokio_util::task::TaskTracker;
 
 use super::in_flight::locked;
 
-/// After such a time the tasks of others have their turn, those of the application among them.
+/// A worker task yields after this time, so that other tasks can run, including the application's.
 const TURN: Duration = Duration::from_micros(100);
 
-/// And after so many jobs: tokio has a budget for what one task does in a turn, beyond which each job would have to wait.
+/// A worker task also yields after this many jobs. Once a task has used up tokio's cooperative budget, every further job would have to
+/// wait.
 const MOST: usize = 32;
 
-/// How often somebody looks whether the jobs are as quick as they should be.
+/// How often the watchdog checks that jobs are making progress.
 const LOOK: Duration = Duration::from_millis(1);
 
-/// Jobs of which fewer begin between two looks may block their threads, and are done by more tasks each time.
+/// If fewer jobs than this start between two checks, they may be blocking their threads, and the watchdog adds worker tasks.
 const QUICK: usize = 10;
 
-/// What is begun by a task, and ends in it.
+/// A unit of work that starts and finishes on the same task.
 pub(crate) trait Job: Send + 'static {
     fn run(self) -> impl Future<Output = ()> + Send;
 }
 
-/// Begins jobs in their order. As many tasks as there are threads each do one after the other; one that has to wait leaves
-/// those behind it to another task.
+/// Starts jobs in order. Up to one worker task per runtime thread runs them one after another. When a job has to wait, it keeps its
+/// task, and a new task takes over the remaining jobs.
 pub(crate) struct SideBySide<J> {
     tasks: TaskTracker,
     left: Mutex<Left<J>>,
@@ -39,17 +40,18 @@ pub(crate) struct SideBySide<J> {
 
 struct Left<J> {
     jobs: VecDeque<J>,
-    /// How many tasks take jobs from here.
+    /// The number of worker tasks that take jobs from this queue.
     at_work: usize,
-    /// How many jobs were begun since the last look.
+    /// The number of jobs started since the watchdog's last check.
     begun: usize,
     is_watched: bool,
-    /// The last turn was over before its time. A second task would spend more on sharing such jobs than on doing them.
+    /// The last worker to yield had finished `MOST` jobs within `TURN`. For jobs this small, a second task would spend more time on
+    /// sharing them than on running them.
     are_tiny: bool,
 }
 
 impl<J> Left<J> {
-    /// How many tasks are missing, which count as at work from now on.
+    /// Returns how many more worker tasks to spawn, and counts them as running.
     fn more_tasks(&mut self) -> usize {
         let tasks = match self.are_tiny {
             true => 1,
@@ -85,10 +87,10 @@ impl<J: Job> SideBySide<J> {
         left.is_watched |= needs_watch;
         drop(left);
         if needs_watch {
-            // Not among the relay's tasks: a relay that ends does not wait for it.
+            // The watchdog is not tracked, so a stopping relay does not wait for it.
             tokio::spawn(watch(Arc::downgrade(self)));
         }
-        // Last, so that one of them runs on this thread, whose cache has the jobs.
+        // Spawn the workers last, so that one of them runs on this thread, which has the jobs in its cache.
         self.spawn(more);
     }
 
@@ -110,7 +112,7 @@ impl<J: Job> SideBySide<J> {
                 return job.await;
             }
             done += 1;
-            // The clock is not asked after each: beside a tiny job, that counts.
+            // Don't read the clock after every job, because that is expensive compared with a tiny job.
             let is_over = (done <= 4 || done % 4 == 0) && turn.elapsed() >= TURN;
             if done == MOST || is_over {
                 self.turn_ended(!is_over);
@@ -122,14 +124,14 @@ impl<J: Job> SideBySide<J> {
 
     fn turn_ended(self: &Arc<Self>, in_time: bool) {
         let mut left = locked(&self.left);
-        // One turn may have lost its processor.
+        // A single slow turn may only mean that the thread was preempted, so it takes two in a row to add workers.
         let was_tiny = std::mem::replace(&mut left.are_tiny, in_time);
         let more = if was_tiny { 0 } else { left.more_tasks() };
         drop(left);
         self.spawn(more);
     }
 
-    /// The next job; without one, the task is done.
+    /// Returns the next job. `None` ends the calling worker.
     fn next(&self) -> Option<J> {
         let mut left = locked(&self.left);
         let next = left.jobs.pop_front();
@@ -140,7 +142,7 @@ impl<J: Job> SideBySide<J> {
         next
     }
 
-    /// Another task takes the place of one that has to wait.
+    /// Replaces a worker whose job has to wait.
     fn leave(self: &Arc<Self>) {
         let mut left = locked(&self.left);
         left.are_tiny = false;
@@ -152,7 +154,7 @@ impl<J: Job> SideBySide<J> {
         self.spawn(1);
     }
 
-    /// Has twice as many tasks if the jobs are slow; whether any are left.
+    /// Doubles the number of workers if the jobs are slow. Returns whether any jobs still need watching.
     fn look(self: &Arc<Self>) -> bool {
         let mut left = locked(&self.left);
         let more = match left.begun < QUICK {
@@ -178,7 +180,7 @@ async fn watch<J: Job>(jobs: Weak<SideBySide<J>>) {
     }
 }
 
-/// A job that panics stops no other.
+/// Runs its closure during a panic, so that a job that panics does not stop the others.
 struct OnPanic<F: Fn()>(F);
 
 impl<F: Fn()> Drop for OnPanic<F> {
@@ -219,7 +221,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn none_waits_for_another() {
+    async fn a_waiting_job_does_not_delay_other_jobs() {
         let all = Arc::new(Barrier::new(100));
         let job = |_| {
             let all = Arc::clone(&all);
@@ -231,7 +233,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn none_waits_for_another_that_blocks() {
+    async fn a_blocking_job_does_not_stall_other_jobs() {
         let all = Arc::new(std::sync::Barrier::new(10));
         let job = |_| {
             let all = Arc::clone(&all);
@@ -243,7 +245,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn they_begin_in_their_order_though_others_have_their_turn() {
+    async fn jobs_start_in_order_across_yields() {
         let (tasks, begun) = (TaskTracker::new(), Arc::new(Mutex::new(Vec::new())));
         let jobs = SideBySide::new(&tasks);
         for first in [0, 10, 20] {
@@ -262,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn other_tasks_have_their_turn_in_between() {
+    async fn workers_yield_to_other_tasks() {
         let (tasks, done) = (TaskTracker::new(), Arc::new(AtomicUsize::new(0)));
         let job = |_| {
             let done = Arc::clone(&done);
@@ -278,7 +280,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_panic_stops_no_other() {
+    async fn a_panicking_job_does_not_stop_other_jobs() {
         let (done, mut jobs) = mpsc::unbounded_channel();
         let job = |job| {
             let done = done.clone();

@@ -81,7 +81,7 @@ impl<S> Run<S> {
     /// The span of a sink's call.
     pub(super) fn forward_span(&self, served: &Served<S>, messages: usize) -> Span {
         let conventions = self.setup.config.otel_conventions.then_some(());
-        // Messages carry the context of their publisher, not that of this span. The conventions call such a send a client.
+        // Messages carry their publisher's trace context, not this span's. The conventions give such a send the kind `client`.
         let kind = conventions.map_or("producer", |()| "client");
         span!(
             "outbox.forward",
@@ -104,7 +104,7 @@ fn subscriber<S>(served: &Served<S>) -> Option<&'static str> {
 /// Marks the span as failed if the verdict is a failure, and returns whether it is.
 pub(super) fn record_failure(span: &Span, verdict: &Verdict, lease: &Lease) -> bool {
     let (kind, error) = match verdict {
-        // The handler's own transaction may have committed, and then the message is delivered.
+        // The handler's own transaction may have committed, in which case the message was delivered.
         _ if lease.is_in_tx() => return false,
         Verdict::Retry { text, .. } => ("retry", text.logged()),
         Verdict::Dead { text } => ("dead_letter", text.logged()),

@@ -1,4 +1,4 @@
-//! Tells other relays until when what a handler needs is unavailable.
+//! Reports to other relays how long a handler's dependency will be unavailable.
 
 use std::time::{Instant, SystemTime};
 
@@ -9,9 +9,10 @@ use crate::{
 };
 
 impl<S> Run<S> {
-    /// Does so if an attempt has just been told. Without the right to, this relay waits alone.
+    /// Stores the end of the outage in the table, if an attempt has just reported one. Without the privileges for that, only this
+    /// relay waits.
     pub(super) async fn tell_others(&self, served: &Served<S>) {
-        const TELLING: &str = "telling other relays until when a topic waits";
+        const TELLING: &str = "reporting an outage to other relays";
         let Some(untold) = served.availability.untold() else {
             return;
         };
@@ -25,8 +26,8 @@ impl<S> Run<S> {
             Ok(()) => served.availability.told(),
             Err(error) => tracing::warn!(
                 topic,
-                "other relays find out for themselves that the topic has to wait; the role needs INSERT and UPDATE on the table \
-                 of pauses: {error}"
+                "failed to report the outage to other relays, so each has to detect it; check that the role has INSERT and UPDATE \
+                 on the pauses table: {error}"
             ),
         }
     }

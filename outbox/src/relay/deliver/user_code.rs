@@ -1,4 +1,4 @@
-//! What may go wrong with code of the user's: it panics, also as it is dropped, or it never ends.
+//! Guards against user code that panics, panics when it is dropped, or never finishes.
 
 use std::{any::Any, panic::AssertUnwindSafe, time::Duration};
 
@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl<S> Run<S> {
-    /// A panic of a handler or a sink, which is a failed attempt.
+    /// Counts a panic in a handler or sink, and turns it into a failed attempt.
     pub(super) fn panicked(&self, topic: &'static str, panic: Box<dyn Any + Send>) -> Failed {
         add(&self.counters.panicked, 1);
         meter::panicked(topic);
@@ -19,7 +19,7 @@ impl<S> Run<S> {
     }
 }
 
-/// Waits for as long as an attempt may run, and returns how long that is.
+/// Waits until an attempt's timeout has elapsed, and returns the timeout. Never returns if there is none.
 pub(super) async fn out_of_time(timeout: Option<Duration>) -> Duration {
     match timeout {
         Some(timeout) => tokio::time::sleep(timeout).await,
@@ -28,11 +28,11 @@ pub(super) async fn out_of_time(timeout: Option<Duration>) -> Duration {
     timeout.unwrap_or_default()
 }
 
-/// Drops a value of the user's, whose `Drop` may panic: that must not take the delivery's outcome along.
+/// Drops a value from user code. A panic in its `Drop` must not lose the outcome of the delivery.
 pub(crate) fn dropped<T>(value: T) {
     if let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(|| drop(value))) {
-        tracing::error!("a value that a handler held panicked as it was dropped");
-        // This one may do the same, and so on.
+        tracing::error!("a value owned by a handler panicked while it was being dropped");
+        // Dropping the panic's payload could panic again.
         std::mem::forget(panic);
     }
 }

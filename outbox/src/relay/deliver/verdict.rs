@@ -1,4 +1,4 @@
-//! What becomes of a message after an attempt.
+//! Decides what happens to a message after an attempt.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,11 +12,12 @@ use crate::{
     store::Verdict,
 };
 
-/// Why a handler is tried again that left its transaction to itself. If that did commit, nobody reads this.
+/// The error for a handler that returned without committing the transaction in which it settled the message. If the transaction did
+/// commit, this text is never stored.
 const UNCOMMITTED: &str = "the handler settled the message in a transaction that it did not commit";
 
 impl<S> Run<S> {
-    /// The verdict on a handler's answer. A retry is put off by chance, from 0 to 1.
+    /// The verdict for a handler's result. `chance` returns the jitter for a retry, from 0 to 1.
     pub(super) fn judge(
         &self,
         served: &Served<S>,
@@ -42,7 +43,7 @@ impl<S> Run<S> {
         }
     }
 
-    /// The handler has what it needs.
+    /// Records that the handler's dependency is available.
     pub(super) fn answered(&self, served: &Served<S>, admitted: &Admitted) {
         if served.availability.answered(admitted) {
             let operation = Operation::Delivering(served.route.topic);
@@ -51,7 +52,7 @@ impl<S> Run<S> {
         }
     }
 
-    /// The verdict on a message whose handler or sink lacks what it needs.
+    /// The verdict for a message whose handler or sink is unavailable.
     pub(super) fn unavailable(
         &self,
         served: &Served<S>,
@@ -70,7 +71,8 @@ impl<S> Run<S> {
         let delay = match left.filter(|left| *left > FIRST_WAIT) {
             Some(left) => {
                 served.availability.missing_for(left, &why);
-                // The topic waits, and this message with it: an operator may end that.
+                // The whole topic waits, which also holds back this message. Keep its own delay short, because an operator can end the
+                // wait early.
                 FIRST_WAIT
             }
             None => served.availability.missing(admitted, asked),
@@ -80,7 +82,7 @@ impl<S> Run<S> {
         Verdict::Postpone { delay, why }
     }
 
-    /// The verdict on a failed attempt.
+    /// The verdict for a failed attempt.
     pub(super) fn failed(
         &self,
         served: &Served<S>,
@@ -88,7 +90,7 @@ impl<S> Run<S> {
         failed: &Failed,
         chance: f64,
     ) -> Verdict {
-        // A detail may repeat the payload, which the table must not hold unsealed.
+        // The detail may quote the payload, which must not be stored unencrypted.
         let detail = failed.detail.as_deref().filter(|_| !leased.was_sealed);
         let text = self.setup.error_texts.with_detail(&failed.text, detail);
         let attempt = leased.row.attempts;

@@ -1,7 +1,7 @@
-//! Delivers the messages of an ordered topic: those of one key one after the other, those of different keys side by side.
+//! Delivers the messages of an ordered topic: sequentially within a key, and concurrently across keys.
 //!
-//! A message that fails goes into its key's line in the table, first, and what this relay has in hand of that key goes
-//! behind it. See [`lane`](crate::lane).
+//! A message that fails becomes the head of its key's queue in the table (a `line` in the code). The key's other in-flight messages
+//! are moved into the queue behind it. See [`lane`](crate::lane).
 
 use std::{
     collections::{HashMap, HashSet, VecDeque, hash_map::Entry},
@@ -31,10 +31,10 @@ use crate::{
     store::{self, Claimed, DbTime, Place, Verdict},
 };
 
-/// What a relay has in hand of one ordered topic.
+/// The in-flight rows and blocked keys that a relay has for one ordered topic.
 pub(crate) struct Hand<S: 'static> {
     keys: Mutex<Keys<S>>,
-    /// Whether `Keys::ending` is set, to be read without the lock.
+    /// Mirrors whether `Keys::ending` is set, so that it can be read without the lock.
     is_ending: AtomicBool,
     counts: Arc<Counts>,
     pub(crate) gathered: Gathered<S>,
@@ -47,59 +47,61 @@ pub(crate) struct InOrder<S: 'static> {
 }
 
 impl<S: 'static> InOrder<S> {
-    /// Puts it back to its place, as if it had not been claimed.
+    /// Releases the row. It keeps its position in the order, as if it had not been claimed.
     pub(crate) fn release(self) {
         let release = self.leased.release();
         self.leased.settle(release);
     }
 }
 
-/// A row whose claims have ended so often without a word is given up: it may be what ends its process.
+/// A message is dead-lettered after this many of its claims have ended without an outcome, because it may be crashing the process.
 const CRASHES: u32 = 3;
 
 struct Keys<S: 'static> {
-    /// Rows that wait for the one before them. A key that stands here is being delivered, or is about to be.
+    /// For each key, the rows that are waiting for their predecessor. A key has an entry while its delivery is running or about to
+    /// start.
     waiting: HashMap<LaneKey, VecDeque<InOrder<S>>, RandomState>,
-    /// Keys that have a line in the table.
+    /// The blocked keys, each of which has a queue in the table.
     held_up: HashMap<LaneKey, HeldUp>,
-    /// All that waits goes back to its place, and nothing is claimed before the hand is empty.
+    /// While this is set, waiting rows are released, and nothing is claimed until the topic has no rows in flight.
     ending: Option<Ending>,
 }
 
-/// Until when a key is held up.
+/// How long a key stays blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HeldUp {
     Until(Instant),
-    /// A dead letter stands first.
+    /// The first message in the key's queue is a dead letter.
     ByDeadLetter,
 }
 
-/// What is to be claimed from lines.
+/// The blocked keys whose queues are ready to be claimed from.
 #[derive(Debug, Default)]
 pub(crate) struct Due {
     pub(crate) keys: Vec<LaneKey>,
-    /// The turn of another one comes when its rows have left.
+    /// Another key is due, but has to wait until none of its rows are in flight.
     pub(crate) is_busy: bool,
     pub(crate) next: Option<Instant>,
 }
 
-/// Why all goes back.
+/// The reason why a topic's waiting rows are all being released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Ending {
-    /// The handler lacks what it needs.
+    /// The handler is unavailable.
     Unavailable,
-    /// A lease was lost, or a lane: what was in hand may stand in the table as claimed, and has to be restored.
+    /// A lease or a lane was lost. Rows that were in flight may still be marked as claimed in the table, so the lanes must be
+    /// restored.
     Lost,
 }
 
-/// How many rows of each lane are in flight, and how many it is done with.
+/// For each lane, the number of rows in flight and the number of rows finished.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     of_lanes: [AtomicUsize; LANES],
     done: [AtomicU64; LANES],
 }
 
-/// One row of them, from its claim until its outcome is in the table.
+/// Counts one row as in flight in its lane, from its claim until its outcome is recorded.
 #[derive(Debug)]
 pub(crate) struct InHand {
     counts: Arc<Counts>,
@@ -108,7 +110,7 @@ pub(crate) struct InHand {
 }
 
 impl InHand {
-    /// Whether it is of this topic.
+    /// Whether this row belongs to the topic that owns `counts`.
     pub(crate) fn is_of(&self, counts: &Arc<Counts>) -> bool {
         Arc::ptr_eq(&self.counts, counts)
     }
@@ -142,7 +144,7 @@ impl<S: 'static> Hand<S> {
         locked(&self.keys)
     }
 
-    /// Counts a row that was claimed.
+    /// Counts a claimed row as in flight.
     pub(crate) fn take(&self, key: LaneKey, row: &Claimed) -> InHand {
         self.counts.of_lanes[key.lane()].fetch_add(1, Ordering::Relaxed);
         InHand {
@@ -161,7 +163,7 @@ impl<S: 'static> Hand<S> {
         keys
     }
 
-    /// The rows in flight of these lanes.
+    /// The in-flight rows of these lanes.
     pub(crate) fn rows_of(&self, in_flight: &InFlight, places: &[Place]) -> store::Hand {
         let mut of_lanes = [const { Vec::new() }; LANES];
         let (mut watermarks, mut from_watermarks) = ([None; LANES], Vec::new());
@@ -188,7 +190,7 @@ impl<S: 'static> Hand<S> {
         }
     }
 
-    /// When the last row in flight of each lane was due.
+    /// For each lane, the latest due time among its in-flight rows.
     pub(crate) fn last_due(&self, in_flight: &InFlight) -> [Option<DbTime>; LANES] {
         let mut last = [None; LANES];
         in_flight.each_of(&self.counts, |_, row| {
@@ -198,7 +200,7 @@ impl<S: 'static> Hand<S> {
         last
     }
 
-    /// How many rows of a lane are in flight, and how many have been before.
+    /// Returns how many rows of a lane are in flight, and how many have finished.
     pub(crate) fn of_lane(&self, number: usize) -> (usize, u64) {
         let in_flight = self.counts.of_lanes[number].load(Ordering::Acquire);
         (in_flight, self.counts.done[number].load(Ordering::Relaxed))
@@ -212,14 +214,14 @@ impl<S: 'static> Hand<S> {
         self.keys().ending
     }
 
-    /// All goes back to its place.
+    /// Starts releasing all waiting rows, and suspends claiming.
     pub(crate) fn end(&self, why: Ending) {
         let mut keys = self.keys();
         keys.ending = keys.ending.max(Some(why));
         self.is_ending.store(true, Ordering::Release);
     }
 
-    /// The hand is empty, and begins anew.
+    /// Allows claiming again. The caller has checked that no rows are in flight.
     pub(crate) fn begin(&self) {
         let mut keys = self.keys();
         if keys.ending.take() == Some(Ending::Lost) {
@@ -228,8 +230,8 @@ impl<S: 'static> Hand<S> {
         self.is_ending.store(false, Ordering::Release);
     }
 
-    /// Takes over what the table says of keys that are held up. `known` are the keys of which it can say all: they had
-    /// nothing in flight before it was asked.
+    /// Updates the blocked keys from the table. The table is authoritative only for keys that are `known`, which had no rows in flight
+    /// before the query was sent.
     pub(crate) fn found(&self, lines: &HashMap<LaneKey, HeldUp>, known: impl Fn(&LaneKey) -> bool) {
         let mut keys = self.keys();
         keys.held_up
@@ -241,12 +243,12 @@ impl<S: 'static> Hand<S> {
         }
     }
 
-    /// The keys that are held up.
+    /// The blocked keys.
     pub(crate) fn held_up(&self) -> HashSet<LaneKey> {
         self.keys().held_up.keys().copied().collect()
     }
 
-    /// The held-up keys whose turn it is, with those that still have rows in flight, and when the next one's is.
+    /// Returns the blocked keys that are due for a retry, whether any due key still has rows in flight, and when the next key is due.
     pub(crate) fn due(&self, in_flight: &InFlight, now: Instant) -> Due {
         let mut due = Due::default();
         let keys = self.keys();
@@ -267,7 +269,8 @@ impl<S: 'static> Hand<S> {
         due
     }
 
-    /// The next row of a key, which is the `first` one if there is such, unless its delivery is over.
+    /// Returns the key's next row, which is `first` if that is given. Returns `None` and ends the key's delivery if no row is waiting
+    /// or the topic's rows are being released.
     fn next(&self, key: LaneKey, first: Option<InOrder<S>>) -> Option<InOrder<S>> {
         if first.is_some() && !self.is_ending.load(Ordering::Acquire) {
             return first;
@@ -293,7 +296,7 @@ impl<S: 'static> Hand<S> {
         next
     }
 
-    /// Holds up a key; returns what this relay has of it.
+    /// Blocks a key, and returns its rows that are waiting in this relay.
     fn hold_up(&self, key: LaneKey, until: HeldUp) -> VecDeque<InOrder<S>> {
         let mut keys = self.keys();
         keys.held_up.insert(key, until);
@@ -301,7 +304,7 @@ impl<S: 'static> Hand<S> {
     }
 }
 
-/// A key whose messages are to be delivered, and the first of them.
+/// The job of delivering one key's messages, starting with `first`.
 pub(crate) struct OfKey<S: 'static> {
     topic: usize,
     key: LaneKey,
@@ -314,8 +317,8 @@ impl<S: Send + Sync + 'static> Job for OfKey<S> {
     }
 }
 
-/// Takes in what a claim has brought, in its order; `before` are the keys whose turn comes first. From a line it is delivered;
-/// from a lane it goes into the line of its key if there is one.
+/// Queues the rows of a claim for delivery, in order. `before` holds the keys that were queued earlier. Rows claimed from a key's
+/// queue (`from_line`) are delivered. A row claimed from a lane is moved to its key's queue instead if the key is blocked.
 pub(crate) fn add<S: Send + Sync + 'static>(
     run: &Arc<Run<S>>,
     topic: usize,
@@ -369,7 +372,7 @@ fn put_behind<S: 'static>(
     }
 }
 
-/// Delivers what waits of one key, until one fails or nothing is left.
+/// Delivers the waiting rows of one key until one fails or none are left.
 async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: InOrder<S>) {
     let run = Arc::clone(&first.leased.run);
     let (ordered, hand) = (&run.setup.ordered[topic], &run.hands[topic]);
@@ -384,7 +387,7 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
         let judged = match (leased.crashes, work) {
             (crashes @ CRASHES.., _) => {
                 let text = format!(
-                    "gave up: {crashes} relays that had it ended without a word, the last ones with no other"
+                    "gave up: {crashes} claims ended without an outcome, even when the message ran alone; it may crash the process"
                 );
                 Some((leased, Verdict::Dead { text: text.into() }))
             }
@@ -398,7 +401,7 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
                 }
             },
         };
-        // If its lease is over, the relay begins the topic anew.
+        // If the lease was lost, the relay restarts the topic.
         let Some((leased, verdict)) = judged else {
             continue;
         };
@@ -417,12 +420,13 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
                 )
             }
             Verdict::Dead { text } => {
-                // It may have failed before, and come from the line of its key: there it would hold up the next ones.
+                // The message may have failed before and come from its key's queue, where it would block later messages. Store it in
+                // the lane.
                 let line = ordered.lanes[key.lane()].to_owned();
                 (Verdict::DeadInLine { line, text }, None)
             }
             Verdict::Postpone { .. } | Verdict::Release { .. } => {
-                // It keeps its place, and so do all behind it.
+                // The message keeps its position, and so do all messages behind it.
                 hand.end(Ending::Unavailable);
                 (leased.release(), None)
             }
@@ -438,17 +442,18 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
             put_behind(ordered, key, behind);
             break;
         }
-        // Whether the transaction of its own handler has committed, only the table knows.
+        // Only the table shows whether the handler's own transaction committed.
         if leased.settle_unless_committed(verdict).await == Some(false) {
             put_behind(ordered, key, hand.hold_up(key, until));
             break;
         }
     }
-    // Nothing waits any more; what comes now has a delivery of its own.
+    // The key's entry is already removed, and a row that arrives later starts a new delivery. The guard must not remove that one's
+    // entry.
     std::mem::forget(at_work);
 }
 
-/// The delivery of a key. If it panics, or is dropped with its runtime, what waits counts as lost.
+/// Guards the delivery of a key. If the delivery panics or is dropped with its runtime, the key's waiting rows count as lost.
 struct AtWork<'h, S: 'static> {
     hand: &'h Hand<S>,
     key: LaneKey,

@@ -1,4 +1,4 @@
-//! Ordered topics with several subscribers: who holds a lane hands its messages out, in their order.
+//! Fan-out for ordered topics. The relay that holds a lane copies its messages to the subscribers, in order.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -20,22 +20,22 @@ use crate::{
     subscriber::is_of_topic,
 };
 
-/// The most messages that are handed out at a time.
+/// The most messages that are fanned out at a time.
 pub(super) const MOST: usize = 1_000;
 
-/// Who has the messages of a topic.
+/// Who receives the messages of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Readers {
-    /// One handler, or one subscriber: of what stands here, none gets a row of its own.
+    /// A single handler or subscriber. It claims these rows directly, and no copies are made.
     One,
-    /// Several, to whom this relay hands them out.
+    /// Several subscribers, and this relay does the fan-out.
     Several,
-    /// Several, and this relay may not hand out.
+    /// Several subscribers, but this relay is not allowed to do the fan-out.
     ServedByOthers,
 }
 
 impl Readers {
-    /// Whether a relay has to do with what is published, by whether it has a handler without a name.
+    /// Whether this relay works on the topic's published rows. `has_handler` is true if it has an unnamed handler for the topic.
     fn concern(self, has_handler: bool) -> bool {
         match self {
             Self::One => has_handler,
@@ -46,7 +46,7 @@ impl Readers {
 }
 
 impl<S: Send + Sync + 'static> Holder<'_, S> {
-    /// Whether this run has to do with the lanes of the topic.
+    /// Whether this run should hold lanes of the topic.
     pub(super) fn is_served(&self, topic: usize) -> bool {
         let ordered = &self.run.setup.ordered[topic];
         match ordered.part {
@@ -55,7 +55,8 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
     }
 
-    /// Whether to ask who the subscribers are: a topic that is claimed from tells by its pause.
+    /// Whether the relay needs to check the topic for subscribers. While it claims from the topic it does not, because the probe would
+    /// report the fan-out guard as a pause.
     pub(super) fn may_be_shared(&self, topic: usize) -> bool {
         let known = &self.topics[topic];
         match self.run.setup.ordered[topic].part {
@@ -68,7 +69,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
     }
 
-    /// Looks whether the topic has got subscribers, or has none any more.
+    /// Checks whether the topic has gained its first subscribers or lost its last one.
     pub(super) async fn look_for_subscribers(&mut self, topic: usize) -> Result<(), Error> {
         const LISTING: &str = "listing paused topics";
         let (run, setup) = (self.run, &self.run.setup);
@@ -93,7 +94,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 .await?;
         }
         if has_handler && is_shared {
-            // From now on it is one of them.
+            // The unnamed handler becomes one of the subscribers.
             let as_one =
                 |other: &&Ordered| other.part == Part::Unnamed && other.told_as == ordered.topic;
             let as_one = setup.ordered.iter().find(as_one);
@@ -101,12 +102,12 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
         ordered.activate(readers.concern(has_handler));
         self.topics[topic].readers = readers;
-        // What it has in hand as the only handler goes back, to be handed out.
+        // Release the rows that the relay claimed as the only handler, so that they can be fanned out.
         run.hands[topic].end(Ending::Lost);
         self.look_for_versions(topic).await
     }
 
-    /// Versions that the handlers of other relays read are handed out as well.
+    /// Extends the fan-out to the versions that the handlers of other relays read.
     pub(super) async fn look_for_versions(&mut self, topic: usize) -> Result<(), Error> {
         const LISTING: &str = "listing relays";
         let (setup, known) = (&self.run.setup, &mut self.topics[topic]);
@@ -127,7 +128,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         Ok(())
     }
 
-    /// Hands out what stands in these places; how many messages it were, as if all were of the first lane.
+    /// Fans out the messages in these lanes or key queues. Returns their total number as the count of the first lane.
     pub(super) async fn hand_out(
         &mut self,
         topic: usize,
@@ -156,7 +157,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             next,
             held_up,
         };
-        let handed_out = with_session!(self.connection, "handing out messages", |session| {
+        let handed_out = with_session!(self.connection, "fanning out messages", |session| {
             session.hand_out_in_order(&hand_out)
         });
         let health = &self.run.setup.health_state;
@@ -174,7 +175,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 if !self.connection.is_usable() || self.run.mode == Mode::Drain {
                     return Err(error);
                 }
-                // Other lanes go on; this one is tried again by the next look.
+                // The other lanes continue. This lane is retried after the next probe.
                 0
             }
         };

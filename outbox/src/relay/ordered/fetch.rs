@@ -1,4 +1,4 @@
-//! Claiming from the lanes that are held, and from the lines beside them.
+//! Claims from the lanes that the relay holds, and from the queues of their blocked keys.
 
 use std::{
     collections::hash_map::Entry,
@@ -24,32 +24,32 @@ use crate::{
     store::{MessageVersion, OrderedClaim, OrderedRow, Place, Route, Watermark, relay_id},
 };
 
-/// How many rows of plain SQL are moved into their lanes at a time.
+/// How many rows at a time are moved into their lanes, when they were published without one, for example by plain SQL.
 const SPREAD_BATCH: u32 = 500;
 
-/// So many rows of ordered topics fill the relay, however fast they are handled.
+/// Upper limit on prefetched rows of ordered topics, however fast they are handled.
 const FILLING: usize = 4 * CLAIM_BATCH;
 
-/// Keys are spread over the lanes by hash, so that of the rows which were published first each lane has about as many. What is
-/// read beyond that costs time: a quarter more, and these few, are enough for nearly every claim.
+/// Extra rows to read from each lane. Keys are hashed to lanes, so the oldest rows are spread about evenly across them. Reading more
+/// rows than needed costs time. A quarter more than the even split, plus this many rows, is enough for nearly every claim.
 const SPARE: usize = 16;
 
-/// What fits of some lanes.
+/// The capacity that is available to one claim from a set of lanes.
 #[derive(Debug)]
 struct Room {
-    /// How many rows of each, at most.
+    /// The row limit for each lane.
     limits: Vec<usize>,
-    /// How many of all of them.
+    /// The row limit for all lanes together.
     limit: usize,
-    /// How many such rows fill the relay.
+    /// How many rows of this topic would fill the relay.
     filling: usize,
 }
 
-/// What a claim has brought of a lane.
+/// What a claim returned from one lane.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Claimed {
     pub(super) rows: usize,
-    /// One of them may end the process.
+    /// One of the rows may be a poison message.
     pub(super) is_careful: bool,
 }
 
@@ -58,7 +58,7 @@ pub(super) fn number_of(rows: usize) -> u32 {
 }
 
 impl<S: Send + Sync + 'static> Holder<'_, S> {
-    /// Claims from the lanes and lines that are due.
+    /// Claims from the lanes and key queues that have due rows.
     pub(super) async fn claim_due(&mut self, topic: usize) -> Result<Round, Error> {
         let hand = &self.run.hands[topic];
         let is_held = |known: &Topic, number: usize| known.lanes[number] == Lane::Held;
@@ -101,11 +101,11 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             if claimed[key.lane()].rows > 0 {
                 known.in_vain.remove(&key);
             } else if let Entry::Vacant(in_vain) = known.in_vain.entry(key) {
-                // The line is empty, or its first message was put off: the next look tells.
+                // The queue is empty, or its first message was postponed. Listing the blocked keys again shows which.
                 in_vain.insert(Instant::now());
                 known.looked_at = None;
             } else {
-                // It did not tell: it does not know which versions are read.
+                // Still nothing to claim: the query for blocked keys ignores which versions this relay reads.
                 continue;
             }
             round = Round::Again;
@@ -118,10 +118,11 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         })
     }
 
-    /// Claims from the lanes that are due. Those that get no room now come first the next time.
+    /// Claims from the lanes that have due rows. Lanes for which there is no room are tried before the others next time.
     async fn claim_lanes(&mut self, topic: usize) -> Result<Round, Error> {
         let known = &mut self.topics[topic];
-        // A row that somebody has locked holds up a claim: not that of all lanes for long.
+        // A locked row stalls the whole claim. After a failure, claim one lane at a time, so that the row does not keep stalling all
+        // lanes.
         let is_refused = known.is_refused || known.handed_out < fan_out::MOST;
         let at_once = match known.careful || is_refused {
             true => 1,
@@ -154,7 +155,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 match &claimed[*number] {
                     lane if lane.is_careful => careful.push(*number),
                     _ if limit == 0 => next.push(*number),
-                    // There may be more.
+                    // The lane may have more rows.
                     lane if lane.rows >= limit || all >= room.limit => last.push(*number),
                     _ => {}
                 }
@@ -168,13 +169,14 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         Ok(round)
     }
 
-    /// Asks which lanes have rows that are due, and moves those of plain SQL into theirs.
+    /// Finds the lanes that have due rows. Also moves rows that were published without a lane, for example by plain SQL, into their
+    /// lanes.
     async fn probe(&mut self, topic: usize) -> Result<Round, Error> {
         let ordered = &self.run.setup.ordered[topic];
         let lanes = &self.topics[topic].lanes;
         let held = (0..LANES).filter(|number| lanes[*number] == Lane::Held);
         let held: Vec<_> = held.collect();
-        // The topic itself comes first: it says whether there is a pause.
+        // The topic itself is probed first, because its result shows whether the topic is paused.
         let mut places = vec![ordered.topic];
         places.extend(held.iter().map(|number| ordered.lanes[*number]));
         let versions = match self.topics[topic].readers {
@@ -206,7 +208,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
         let hands_out = self.topics[topic].readers == Readers::Several;
         if hands_out {
-            // The pause is for relays that know of no subscribers.
+            // The pause is the fan-out guard, which applies only to older relays.
             probe = probe.despite_pauses();
         }
         let mut written = [false; LANES];
@@ -223,7 +225,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             && !hands_out
             && let Some(first) = first
         {
-            // Its lanes go together, since any of their messages may join the same call.
+            // All lanes linger together, because messages from any of them can join the same batch.
             probe.due.iter_mut().for_each(|(_, at)| *at = first);
             let linger = self.run.setup.served[ordered.first].linger;
             probe.linger(|_| linger);
@@ -231,9 +233,9 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let due = probe.due.iter().map(|(route, _)| route / versions.len());
         let mut due: Vec<_> = due.collect();
         let mut round = Round::Idle(probe.next);
-        // Of relays that know nothing of lanes, some may have been killed.
+        // Expired leases in the topic itself are left by older relays, which don't support lanes, when they are killed.
         let is_plain = due.contains(&0) || probe.expired().any(|route| route < versions.len());
-        // The probe does not see rows with a tag.
+        // The probe does not see rows that have a version tag.
         let spread_at = self.topics[topic].spread_at;
         let may_be_tagged =
             ordered.has_tags && spread_at.is_none_or(|at| at.elapsed() >= self.poll);
@@ -247,11 +249,11 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             }
         }
         due.retain(|place| *place > 0);
-        // Another one begins each time.
+        // Start with a different lane each time.
         let known = &mut self.topics[topic];
         known.first = (known.first + 1) % LANES;
         due.sort_by_key(|place| (held[place - 1] + LANES - known.first) % LANES);
-        // It may have several versions.
+        // A lane appears once for each version that is due.
         due.dedup();
         let due = due.into_iter().map(|place| held[place - 1]).collect();
         known.is_paused = !probe.paused.is_empty();
@@ -259,15 +261,16 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         Ok(round)
     }
 
-    /// From where on to look in the topic itself and in these lanes. What is in hand looks due there, too: the claim tells. But
-    /// where messages wait for others, only what came later counts.
+    /// Returns where the probe starts to scan the topic itself and each lane in `held`. In-flight rows also look due to the probe, and
+    /// only the claim filters them out. So if the handler has a `linger`, the scan starts after the last in-flight row, and only newer
+    /// rows count.
     fn first_places(&mut self, topic: usize, held: &[usize], versions: usize) -> Vec<Watermark> {
         const TICK: Duration = Duration::from_micros(1);
         let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
         let known = &mut self.topics[topic];
         let is_whole = known.looked_at_all.elapsed() >= self.poll;
         if is_whole {
-            // A server's clock may have been set back.
+            // Periodically scan from the beginning, in case the server's clock was set back.
             known.looked_at_all = Instant::now();
             known.watermarks = Default::default();
         }
@@ -288,7 +291,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             .collect()
     }
 
-    /// How many rows to claim from each of these lanes, or from a line of one; `None` if there is no room.
+    /// Returns how many rows to claim from each of these lanes, or from a key's queue in one lane. Returns `None` if there is no room.
     fn room_for(&mut self, topic: usize, lanes: &[usize], of_line: bool) -> Option<Room> {
         if self.topics[topic].readers == Readers::Several {
             let limit = self.topics[topic].handed_out;
@@ -301,9 +304,9 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let (hand, in_flight) = (&self.run.hands[topic], &self.run.in_flight);
         let known = &mut self.topics[topic];
         let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
-        // Asked first: what leaves from now on counts.
+        // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
         let is_idle = in_flight.is_empty();
-        // A large claim costs less for each row.
+        // Wait for more room rather than send a small claim, because a large claim costs less per row.
         let is_small =
             |room: usize, rows: usize| room < rows.min(CLAIM_BATCH) / 2 && !is_idle && !of_line;
         let (mut wanted, mut rooms) = (0, Vec::new());
@@ -324,7 +327,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         if known.careful {
             limit = limit.min(usize::from(hand.is_empty()));
         }
-        // Those that were published first are spread over the lanes, more or less evenly.
+        // The oldest rows are spread about evenly across the lanes.
         let share = match limit >= SPARE * lanes.len() {
             true => limit / lanes.len(),
             false => (limit + limit / 4).div_ceil(lanes.len()) + SPARE,
@@ -332,7 +335,8 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let limits = rooms.into_iter().map(|room| room.min(share).min(limit));
         let limits: Vec<_> = limits.collect();
         if limits.iter().all(|limit| *limit == 0) {
-            // It goes on once rows have left, or the rate lets one more start. A drain does not wait for what a handler needs.
+            // Claiming continues when rows are settled or the rate allows another start. A drain does not wait for an unavailable
+            // handler.
             self.waits |= !is_idle;
             self.is_held_back |= !served.availability.is_unavailable();
             return None;
@@ -344,7 +348,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         })
     }
 
-    /// Claims from places that have room, and has the rows delivered; what came of each lane.
+    /// Claims from these lanes or key queues, and starts delivering the rows. Returns the result for each lane.
     async fn claim(
         &mut self,
         topic: usize,
@@ -395,7 +399,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         Ok(claimed)
     }
 
-    /// Has the rows delivered, key by key.
+    /// Starts delivering the rows, grouped by key.
     fn start(
         &mut self,
         topic: usize,
@@ -407,7 +411,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     ) {
         let (ordered, hand) = (&self.run.setup.ordered[topic], &self.run.hands[topic]);
         let is_careful = rows.iter().any(|row| row.crashes() > 1);
-        // One of them may end the process: they go back, to be claimed one by one.
+        // If a possible poison message is not alone, release all the rows, so that they can be claimed one at a time.
         let is_shared = is_careful && (rows.len() > 1 || !hand.is_empty());
         if is_shared {
             self.topics[topic].watermarks = Default::default();

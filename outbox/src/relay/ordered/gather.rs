@@ -1,4 +1,4 @@
-//! Lets messages of different keys leave together, where the order of each key is kept: of every key one is on its way.
+//! Batches the messages of an ordered topic across keys. Each key has at most one message in a call, which preserves its order.
 
 use std::{
     mem,
@@ -17,7 +17,7 @@ use crate::{
     store::Verdict,
 };
 
-/// Messages that the next call takes.
+/// The messages for the next call.
 pub(super) struct Gathered<S: 'static>(Mutex<Vec<Joining<S>>>);
 
 impl<S: 'static> Default for Gathered<S> {
@@ -32,8 +32,8 @@ impl<S: 'static> Gathered<S> {
     }
 }
 
-/// Delivers a message of an ordered topic together with those of other keys; returns it with the verdict, unless its
-/// lease is over or the relay has to stop.
+/// Delivers a message of an ordered topic in a batch with messages of other keys. Returns the message and its verdict, or `None` if
+/// its lease was lost or the relay has to stop.
 pub(super) async fn joined<S: Send + Sync + 'static>(
     run: &Arc<Run<S>>,
     topic: usize,
@@ -53,9 +53,9 @@ pub(super) async fn joined<S: Send + Sync + 'static>(
     verdict.await.ok()
 }
 
-/// Starts calls for all that is gathered.
+/// Starts the calls for all gathered messages.
 async fn leave<S: Send + Sync + 'static>(run: Arc<Run<S>>, topic: usize, callee: Callee<S>) {
-    // The keys of one claim, or of one answer, come right behind each other.
+    // The keys of one claim, or of one finished call, arrive in quick succession. Yield so that they join this batch.
     tokio::task::yield_now().await;
     let gathered = mem::take(&mut *run.hands[topic].gathered.all());
     let served = &run.setup.served[run.setup.ordered[topic].first];

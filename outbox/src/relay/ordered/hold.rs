@@ -1,4 +1,4 @@
-//! Taking lanes, keeping them, and leaving them to others.
+//! Acquires, renews, rebalances and releases lanes.
 
 use std::{
     collections::HashMap,
@@ -22,14 +22,14 @@ use crate::{
     store::{ALIVE, KeptLane, LiveRelay, Restored, Restorer, relay_id},
 };
 
-/// How often the relay looks whether it holds more than its share.
+/// How often the relay checks whether it holds more than its fair number of lanes.
 const SHARING: Duration = Duration::from_secs(10);
 
-/// It looks for held-up keys one part in so many of the time, at most.
+/// Limits the listing of blocked keys to about one tenth of the relay's time.
 const PART_OF_LOOKS: u32 = 10;
 
 impl<S: Send + Sync + 'static> Holder<'_, S> {
-    /// The lanes that this relay has.
+    /// The lanes that this relay holds.
     fn ours(&self) -> Vec<KeptLane> {
         let topics = self.run.setup.ordered.iter().zip(&self.topics);
         let ours = topics.flat_map(|(ordered, known)| {
@@ -43,7 +43,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         ours.collect()
     }
 
-    /// Holds on to the lanes. One that has run out was lost, and with it the whole topic.
+    /// Renews the hold on the lanes. A lane whose hold has expired is lost, and its whole topic is restarted.
     pub(super) async fn keep(&mut self) -> Result<(), Error> {
         if self.kept_at.elapsed() < self.hold / 3 {
             return Ok(());
@@ -53,7 +53,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         if lanes.is_empty() {
             return Ok(());
         }
-        let kept = with_session!(self.connection, "keeping lanes", |session| session
+        let kept = with_session!(self.connection, "renewing lanes", |session| session
             .keep_lanes(id, &lanes, hold))?;
         for (topic, known) in self.topics.iter_mut().enumerate() {
             let name = self.run.setup.ordered[topic].topic;
@@ -67,7 +67,8 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         Ok(())
     }
 
-    /// After a doubt, once nothing is in hand any more.
+    /// Resumes a topic whose rows were being released, once it has none in flight. After a loss, its lanes are restored under a new
+    /// token.
     pub(super) fn begin_anew(&mut self, topic: usize) {
         let hand = &self.run.hands[topic];
         let Some(ending) = hand.ending() else {
@@ -77,7 +78,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             return;
         }
         hand.begin();
-        // What went back stands before them.
+        // The released rows are behind the watermarks.
         self.topics[topic].watermarks = Default::default();
         if ending == Ending::Lost {
             let known = &mut self.topics[topic];
@@ -92,12 +93,12 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
     }
 
-    /// Takes lanes that nobody holds.
+    /// Acquires lanes that no relay holds.
     pub(super) async fn take(&mut self, topic: usize) -> Result<(), Error> {
         let name = self.run.setup.ordered[topic].topic;
         let wanted = |state: &Lane| match state {
             Lane::Free => true,
-            // Nobody has taken it.
+            // This relay released the lane, but no other relay may have wanted it.
             Lane::Left(at) => at.elapsed() >= 3 * self.poll,
             _ => false,
         };
@@ -110,7 +111,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
         let names: Vec<_> = wanted.iter().map(|number| lane(name, *number)).collect();
         let (id, hold) = (self.run.id, self.hold);
-        let taken = with_session!(self.connection, "taking lanes", |session| session
+        let taken = with_session!(self.connection, "acquiring lanes", |session| session
             .take_lanes(id, &names, hold))?;
         for (number, name) in wanted.into_iter().zip(names) {
             if taken.contains(&name) {
@@ -120,7 +121,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         Ok(())
     }
 
-    /// Leaves lanes to relays that have fewer.
+    /// Releases surplus lanes to relays that hold fewer.
     pub(super) async fn share(&mut self, topic: usize) -> Result<(), Error> {
         if self.topics[topic].shared_at.elapsed() >= SHARING {
             self.look_for_versions(topic).await?;
@@ -152,11 +153,11 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             return Ok(());
         }
         let id = self.run.id;
-        with_session!(self.connection, "leaving lanes", |session| session
+        with_session!(self.connection, "releasing lanes", |session| session
             .leave_lanes(id, &left))
     }
 
-    /// Leaves all lanes of a topic, once nothing of it is in hand.
+    /// Releases all lanes of a topic, provided that it has no rows in flight.
     pub(super) async fn leave_all(&mut self, topic: usize) -> Result<(), Error> {
         let known = &mut self.topics[topic];
         let is_held = known.lanes.iter().any(|lane| lane.is_ours());
@@ -166,22 +167,22 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         known.lanes.fill(Lane::Free);
         let lanes = self.run.setup.ordered[topic].lanes.map(str::to_owned);
         let id = self.run.id;
-        with_session!(self.connection, "leaving lanes", |session| session
+        with_session!(self.connection, "releasing lanes", |session| session
             .leave_lanes(id, &lanes))
     }
 
-    /// Hands the lanes over.
+    /// Releases all lanes, so that other relays can acquire them.
     pub(super) async fn leave(&mut self) {
         let lanes: Vec<_> = self.ours().into_iter().map(|lane| lane.name).collect();
         if !lanes.is_empty() {
             let id = self.run.id;
-            // If this fails, they run out by themselves.
-            let _ = with_session!(self.connection, "leaving lanes", |session| session
+            // If this fails, the holds expire on their own.
+            let _ = with_session!(self.connection, "releasing lanes", |session| session
                 .leave_lanes(id, &lanes));
         }
     }
 
-    /// Puts back to its place what the last holders of the lanes have left.
+    /// Restores newly acquired lanes: rows that a previous holder left claimed become pending again, in their original order.
     pub(super) async fn restore(&mut self, topic: usize) -> Result<Round, Error> {
         let mut round = Round::Idle(None);
         for number in 0..LANES {
@@ -202,26 +203,26 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             self.topics[topic].watermarks[number] = LaneWatermark::default();
             self.topics[topic].lanes[number] = match restored {
                 Restored::Rows(0) => Lane::Held,
-                // A relay that renews a lease at this moment keeps its row. So it is asked for once more.
+                // A row is skipped if a relay is renewing its lease at that moment, so repeat until no row is left to restore.
                 Restored::Rows(_) => Lane::Taken(Instant::now()),
                 Restored::Wait(wait) => Lane::Taken(Instant::now() + wait),
             };
             round = Round::Again;
         }
         if round == Round::Again {
-            // What was restored may have a line by now.
+            // The restored rows may belong to keys that have become blocked.
             self.look(topic).await?;
         }
         Ok(round)
     }
 
-    /// Looks which keys are held up.
+    /// Refreshes the list of blocked keys from the table.
     pub(super) async fn look(&mut self, topic: usize) -> Result<(), Error> {
         let began = Instant::now();
         let (name, hand) = (self.run.setup.ordered[topic].topic, &self.run.hands[topic]);
-        // What the table says of a key counts if nothing of it was under way before the question.
+        // The result is authoritative only for keys that had no rows in flight before the query.
         let busy = hand.busy(&self.run.in_flight);
-        let lines = with_session!(self.connection, "looking for held-up keys", |session| {
+        let lines = with_session!(self.connection, "listing blocked keys", |session| {
             session.lines(name)
         })?;
         let known = &mut self.topics[topic];
@@ -246,7 +247,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let held_up = match dead.count() {
             0 => Ok(()),
             keys => Err(format!(
-                "{keys} held up by dead letters; `outbox keys {name}` lists them"
+                "dead letters block {keys} of its keys; `outbox keys {name}` lists them"
             )),
         };
         let health = &self.run.setup.health_state;

@@ -1,7 +1,8 @@
-//! The task that holds lanes of ordered topics, and claims from them.
+//! The task that holds the lanes of ordered topics and claims from them.
 //!
-//! A lane is taken from the table alone. What its last holder left is restored first, once none of its leases lasts. After
-//! anything that leaves a doubt (a lease that was lost, a lane that ran out) the whole topic begins anew in the same way.
+//! Relays coordinate lanes only through the table. After acquiring a lane, a relay first *restores* it: it waits until the previous
+//! holder's leases have expired, and makes the rows that were left claimed pending again. Whenever the relay cannot be sure of a
+//! topic's state, for example after it lost a lease or a lane, it *restarts* the topic by restoring all of its lanes in the same way.
 
 pub(super) mod deliver;
 mod fan_out;
@@ -45,14 +46,15 @@ use crate::{
     store::{DbTime, relay_id},
 };
 
-/// The longest that a lane is held without another word: no longer than a lease, since both hold up who comes next.
+/// Maximum time that a relay holds a lane without renewing it. The hold is also never longer than a lease, since both delay the next
+/// holder.
 const LONGEST_HOLD: Duration = Duration::from_secs(10);
 
-/// How long a relay without room leaves messages that are for others, too.
+/// How long a relay that does fan-out waits for room before it runs another round anyway.
 const BESIDE_OTHERS: Duration = Duration::from_millis(100);
 
-/// Holds lanes until the run is told to stop and has nothing of them in hand, or until it is `done`. A drain tells when
-/// nothing is left.
+/// Holds lanes until the run is stopped and none of their rows are in flight, or until `done` is cancelled. A drain reports on
+/// `drained` when nothing is left to claim.
 pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
     run: Arc<Run<S>>,
     done: CancellationToken,
@@ -81,7 +83,7 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
         probed_at: Instant::now(),
         is_paused: false,
         first: match run.setup.one_of_many {
-            // A short run may not get to all lanes.
+            // Start at a random lane, because a short run may not reach all of them.
             Some(_) => (random() * LANES as f64) as usize,
             None => 0,
         },
@@ -106,7 +108,7 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
         result = holder.serve() => result,
         () = done.cancelled() => Ok(()),
     };
-    // Whoever waits for the end of a drain may have stopped waiting.
+    // The caller of a drain may have stopped waiting.
     let _ = drained.send(result);
     let _ = done.run_until_cancelled(holder.finish()).await;
     holder.leave().await;
@@ -115,76 +117,76 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
 
 struct Holder<'r, S: 'static> {
     run: &'r Arc<Run<S>>,
-    /// How long a lane is held; it is kept at a third of that.
+    /// How long the hold on a lane lasts. It is renewed after a third of this time.
     hold: Duration,
-    /// How often it looks for lanes, and for keys that are held up no more.
+    /// How often the relay checks for free lanes and for keys that have been unblocked.
     poll: Duration,
     connection: Connection,
     topics: Vec<Topic>,
-    /// Those whose messages are to be delivered.
+    /// The keys whose messages are queued for delivery.
     keys: Arc<SideBySide<OfKey<S>>>,
     kept_at: Instant,
-    /// A drain takes what was due at this time of the database's.
+    /// A drain claims only rows that were due at this time, by the database's clock.
     cutoff: Option<DbTime>,
     backoff: Backoff,
-    /// Another relay has told that it left some.
+    /// Another relay has announced that it released lanes.
     are_lanes_left: bool,
-    /// Something goes on once rows have left.
+    /// Some work can continue only after in-flight rows have been settled.
     waits: bool,
-    /// The limits of a handler let no more rows start now.
+    /// A handler's limits currently prevent more rows from starting.
     is_held_back: bool,
     /// The last round was allowed to claim.
     had_turn: bool,
 }
 
-/// What the relay knows of an ordered topic.
+/// The relay's state for one ordered topic.
 struct Topic {
     lanes: Vec<Lane>,
-    /// By which it puts lanes in order, and by which it did so before something was lost.
+    /// The token under which the relay restores and holds lanes. `before` is the token that it used before the last restart.
     token: Uuid,
     before: Option<Uuid>,
     readers: Readers,
-    /// Those that somebody reads.
+    /// The versions that any live relay reads.
     versions: RangeInclusive<u32>,
-    /// How many messages to hand out at a time: fewer after a time that was too short.
+    /// How many messages to fan out at a time. The number shrinks after a failure, such as a timeout.
     handed_out: usize,
-    /// Lines that were due by the last look, and from which a claim got nothing.
+    /// Blocked keys that were listed as due, but whose queues returned no rows to a claim.
     in_vain: HashMap<LaneKey, Instant>,
-    /// When it last looked for free lanes and for keys that are held up.
+    /// When the relay last checked for free lanes and blocked keys.
     looked_at: Option<Instant>,
-    /// When it last found nothing to move into the lanes.
+    /// When the relay last found no rows to move into the lanes.
     spread_at: Option<Instant>,
-    /// The lanes in which the last probe has found rows that were written since they were published.
+    /// The lanes in which the last probe found rows that have been updated since they were published.
     written: [bool; LANES],
     watermarks: [LaneWatermark; LANES],
-    /// When it last looked for rows that are due from the very beginning.
+    /// When the relay last scanned the lanes from the beginning.
     looked_at_all: Instant,
-    /// When it looks for those keys again, unless there is a reason before.
+    /// The earliest time for the next routine listing of blocked keys.
     look_at: Instant,
     shared_at: Instant,
-    /// A row that may end the process is claimed alone.
+    /// The last claim returned a possible poison message, so rows are claimed one at a time.
     careful: bool,
-    /// The last claim has failed.
+    /// The last claim failed.
     is_refused: bool,
     prefetch: [LanePrefetch; LANES],
-    /// The lanes in which the last probe has found rows, as long as they have their turn.
+    /// The lanes in which the last probe found due rows, and which may still have some.
     due: Vec<usize>,
     probed_at: Instant,
     is_paused: bool,
-    /// The lane that comes first.
+    /// The lane that is claimed from first.
     first: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Lane {
-    /// Somebody else's, or nobody's.
+    /// Held by another relay, or by none.
     Free,
-    /// Given up, for others to take.
+    /// Released at this time, so that another relay can acquire it.
     Left(Instant),
-    /// Taken; what its last holder left has to be restored, not before this time.
+    /// Acquired but not yet restored. The next attempt to restore it is not before this time.
     Taken(Instant),
     Held,
-    /// One too many: it is left once nothing of it is in hand.
+    /// A surplus lane. It is released when none of its rows are in flight.
     Leaving,
 }
 
@@ -214,7 +216,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 Err(error) => {
                     self.note(Err(&error));
                     self.run.activity.busy(Task::HoldingLanes);
-                    // The answer that was lost may have taken a lane or rows.
+                    // The failed statement may have acquired a lane or claimed rows even though its reply was lost.
                     for hand in &self.run.hands {
                         hand.end(Ending::Lost);
                     }
@@ -226,14 +228,14 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         Ok(())
     }
 
-    /// Waits until a claim is worth its round trip, but not for so long that a lane runs out.
+    /// Waits until there is enough room to make a claim worth its round trip, but not so long that the hold on a lane expires.
     async fn room(&self) {
         let run = self.run;
         let is_full = || !run.in_flight.half_free() && !run.hands.iter().all(Hand::is_empty);
         let left = run.stop.run_until_cancelled(run.in_flight.left(is_full));
         let hands_out = |known: &Topic| known.readers == Readers::Several;
         let longest = match self.topics.iter().any(hands_out) {
-            // Subscribers of other relays don't wait for the handlers of this one.
+            // Subscribers on other relays must not wait for this relay's handlers.
             true => BESIDE_OTHERS,
             false => self.hold / 3,
         };
@@ -245,7 +247,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         health.note(Operation::ClaimingInOrder, result);
     }
 
-    /// Whether a drain has come to its end: what others hold, and what waits for a retry, is not for it.
+    /// Whether a drain is complete. It does not wait for lanes that other relays hold, or for messages in backoff.
     fn is_drained(&self) -> bool {
         self.run.mode == Mode::Drain
             && !self.is_held_back
@@ -256,7 +258,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 .all(|hand| hand.is_empty() && hand.ending().is_none())
     }
 
-    /// Keeps the lanes while what is in hand ends.
+    /// Keeps renewing the lanes until their in-flight rows are finished.
     async fn finish(&mut self) {
         while !self.run.hands.iter().all(Hand::is_empty) {
             let _ = self.keep().await;
@@ -269,11 +271,11 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
     }
 
-    /// One look at everything, with claims from what is due.
+    /// Runs one round: maintains the lanes of every topic, and claims the rows that are due.
     async fn round(&mut self) -> Result<Round, Error> {
         self.run.setup.check_tables().await?;
         if self.run.mode == Mode::Drain && self.cutoff.is_none() {
-            let now = with_session!(self.connection, "asking for the time", |session| session
+            let now = with_session!(self.connection, "reading the database's clock", |session| session
                 .now());
             self.cutoff = Some(now?);
         }
@@ -304,7 +306,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 self.share(topic).await?;
                 let known = &mut self.topics[topic];
                 match known.looked_at {
-                    // Where many keys are held up, a look takes long, and others wait meanwhile.
+                    // With many blocked keys the listing is slow and delays other keys, so it runs less often.
                     Some(_) if Instant::now() < known.look_at => {
                         known.looked_at = Some(Instant::now());
                     }
@@ -321,7 +323,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         Ok(round)
     }
 
-    /// Waits until something may have changed.
+    /// Waits until there may be new work.
     async fn idle(&mut self, next: Option<Duration>) {
         let wait = next.map_or(self.poll, |next| next.min(self.poll));
         let run = self.run;
@@ -350,12 +352,12 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     }
 }
 
-/// What a round came to.
+/// The result of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Round {
-    /// There may be more to claim at once.
+    /// More rows may be ready to claim immediately.
     Again,
-    /// Nothing to do now; something is due after this time.
+    /// There is nothing to do. Holds the time until more work is due.
     Idle(Option<Duration>),
 }
 

@@ -1,29 +1,29 @@
-//! How many rows of a lane a relay holds.
+//! Chooses how many rows of a lane a relay prefetches.
 
 use std::time::{Duration, Instant};
 
 use crate::lane::LANES;
 
-/// How fast a lane is done with its rows. One that is slow holds few: of a key only one runs, and those that wait for it
-/// stand in the way of other topics.
+/// A prefetch that adapts to the rate at which a lane finishes its rows. A slow lane prefetches few rows, because only one row per key
+/// runs at a time and the waiting rows take capacity from other topics.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LanePrefetch {
-    /// How many rows were done at that time.
+    /// How many rows had been finished at the time `at`.
     done: u64,
     at: Instant,
     rows: usize,
-    /// How long it should have enough to do.
+    /// How long the prefetched rows should keep the lane busy.
     buffer: Duration,
 }
 
 impl LanePrefetch {
-    /// All lanes together hold half of the smallest relay's rows.
+    /// At this minimum, all lanes together use half of a relay's smallest automatic prefetch.
     const LEAST: usize = 8;
     const MOST: usize = 2 * super::CLAIM_BATCH;
-    /// How long a turn takes.
+    /// The time allowed for one claim from a group of lanes.
     const TURN: Duration = Duration::from_millis(50);
 
-    /// So many lanes have their turn `at_once`, and then the others.
+    /// `at_once` is the number of lanes that one claim covers. The buffer must last until all the other lanes have had their turn.
     pub(super) fn new(now: Instant, at_once: usize) -> Self {
         Self {
             done: 0,
@@ -33,19 +33,19 @@ impl LanePrefetch {
         }
     }
 
-    /// How many rows to hold, if so many are in hand and so many done by `now`.
+    /// Returns how many rows to prefetch, given that `in_hand` rows are in flight and `done` rows have been finished by `now`.
     pub(super) fn rows(&mut self, in_hand: usize, done: u64, now: Instant) -> usize {
         let (finished, took) = (done - self.done, now.duration_since(self.at));
         let is_over = finished >= self.rows as u64 || took >= self.buffer;
         if is_over && (finished > 0 || in_hand > 0) {
             let rows = u128::from(finished) * self.buffer.as_micros() / took.as_micros().max(1);
             let rows = usize::try_from(rows).unwrap_or(usize::MAX);
-            // A few rows tell little.
+            // A sample of a few rows is unreliable, so limit the change.
             let rows = rows.clamp(self.rows / 2, self.rows * 16);
             self.rows = rows.clamp(Self::LEAST, Self::MOST);
         }
         if is_over || in_hand == 0 {
-            // A lane that waits for its turn is not slow.
+            // Start a new sample. Time that a lane spends waiting for its turn must not make it look slow.
             (self.done, self.at) = (done, now);
         }
         self.rows
@@ -61,13 +61,13 @@ mod tests {
         let start = Instant::now();
         let after = |millis| start + Duration::from_millis(millis);
         let mut prefetch = LanePrefetch::new(start, 1);
-        // 1,000 a second: 800 in the time of the buffer, but no more than 16 times as many as before.
+        // 1,000 rows per second is 800 rows per buffer period, but the prefetch grows by at most a factor of 16 per step.
         assert_eq!(prefetch.rows(8, 4, after(4)), LanePrefetch::LEAST);
         assert_eq!(prefetch.rows(8, 8, after(8)), 128);
         assert_eq!(prefetch.rows(128, 136, after(136)), 800);
-        // It has nothing to do, which does not make it slow.
+        // An idle lane does not count as slow.
         assert_eq!(prefetch.rows(0, 136, after(5_136)), 800);
-        // One in a second.
+        // One row per second.
         assert_eq!(prefetch.rows(800, 137, after(6_136)), 400);
         for second in 1..=10 {
             prefetch.rows(400, 137 + second, after(6_136 + 1_000 * second));

@@ -1,15 +1,17 @@
-//! From where on a lane is read.
+//! The position at which the scan of a lane begins.
 
 use crate::store::{DbTime, Snapshot};
 
-/// Before it nothing of a lane waits that was not written since it was published. A message gets its place after its transaction has
-/// its number. So once all transactions have ended that got theirs before a claim did, nothing can turn up before the time of that claim.
+/// The only waiting rows before the watermark are those that were updated after they were published.
+///
+/// A message gets its position in the lane after its transaction has been assigned an id. So once every transaction with a lower id
+/// than a claim's has ended, no message can appear with a position before the time of that claim.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct LaneWatermark {
     at: Option<DbTime>,
-    /// All that was published before this time is committed, or never will be.
+    /// Every message published before this time has been committed or rolled back.
     complete: Option<DbTime>,
-    /// The time of a claim, and the number of its transaction.
+    /// The time and transaction id of a claim. The time becomes `complete` when all older transactions have ended.
     next: Option<(DbTime, i64)>,
 }
 
@@ -18,7 +20,7 @@ impl LaneWatermark {
         self.at
     }
 
-    /// A claim from the watermark on has brought rows up to this one.
+    /// Advances the watermark after a claim that started at it. `last` is the position of the last claimed row.
     pub(super) fn claimed(&mut self, last: DbTime, snapshot: Snapshot) {
         if let Some((time, number)) = self.next
             && snapshot.oldest >= number
@@ -35,7 +37,7 @@ impl LaneWatermark {
 mod tests {
     use super::*;
 
-    /// Where it stands after each claim: its last row, its time, the oldest transaction and its own.
+    /// Returns the watermark after each claim. A claim is `[last row, time, oldest open transaction, own transaction]`.
     fn after<const N: usize>(claims: [[i64; 4]; N]) -> [Option<i64>; N] {
         let mut watermark = LaneWatermark::default();
         claims.map(|[last, at, oldest, own]| {
@@ -46,15 +48,15 @@ mod tests {
     }
 
     #[test]
-    fn it_waits_for_the_transactions_of_its_time() {
-        // Transaction 7 is open during two claims, and may have published something before 100.
+    fn watermark_waits_for_older_transactions_to_end() {
+        // Transaction 7 is open during two claims, and may have published a message before time 100.
         let claims = [[100, 101, 7, 9], [200, 201, 7, 12], [300, 301, 9, 15]];
         assert_eq!(after(claims), [None, None, Some(101)]);
     }
 
     #[test]
-    fn in_a_backlog_it_follows_each_claim() {
-        // Transaction 10 stays open, but began after all of these were published.
+    fn watermark_follows_each_claim_in_a_backlog() {
+        // Transaction 10 stays open, but it began after all of these rows were published.
         let claims = [[100, 900, 9, 9], [200, 901, 10, 11], [300, 902, 10, 12]];
         assert_eq!(after(claims), [None, Some(200), Some(300)]);
     }
