@@ -1,4 +1,4 @@
-//! Whether the tasks of a run have anything to do. A relay with many outboxes ends the run of one that has not.
+//! Tracks whether the tasks of a run have work. A relay with many outboxes ends an outbox's run when all its tasks are idle.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -11,23 +11,23 @@ pub(super) enum Task {
     Purging,
 }
 
-/// All tasks begin as busy.
+/// The activity of a run's tasks. All tasks start out busy.
 #[derive(Debug, Default)]
 pub(super) struct Activity {
     idle: [AtomicBool; 4],
-    /// Those that have come to the end of a step, or have failed.
+    /// The tasks that have finished at least one step, successfully or not.
     looked: [AtomicBool; 4],
     has_claimed: AtomicBool,
 }
 
 impl Activity {
-    /// The task has found nothing, and waits for new messages.
+    /// Records that the task found no work and is waiting for new messages.
     pub(super) fn idle(&self, task: Task) {
         self.idle[task as usize].store(true, Relaxed);
         self.looked[task as usize].store(true, Relaxed);
     }
 
-    /// The task has made a step and goes on, or waits for a handler's limits or for the database.
+    /// Records that the task finished a step and is continuing, or is waiting for a handler's limits or for the database.
     pub(super) fn busy(&self, task: Task) {
         self.idle[task as usize].store(false, Relaxed);
         self.looked[task as usize].store(true, Relaxed);
@@ -46,7 +46,7 @@ impl Activity {
         self.idle.iter().all(|idle| idle.load(Relaxed))
     }
 
-    /// Whether each task has made a step, however slow the database is.
+    /// Whether every task has finished at least one step, which can take long on a slow database.
     pub(super) fn has_looked(&self) -> bool {
         self.looked.iter().all(|looked| looked.load(Relaxed))
     }

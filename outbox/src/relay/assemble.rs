@@ -1,4 +1,4 @@
-//! From the settings of a builder to a relay: what it serves, and whether the database is as it has to be.
+//! Builds a relay from a builder's settings: determines its routes, and checks the database.
 
 use std::{
     collections::HashSet,
@@ -30,7 +30,7 @@ impl<S: Send + Sync + 'static> RelayBuilder<S, ()> {
         })
     }
 
-    /// What a relay needs to serve this outbox. Asks nothing of the database.
+    /// Creates the setup with which a relay serves this outbox. Does not access the database.
     pub(super) fn setup(
         &self,
         state: Arc<S>,

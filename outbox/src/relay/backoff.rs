@@ -1,11 +1,11 @@
-//! The pauses between the relay's own attempts to reach its database.
+//! The delays between the relay's own attempts to reach its database.
 
 use std::time::Duration;
 
 use uuid::Uuid;
 
-/// Doubles from 100 ms to 2 s, half of it random, so that relays do not come back in step. With one
-/// log line per failure the cap also bounds the log's rate.
+/// A delay that doubles from 100 ms to 2 s. Half of it is random, so that relays do not all retry at the same moment. Where each
+/// failure is logged, the cap also limits the log rate.
 #[derive(Debug)]
 pub(super) struct Backoff {
     failures: u32,
@@ -23,7 +23,7 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// One with another longest pause.
+    /// Creates a backoff with a different maximum delay.
     pub(super) fn up_to(cap: Duration) -> Self {
         Self {
             failures: 0,
@@ -32,7 +32,7 @@ impl Backoff {
         }
     }
 
-    /// One with another first pause.
+    /// Creates a backoff with a different initial delay.
     pub(super) fn starting_at(base: Duration) -> Self {
         Self {
             base,
@@ -54,7 +54,7 @@ impl Backoff {
     }
 }
 
-/// Uniform in 0..1, from the operating system's randomness.
+/// Returns a uniformly distributed number in 0..1, using the operating system's random source.
 pub(super) fn random() -> f64 {
     // A version 4 UUID's last 62 bits are random; 53 of them fill a double's mantissa.
     let bits = Uuid::new_v4().as_u64_pair().1 & ((1 << 53) - 1);
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pause_doubles_up_to_two_seconds_until_it_is_reset() {
+    fn the_delay_doubles_up_to_two_seconds_until_it_is_reset() {
         let mut backoff = Backoff::default();
         for _ in 0..2 {
             for most in [100, 200, 400, 800, 1_600].into_iter().chain([2_000; 40]) {

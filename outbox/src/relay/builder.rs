@@ -16,7 +16,7 @@ use crate::{
     store::{DatabasePool, ListenerAddress},
 };
 
-/// Configures a [`Relay`]; made by [`Relay::builder`].
+/// Configures a [`Relay`]. Created by [`Relay::builder`].
 #[must_use = "call `.build().await`"]
 pub struct RelayBuilder<S: 'static, G = NeedsState> {
     pub(super) pool: Arc<dyn DatabasePool>,
@@ -36,10 +36,11 @@ pub struct RelayBuilder<S: 'static, G = NeedsState> {
 }
 
 impl<S: Send + Sync + 'static> Relay<S> {
-    /// Configures a relay that serves `router` from the outbox in `pool`'s database.
+    /// Starts configuring a relay that delivers messages from the outbox in `pool`'s database to the handlers of `router`.
     ///
-    /// The relay opens connections of its own with the pool's connect options (so hooks of the pool,
-    /// such as `after_connect`, do not run on them): up to three, and none of the pool's.
+    /// The relay does not keep any of the pool's connections. It opens its own, using the pool's connect options, so pool hooks
+    /// such as `after_connect` do not run on them. [How it works](crate::docs::how_it_works) lists the connections that a relay
+    /// needs.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -57,8 +58,10 @@ impl<S: Send + Sync + 'static> Relay<S> {
 }
 
 impl<K: Sink> Relay<Forwards<K>> {
-    /// Configures a relay that hands messages on, of topics that the program learns of while it runs. A relay's topics are
-    /// fixed: for new ones start another relay, and then stop this one. They may run beside each other.
+    /// Starts configuring a relay that forwards topics which are known only at run time.
+    ///
+    /// A relay's topics are fixed once it is built. To add topics, start a new relay and then stop the old one. The two can
+    /// safely run at the same time.
     ///
     /// ```
     /// # async fn example<K: outbox::Sink>(pool: sqlx::SqlitePool, broker: K) -> Result<(), outbox::Error> {
@@ -101,7 +104,7 @@ impl<S: 'static, G> RelayBuilder<S, G> {
 }
 
 impl<S: Send + Sync + 'static> RelayBuilder<S, NeedsState> {
-    /// The state from which handlers take their `State<T>`; a `Router<()>` needs none.
+    /// Sets the application state from which handlers extract `State<T>`. A `Router<()>` needs no state.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -128,7 +131,7 @@ impl<S: Send + Sync + 'static> RelayBuilder<S, NeedsState> {
 }
 
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
-    /// The outbox to serve. Default: `Outbox::default()`.
+    /// Sets the outbox to deliver from. Default: `Outbox::default()`.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -142,7 +145,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// A name, by which [`LiveRelay::is_named`](crate::LiveRelay::is_named) finds this relay among those that live.
+    /// Sets a name by which [`LiveRelay::is_named`](crate::LiveRelay::is_named) identifies this relay among the running ones.
     /// Default: none.
     ///
     /// ```no_run
@@ -156,7 +159,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// How many handlers run at once, from 1 to 100,000. Default: 64.
+    /// Sets the maximum number of handlers that run at once, from 1 to 100,000. Default: 64.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -169,8 +172,10 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// How long an idle relay waits before it looks again. On SQLite it also notices commits within
-    /// 20 ms; on MySQL and MariaDB see [`OutboxBuilder::wake`](crate::OutboxBuilder::wake). From 1 ms to 30 days. Default: 1 s.
+    /// Sets the time between the polls of an idle relay, from 1 ms to 30 days. Default: 1 s.
+    ///
+    /// On SQLite, the relay also detects commits within 20 ms, regardless of this setting. For MySQL and MariaDB, see
+    /// [`OutboxBuilder::wake`](crate::OutboxBuilder::wake).
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -185,14 +190,15 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// How long a claimed row belongs to this relay without a renewal, and so how long its messages
-    /// wait when the process dies. Renewed at half of it. From 100 ms to 30 days. Default: 30 s.
+    /// Sets how long a claim lasts without renewal, from 100 ms to 30 days. Default: 30 s.
+    ///
+    /// The relay renews a lease when half of it has passed. If the process dies, its messages wait until their leases expire.
     ///
     /// ```no_run
     /// use std::time::Duration;
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// // After a crash messages wait for 10 s at most.
+    /// // After a crash, messages wait for at most 10 s.
     /// let relay = outbox::Relay::builder(pool, router).lease(Duration::from_secs(10)).build().await?;
     /// # Ok(())
     /// # }
@@ -202,8 +208,9 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// How long one attempt may run, from 1 ms to 30 days. `#[outbox::handler(timeout = ..)]` wins.
-    /// Default: 5 min.
+    /// Sets the time limit for one attempt, from 1 ms to 30 days. Default: 5 min.
+    ///
+    /// A handler can override this with `#[outbox::handler(timeout = ..)]`.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -218,10 +225,12 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// How many attempts a message gets before it is a dead letter; a claim counts, whatever becomes
-    /// of it. From 1 to 1,000,000. `#[outbox::handler(max_attempts = ..)]` wins.
+    /// Sets the number of attempts before a message is dead-lettered, from 1 to 1,000,000. Default: 10.
     ///
-    /// With 1, a process that dies leaves everything it had in flight as dead letters. Default: 10.
+    /// An attempt is counted when the message is claimed, even if no outcome is ever recorded. With a limit of 1, a crash
+    /// therefore turns all of the process's in-flight messages into dead letters.
+    ///
+    /// A handler can override this with `#[outbox::handler(max_attempts = ..)]`.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -234,9 +243,11 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// The delay after the first failed attempt, which doubles with each further one, and its cap.
-    /// Both from 1 ms to 30 days, the base not above the cap. `#[outbox::handler(backoff = ..)]` wins.
-    /// Default: 1 s and 300 s.
+    /// Sets the delay before a retry. The delay is `base` after the first failed attempt, and doubles after each further one
+    /// until it reaches `cap`. Default: 1 s and 300 s.
+    ///
+    /// Both values must be between 1 ms and 30 days, and `base` must not be greater than `cap`. A handler can override this with
+    /// `#[outbox::handler(backoff = ..)]`.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -252,7 +263,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Which part of a backoff is random, from 0.0 (none) to 1.0 (all of it). Default: 1.0.
+    /// Sets the fraction of each retry delay that is random, from 0.0 (none) to 1.0 (all of it). Default: 1.0.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -266,14 +277,13 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// How long a stop waits for running handlers before it drops them; from zero to 30 days.
-    /// Default: 30 s.
+    /// Sets how long a shutdown waits for running handlers before it drops them, from zero to 30 days. Default: 30 s.
     ///
     /// ```no_run
     /// use std::time::Duration;
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// // Kubernetes kills a process 30 s after SIGTERM, unless it is told otherwise.
+    /// // By default, Kubernetes kills a process 30 s after SIGTERM.
     /// let relay = outbox::Relay::builder(pool, router).grace(Duration::from_secs(20)).build().await?;
     /// # Ok(())
     /// # }
@@ -283,9 +293,11 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// How many rows the relay holds at most, running or waiting: not fewer than `concurrency`, and at
-    /// most 400,000. Default: 4 × concurrency, or 256 if that is more; of handlers that are done with more rows than
-    /// that in 50 ms, so many, up to 4,000.
+    /// Sets the maximum number of claimed messages that the relay holds, whether they are running or waiting to start. It must be
+    /// at least `concurrency`, and at most 400,000.
+    ///
+    /// The default is four times `concurrency`, and at least 256. For a fast handler, the relay raises this default to the number
+    /// of messages that the handler finishes in 50 ms, up to 4,000.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -298,15 +310,16 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// The name of [`prefetch`](Self::prefetch) in the first version.
+    /// An alias of [`prefetch`](Self::prefetch), kept for compatibility.
     #[doc(hidden)]
     pub fn window(self, rows: usize) -> Self {
         self.prefetch(rows)
     }
 
-    /// Whether delivered rows stay in the table (state `delivered`) instead of being deleted, until
-    /// somebody [purges](Outbox::purge) them. A [`retention`](Self::retention) of delivered rows keeps them
-    /// as well. Default: false.
+    /// Sets whether delivered messages stay in the table, in the `delivered` state, until you [purge](Outbox::purge) them.
+    /// Default: false, which deletes them on delivery.
+    ///
+    /// Setting a [`retention`](Self::retention) for delivered messages also keeps them.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -319,11 +332,14 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// How long delivered rows, dead letters and the notes on discarded ones stay in the table. Of the
-    /// relays on a table one at a time purges: at least every minute, in chunks of 200 rows, resting
-    /// between them three times as long as they took, on one more connection of its own. All relays of a table should
-    /// be told the same: each purges by what it was told. Default: delivered rows are deleted at once, and
-    /// all else stays.
+    /// Sets how long delivered messages, dead letters and the records of discarded messages are kept. By default, delivered
+    /// messages are deleted immediately and the other two are kept forever. [`Retention`] also covers the inbox and the journal.
+    ///
+    /// Only one relay of an outbox purges at a time, on an additional connection. It purges at least once a minute, but no more
+    /// often than it polls. It deletes rows in chunks of 200, and after each chunk it waits three times as long as the chunk
+    /// took.
+    ///
+    /// Give all relays of an outbox the same retention, because each relay purges according to its own setting.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -340,10 +356,11 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// How long the relay waits for a claim, a settle or a renewal before it gives the connection up; on
-    /// Postgres and MariaDB the server, too, gives such a transaction up after so long. Best well below the lease: what
-    /// was claimed and not heard of, or settled and not acknowledged, is else out of its lease before
-    /// anybody tries again. From 10 ms to 30 days. Default: 10 s.
+    /// Sets how long the relay waits for the database to answer a claim, settle or renewal before it drops the connection, from
+    /// 10 ms to 30 days. On Postgres and MariaDB, the server also aborts the transaction after this time. Default: 10 s.
+    ///
+    /// Keep this well below the lease. Otherwise, when the response to a claim or settle is lost, the leases of its messages
+    /// expire before the relay can try again.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -358,16 +375,21 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Where to listen for commits (LISTEN), so that messages are handled within milliseconds instead of
-    /// at the next poll: a URL such as `postgres://user@host/database`, or `PgConnectOptions`. It has to
-    /// be the database itself, not a pooler in front of it; a listener that hears nothing is noticed
-    /// and logged. It holds one more connection, and one of all relays that listen holds another: it tells
-    /// publishers whether anybody waits, so that few transactions carry a NOTIFY. Whatever happens to these,
-    /// messages wait for no longer than a poll. After a third of the lease, at most 10 s, it is asked whether it still lives, and one
-    /// that does not answer within `store_timeout` is replaced. Default: none, the relay only polls.
+    /// Listens for commits with Postgres's LISTEN, so that messages are handled within milliseconds instead of at the next poll.
+    /// Default: none, so the relay only polls.
     ///
-    /// Postgres only: on SQLite a relay notices commits by itself, MySQL and MariaDB have nothing to listen to, and
-    /// `build` refuses a listener there, as it refuses an address that is none.
+    /// `address` is a URL such as `postgres://user@host/database`, or a `PgConnectOptions`. It must point to the database itself,
+    /// not to a pooler. The relay detects and logs a listener that receives no notifications.
+    ///
+    /// The listener needs one additional connection. One of the listening relays, the notify leader, needs a second one, which it
+    /// uses to signal to publishers whether a relay is waiting. This keeps NOTIFY out of most transactions. If either connection
+    /// fails, messages wait no longer than one poll interval.
+    ///
+    /// The relay pings the listener at intervals of a third of the lease, and at least every 10 s. It replaces a listener that
+    /// does not answer within `store_timeout`.
+    ///
+    /// Only Postgres supports a listener. On SQLite the relay detects commits without one, and MySQL and MariaDB have no
+    /// equivalent of LISTEN. `build` fails if you set a listener for these databases, or if the address is invalid.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -381,13 +403,15 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Calls this for each message that the relay gives up, once it is a dead letter in the table: so that
-    /// somebody is told. A message that is redriven and given up again is told of again. What another
-    /// relay gives up, that one tells. If the process dies right after the database's acknowledgement,
-    /// nobody is told; [`Outbox::dead_letters`] has it all the same.
+    /// Sets a callback for each message that this relay dead-letters, for example to send an alert. Default: none. The relay logs
+    /// each dead letter as a warning in either case.
     ///
-    /// It runs on a task of the relay's: hand the work on, to a channel for example. A panic in it is
-    /// logged. Default: none; each dead letter is logged as a warning.
+    /// The callback runs after the dead letter is stored. It runs again if the message is redriven and dead-lettered again, and
+    /// it does not run for the dead letters of other relays. If the process dies right after the database has stored the dead
+    /// letter, the callback is not called, but [`Outbox::dead_letters`] still lists the message.
+    ///
+    /// The callback runs on one of the relay's tasks, so pass slow work to another task, for example through a channel. If the
+    /// callback panics, the relay logs the panic.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -402,13 +426,14 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Masks the errors of handlers and sinks: a mail server's answer, say, may hold a name or a card number. What this returns
-    /// is stored, logged and shown in place of the error's text, wherever that goes: the table, the log, spans,
-    /// [`on_dead_letter`](Self::on_dead_letter), [`Relay::health`] and [`Relay::failing`].
+    /// Masks the error texts of handlers and sinks, which may contain personal data. A mail server's response, for example, can
+    /// include a name or a card number. Default: texts are not changed.
     ///
-    /// It also gets what the relay itself says of an attempt, such as `timed out after 30s`. If it panics, the text is left
-    /// out. What a handler logs, and the message that Rust prints of a panic, don't pass through here. Default: texts stay as
-    /// they are.
+    /// The text that `mask` returns replaces the original everywhere: in the table, logs and spans, and in
+    /// [`on_dead_letter`](Self::on_dead_letter), [`Relay::health`] and [`Relay::failing`]. `mask` also receives the errors that
+    /// the relay itself records for an attempt, such as `timed out after 30s`. If `mask` panics, the error text is omitted.
+    ///
+    /// `mask` does not see your handler's own log output, or the message that Rust prints for a panic.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -422,9 +447,10 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Publishes these messages by the clock; the page [Recurring messages](crate::docs::recurring) says more. Several relays may
-    /// have the same list: each tick is published once. It takes one more connection around each tick. Called again, it adds to
-    /// the list. Default: none.
+    /// Publishes the [recurring messages](crate::docs::recurring) in `schedule`. Calling this again adds to the list. Default: none.
+    ///
+    /// Several relays can have the same schedule, and each tick is still published only once. The relay opens one additional
+    /// connection around the time of each tick.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -439,9 +465,9 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// The relay. Nothing is claimed before it is told to run.
+    /// Builds the relay. It claims nothing until you run it.
     ///
-    /// A router with a state needs [`state`](RelayBuilder::state) before; one without does not.
+    /// If the router has a state, call [`state`](RelayBuilder::state) first.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -455,15 +481,15 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for a setting out of its range, for a listener's address that is none or not
-    /// Postgres's, for a role that lacks rights on the tables, which it names, and for a MySQL or MariaDB that is too
-    /// old; [`Error::is_schema_mismatch`] if the tables are missing, or not of a version that this build can use; [`Error::is_connection`] if the database refuses the relay, or its file can't be
-    /// opened.
+    /// * [`Error::is_config`] if a setting is out of range, the listener's address is not a valid Postgres address, the MySQL or
+    ///   MariaDB server is too old, or the database role lacks privileges on the tables. The error names the missing privileges.
+    /// * [`Error::is_schema_mismatch`] if the tables are missing, or have a table format that this build cannot use.
+    /// * [`Error::is_connection`] if the database refuses the relay's connection, or the database file cannot be opened.
     ///
-    /// A server that does not answer or is read-only is no error: it may still start, or be promoted. The relay then checks the
-    /// tables before its first claim, and is degraded until it can; that begins after at most the store
-    /// timeout. A broker that is unreachable is no error either: see [`sink_check_timeout`](Self::sink_check_timeout).
-    // Boxed, so that one mistake at the call prints one error.
+    /// An unreachable or read-only server is not an error, because it may still be starting or may be promoted. `build` waits for
+    /// it for at most the store timeout. The relay then checks the tables before its first claim, and is degraded until that
+    /// check succeeds. An unreachable broker is not an error either; see [`sink_check_timeout`](Self::sink_check_timeout).
+    // The future is boxed so that one mistake at the call site produces only one compiler error.
     pub fn build(self) -> Pin<Box<dyn Future<Output = Result<Relay<S>, Error>> + Send>>
     where
         G: StateOf<S>,
@@ -475,7 +501,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         Box::pin(builder.assemble(state))
     }
 
-    /// Exchanges the typestate.
+    /// Replaces the typestate, and returns the previous one.
     fn with<H>(self, state: H) -> (RelayBuilder<S, H>, G) {
         let Self {
             pool,

@@ -1,11 +1,11 @@
-//! What a relay is told: its settings, their defaults and ranges.
+//! A relay's settings, with their defaults and ranges.
 
 use std::time::Duration;
 
 use super::many::List;
 use crate::{Error, Retention, lifecycle::Retry};
 
-/// The settings of a relay; its builder's methods say what each means.
+/// The settings of a relay. The methods of `RelayBuilder` document them.
 #[derive(Debug, Clone)]
 pub(super) struct Config {
     pub(super) concurrency: usize,
@@ -20,9 +20,9 @@ pub(super) struct Config {
     pub(super) store_timeout: Duration,
     pub(super) sink_check_timeout: Option<Duration>,
     pub(super) otel_conventions: bool,
-    /// Topics with tenants of which the router does not know.
+    /// Topics that have tenants although the router does not declare them.
     pub(super) tenants: Vec<String>,
-    /// Those that it serves in place of one, and how many of a database have their turn at once.
+    /// The outboxes to serve instead of a single one, and how many outboxes per database may have a turn at once.
     pub(super) outboxes: Option<List>,
     pub(super) outboxes_at_once: usize,
 }
@@ -54,10 +54,10 @@ impl Default for Config {
     }
 }
 
-/// Longer than this is a mistake in the unit.
+/// Upper limit on durations. A longer one is probably given in the wrong unit.
 const LONGEST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// More than this is meant as "unlimited", which a process can't afford.
+/// Upper limit on concurrency. A higher value is probably meant as "unlimited", which a process cannot afford.
 const MOST_HANDLERS: usize = 100_000;
 const MOST_ATTEMPTS: usize = 1_000_000;
 
@@ -72,12 +72,12 @@ impl Config {
         self.keep_delivered || self.retention.delivered.is_some()
     }
 
-    /// How long a listener may receive nothing before it is asked whether the server still answers.
+    /// The interval at which the listener checks that the server still answers.
     pub(super) fn heartbeat(&self) -> Duration {
         (self.lease / 3).clamp(Duration::from_millis(100), Duration::from_secs(10))
     }
 
-    /// Refuses what is out of its range, by name.
+    /// Returns an error that names the first setting that is out of range.
     pub(super) fn check(&self) -> Result<(), Error> {
         let Retry {
             max_attempts,
@@ -112,7 +112,7 @@ impl Config {
         for (name, duration, least) in durations.into_iter().chain(of_sinks) {
             if duration < least || duration > LONGEST {
                 return Err(Error::config(format!(
-                    "the relay's {name} is {duration:?}; give between {least:?} and 30 days"
+                    "the relay's {name} is {duration:?}; use a value between {least:?} and 30 days"
                 )));
             }
         }
@@ -123,7 +123,7 @@ impl Config {
         }
         if !(0.0..=1.0).contains(&jitter) {
             return Err(Error::config(format!(
-                "the jitter is {jitter}; give between 0.0 (none) and 1.0 (all of the delay)"
+                "the jitter is {jitter}; use a value between 0.0 (none) and 1.0 (all of the delay)"
             )));
         }
         let numbers = [
@@ -135,14 +135,14 @@ impl Config {
         for (name, number, most) in numbers {
             if number == 0 || number > most {
                 return Err(Error::config(format!(
-                    "the relay's {name} is {number}; give between 1 and {most}"
+                    "the relay's {name} is {number}; use a value between 1 and {most}"
                 )));
             }
         }
         if self.prefetch() < self.concurrency {
             return Err(Error::config(format!(
-                "the relay's prefetch is {}, less than its concurrency of {}: that many handlers could never run; \
-                 give at least as much",
+                "the relay's prefetch is {}, less than its concurrency of {}, so that many handlers could never run; \
+                 raise `prefetch` or lower `concurrency`",
                 self.prefetch(),
                 self.concurrency
             )));

@@ -1,4 +1,4 @@
-//! A connection of the relay's own, made anew whenever it can't be trusted any more.
+//! One of the relay's own connections, which is replaced whenever its state becomes uncertain.
 
 use std::{
     future::Future,
@@ -14,29 +14,28 @@ use crate::{
     store::{Fault, Limits, Session, Store, fault, is_outdated},
 };
 
-/// One of the relay's connections. Each has a single user, so a slow statement of one kind holds up
-/// no other kind.
+/// One of the relay's connections. Each belongs to a single task, so a slow statement of one kind does not block other kinds.
 pub(super) struct Connection {
     store: Arc<dyn Store>,
     session: Kept,
-    /// Where the session is between operations, if other tasks use it as well.
+    /// Holds the session between operations, if this task shares it with others.
     shared: Option<SharedSession>,
-    /// The last operation has left a session there.
+    /// Whether the last operation left a session in `shared`.
     has_shared: bool,
-    /// The session that was taken last had been opened for that.
+    /// Whether the most recently taken session was newly opened.
     is_new: bool,
     /// How long one operation may take.
     limits: Limits,
 }
 
-/// A session between operations, with the time when it was of use last.
+/// A session between operations, with the time of its last use.
 type Kept = Option<(Instant, Box<dyn Session>)>;
 
-/// The one session on which all tasks of an outbox take turns, where a relay serves many.
+/// The single session that all tasks of an outbox share when the relay serves many outboxes.
 #[derive(Clone)]
 pub(super) struct SharedSession {
     kept: Arc<Mutex<Kept>>,
-    /// What the server is told, whichever task connects.
+    /// The limits to set on the server, regardless of which task connects.
     limits: Limits,
 }
 
@@ -47,11 +46,11 @@ impl SharedSession {
     }
 }
 
-/// A session that was of no use for longer than this is asked whether it lives: the server may have ended it, or a network
-/// forgotten it, and neither tells. A relay that polls each second has nothing to ask.
+/// A session that has been idle for longer than this is pinged before use, because the server or the network may have dropped it
+/// silently. A relay that polls every second never needs the ping.
 const IDLE: Duration = Duration::from_millis(1_500);
 
-/// How long it may take to answer.
+/// Time limit for that ping.
 const ANSWER: Duration = Duration::from_secs(1);
 
 impl Connection {
@@ -66,7 +65,7 @@ impl Connection {
         }
     }
 
-    /// Connects, if there is no connection. Safe to cancel.
+    /// Connects, unless there is a connection already. Safe to cancel.
     pub(super) async fn connect(&mut self) -> Result<(), Error> {
         let shared = self.lock_shared().await;
         let session = self.take().await?;
@@ -75,12 +74,12 @@ impl Connection {
         Ok(())
     }
 
-    /// Uses this session in place of one of its own.
+    /// Makes the connection use the given shared session instead of its own.
     pub(super) fn sharing(self, shared: Option<SharedSession>) -> Self {
         Self { shared, ..self }
     }
 
-    /// Waits for the shared session, if there is one, and makes it its own.
+    /// Locks the shared session, if there is one, and moves it into this connection.
     pub(super) async fn lock_shared(&mut self) -> Option<OwnedMutexGuard<Kept>> {
         let mut kept = Arc::clone(&self.shared.as_ref()?.kept).lock_owned().await;
         (self.session, self.has_shared) = (kept.take(), false);
@@ -94,14 +93,14 @@ impl Connection {
         }
     }
 
-    /// Closes the session even if it is shared; [`close`](Self::close) leaves that one to the other tasks.
+    /// Closes the session even if it is shared. In contrast, [`close`](Self::close) leaves a shared session open for the other tasks.
     pub(super) async fn close_shared(&mut self) {
         let _locked = self.lock_shared().await;
         self.close().await;
     }
 
-    /// Takes the session for one operation, connecting if need be. If the operation is dropped
-    /// halfway, so is the session, and with it the connection.
+    /// Takes the session for one operation, connecting if necessary. If the operation is dropped halfway, the session is dropped
+    /// with it, which closes the connection.
     pub(super) async fn take(&mut self) -> Result<Box<dyn Session>, Error> {
         if let Some((used_at, mut session)) = self.session.take()
             && (used_at.elapsed() < IDLE || self.answers(&mut *session).await)
@@ -117,7 +116,7 @@ impl Connection {
     }
 
     async fn answers(&self, session: &mut dyn Session) -> bool {
-        // One that is slow to answer is replaced, which costs little.
+        // Replacing a session is cheap, so do not wait long for a slow one.
         let answer = ANSWER.min(self.limits.statement / 4);
         matches!(
             tokio::time::timeout(answer, session.ping()).await,
@@ -125,7 +124,7 @@ impl Connection {
         )
     }
 
-    /// Waits for an operation on the session that was taken.
+    /// Waits for an operation on the taken session, up to the statement timeout.
     pub(super) async fn finish<T>(
         &mut self,
         name: &'static str,
@@ -135,9 +134,11 @@ impl Connection {
         within(self.limits.statement, name, operation).await
     }
 
-    /// Puts the session back, unless the operation's result says that it can't be trusted: one that
-    /// timed out may still get its answer, which must not be taken for the next one's. True if the same operation is to be
-    /// tried on a new session at once: nothing was done, and the old one was to blame.
+    /// Puts the session back, unless the operation's result shows that it is unsafe to reuse. After a timeout, for example, the
+    /// response may still arrive and be mistaken for that of the next operation.
+    ///
+    /// Returns true if the caller should immediately retry on a new session, because the operation had no effect and the old
+    /// session caused the failure.
     pub(super) fn put_back<T>(
         &mut self,
         session: Box<dyn Session>,
@@ -153,13 +154,13 @@ impl Connection {
         !self.is_new && is_outdated(error)
     }
 
-    /// Whether the last operation has left a session for the next one.
+    /// Whether the last operation left a session that the next one can use.
     pub(super) fn is_usable(&self) -> bool {
         self.session.is_some() || self.has_shared
     }
 
-    /// What kind of trouble the error of the last operation is. Whatever the server says to one that it does not let in, it
-    /// says nothing of the operation.
+    /// Classifies the error of the last operation. If there is no usable session, the fault is always a connection fault: an
+    /// error with which the server rejects a connection says nothing about the operation.
     pub(super) fn fault(&self, error: &Error) -> Fault {
         match self.is_usable() {
             true => fault(error),

@@ -1,31 +1,31 @@
-//! What a relay has done.
+//! Counters of a relay's work.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What a relay has done since it was started.
+/// Counts of a relay's work since it was started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counts {
-    /// Rows claimed, expired ones reclaimed included.
+    /// Messages claimed, including those reclaimed after their lease expired.
     pub claimed: u64,
     /// Messages handled and settled.
     pub delivered: u64,
-    /// Failed attempts that will be repeated.
+    /// Failed attempts that will be retried.
     pub failed: u64,
-    /// The name of `failed` in the first version: the same number.
+    /// An alias of `failed`, kept for compatibility. It always has the same value.
     #[doc(hidden)]
     pub retried: u64,
-    /// Messages given up.
+    /// Messages dead-lettered.
     pub dead: u64,
-    /// Messages deleted unhandled, since they had [expired](crate::docs::publishing). Those that became dead letters count as
-    /// `dead`.
+    /// Messages deleted without being handled, because they had [expired](crate::docs::publishing). Expired messages that became
+    /// dead letters are counted in `dead` instead.
     pub expired: u64,
-    /// Rows given back without an attempt: unstarted at shutdown, or because what their handler needs is
-    /// [unavailable](crate::HandlerError::unavailable).
+    /// Messages released without counting an attempt, because they had not started at shutdown or because their handler's
+    /// dependency was [unavailable](crate::HandlerError::unavailable).
     pub given_back: u64,
-    /// Leases that ran out, or that another relay had taken: their outcome was not recorded.
+    /// Messages whose outcome was not recorded, because their lease expired or another relay reclaimed them.
     pub lease_lost: u64,
-    /// Handlers that panicked; each is a failed attempt as well.
+    /// Handler panics. Each one also counts as a failed attempt.
     pub panicked: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The function given to `on_dead_letter`.
+//! The `on_dead_letter` callback.
 
 use std::{
     fmt,
@@ -17,15 +17,15 @@ use crate::Origin;
 pub struct Died {
     /// The message's id.
     pub id: Uuid,
-    /// Its topic.
+    /// The message's topic.
     pub topic: &'static str,
     /// The last error, without its [detail](crate::HandlerError::detail).
     pub reason: String,
-    /// Its outbox, if the relay serves [many](crate::docs::many_outboxes).
+    /// The message's outbox, if the relay serves [many outboxes](crate::docs::many_outboxes).
     pub origin: Option<Origin>,
 }
 
-/// The function to call.
+/// The application's callback.
 #[derive(Clone)]
 pub(super) struct OnDeadLetter(Arc<dyn Fn(&Died) + Send + Sync>);
 

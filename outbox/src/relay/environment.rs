@@ -1,4 +1,5 @@
-//! Whose tables these are. A relay of another environment leaves their messages alone: they may be those of a copy.
+//! Checks which environment the tables belong to. A relay does not deliver from another environment's tables, because they may be
+//! a restored copy.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -13,27 +14,27 @@ use crate::{
     store::{Admin, ENVIRONMENT, Pausing, Route, Store, environment},
 };
 
-/// How often a relay looks whether the tables are still its own.
+/// How often a relay checks that the tables still belong to its environment.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// What a relay knows of it.
+/// The relay's environment, and the result of its last check.
 #[derive(Debug)]
 pub(super) struct Environment {
-    /// The relay's; without one it asks nothing.
+    /// The relay's environment name. Without one, the relay skips the check.
     own: Option<String>,
     found: Mutex<Found>,
 }
 
 #[derive(Debug, Default)]
 struct Found {
-    /// When the tables were its own.
+    /// When the tables were last found to belong to the relay's environment.
     at: Option<Instant>,
-    /// Why they are not, and since when.
+    /// If they belong to another environment: the error text, and when the mismatch was first found.
     differs: Option<(String, SystemTime)>,
 }
 
 impl Environment {
-    /// That of an outbox, or else of the process.
+    /// Takes the environment from the outbox's settings, or else from `OUTBOX_ENVIRONMENT`.
     pub(super) fn of(outbox: &Outbox) -> Result<Self, Error> {
         let of_process = || std::env::var("OUTBOX_ENVIRONMENT").ok();
         let own = outbox.settings().environment.clone();
@@ -45,9 +46,9 @@ impl Environment {
         })
     }
 
-    /// Refuses tables of another environment. Those that have no name get this one.
+    /// Fails if the tables belong to another environment. Tables without an environment are assigned to the relay's.
     pub(super) async fn check(&self, store: &dyn Store, timeout: Duration) -> Result<(), Error> {
-        const ASKING: &str = "asking whose tables these are";
+        const ASKING: &str = "checking the tables' environment";
         let Some(own) = &self.own else {
             return Ok(());
         };
@@ -60,8 +61,8 @@ impl Environment {
         match theirs {
             Some(theirs) if theirs != *own => {
                 let why = format!(
-                    "the tables belong to the environment {theirs:?}, and this relay to {own:?}: they may be a copy; if their \
-                     messages are to be delivered from here, run `outbox adopt {own}`"
+                    "the tables belong to the environment {theirs:?} but this relay belongs to {own:?}, so they may be a copy; \
+                     to deliver their messages here, run `outbox adopt {own}`"
                 );
                 let since = found
                     .differs
@@ -79,7 +80,7 @@ impl Environment {
         }
     }
 
-    /// The topics of these routes, if the relay leaves them alone.
+    /// Returns the topics of these routes as unavailable, if the tables belong to another environment.
     pub(super) fn leaves(&self, routes: &[Route]) -> Vec<Unavailable> {
         let found = self.found();
         let Some((why, since)) = &found.differs else {
@@ -99,9 +100,9 @@ impl Environment {
     }
 }
 
-/// The name that the tables have, or get now. A role may lack the right to give them one.
+/// Returns the tables' environment, first assigning `own` if they have none. The role may lack the privilege to assign it.
 async fn theirs(admin: &dyn Admin, own: &str, is_first: bool) -> Result<Option<String>, Error> {
-    const ASKING: &str = "asking for the tables' environment";
+    const ASKING: &str = "reading the tables' environment";
     let named = async || {
         let paused = admin.paused().await.context(ASKING)?;
         Ok::<_, Error>(environment(&paused).map(str::to_owned))
@@ -120,8 +121,8 @@ async fn theirs(admin: &dyn Admin, own: &str, is_first: bool) -> Result<Option<S
         Err(error) => {
             if is_first {
                 tracing::warn!(
-                    "the tables don't know that they belong to the environment {own:?}, so that a copy would send as well; have an \
-                     operator run `outbox adopt {own}`: {error}"
+                    "could not assign the tables to the environment {own:?}, so a restored copy of them would deliver messages \
+                     too; have an operator run `outbox adopt {own}`: {error}"
                 );
             }
             Ok(None)

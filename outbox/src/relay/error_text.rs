@@ -1,4 +1,4 @@
-//! Texts of errors, as they may be stored, logged and shown.
+//! Prepares error texts to be stored, logged and shown.
 
 use std::{
     fmt,
@@ -8,16 +8,16 @@ use std::{
 use super::{deliver::user_code::dropped, log_limit::LogLimiter};
 use crate::store::FailureText;
 
-/// The longest error text that is kept, in bytes.
+/// Maximum length of a stored error text, in bytes.
 const LONGEST: usize = 2_000;
 
-/// The longest detail of an error that is kept, in bytes.
+/// Maximum length of a stored error detail, in bytes.
 const LONGEST_DETAIL: usize = 500;
 
-/// Stands for a text that could not be masked.
-const LEFT_OUT: &str = "the error's text is left out: the function given to `error_text` panicked";
+/// The replacement for a text that could not be masked.
+const LEFT_OUT: &str = "error text omitted: the function given to `error_text` panicked";
 
-/// Makes all texts of errors that come from handlers and sinks.
+/// Masks and truncates every error text that comes from a handler or sink.
 #[derive(Default)]
 pub(super) struct ErrorTexts {
     mask: Option<Box<Mask>>,
@@ -34,7 +34,7 @@ impl ErrorTexts {
         }
     }
 
-    /// An error and its [detail](crate::HandlerError::detail) as they may leave the relay.
+    /// Masks and truncates an error and its [detail](crate::HandlerError::detail).
     pub(super) fn with_detail(&self, error: &str, detail: Option<&str>) -> FailureText {
         let error = self.of(error);
         let detail = detail.map(|detail| self.of(detail)).unwrap_or_default();
@@ -45,12 +45,12 @@ impl ErrorTexts {
         }
     }
 
-    /// An error's text as it may leave the relay.
+    /// Masks and truncates an error text.
     pub(super) fn of(&self, error: &str) -> String {
         let Some(mask) = &self.mask else {
             return storable(error);
         };
-        // Before it is cut: half of a card number would pass.
+        // Mask before truncating, because the mask would not recognize half of a card number.
         match catch_unwind(AssertUnwindSafe(|| mask(error))) {
             Ok(masked) => storable(&masked),
             Err(panic) => {
@@ -64,7 +64,7 @@ impl ErrorTexts {
     }
 }
 
-/// A text as a database can store it: no U+0000, cut on a character's boundary.
+/// Makes a text safe to store in any database: truncates it at a character boundary, and replaces U+0000.
 fn storable(text: &str) -> String {
     let cut = text.floor_char_boundary(LONGEST);
     text[..cut].replace('\0', "\u{fffd}")
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_cut_between_characters_and_keeps_no_nul() {
+    fn a_text_is_truncated_at_a_character_boundary_and_has_no_nul() {
         let text = format!("a\0{}", "ü".repeat(2_000));
         let stored = storable(&text);
         assert!(stored.starts_with("a\u{fffd}ü"));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_to_be_masked_is_so_where_the_text_is_cut() {
+    fn a_text_is_masked_before_it_is_truncated() {
         let texts = ErrorTexts::masked_by(|text| text.replace("4929123456789012", "****"));
         let text = format!("{}4929123456789012", "x".repeat(LONGEST - 8));
         assert!(!texts.of(&text).contains("4929"));

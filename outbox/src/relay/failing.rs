@@ -1,4 +1,4 @@
-//! Handlers that keep failing: told to those who ask, and logged at a bounded rate.
+//! Tracks handlers that keep failing, for `Relay::failing` and for rate-limited warnings.
 
 use std::{
     collections::BTreeMap,
@@ -11,15 +11,15 @@ use std::{
 
 use uuid::Uuid;
 
-/// A handler, or a sink, that keeps failing; see [`Relay::failing`](crate::Relay::failing).
+/// A handler or sink that keeps failing. See [`Relay::failing`](crate::Relay::failing).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Failing {
-    /// Its topic.
+    /// The topic whose messages fail.
     pub topic: &'static str,
-    /// Its name.
+    /// The name of the handler or sink.
     pub handler: &'static str,
-    /// When the first of these attempts failed, by this process's clock.
+    /// When the first of these attempts failed, according to this process's clock.
     pub since: SystemTime,
     /// How many attempts have failed since then.
     pub failures: u64,
@@ -27,21 +27,21 @@ pub struct Failing {
     pub last_error: String,
 }
 
-/// A handler keeps failing once so many attempts have failed, over so long: what it needs may hiccup, which fails all that
-/// run at that moment, and no more.
+/// A handler counts as failing after `FAILURES` failed attempts that span at least `LASTING`. The time span rules out a brief
+/// glitch in a dependency, which fails only the attempts that are running at that moment.
 const FAILURES: u64 = 3;
 const LASTING: Duration = Duration::from_secs(3);
 
-/// So many messages that succeed end a streak at the latest, however many have failed.
+/// Upper limit on the number of successes needed to end a streak, however many messages have failed.
 const MOST_AHEAD: u32 = 16;
 
-/// Of a topic without a failure for this long, one success is enough.
+/// If a topic has had no failure for this long, a single success ends its streak.
 const QUIET: Duration = Duration::from_secs(60);
 
-/// One warning of a topic in this time.
+/// Minimum time between two warnings about the same topic.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// An attempt whose outcome is recorded.
+/// An attempt whose outcome has been recorded.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Attempt {
     pub(super) id: Uuid,
@@ -50,11 +50,11 @@ pub(super) struct Attempt {
     pub(super) number: u32,
 }
 
-/// What the runs of a relay know of failing handlers.
+/// The failure streaks that all runs of a relay share.
 #[derive(Debug, Default)]
 pub(super) struct FailingState {
     topics: Mutex<Topics>,
-    /// How many streaks there are: successes are reported often, and seldom end one.
+    /// The number of streaks. Successes are frequent and rarely end a streak, so they check this before taking the lock.
     open: AtomicUsize,
 }
 
@@ -64,7 +64,7 @@ struct Topics {
     warned_at: BTreeMap<&'static str, Instant>,
 }
 
-/// Failures of one topic, among which fewer messages have succeeded than failed.
+/// A period in which more of a topic's messages have failed than succeeded.
 #[derive(Debug)]
 struct Streak {
     told: Failing,
@@ -109,7 +109,7 @@ impl FailingState {
         streak.told.failures += 1;
         error.clone_into(&mut streak.told.last_error);
         streak.ahead = match number {
-            // What failed before this relay began is new to it.
+            // A retry is not counted again, unless its first failure came before this streak, such as before the relay started.
             2.. => streak.ahead.max(1),
             _ => (streak.ahead + 1).min(MOST_AHEAD),
         };
@@ -164,7 +164,7 @@ impl FailingState {
         streaks.map(|streak| streak.told.clone()).collect()
     }
 
-    /// The last run has ended.
+    /// Clears all streaks. Called when the last run ends.
     pub(super) fn clear(&self) {
         self.topics().streaks.clear();
         self.open.store(0, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! How a relay is doing: told to those who ask, and logged when it changes.
+//! Tracks a relay's health, and logs changes to it.
 
 use std::{
     collections::BTreeMap,
@@ -13,26 +13,26 @@ use std::{
 use super::failing::FailingState;
 use crate::{Unavailable, meter};
 
-/// How a relay is doing; see [`Relay::health`](crate::Relay::health).
+/// The health of a relay. See [`Relay::health`](crate::Relay::health).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Health {
-    /// It runs, and what it asked of the database last was done.
+    /// The relay is running, and its latest database operations succeeded.
     Live,
-    /// It runs, but not all of it works; it goes on trying. Ordered by what fails.
+    /// The relay is running, but some operations are failing and it keeps retrying them. The list is sorted by operation.
     Degraded(Vec<Trouble>),
-    /// It does not run: not yet, or no more.
+    /// The relay has not been started, or has stopped.
     Stopped,
 }
 
-/// What does not work, since when, and why.
+/// A failing operation of a degraded relay.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Trouble {
-    /// What the relay was doing, such as `claiming messages`.
+    /// The operation, such as `claiming messages`.
     pub doing: String,
     /// The last error.
     pub why: String,
-    /// When it began to fail, by this process's clock.
+    /// When the operation began to fail, according to this process's clock.
     pub since: SystemTime,
 }
 
@@ -42,7 +42,7 @@ impl fmt::Display for Trouble {
     }
 }
 
-/// What a relay asks of its database, or of what its handlers need, and may fail.
+/// An operation that can fail, on the database or on a handler's dependency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Operation {
     Claiming,
@@ -66,12 +66,12 @@ pub(super) enum Operation {
 }
 
 impl Operation {
-    /// Counts a failure for a metrics system.
+    /// Records a failure of this operation in the metrics.
     pub(super) fn count_failure(self) {
         meter::failed(match self {
             Self::Claiming | Self::ClaimingInOrder | Self::ClaimingTopic(_) => "claim",
             Self::Delivering(topic) => return meter::unavailable(topic),
-            // The dead letter is counted.
+            // The dead letter that blocks the key is counted already.
             Self::DeliveringAllKeys(_) => return,
             Self::HandingOut | Self::HandingOutTopic(_) => "hand out",
             Self::Listening => "listen",
@@ -81,7 +81,7 @@ impl Operation {
             Self::Renewing => "renew",
             #[cfg(feature = "schedule")]
             Self::Scheduling => "schedule",
-            // What has failed there is counted.
+            // The operation that failed in that outbox is counted already.
             Self::ServingOutbox(_) => return,
             Self::ListingOutboxes | Self::Surveying(_) | Self::SurveyingOutbox(_) => "survey",
         });
@@ -102,12 +102,12 @@ impl fmt::Display for Operation {
             Self::DeliveringAllKeys(topic) => {
                 return write!(f, "delivering all keys of topic `{topic}`");
             }
-            Self::HandingOut => "handing messages to subscribers",
+            Self::HandingOut => "fanning out messages to subscribers",
             Self::HandingOutTopic(topic) => {
-                return write!(f, "handing messages of topic `{topic}` to subscribers");
+                return write!(f, "fanning out messages of topic `{topic}` to subscribers");
             }
             Self::Listening => "listening for commits",
-            Self::Purging => "purging what has settled",
+            Self::Purging => "purging old rows",
             Self::Recording => "recording outcomes",
             Self::Registering => "registering the relay",
             Self::Renewing => "renewing leases",
@@ -124,20 +124,21 @@ impl fmt::Display for Operation {
     }
 }
 
-/// What the tasks of a relay report.
+/// The health that a relay's tasks report.
 #[derive(Debug, Default)]
 pub(super) struct HealthState {
-    /// How many runs there are.
+    /// The number of active runs.
     runs: AtomicUsize,
     troubles: Mutex<BTreeMap<Operation, Trouble>>,
-    /// How many troubles there are: what works is reported often, and seldom ends one.
+    /// The number of entries in `troubles`. Successes are frequent and rarely remove one, so they check this before taking the lock.
     open: AtomicUsize,
-    /// What handlers make of their messages is no trouble of the relay's.
+    /// Handler failures are tracked separately, because they do not degrade the relay.
     pub(super) handlers: Arc<FailingState>,
 }
 
 impl HealthState {
-    /// That of one of the relay's many outboxes. Its troubles outlast its turns, as if one run never ended.
+    /// Creates the health state for one of the relay's many outboxes. It counts one permanent run, so that failures are
+    /// remembered between the outbox's turns.
     pub(super) fn of_outbox(&self) -> Self {
         Self {
             runs: AtomicUsize::new(1),
@@ -146,8 +147,8 @@ impl HealthState {
         }
     }
 
-    /// Notes that something works, or does not. Logs the first failure and the first success after
-    /// it, however often it fails in between.
+    /// Records the result of an operation. Logs only the first failure and the first success after it, however many failures lie
+    /// between them.
     pub(super) fn note<E: fmt::Display>(&self, operation: Operation, result: Result<(), E>) {
         if result.is_err() {
             operation.count_failure();
@@ -180,7 +181,7 @@ impl HealthState {
         self.open.store(troubles.len(), Ordering::Relaxed);
     }
 
-    /// The topics whose handlers or sinks lack what they need.
+    /// The topics whose handlers or sinks are unavailable.
     pub(super) fn unavailable(&self) -> Vec<Unavailable> {
         let troubles = self.troubles();
         let lacks = troubles
@@ -210,7 +211,7 @@ impl HealthState {
         }
     }
 
-    /// A run has begun; it ends when what this returns is dropped.
+    /// Records the start of a run. The run ends when the returned guard is dropped.
     pub(super) fn begin(self: &Arc<Self>) -> Running {
         self.runs.fetch_add(1, Ordering::SeqCst);
         Running(Arc::clone(self))
@@ -221,7 +222,7 @@ impl HealthState {
     }
 }
 
-/// A run, for as long as it lasts.
+/// A guard that marks a run as active until it is dropped.
 #[derive(Debug)]
 pub(super) struct Running(Arc<HealthState>);
 

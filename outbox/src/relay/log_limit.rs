@@ -7,7 +7,7 @@ use std::{
 
 use tokio::time::Instant;
 
-/// How many lines of one kind are logged in which time.
+/// At most `LINES` lines of one kind are logged in each period of `WHILE`.
 const LINES: u32 = 10;
 const WHILE: Duration = Duration::from_secs(10);
 

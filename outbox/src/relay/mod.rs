@@ -1,8 +1,8 @@
-//! The relay: claim → deliver → settle, with leases renewed beside it.
+//! The relay: claims, delivers and settles messages, and renews their leases in the meantime.
 //!
-//! A [`Run`] has one task per connection, and [`run`] starts and stops them all: [`claim`] fetches
-//! rows, [`deliver`] runs their handlers, renews their leases and records their outcomes, [`wake`]
-//! tells the claiming task that there may be more, and [`upkeep`] purges old rows.
+//! A [`Run`] has one task per connection, and [`run`] starts and stops them all. [`claim`] fetches rows. [`deliver`] runs their
+//! handlers, renews their leases and records their outcomes. [`wake`] signals the claiming task when there may be new rows, and
+//! [`upkeep`] purges old rows.
 
 mod activity;
 mod assemble;
@@ -83,28 +83,29 @@ use crate::{
 
 /// Delivers committed messages to the handlers of a router. Cheap to clone.
 ///
-/// Any number of relays may run anywhere, on the same table, without a leader.
-#[must_use = "a relay does nothing until it is told to: `run_until`, `spawn` or `drain`"]
+/// Any number of relays can serve the same outbox, from any host. They do not need a leader.
+#[must_use = "a relay does nothing until you call `run_until`, `spawn` or `drain`"]
 pub struct Relay<S: 'static = ()> {
     setup: Arc<Setup<S>>,
-    /// If it serves many outboxes, what the setup of each is made of.
+    /// If the relay serves many outboxes, the builder from which it creates each outbox's setup.
     many: Option<Arc<RelayBuilder<S, ()>>>,
 }
 
-/// What all runs of a relay share.
+/// The state that all runs of a relay share.
 struct Setup<S: 'static> {
     name: Option<String>,
     store: Arc<dyn Store>,
     outbox: Outbox,
-    /// Those without an order. The last ones are for handlers without names, from whom others have subscribed to their topics.
+    /// The routes of unordered topics. The last ones are the subscriber routes of unnamed handlers, which are used once their
+    /// topics have other subscribers.
     routes: Vec<Route>,
     subscribed: Arc<Subscribed>,
-    /// One per route, in the same order, and then those of the ordered topics.
+    /// One entry per route, in the same order, followed by the entries of ordered topics.
     served: Vec<Served<S>>,
     ordered: Vec<Ordered>,
     state: Arc<S>,
     config: Config,
-    /// Where it listens for commits; none if it only polls.
+    /// Opens the connections that listen for commits. `None` if the relay only polls.
     listeners: Option<Arc<dyn ListenerFactory>>,
     health_state: Arc<HealthState>,
     on_dead_letter: Option<OnDeadLetter>,
@@ -113,7 +114,7 @@ struct Setup<S: 'static> {
     environment: Arc<Environment>,
     #[cfg(feature = "schedule")]
     schedules: Arc<Vec<crate::schedule::Scheduled>>,
-    /// Its tables are known to be those that this build can use.
+    /// Whether the tables are known to have a format that this build can use.
     checked: AtomicBool,
     one_of_many: Option<OneOfMany>,
 }
@@ -125,21 +126,21 @@ impl<S> Setup<S> {
         Connection::new(Arc::clone(&self.store), limits).sharing(shared)
     }
 
-    /// Whether it may claim: always, unless it is one of many outboxes.
+    /// Whether the relay may claim from this outbox. Always true unless the relay serves many outboxes.
     fn has_turn(&self) -> bool {
         self.one_of_many
             .as_ref()
             .is_none_or(|one| *one.has_turn.borrow())
     }
 
-    /// To be held from the look at [`has_turn`](Self::has_turn) until the claimed rows are in flight.
+    /// Returns a guard to hold from the check of [`has_turn`](Self::has_turn) until the claimed rows are in flight.
     async fn claiming(&self) -> Option<RwLockReadGuard<'_, ()>> {
         Some(self.one_of_many.as_ref()?.claiming.read().await)
     }
 
     async fn next_turn(&self) {
         if let Some(one) = &self.one_of_many {
-            // The sender is right here.
+            // This cannot fail, because `self` owns the sender.
             let _ = one
                 .has_turn
                 .subscribe()
@@ -152,7 +153,7 @@ impl<S> Setup<S> {
         self.one_of_many.as_ref().map(|one| one.origin.clone())
     }
 
-    /// Those that it claims from without an order.
+    /// The unordered routes from which the relay currently claims.
     fn routes(&self) -> &[Route] {
         match self.subscribed.with_others() {
             true => &self.routes,
@@ -160,12 +161,12 @@ impl<S> Setup<S> {
         }
     }
 
-    /// What it takes lanes of.
+    /// The ordered topics whose lanes this relay may hold.
     fn ordered(&self) -> impl Iterator<Item = &Ordered> {
         self.ordered.iter().filter(|ordered| ordered.is_active())
     }
 
-    /// All that it serves, ordered or not.
+    /// All routes that the relay serves, ordered and unordered.
     fn all_routes(&self) -> Vec<Route> {
         let has_handler =
             |ordered: &&Ordered| ordered.part != Part::Published { has_handler: false };
@@ -178,7 +179,7 @@ impl<S> Setup<S> {
 
 /// One run of a relay, from its start to its last settle.
 struct Run<S: 'static> {
-    /// Its name in the register of live relays.
+    /// The run's id in the register of live relays.
     id: Uuid,
     setup: Arc<Setup<S>>,
     mode: Mode,
@@ -187,35 +188,35 @@ struct Run<S: 'static> {
     slots: Arc<Semaphore>,
     activity: Activity,
     outcomes: mpsc::UnboundedSender<Settlement>,
-    /// Those of ordered topics, which are recorded in the order of their messages.
+    /// The outcomes of ordered topics, which are recorded in message order.
     in_order: mpsc::UnboundedSender<Settlement>,
-    /// What it has in hand of each ordered topic.
+    /// The in-flight messages of each ordered topic.
     hands: Vec<Hand<S>>,
     counters: Arc<Counters>,
-    /// Something may have been committed.
+    /// Signals that a message may have been committed.
     wake: Wake,
-    /// No more claims; what has not started goes back.
+    /// Cancelled to stop claiming, and to release the messages that have not started.
     stop: CancellationToken,
-    /// The grace is over: running handlers are dropped.
+    /// Cancelled when the grace period ends, which drops the running handlers.
     kill: CancellationToken,
     deliveries: TaskTracker,
-    /// Leases may stand in the table as expired that this relay still holds.
+    /// Whether the table may show leases as expired although this relay still holds them.
     renews_late: AtomicBool,
-    /// Lost leases in the log.
+    /// Limits the rate of log lines about lost leases.
     losses: LogLimiter,
-    /// Tells that it runs, until it is dropped.
+    /// Marks the relay as running in its health state, until the run is dropped.
     _running: Running,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
-    /// Until it is told to stop.
+    /// Runs until it is stopped.
     Serve,
-    /// Until nothing is left that was due when it began.
+    /// Runs until no message remains that was due at the start.
     Drain,
 }
 
-/// What the runs of a relay with many outboxes have in common.
+/// The state that the runs of a relay with many outboxes share.
 #[derive(Clone)]
 struct Common {
     slots: Arc<Semaphore>,
@@ -224,7 +225,7 @@ struct Common {
 }
 
 impl<S: Send + Sync + 'static> Run<S> {
-    /// A new run, and its work.
+    /// Creates a run, and returns it with the future that drives it.
     fn begin(
         setup: &Arc<Setup<S>>,
         mode: Mode,
@@ -264,16 +265,17 @@ impl<S: Send + Sync + 'static> Run<S> {
 }
 
 impl<S: Send + Sync + 'static> Relay<S> {
-    /// Delivers until `shutdown` resolves; then claims nothing more, releases what has not
-    /// started, and waits up to the grace for the handlers that run. Their messages, if they don't
-    /// finish, are delivered again once their leases expire.
+    /// Delivers messages until `shutdown` completes, and then shuts down gracefully.
     ///
-    /// While the database can't be reached it goes on trying. If this future is dropped, the relay
-    /// stops in the background, in the same orderly way.
+    /// To shut down, the relay stops claiming, releases the messages that have not started, and waits for running handlers until
+    /// the grace period ends. If a handler does not finish in time, its message is delivered again when its lease expires.
+    ///
+    /// While the database is unreachable, the relay keeps trying to reconnect. If you drop this future, the relay shuts down in
+    /// the same way in the background.
     ///
     /// ```no_run
     /// # async fn example(relay: outbox::Relay, shutdown: impl Future<Output = ()> + Send) -> Result<(), outbox::Error> {
-    /// // `shutdown` is a future that ends on Ctrl-C or SIGTERM, for example.
+    /// // `shutdown` is a future that completes on Ctrl-C or SIGTERM, for example.
     /// let counts = relay.run_until(shutdown).await?;
     /// println!("delivered {}", counts.delivered);
     /// # Ok(())
@@ -282,7 +284,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
     ///
     /// # Errors
     ///
-    /// None at present: what can be wrong was found by `build`.
+    /// This method currently returns no errors, because `build` has already checked the configuration.
     pub async fn run_until(
         &self,
         shutdown: impl Future<Output = ()> + Send,
@@ -292,13 +294,13 @@ impl<S: Send + Sync + 'static> Relay<S> {
         let mut run = self.start(Mode::Serve, stop.clone(), Arc::default());
         tokio::select! {
             () = shutdown => stop.cancel(),
-            // It ends by itself only in a panic, which should not wait for the shutdown.
+            // The run ends on its own only if it panics, and a panic should surface without waiting for the shutdown.
             ended = &mut run => return unwrapped(ended).await,
         }
         joined(run).await
     }
 
-    /// Delivers in the background until the handle is told to shut down.
+    /// Delivers messages in the background until you shut down the returned handle.
     ///
     /// ```no_run
     /// # async fn example(relay: outbox::Relay) -> Result<(), outbox::Error> {
@@ -319,9 +321,10 @@ impl<S: Send + Sync + 'static> Relay<S> {
         }
     }
 
-    /// Delivers everything that is due now, waits for what it started, and says what it did. Rows in
-    /// backoff, rows leased to another relay or locked by another transaction, and rows that are
-    /// published meanwhile stay.
+    /// Delivers all messages that are currently due, waits for their handlers, and returns the counts.
+    ///
+    /// A drain skips messages that are in backoff, leased to another relay or locked by another transaction. It also skips
+    /// messages that are published while it runs.
     ///
     /// ```no_run
     /// # async fn example(relay: outbox::Relay) -> Result<(), outbox::Error> {
@@ -333,24 +336,24 @@ impl<S: Send + Sync + 'static> Relay<S> {
     ///
     /// # Errors
     ///
-    /// [`Error::is_connection`] or [`Error::is_timeout`] if the database can't be reached; what had
-    /// been started was awaited.
+    /// [`Error::is_connection`] or [`Error::is_timeout`] if the database is unreachable. The drain waits for the handlers that it
+    /// has started before it returns the error.
     pub async fn drain(&self) -> Result<Counts, Error> {
         let stop = CancellationToken::new();
         let _stop_if_dropped = stop.clone().drop_guard();
         joined(self.start(Mode::Drain, stop, Arc::default())).await
     }
 
-    /// How it is doing: live, degraded (what fails, since when, and why) or stopped. It does no I/O, so
-    /// health probes can call it at any rate.
+    /// Returns the relay's health: live, degraded or stopped. A degraded relay reports which operations fail, why, and since
+    /// when. This method does no I/O, so a health check can call it at any rate.
     ///
-    /// A relay whose database can't be reached is degraded, and goes on trying: that is no reason to
-    /// restart it. All runs of this relay count, and those of its clones.
+    /// A relay that cannot reach its database is degraded. It keeps trying, so you do not need to restart it. The result covers
+    /// all runs of this relay and of its clones.
     ///
     /// ```
     /// use outbox::Health;
     ///
-    /// /// The status of a health route. Only a relay that has stopped needs a restart.
+    /// /// The HTTP status for a health route. Only a stopped relay needs a restart.
     /// fn status(relay: &outbox::Relay) -> u16 {
     ///     if relay.health() == Health::Stopped { 503 } else { 200 }
     /// }
@@ -360,11 +363,12 @@ impl<S: Send + Sync + 'static> Relay<S> {
         self.setup.health_state.health()
     }
 
-    /// The handlers and sinks that keep failing, by topic: at least three attempts failed over at least 3 s, and fewer messages
-    /// of the topic succeeded meanwhile than failed. It does no I/O.
+    /// Returns the handlers and sinks that keep failing, by topic. This method does no I/O.
     ///
-    /// That is no matter of [`health`](Self::health): the relay itself works, and a restart changes nothing. Each is logged as a
-    /// warning, at most once a minute.
+    /// A handler is listed when at least three attempts have failed over a period of at least 3 s, and fewer of the topic's
+    /// messages succeeded than failed in that period. The relay also logs a warning for each such handler, at most once a minute.
+    ///
+    /// Failing handlers do not affect [`health`](Self::health), because the relay itself works and a restart would not help.
     ///
     /// ```
     /// fn report(relay: &outbox::Relay) {
@@ -396,12 +400,12 @@ impl<S: Send + Sync + 'static> Relay<S> {
     }
 }
 
-/// The result of a task of ours.
+/// Waits for one of the relay's tasks, and returns its result.
 async fn joined<T>(task: JoinHandle<T>) -> T {
     unwrapped(task.await).await
 }
 
-/// No task of ours is ever aborted, so what else there is to report is a panic.
+/// Returns a task's result, or resumes its panic. The relay never aborts a task that it joins, so there is no other error to report.
 async fn unwrapped<T>(ended: Result<T, JoinError>) -> T {
     match ended.map_err(JoinError::try_into_panic) {
         Ok(result) => result,
@@ -411,9 +415,9 @@ async fn unwrapped<T>(ended: Result<T, JoinError>) -> T {
     }
 }
 
-/// A relay that runs in the background; made by [`Relay::spawn`].
+/// A handle to a relay that runs in the background. Created by [`Relay::spawn`].
 ///
-/// Dropping it stops the relay in the background, with a warning.
+/// Dropping the handle logs a warning and shuts the relay down in the background.
 #[must_use = "dropping the handle stops the relay"]
 pub struct RelayHandle {
     stop: CancellationToken,
@@ -423,7 +427,7 @@ pub struct RelayHandle {
 }
 
 impl RelayHandle {
-    /// Stops the relay as [`Relay::run_until`] does, and waits for it.
+    /// Shuts the relay down as [`Relay::run_until`] does, and waits for it to stop.
     ///
     /// ```no_run
     /// # async fn example(relay: outbox::Relay) -> Result<(), outbox::Error> {
@@ -445,19 +449,19 @@ impl RelayHandle {
         }
     }
 
-    /// How the relay is doing; see [`Relay::health`].
+    /// Returns the relay's health. See [`Relay::health`].
     #[must_use]
     pub fn health(&self) -> Health {
         self.health_state.health()
     }
 
-    /// The handlers that keep failing; see [`Relay::failing`].
+    /// Returns the handlers and sinks that keep failing. See [`Relay::failing`].
     #[must_use]
     pub fn failing(&self) -> Vec<Failing> {
         self.health_state.handlers.failing()
     }
 
-    /// What the relay has done so far.
+    /// Returns the relay's counts so far.
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.counters.read()

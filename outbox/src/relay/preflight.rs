@@ -1,5 +1,5 @@
-//! What has to be true of a relay's database before it claims: it answers, the relay's role has its
-//! rights, and the tables are of a version that this build can use.
+//! The checks that a relay makes before it claims: the database answers, the relay's role has the required privileges, and the
+//! tables have a format that this build can use.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -16,8 +16,8 @@ use crate::{
     store::{self, Store, Uses},
 };
 
-/// Checks all of it. False if the database is unreachable: that is no error, since a server may still
-/// be starting. The relay then checks the tables before its first claim.
+/// Runs all checks. Returns false if the database is unreachable, which is not an error because the server may still be starting.
+/// The relay then checks the tables before its first claim.
 async fn check(
     store: &Arc<dyn Store>,
     config: &Config,
@@ -26,13 +26,12 @@ async fn check(
     subscribed: &Subscribed,
 ) -> Result<bool, Error> {
     let uses = Uses {
-        // What takes turns needs the same rights.
+        // Holding lanes needs the same privileges as purging.
         purges: holds_lanes || config.retention.purges(),
         subscribes: subscribed.has_names(),
         publishes: has_schedule,
     };
-    // A connection of its own comes first: it fails at once if nothing listens there, where a pool
-    // keeps trying.
+    // Try a direct connection first. It fails immediately if no server is listening, whereas a pool keeps retrying.
     match try_writing(store, config).await {
         Err(error) if error.is_down() => {
             tracing::warn!("database unreachable at startup, retrying: {error}");
@@ -51,11 +50,11 @@ async fn check(
     Ok(true)
 }
 
-/// A relay that could never open its own connections, or never write, should not start.
+/// Tries a write that changes nothing. A relay that cannot open its own connections, or cannot write, should not start.
 async fn try_writing(store: &Arc<dyn Store>, config: &Config) -> Result<(), Error> {
     let mut connection = Connection::new(Arc::clone(store), config.store_timeout);
     let unknown_relay = Uuid::nil();
-    let result = with_session!(connection, "trying the relay's connection", |session| {
+    let result = with_session!(connection, "testing the relay's connection", |session| {
         session.unregister(unknown_relay)
     });
     connection.close().await;
@@ -66,7 +65,7 @@ async fn check_rights(store: &dyn Store, uses: Uses) -> Result<(), Error> {
     match store.missing_rights(uses).await? {
         None => store.check_row_security(uses).await,
         Some(rights) => Err(Error::config(format!(
-            "the relay's role \"{}\" lacks rights: {}; have the owner of the tables run: {}",
+            "the relay's role \"{}\" lacks privileges: {}; have the owner of the tables run: {}",
             rights.role,
             rights.missing.join(", "),
             rights.grants
@@ -95,13 +94,13 @@ impl<S> Setup<S> {
         false
     }
 
-    /// Refuses tables of another environment.
+    /// Fails if the tables belong to another environment.
     pub(super) async fn check_environment(&self) -> Result<(), Error> {
         let timeout = self.config.store_timeout;
         self.environment.check(&*self.store, timeout).await
     }
 
-    /// Checks the tables if that could not be done when the relay was built, and whose they are.
+    /// Checks the table format, if that was not possible when the relay was built, and then the tables' environment.
     pub(super) async fn check_tables(&self) -> Result<(), Error> {
         if !self.checked.load(Ordering::Relaxed) {
             let versions = self.store.versions();

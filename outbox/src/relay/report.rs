@@ -1,4 +1,4 @@
-//! Reports outcomes once they stand in the table: in the log, in the metrics, and to the application.
+//! Reports outcomes to the log, the metrics and the application, once they are stored in the table.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ impl<S> Run<S> {
         self.setup.health_state.handlers.succeeded(id, topic);
     }
 
-    /// The message was deleted, since it was too late for an attempt.
+    /// Reports a message that was deleted because it had expired.
     pub(super) fn expired(&self, id: Uuid, topic: &'static str) {
         meter::expired(topic);
         tracing::debug!(%id, topic, "expired message deleted");
@@ -28,7 +28,7 @@ impl<S> Run<S> {
         }
     }
 
-    /// The message is tried again after this delay.
+    /// Reports a failed attempt that will be retried after `delay`.
     pub(super) fn failed_once(&self, attempt: Attempt, delay: Duration, error: &str) {
         let Attempt {
             id,
@@ -41,13 +41,13 @@ impl<S> Run<S> {
         self.setup.health_state.handlers.failed(attempt, error);
     }
 
-    /// The message is a dead letter by this attempt.
+    /// Reports a failed attempt that dead-lettered its message.
     pub(super) fn failed_for_good(&self, attempt: Attempt, error: &str) {
         self.dead(attempt.id, attempt.topic, Some(attempt.number), error);
         self.setup.health_state.handlers.failed(attempt, error);
     }
 
-    /// The message is a dead letter, because relays that had it ended without a word.
+    /// Reports a message that was dead-lettered on reclaim, because its earlier claims ended without an outcome.
     pub(super) fn dead_lettered(&self, id: Uuid, topic: &'static str, reason: &str) {
         self.dead(id, topic, None, reason);
     }

@@ -25,20 +25,20 @@ use super::{
 };
 use crate::{Error, store::Settlement};
 
-/// How long a stop may take beyond its handlers, or beyond their grace. An orchestrator kills the
-/// process after a while, and a silent database must not make the stop last that long.
+/// How long a shutdown may take after the handlers have finished or the grace period has ended. An orchestrator eventually kills
+/// the process, and an unresponsive database must not delay the shutdown until then.
 const SETTLE_MARGIN: Duration = Duration::from_millis(1_900);
 
-/// The part of that margin for a claim that was sent before the stop.
+/// The part of `SETTLE_MARGIN` that is spent waiting for a claim that was sent before the shutdown.
 const CLAIM_MARGIN: Duration = Duration::from_millis(1_400);
 
 /// How long the last outcomes may take to reach the database, and aborted handlers to end.
 const LAST_OUTCOMES: Duration = Duration::from_millis(500);
 
-/// How the claims of a run ended. By then its handlers have ended or were told to.
+/// The result of a run's claiming phase. At this point its handlers have finished or have been cancelled.
 struct Claimed {
     result: Result<(), Error>,
-    /// When the run has to be over; none for a drain that has come to its end.
+    /// The time by which the run must end. `None` for a drain that completed normally.
     deadline: Option<Instant>,
 }
 
@@ -50,13 +50,13 @@ impl<S: Send + Sync + 'static> Run<S> {
     ) -> Result<Counts, Error> {
         #[cfg(feature = "schedule")]
         if self.mode == Mode::Drain {
-            // Before anything is claimed, since it is due as well.
+            // Publish the due ticks before claiming, so that the drain delivers them too.
             let published = schedules::drain(&self);
             let published = self.stop.run_until_cancelled(published).await;
             published.unwrap_or(Ok(()))?;
         }
         let done = CancellationToken::new();
-        // If this task panics, the others must not go on holding its leases.
+        // If this task panics, the other tasks must stop holding its leases.
         let _done_at_the_end = done.clone().drop_guard();
         let settler = settle::run(
             Arc::clone(&self),
@@ -85,8 +85,8 @@ impl<S: Send + Sync + 'static> Run<S> {
 
         let claimed = self.claim_and_wait(lanes).await;
         self.deliveries.close();
-        // A handler that blocks its thread can't be dropped, and an unreachable database can't be
-        // told: neither may delay the stop. What is not recorded now is delivered again.
+        // A handler that blocks its thread cannot be dropped, and an unreachable database cannot record outcomes. Neither may
+        // delay the shutdown. Messages whose outcomes are not recorded in time are delivered again.
         let recorded = async {
             self.deliveries.wait().await;
             self.in_flight.settled().await;
@@ -100,8 +100,8 @@ impl<S: Send + Sync + 'static> Run<S> {
         Ok(self.counters.read())
     }
 
-    /// The tasks that only a serving relay has: a drain takes what is there, and need not hear of
-    /// more.
+    /// Starts the tasks that only a serving relay needs. A drain delivers the messages that are already there, so it does not
+    /// need to learn of new ones.
     fn serving_tasks(self: &Arc<Self>, done: &CancellationToken) -> Vec<JoinHandle<()>> {
         let mut tasks = Vec::new();
         if self.mode == Mode::Drain {
@@ -126,8 +126,7 @@ impl<S: Send + Sync + 'static> Run<S> {
         tasks
     }
 
-    /// Claims until the run is told to stop or, draining, until nothing is left; then waits for the
-    /// handlers that it started.
+    /// Claims until the run is stopped or, in a drain, until no due message remains. Then waits for the handlers that were started.
     async fn claim_and_wait(
         self: &Arc<Self>,
         lanes: oneshot::Receiver<Result<(), Error>>,
@@ -137,7 +136,7 @@ impl<S: Send + Sync + 'static> Run<S> {
                 fan_out::drain(self).await?;
             }
             claim::run(self).await?;
-            // Without an answer that task has panicked, which its end tells.
+            // If the lanes task sends no result, it has panicked. The panic surfaces when the task is joined.
             lanes.await.unwrap_or(Ok(()))
         });
         let ended = tokio::select! {
@@ -161,8 +160,8 @@ impl<S: Send + Sync + 'static> Run<S> {
                 result = &mut claims => result,
                 () = self.claim_abandoned(stopped_at + CLAIM_MARGIN, grace_over) => {
                     tracing::warn!(
-                        "the database does not answer a claim that was sent before the stop; \
-                         its messages are delivered once their lease expires"
+                        "the database has not answered a claim that was sent before the shutdown; \
+                         any messages that it claimed will be delivered when their leases expire"
                     );
                     Ok(())
                 }
@@ -184,14 +183,14 @@ impl<S: Send + Sync + 'static> Run<S> {
         }
     }
 
-    /// Waits until a claim under way is no longer worth the wait: at this time or, since the wait
-    /// costs nothing while handlers run, when the last of them has ended.
+    /// Completes when the shutdown should stop waiting for a claim in progress. That is at `margin_over`, or when the last
+    /// handler has finished if that is later, because waiting costs nothing while handlers still run.
     async fn claim_abandoned(&self, margin_over: Instant, grace_over: Instant) {
         tokio::time::sleep_until(margin_over.into()).await;
         self.emptied_by(grace_over).await;
     }
 
-    /// Waits until no row is in flight, at most until the deadline; whether that is so.
+    /// Waits until no row is in flight. Returns false if the deadline passes first.
     async fn emptied_by(&self, deadline: Instant) -> bool {
         let emptied = tokio::time::timeout_at(deadline.into(), self.emptied());
         emptied.await.is_ok()
@@ -204,7 +203,7 @@ impl<S: Send + Sync + 'static> Run<S> {
     }
 }
 
-/// Waits for a task of the run. At the deadline the task is aborted, and its connection closed.
+/// Waits for one of the run's tasks. At the deadline, aborts the task, which closes its connection.
 async fn ended_by(deadline: Option<Instant>, mut task: JoinHandle<()>) {
     let Some(deadline) = deadline else {
         return unwrapped(task.await).await;

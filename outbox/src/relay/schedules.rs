@@ -1,4 +1,4 @@
-//! Publishes recurring messages: each tick once, whatever the number of relays.
+//! Publishes recurring messages. Each tick is published once, however many relays run.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -19,20 +19,20 @@ use crate::{
     store::{LastTicks, NextTick},
 };
 
-/// A relay looks at the database's clock at least this often, since its own may run at another speed.
+/// Maximum time between two readings of the database's clock, because the relay's own clock may drift.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// For a shorter time than this it keeps its connection.
+/// The relay closes its connection during waits that are longer than this.
 const SHORT: Duration = Duration::from_secs(5);
 
-/// Publishes what is due until `done`.
+/// Publishes ticks as they become due, until `done` is cancelled.
 pub(super) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: CancellationToken) {
     let mut publisher = Publisher::new(&run);
     let _ = done.run_until_cancelled(publisher.serve()).await;
     publisher.connection.close().await;
 }
 
-/// Publishes what is due now.
+/// Publishes the ticks that are currently due.
 pub(super) async fn drain<S: Send + Sync + 'static>(run: &Run<S>) -> Result<(), Error> {
     if run.setup.schedules.is_empty() {
         return Ok(());
@@ -44,9 +44,9 @@ pub(super) async fn drain<S: Send + Sync + 'static>(run: &Run<S>) -> Result<(), 
         Err(error) if error.is_connection() || error.is_timeout() || error.is_retryable() => {
             Err(error)
         }
-        // A message that can't be made keeps back no delivery.
+        // A recurring message that cannot be created must not prevent the delivery of other messages.
         Err(error) => {
-            tracing::warn!("publishing recurring messages fails: {error}");
+            tracing::warn!("publishing recurring messages failed: {error}");
             Ok(())
         }
         Ok(_) => Ok(()),
@@ -87,12 +87,12 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
         }
     }
 
-    /// Publishes all that is due; when to look again. One schedule that fails does not keep back the others.
+    /// Publishes all due ticks, and returns when to check again. A failing schedule does not block the others.
     async fn all_due(&mut self) -> Result<Instant, Error> {
         let setup = &self.run.setup;
         setup.check_tables().await?;
         let names: Vec<_> = setup.schedules.iter().map(|one| &*one.name).collect();
-        let ticks = with_session!(self.connection, "asking for the last ticks", |session| {
+        let ticks = with_session!(self.connection, "reading the last ticks", |session| {
             session.last_ticks(&names)
         })?;
         let asked_at = Instant::now();
@@ -108,11 +108,12 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
         failed.map_or(Ok(asked_at + wait), Err)
     }
 
-    /// Records that a pattern is new or back, so that it counts as the replacement of the topic's other patterns from now on.
+    /// Records that a pattern is new or has been restored, so that it counts as replacing the topic's other patterns from this
+    /// point on.
     async fn enable(&mut self, scheduled: &Scheduled, ticks: &LastTicks) -> Result<(), Error> {
         let name = &*scheduled.enabled_name;
         let Some(&enabled) = ticks.last.get(name) else {
-            // Asking for a row creates it, with the current time.
+            // Querying a missing row creates it, with the current time.
             let names = [name];
             return with_session!(self.connection, "enabling a schedule", |session| session
                 .last_ticks(&names))
@@ -129,13 +130,13 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
         stepped.map(drop)
     }
 
-    /// Publishes what one schedule has due, unless another relay does.
+    /// Publishes the due ticks of one schedule, unless another relay publishes them first.
     async fn publish(&mut self, scheduled: &Scheduled, ticks: &LastTicks) -> Result<(), Error> {
         let (run, topic, now) = (self.run, scheduled.topic(), ticks.now);
         let replaced_until = scheduled.replaced_until(&run.setup.schedules, ticks);
         let mut last = ticks.last.get(&scheduled.name).copied().unwrap_or(now);
-        // A pattern comes back when a relay starts. If the relay was running already, the other pattern runs beside this one. A
-        // pattern that an earlier release published is not new, and so replaces nothing.
+        // A pattern counts as restored only when a relay starts. If this relay was already running, the other pattern runs
+        // alongside this one. A pattern that older relays have published is not new, so it replaces nothing.
         if (last == now || replaced_until.is_some()) && !scheduled.has_started.load(Relaxed) {
             self.enable(scheduled, ticks).await?;
         }
@@ -147,7 +148,7 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
                 match scheduled.message(tick, &run.setup.outbox) {
                     Ok(message) => messages.push(message),
                     Err(error) if messages.is_empty() => return Err(error),
-                    // It keeps back those behind it, and not those before.
+                    // The failed tick blocks later ticks, but the earlier ones are still published.
                     Err(error) => {
                         failed = Some(error);
                         break;
@@ -176,7 +177,7 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
                     topic,
                     times = scheduled.times(),
                     missed = due.missed,
-                    "no relay ran when recurring messages were due: the latest one is published now, and {} older ones are not",
+                    "no relay was running when recurring messages were due; published the latest tick and skipped {} older ones",
                     due.missed
                 );
             }

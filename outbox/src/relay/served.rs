@@ -1,4 +1,4 @@
-//! What a relay serves, and what the router and the builder say about it.
+//! The routes that a relay serves, with their settings from the router and the builder.
 
 use std::{
     ops::RangeInclusive,
@@ -23,40 +23,40 @@ use crate::{
     subscriber::place,
 };
 
-/// An ordered topic whose lanes a relay can hold, or what one of its subscribers has.
+/// A set of lanes that a relay can hold: those of an ordered topic, or those of one of its subscribers.
 #[derive(Clone)]
 pub(super) struct Ordered {
     pub(super) topic: &'static str,
-    /// As logs, metrics and the application know it.
+    /// The name under which the topic appears in logs, in metrics and to the application.
     pub(super) told_as: &'static str,
     pub(super) lanes: [&'static str; LANES],
     pub(super) part: Part,
-    /// Whether the relay takes lanes of it, as others are told.
+    /// Whether the relay currently takes these lanes. The heartbeat reports this to other relays.
     is_active: Arc<AtomicBool>,
-    /// Where its oldest version stands among what is served; the others follow it.
+    /// The index of the oldest version in `Setup::served`. The newer versions follow it.
     pub(super) first: usize,
     pub(super) versions: RangeInclusive<u32>,
-    /// What comes after a dead letter goes on.
+    /// Whether a key continues after one of its messages is dead-lettered (`ordered(pass)`).
     pub(super) passes: bool,
-    /// Rows with a tag may wait in the topic itself, from before it was ordered.
+    /// Whether rows with a version tag may be waiting outside the lanes, from before the topic became ordered.
     pub(super) has_tags: bool,
 }
 
-/// What stands in the lanes.
+/// Which messages a set of lanes holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Part {
-    /// All that is published. If the topic has subscribers, it is handed out to them; otherwise it is for the handler without a
-    /// name, if the relay has one.
+    /// The messages as they were published. If the topic has subscribers, they are fanned out. Otherwise they go to the unnamed
+    /// handler, if this relay has one.
     Published { has_handler: bool },
-    /// What a subscriber has.
+    /// The copies for a named subscriber.
     Subscriber,
-    /// What the handler without a name has from the time on when others subscribe.
+    /// The copies for the unnamed handler, once the topic has other subscribers.
     Unnamed,
 }
 
 impl Ordered {
-    /// All that a relay may do with ordered topics, for entries whose oldest versions stand at these positions among what is
-    /// `served`. What is served by handlers without names as subscribers is put behind.
+    /// Returns every set of lanes that a relay may hold. Each entry is paired with the index of its oldest version in `served`.
+    /// The routes that unnamed handlers use as subscribers are appended to `served`.
     pub(super) fn all<S>(
         entries: &[(&Entry<S>, usize)],
         served: &mut Vec<Served<S>>,
@@ -132,45 +132,46 @@ impl Ordered {
         self.is_active.store(is_active, Relaxed);
     }
 
-    /// Where its versions stand among what is served.
+    /// The indexes of this topic's versions in `Setup::served`.
     pub(super) fn served(&self) -> RangeInclusive<usize> {
         self.first..=self.first + newest(&self.versions)
     }
 }
 
-/// How far the newest version stands behind the oldest one.
+/// The offset of the newest version from the oldest.
 fn newest(versions: &RangeInclusive<u32>) -> usize {
     (versions.end() - versions.start()) as usize
 }
 
-/// A route with what its handler's attribute and the builder say about it.
+/// A route, with its settings from the handler's attribute and the builder.
 pub(super) struct Served<S: 'static> {
     pub(super) route: Route,
-    /// To which the messages were published. The route's is the place of a subscriber, if this is one of several.
+    /// The topic to which the messages were published. For a subscriber, `route.topic` differs from it and is `topic@name`.
     pub(super) topic: &'static str,
-    /// As logs, metrics and the application know it: a handler without a name keeps its topic's, whoever else subscribes.
+    /// The name under which the route appears in logs, in metrics and to the application. For an unnamed handler this is always
+    /// the plain topic, even if the topic has other subscribers.
     pub(super) told_as: &'static str,
-    /// That of the route.
+    /// The route's message version.
     pub(super) version: u32,
     pub(super) handler: &'static str,
     pub(super) work: Work<S>,
-    /// The most messages of one call, and the most bytes of their payloads.
+    /// The maximum number of messages in one call, and the maximum total size of their payloads in bytes.
     pub(super) batch: usize,
     pub(super) batch_bytes: usize,
-    /// How long its first message waits for others.
+    /// How long the first message of a batch waits for more.
     pub(super) linger: Duration,
     pub(super) retry: Retry,
     pub(super) timeout: Option<Duration>,
-    /// How long all relays wait at most until what it needs is available.
+    /// Upper limit on how long all relays wait when the handler reports when an outage will end.
     pub(super) max_unavailable: Duration,
     /// Shared by the versions of one handler, and by all runs of the relay.
     pub(super) limiter: Arc<Limiter>,
-    /// The same.
+    /// Shared in the same way as `limiter`.
     pub(super) availability: Arc<Availability>,
 }
 
 impl<S: 'static> Served<S> {
-    /// The versions of the topic that an entry of the router serves.
+    /// Returns one `Served` for each message version that a router entry serves.
     pub(super) fn versions(
         entry: &Entry<S>,
         config: &Config,
@@ -203,7 +204,7 @@ impl<S: 'static> Served<S> {
             }
             _ => {
                 let batch = most.unwrap_or(1);
-                // A relay that adapts makes room for its calls.
+                // With adaptive prefetch, the relay raises its limit to fit the handler's batches.
                 let room = match config.prefetch {
                     None if batch > 1 => usize::MAX,
                     _ => prefetch,
@@ -240,12 +241,12 @@ impl<S: 'static> Served<S> {
 }
 
 impl<S> Served<S> {
-    /// Whether it subscribes by a name.
+    /// Whether the handler is a named subscriber.
     pub(super) fn has_name(&self) -> bool {
         self.route.topic != self.topic
     }
 
-    /// The same handler for what it gets as one of several subscribers, the one without a name.
+    /// Returns the route on which this handler receives its copies as the unnamed subscriber of its topic.
     pub(super) fn without_name(&self) -> Self {
         Self {
             route: Route {
@@ -259,7 +260,7 @@ impl<S> Served<S> {
         }
     }
 
-    /// The same handler for rows with this tag; `None` if no row of its version can have one.
+    /// Returns the route of this handler for rows with the given version tag, or `None` if its version cannot be tagged.
     pub(super) fn tagged(&self, tag: Tag) -> Option<Self> {
         let version = self.route.version.tagged(self.topic, tag).ok()?;
         Some(Self {
@@ -278,25 +279,25 @@ impl<S> Served<S> {
         if self.availability.waits().is_some() {
             0
         } else if self.availability.is_unavailable() {
-            // One message finds out whether it is back.
+            // A single trial message tests whether the dependency has recovered.
             usize::from(!self.availability.is_tried() && !self.limiter.has_waiting())
         } else {
             self.limiter.allowance()
         }
     }
 
-    /// How many of its rows fill a relay that adapts to it, at least.
+    /// The lower limit on this route's adaptive prefetch.
     pub(super) fn least_prefetch(&self, of_relay: usize) -> usize {
         let rows = match (self.work, self.limiter.most_held()) {
-            // All calls that may run have their messages, and half of the room is for other topics.
+            // Enough for all calls that may run at once, doubled to leave half of the room for other topics.
             (Work::Many(Callee::Handler(_)), Some(held)) => 2 * held,
-            // The next call's messages are at hand when one ends.
+            // Two batches, so that the next call's messages are ready when a call ends.
             _ => 2 * self.batch,
         };
         rows.max(of_relay)
     }
 
-    /// Refuses a handler whose calls could never be as large as it says.
+    /// Fails if the handler's `batch` is larger than any batch that the relay could give it.
     pub(super) fn check_batch(&self, prefetch: Option<usize>) -> Result<(), Error> {
         let Work::Many(Callee::Handler(_)) = self.work else {
             return Ok(());
@@ -304,18 +305,18 @@ impl<S> Served<S> {
         let (batch, handler) = (self.batch, self.handler);
         match prefetch {
             Some(prefetch) if batch > prefetch => Err(Error::config(format!(
-                "handler `{handler}` takes {batch} messages together, more than the relay's prefetch of {prefetch}; \
+                "handler `{handler}` takes batches of {batch} messages, more than the relay's prefetch of {prefetch}; \
                  lower its `batch`, or raise `prefetch`"
             ))),
             _ if batch > CLAIM_BATCH => Err(Error::config(format!(
-                "handler `{handler}` takes {batch} messages together, and a relay claims {CLAIM_BATCH} at most; \
+                "handler `{handler}` takes batches of {batch} messages, but a relay claims at most {CLAIM_BATCH} at a time; \
                  lower its `batch`"
             ))),
             _ => Ok(()),
         }
     }
 
-    /// How long to wait until a claim may take one more; `None` if that takes no time, but the end of another.
+    /// How long until a claim may take another row. `None` if that depends on another message finishing, rather than on time.
     pub(super) fn refilled(&self) -> Option<Duration> {
         self.availability
             .waits()

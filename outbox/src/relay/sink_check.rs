@@ -1,4 +1,4 @@
-//! Asks each sink at startup whether its destinations exist, without making the start depend on a broker.
+//! Asks each sink at startup whether its destinations exist, without making startup depend on a reachable broker.
 
 use std::time::Duration;
 
@@ -10,16 +10,17 @@ use crate::{
     router::{Callee, Work},
 };
 
-/// Long enough to connect, log in and ask. A check may ask again for some seconds while a broker creates a topic.
+/// Long enough to connect, authenticate and query. A check may retry for a few seconds while a broker creates a topic.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
-    /// How long [`build`](Self::build) waits for sinks to [check](crate::Sink::check) their destinations. All checks run at the
-    /// same time. If one has not finished by then, the relay logs a warning and starts anyway. If that destination turns out to
-    /// be missing, its topic waits, and [`Relay::health`](crate::Relay::health) reports why.
+    /// Sets how long [`build`](Self::build) waits for sinks to [check](crate::Sink::check) their destinations, from 1 ms to 30
+    /// days. Default: 5 s, or the [`store_timeout`](Self::store_timeout) if that is shorter.
     ///
-    /// Raise the timeout if your broker is slow to answer and a missing destination must stop the start. From 1 ms to 30 days.
-    /// Default: 5 s, or the [`store_timeout`](Self::store_timeout) if that is shorter.
+    /// All checks run concurrently. If a check does not finish in time, the relay logs a warning and starts anyway. If that
+    /// destination turns out to be missing, the topic's messages wait, and [`Relay::health`](crate::Relay::health) reports why.
+    ///
+    /// Raise the timeout if your broker is slow to answer and a missing destination must prevent the relay from starting.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -36,10 +37,10 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
 }
 
 impl<S> Setup<S> {
-    /// Fails if a sink reports that a topic can't be forwarded. A broker that is unreachable or silent is only logged.
+    /// Fails if a sink reports that a topic cannot be forwarded. An unreachable or unresponsive broker is only logged.
     pub(super) async fn check_sinks(&self) -> Result<(), Error> {
         let topics = self.served.chunk_by(|one, next| one.topic == next.topic);
-        // The route of the subscriber without a name has the same sink as the topic itself.
+        // The unnamed subscriber's route has the same sink as the topic itself, so it needs no second check.
         let topics = topics.filter(|versions| !versions[0].route.topic.ends_with('@'));
         let checks = topics.map(|versions| self.check_sink(&versions[0]));
         try_join_all(checks).await.map(drop)

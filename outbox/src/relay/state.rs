@@ -1,23 +1,23 @@
-//! The state from which a relay's handlers take their parts, and whether its builder has it.
+//! Typestates that track whether a relay's builder has been given the application state.
 
 use std::sync::Arc;
 
-/// The builder has no state yet; a router without one needs none.
+/// Marks a builder that has not been given a state. It can build a relay only if the router needs no state.
 #[derive(Debug)]
 pub struct NeedsState(pub(super) ());
 
-/// The builder has the router's state.
+/// Marks a builder that has been given the router's state.
 #[derive(Debug)]
 pub struct HasState<S>(pub(super) Arc<S>);
 
-/// What a builder knows of the state: all that the router's handlers need.
+/// Implemented by the builder typestates that can supply the state `S` to the router's handlers.
 #[diagnostic::on_unimplemented(
     message = "the relay was not given its state `{S}`",
-    label = "the handlers of its router take parts of it",
-    note = "give it before `.build()`: `Relay::builder(&pool, &ROUTER).state(state).build()`"
+    label = "the router's handlers need this state",
+    note = "pass the state before `.build()`: `Relay::builder(&pool, &ROUTER).state(state).build()`"
 )]
 pub trait StateOf<S> {
-    /// The state.
+    /// Returns the state.
     #[doc(hidden)]
     fn into_state(self) -> Arc<S>;
 }

@@ -1,12 +1,13 @@
-//! The tags that a relay serves: the shares of tenants, and sealed messages.
+//! The version tags that a relay serves, which mark tenant shares and sealed payloads.
 
 use super::RelayBuilder;
 use crate::{Error, router::Entry, store::Tag};
 
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
-    /// Serves the [tenants](crate::docs::tenants) of a topic although the router has no `#[outbox(tenant)]` for it: the topic is
-    /// forwarded by its name, or the attribute was removed while messages wait. May be called for several topics. Default: none.
-    /// `build` fails for a topic that the relay does not serve.
+    /// Serves the [tenants](crate::docs::tenants) of a topic for which the router has no `#[outbox(tenant)]` field. Default: none.
+    ///
+    /// You need this if you forward the topic by name, or if you removed the attribute while messages with tenants were still
+    /// pending. Call it once for each such topic. `build` fails if the relay does not serve the topic.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
@@ -19,7 +20,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Refuses the tenants of a topic that the relay does not serve, since its name may be mistyped.
+    /// Fails if `tenants` names a topic that the relay does not serve, because the name is probably mistyped.
     pub(super) fn check_tenants(&self) -> Result<(), Error> {
         let is_served = |topic: &str| {
             self.entries
@@ -29,12 +30,12 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         match self.config.tenants.iter().find(|topic| !is_served(topic)) {
             None => Ok(()),
             Some(topic) => Err(Error::config(format!(
-                "`tenants({topic:?})` names a topic that this relay does not serve; give one of its router"
+                "`tenants({topic:?})` names a topic that this relay does not serve; use a topic from its router"
             ))),
         }
     }
 
-    /// The tags of the rows that are for this entry.
+    /// The version tags of the rows that this router entry handles.
     pub(super) fn tags(&self, entry: &Entry<S>) -> Vec<Tag> {
         let is_named = self
             .config

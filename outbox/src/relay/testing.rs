@@ -1,4 +1,4 @@
-//! A relay like another one, on another store: what the test kit delivers by.
+//! Support for the test kit, which delivers through a copy of a relay on a different store.
 
 use std::{
     sync::{
@@ -14,7 +14,7 @@ use crate::{
     store::{Route, Store},
 };
 
-/// Changes a router's entries before they are served by a relay with this state.
+/// Modifies a router's entries before a relay with the given state serves them.
 pub(super) type Rewire<S> = Box<dyn FnOnce(&Arc<S>, &mut [Entry<S>]) + Send + Sync>;
 
 impl<S: 'static, G> RelayBuilder<S, G> {
@@ -43,7 +43,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
         &self.setup.routes
     }
 
-    /// The same relay on `store`, with a lease of at most `longest_lease`. It does not listen.
+    /// Returns a copy of this relay that uses `store`, has a lease of at most `longest_lease`, and has no listener.
     pub(crate) fn on(&self, store: Arc<dyn Store>, longest_lease: Duration) -> Self {
         let Setup {
             outbox,
@@ -62,7 +62,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
         } = &*self.setup;
         let served = served.iter().map(|served| Served {
             limiter: Arc::clone(&served.limiter),
-            // A test may move the database's clock, but not the one that a rest goes by.
+            // Start without outages: a test can advance the database's clock, but not the clock that times an outage.
             availability: Arc::default(),
             ..*served
         });

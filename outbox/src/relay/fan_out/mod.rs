@@ -1,6 +1,6 @@
-//! Hands the messages of topics with several subscribers to each of them.
+//! Fan-out: creates a copy of each message for every subscriber of its topic.
 //!
-//! Each relay that serves one of them does it for all, so that no service needs that of another one to run.
+//! Any relay that serves one subscriber fans out for all of them, so that no service depends on another service's relay running.
 
 pub(super) mod subscribed;
 
@@ -28,7 +28,7 @@ use crate::{
     store::{HandOut, Route, Uses},
 };
 
-/// Hands out messages until `done`, as soon as there are subscribers.
+/// Waits until a topic has subscribers, and then fans out messages until `done` is cancelled.
 pub(super) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: CancellationToken) {
     let subscribed = &run.setup.subscribed;
     let mut changes = subscribed.changes();
@@ -44,8 +44,8 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
     handing_out.connection.close().await;
 }
 
-/// Whether this relay may hand out messages. One whose handlers have no names has not asked for the rights: without them it
-/// leaves that to the others.
+/// Whether this relay may fan out messages. If all its handlers are unnamed, its startup checks did not require the privileges
+/// for fan-out. If it lacks them, it leaves fan-out to other relays.
 pub(super) async fn may_hand_out<S>(run: &Run<S>) -> Result<bool, Error> {
     if run.setup.subscribed.has_names() {
         return Ok(true);
@@ -57,7 +57,7 @@ pub(super) async fn may_hand_out<S>(run: &Run<S>) -> Result<bool, Error> {
     let lacking = run.setup.store.missing_rights(uses).await?;
     if let Some(lacking) = &lacking {
         tracing::warn!(
-            "topics have got subscribers, and other relays have to hand out their messages: this one's role \"{}\" lacks {}; \
+            "only other relays can fan out messages to subscribers, because this relay's role \"{}\" lacks {}; \
              have the owner of the tables run: {}",
             lacking.role,
             lacking.missing.join(", "),
@@ -67,7 +67,7 @@ pub(super) async fn may_hand_out<S>(run: &Run<S>) -> Result<bool, Error> {
     Ok(lacking.is_none())
 }
 
-/// Hands out all that is due now.
+/// Fans out all messages that are currently due.
 pub(super) async fn drain<S: Send + Sync + 'static>(run: &Run<S>) -> Result<(), Error> {
     if run.setup.subscribed.published().is_empty() || !may_hand_out(run).await? {
         return Ok(());
@@ -78,10 +78,10 @@ pub(super) async fn drain<S: Send + Sync + 'static>(run: &Run<S>) -> Result<(), 
     drained
 }
 
-/// How long a message is left that the database has refused to hand out.
+/// How long a message is skipped after the database has refused to fan it out.
 const REFUSED_FOR: Duration = Duration::from_secs(10);
 
-/// The most messages that are handed out at a time.
+/// Maximum number of messages that are fanned out at a time.
 const MOST: u32 = 1_000;
 
 struct HandingOut<'r, S: 'static> {
@@ -90,9 +90,10 @@ struct HandingOut<'r, S: 'static> {
     routes: Vec<Route>,
     /// One for each route.
     watermarks: Watermarks,
-    /// How many messages to hand out next: fewer after a time that was too short.
+    /// How many messages to fan out next. It is reduced after a failure, such as a timeout.
     limit: u32,
-    /// Messages that the database refuses to hand out, and why. They are left for a while, and the others go on.
+    /// The messages that the database refused to fan out, with their errors. They are skipped for a while, so that the others can
+    /// continue.
     refused: Vec<(Uuid, Error)>,
     refused_at: Instant,
 }
@@ -150,7 +151,7 @@ impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
         }
     }
 
-    /// Hands out all that is due. What can't be handed out does not keep back other topics.
+    /// Fans out all due messages. A failure in one topic does not block the other topics.
     async fn all_due(&mut self) -> Result<(), Error> {
         let run = self.run;
         run.setup.check_tables().await?;
@@ -193,7 +194,7 @@ impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
         }
     }
 
-    /// Which topics to look at may have changed.
+    /// Updates the routes to fan out, which change as topics gain and lose subscribers.
     async fn look_for_topics(&mut self) -> Result<(), Error> {
         let (setup, routes) = (&self.run.setup, self.run.setup.subscribed.published());
         if routes == self.routes {
@@ -206,7 +207,8 @@ impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
         Ok(())
     }
 
-    /// Hands out the next messages of a route: how many it were, or are out of the way of the others.
+    /// Fans out the next messages of a route, and returns their number. Returns 1 if it made progress in isolating a refused
+    /// message instead, so that the caller continues.
     async fn next_of(&mut self, route: usize, expired: bool) -> Result<u64, Error> {
         let mut hand_out = HandOut {
             route: self.routes[route],
@@ -216,7 +218,7 @@ impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
             except: self.refused.iter().map(|(id, _)| *id).collect(),
             found: Vec::new(),
         };
-        let handed_out = with_session!(self.connection, "handing out messages", |session| {
+        let handed_out = with_session!(self.connection, "fanning out messages", |session| {
             session.hand_out(&mut hand_out)
         });
         let error = match handed_out {
@@ -229,13 +231,13 @@ impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
         let is_of_messages = error.is_timeout() || self.connection.is_usable();
         match *hand_out.found {
             [id] if is_of_messages => {
-                tracing::warn!(%id, "the message can't be handed out to subscribers and waits: {error}");
+                tracing::warn!(%id, "fanning out the message to subscribers failed, retrying later: {error}");
                 self.refused.push((id, error));
                 self.refused_at = Instant::now();
                 Ok(1)
             }
             [_, _, ..] if self.connection.is_usable() => {
-                // One of them may be to blame.
+                // One of these messages may be the cause, so try them one at a time.
                 self.limit = 1;
                 Ok(1)
             }

@@ -1,4 +1,4 @@
-//! What a relay knows of topics with several subscribers, and who of its handlers is on their list.
+//! Tracks which of a relay's topics have subscribers, and registers the relay's handlers as subscribers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,21 +12,21 @@ use crate::{
     store::{Route, Store, Subscribing},
 };
 
-/// What a relay knows of topics that have several subscribers.
+/// The subscriptions of a relay's handlers.
 #[derive(Debug, Default)]
 pub(crate) struct Subscribed {
-    /// Where messages are published for its handlers with names.
+    /// The routes to which messages for the relay's named handlers are published.
     named: Vec<Route>,
-    /// The same for those without, all of them.
+    /// The routes of all unnamed handlers, whether or not their topics have subscribers.
     unnamed: Vec<Route>,
     handlers: Vec<Handler>,
-    /// Topics of handlers without names to which others subscribe, too.
+    /// The topics of unnamed handlers that also have other subscribers.
     shared: watch::Sender<Vec<&'static str>>,
-    /// There was one of them once.
+    /// Whether `shared` has ever contained a topic.
     with_others: AtomicBool,
 }
 
-/// A handler, or a sink, and the name that it subscribes by; an empty one if it has none.
+/// A handler or sink with its subscriber name, which is empty if it is unnamed.
 #[derive(Debug)]
 struct Handler {
     topic: &'static str,
@@ -35,7 +35,7 @@ struct Handler {
 }
 
 impl Subscribed {
-    /// Of a router's entries, and of what serves those without an order.
+    /// Collects the subscriptions from a router's entries and the relay's unordered routes.
     pub(crate) fn of<S>(entries: &[Entry<S>], served: &[Served<S>]) -> Self {
         let (mut named, mut unnamed) = (Vec::new(), Vec::new());
         for served in served {
@@ -55,7 +55,7 @@ impl Subscribed {
             all_have_names: entry.promise.all_have_names,
         });
         let mut handlers: Vec<_> = handlers.collect();
-        // Who has no name joins only where others have: those come first.
+        // Register named handlers first, because an unnamed one joins only topics that have subscribers.
         handlers.sort_by_key(|handler| handler.name.is_empty());
         Self {
             named,
@@ -65,12 +65,12 @@ impl Subscribed {
         }
     }
 
-    /// Whether messages come to handlers without names by way of their own places.
+    /// Whether unnamed handlers may receive copies on their own subscriber routes.
     pub(crate) fn with_others(&self) -> bool {
         self.with_others.load(Ordering::Relaxed)
     }
 
-    /// These are the topics of handlers without names to which others subscribe now; whether there are new ones.
+    /// Sets the topics of unnamed handlers that currently have other subscribers. Returns whether any of them is new.
     pub(crate) fn shares(&self, topics: Vec<&'static str>) -> bool {
         let mut are_new = false;
         self.shared.send_if_modified(|shared| {
@@ -83,22 +83,22 @@ impl Subscribed {
         are_new
     }
 
-    /// How many routes its handlers without names have.
+    /// The number of routes that the unnamed handlers have.
     pub(crate) fn without_names(&self) -> usize {
         self.unnamed.len()
     }
 
-    /// Whether any handler subscribes by its name.
+    /// Whether any handler is a named subscriber.
     pub(crate) fn has_names(&self) -> bool {
         self.handlers.iter().any(|handler| !handler.name.is_empty())
     }
 
-    /// Tells when other topics are shared.
+    /// Returns a receiver that is notified when the set of shared topics changes.
     pub(crate) fn changes(&self) -> watch::Receiver<Vec<&'static str>> {
         self.shared.subscribe()
     }
 
-    /// Where messages are published that this relay hands out.
+    /// The routes whose published messages this relay fans out.
     pub(crate) fn published(&self) -> Vec<Route> {
         let shared = self.shared.borrow();
         let unnamed = self.unnamed.iter();
@@ -108,8 +108,8 @@ impl Subscribed {
         self.named.iter().copied().chain(unnamed).collect()
     }
 
-    /// Puts all on the list, before the relay claims anything. One that has no names leaves the list alone until it finds
-    /// others on it.
+    /// Registers all handlers as subscribers, before the relay claims anything. A relay that has only unnamed handlers registers
+    /// nothing until it finds that other subscribers exist.
     pub(crate) async fn join(&self, store: &dyn Store) -> Result<(), Error> {
         if self.has_names() {
             for handler in &self.handlers {
@@ -119,7 +119,8 @@ impl Subscribed {
         Ok(())
     }
 
-    /// Puts the handlers without names on the list to whose topics others subscribe: these may all have names.
+    /// Registers the unnamed handlers of these topics, which have other subscribers. Those may all be named, in which case no
+    /// relay has registered the unnamed subscriber yet.
     pub(crate) async fn join_others(
         &self,
         store: &dyn Store,
@@ -147,7 +148,7 @@ impl Handler {
         let joined = loop {
             let joined = store.admin().change_subscribers(&join, None).await;
             match joined.context("subscribing to a topic") {
-                // It may meet one who leaves.
+                // The change can conflict with a concurrent unsubscribe.
                 Err(error) if error.is_retryable() && tries < TRIES => tries += 1,
                 joined => break joined?,
             }

@@ -10,7 +10,7 @@ use crate::{
     store::{Table, connect_briefly},
 };
 
-/// One or many outboxes of a database, for [`RelayBuilder::outboxes`]. The page [Many outboxes](crate::docs::many_outboxes) says more.
+/// Selects one or more outboxes in a database, for [`RelayBuilder::outboxes`]. See [Many outboxes](crate::docs::many_outboxes).
 ///
 /// ```
 /// use outbox::Outboxes;
@@ -21,7 +21,7 @@ use crate::{
 /// ];
 /// ```
 #[derive(Clone)]
-#[must_use = "give it to `RelayBuilder::outboxes`"]
+#[must_use = "pass it to `RelayBuilder::outboxes`"]
 pub struct Outboxes {
     tables: Tables,
     database: Option<OtherDatabase>,
@@ -33,18 +33,18 @@ pub(super) enum Tables {
     InSchemas { prefix: String },
 }
 
-/// No `Debug`, since the URL may hold a password.
+/// Does not implement `Debug`, because the URL may contain a password.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct OtherDatabase {
     pub(super) name: String,
     pub(super) url: String,
 }
 
-/// `None` is the database of the relay's pool.
+/// The listed tables, grouped by database. The key `None` is the database of the relay's pool.
 pub(super) type ByDatabase = BTreeMap<Option<OtherDatabase>, Vec<Tables>>;
 
 impl Outboxes {
-    /// The outbox in this table, named as for [`OutboxBuilder::table`](crate::OutboxBuilder::table).
+    /// Selects the outbox in the given table. The name has the same form as for [`OutboxBuilder::table`](crate::OutboxBuilder::table).
     pub fn table(name: impl Into<String>) -> Self {
         Self {
             tables: Tables::Named(name.into()),
@@ -52,8 +52,10 @@ impl Outboxes {
         }
     }
 
-    /// The outbox of each schema whose name begins with `prefix`, those included that are made while the relay runs. Their tables have
-    /// the name of the relay's [outbox](RelayBuilder::outbox). On MySQL and MariaDB a schema is a database.
+    /// Selects the outbox in each schema whose name begins with `prefix`, including schemas that are created while the relay runs.
+    ///
+    /// In each schema, the table must have the same name as that of the relay's [outbox](RelayBuilder::outbox). On MySQL and
+    /// MariaDB, a schema is a database.
     pub fn schemas(prefix: impl Into<String>) -> Self {
         let prefix = prefix.into();
         Self {
@@ -62,8 +64,10 @@ impl Outboxes {
         }
     }
 
-    /// They stand in the database of this URL, as [`connect`](crate::connect()) takes it. Handlers, health and logs know it by `name`.
-    /// Default: the database of the relay's pool.
+    /// Sets the database that contains these outboxes. Default: the database of the relay's pool.
+    ///
+    /// `url` has the same form as for [`connect`](crate::connect()). `name` identifies the database to handlers, and in health
+    /// reports and logs.
     pub fn in_database(mut self, name: impl Into<String>, url: impl Into<String>) -> Self {
         let (name, url) = (name.into(), url.into());
         self.database = Some(OtherDatabase { name, url });
@@ -72,10 +76,13 @@ impl Outboxes {
 }
 
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
-    /// Serves [many outboxes](crate::docs::many_outboxes) in place of one, each in its turn. They have the settings of the relay's
-    /// [outbox](Self::outbox), all but its table. May be called several times. Default: that one outbox.
+    /// Serves [many outboxes](crate::docs::many_outboxes) in turns, instead of a single one. Calling this again adds to the list.
+    /// Default: the relay serves only its own outbox.
     ///
-    /// `build` fails if the list is empty and no function finds more, for a wrong name or URL, and with a listener or a schedule.
+    /// Apart from the table, all of them use the settings of the relay's [outbox](Self::outbox).
+    ///
+    /// `build` fails if the list is empty and `find_outboxes` is not set, if a table name or URL is invalid, or if the relay also
+    /// has a listener or a schedule.
     ///
     /// ```no_run
     /// use outbox::{Outboxes, Relay};
@@ -94,8 +101,10 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Serves the outboxes that `find` returns, beside those of [`outboxes`](Self::outboxes). The relay calls it at its start and after
-    /// every ten poll intervals. If it fails or takes longer than the store timeout, its last answer holds, and health says so.
+    /// Serves the outboxes that `find` returns, in addition to those passed to [`outboxes`](Self::outboxes).
+    ///
+    /// The relay calls `find` when it starts, and then every ten poll intervals. If `find` fails or takes longer than the store
+    /// timeout, the relay keeps using the last successful result, and reports the failure in its health.
     pub fn find_outboxes<F, E>(mut self, find: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Vec<Outboxes>, E>> + Send + 'static,
@@ -109,7 +118,8 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// How many [outboxes](Self::outboxes) of one database have their turn at once, each with one connection: 1 to 100,000. Default: 8.
+    /// Sets how many [outboxes](Self::outboxes) per database may have a turn at once, from 1 to 100,000. Each uses one
+    /// connection. Default: 8.
     pub fn outboxes_at_once(mut self, outboxes: usize) -> Self {
         self.config.outboxes_at_once = outboxes;
         self
@@ -118,7 +128,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
 
 type Find = dyn Fn() -> BoxFuture<'static, Result<Vec<Outboxes>, String>> + Send + Sync;
 
-/// What the builder was told.
+/// The outboxes that were configured on the builder.
 #[derive(Clone, Default)]
 pub(in crate::relay) struct List {
     fixed: Vec<Outboxes>,
@@ -126,16 +136,16 @@ pub(in crate::relay) struct List {
 }
 
 impl List {
-    /// Refuses what can be known to be wrong without a database.
+    /// Checks everything about the list that can be checked without a database.
     pub(in crate::relay) fn check<S>(&self, setup: &Setup<S>) -> Result<(), Error> {
         if setup.listeners.is_some() || setup.has_schedule() {
             return Err(Error::config(
-                "a listener and a schedule are for one outbox, and this relay serves many; give them to a relay of their own",
+                "a relay that serves many outboxes cannot have a listener or a schedule; use a separate relay for those",
             ));
         }
         if self.fixed.is_empty() && self.find.is_none() {
             return Err(Error::config(
-                "the list of outboxes is empty; give one, such as `Outboxes::table(\"outbox\")`",
+                "the list of outboxes is empty; add at least one, such as `Outboxes::table(\"outbox\")`",
             ));
         }
         for Outboxes { tables, database } in &self.fixed {
@@ -163,7 +173,7 @@ impl List {
         }
     }
 
-    /// The fixed ones and those that were found.
+    /// Combines the fixed outboxes with those that were found, and groups them by database.
     pub(super) fn with(&self, found: &[Outboxes]) -> ByDatabase {
         let mut all = ByDatabase::new();
         for Outboxes { tables, database } in self.fixed.iter().chain(found).cloned() {

@@ -1,7 +1,8 @@
 //! The task that serves one of many outboxes, in turns.
 //!
-//! An outbox with work has a run like that of any relay, which ends when it is idle. It claims only during its turn. If others wait, the
-//! turn ends once all claimed rows have started, so that an outbox without a turn has a connection only while its handlers run.
+//! An outbox that has work gets an ordinary run, which ends when it is idle. The run claims only during its turn. If other
+//! outboxes are waiting, the turn ends once all claimed rows have started. An outbox without a turn therefore holds a connection
+//! only while its handlers run.
 
 use std::{
     collections::HashMap,
@@ -39,19 +40,19 @@ use crate::{
 /// How long an outbox may claim while others wait.
 const TURN: Duration = Duration::from_secs(1);
 
-/// How often a run is looked at.
+/// How often this task checks the state of its run.
 const TICK: Duration = Duration::from_millis(5);
 
-/// For how many poll intervals at most an outbox is left alone whose runs claim nothing, such as behind a pause.
+/// Maximum backoff, in poll intervals, for an outbox whose runs claim nothing, for example because its topics are paused.
 const LONGEST_BACKOFF: u32 = 5;
 
-/// An outbox that was idle for this long gives up the memory of its statements.
+/// An outbox that has been idle for this long frees the memory of its SQL statements.
 const FORGET_AFTER: Duration = Duration::from_secs(60);
 
-/// What the outboxes of one database share.
+/// The state that the outboxes of one database share.
 pub(super) struct Database {
     pool: Arc<dyn DatabasePool>,
-    /// Outboxes get them in the order in which they ask.
+    /// One permit per turn. Outboxes get their turns in the order in which they ask.
     turns: Semaphore,
     waiting: TaskTracker,
 }
@@ -65,7 +66,7 @@ impl Database {
         }
     }
 
-    /// The semaphore is never closed.
+    /// Waits for a turn. Always returns `Some`, because the semaphore is never closed.
     async fn turn(&self) -> Option<SemaphorePermit<'_>> {
         let _waits = self.waiting.token();
         self.turns.acquire().await.ok()
@@ -82,7 +83,7 @@ pub(super) enum Reason {
     Purge,
 }
 
-/// An outbox as the survey holds it. Dropped, it gets no more turns, but for that of a drain.
+/// The survey's handle to an outbox. Once it is dropped, the outbox gets no more turns, except for its one turn in a drain.
 pub(super) struct Member {
     pub(super) name: &'static str,
     wake: mpsc::UnboundedSender<Reason>,
@@ -119,14 +120,14 @@ impl Member {
         member
     }
 
-    /// Whether it has its turn, waits for it, or is backed off.
+    /// Whether the outbox has a turn, is waiting for one, or is backed off.
     pub(super) fn is_busy(&self) -> bool {
         self.is_busy.load(Relaxed)
     }
 
     pub(super) fn wake(&self, reason: Reason) {
         if !self.is_busy.swap(true, Relaxed) {
-            // Its task is gone only after a stop.
+            // Sending fails only after a shutdown, when the outbox's task has ended.
             let _ = self.wake.send(reason);
         }
     }
@@ -139,9 +140,9 @@ struct Turns<S: 'static> {
     name: &'static str,
     stop: CancellationToken,
     setup: Option<Arc<Setup<S>>>,
-    /// Its tables and the relay's rights on them were found as they have to be.
+    /// Whether the outbox's tables, and the relay's privileges on them, have passed the preflight checks.
     is_checked: bool,
-    /// How often in a row it was woken and claimed nothing.
+    /// How many times in a row the outbox was woken but claimed nothing.
     in_vain: u32,
     running: Option<Running<S>>,
 }
@@ -153,7 +154,7 @@ struct Running<S: 'static> {
 
 /// Why a turn has ended.
 enum Ended {
-    /// It has nothing to do, or can do nothing.
+    /// The outbox has no work, or cannot make progress.
     Idle,
     OthersWait,
 }
@@ -170,7 +171,8 @@ impl<S: Send + Sync + 'static> Turns<S> {
 
     async fn serve(&mut self, mut woken: mpsc::UnboundedReceiver<Reason>, is_busy: &AtomicBool) {
         loop {
-            // Its handlers subscribe before another service hands out a message.
+            // Named handlers subscribe without waiting for work, so that they are registered before another service fans out a
+            // message.
             let has_to_subscribe = !self.is_checked && self.many.setup.subscribed.has_names();
             if !has_to_subscribe {
                 match timeout(FORGET_AFTER, woken.recv()).await {
@@ -184,7 +186,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
                 }
             }
             self.in_vain = self.in_vain.saturating_add(1);
-            // Boxed, since most outboxes are idle.
+            // The future is boxed to save memory, because most outboxes are idle.
             if let Err(error) = Box::pin(self.take_turns()).await {
                 Operation::Claiming.count_failure();
                 self.many
@@ -199,7 +201,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
         }
     }
 
-    /// Takes turns until the outbox is idle. A drain takes one, however long.
+    /// Takes turns until the outbox is idle. A drain takes a single turn of unlimited length.
     async fn take_turns(&mut self) -> Result<(), Error> {
         let database = Arc::clone(&self.database);
         loop {
@@ -215,7 +217,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
         }
     }
 
-    /// Waits for something, and ends the run meanwhile once its last outcome is recorded.
+    /// Awaits `wait`. In the meantime, ends the current run once its last outcome has been recorded.
     async fn beside_handlers<T>(&mut self, wait: impl Future<Output = T>) -> T {
         let mut wait = pin!(wait);
         while let Some(Running { run, .. }) = &self.running {
@@ -231,7 +233,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
         wait.await
     }
 
-    /// The run that there is, or a new one; it may claim.
+    /// Returns the current run, or starts a new one, and allows it to claim.
     async fn begin(&mut self) -> Result<Arc<Run<S>>, Error> {
         let setup = match &self.running {
             Some(running) => Arc::clone(&running.run.setup),
@@ -259,7 +261,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
         loop {
             sleep(TICK).await;
             self.report(run);
-            // Twice in a row, since one task may just have woken another.
+            // The run must be idle twice in a row, because one of its tasks may just have woken another.
             let stays_idle = std::mem::replace(&mut was_idle, is_idle()) && was_idle;
             let is_over = (began.elapsed() >= TURN || is_stuck())
                 && run.activity.has_looked()
@@ -336,7 +338,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
             self.many
                 .builder
                 .setup(Arc::clone(&of_relay.state), outbox, &*self.database.pool)?;
-        // The routes of one handler have one limiter.
+        // All routes of a handler share one limiter.
         let mut limiters = HashMap::new();
         for (served, of_relay) in setup.served.iter_mut().zip(&of_relay.served) {
             let limiter = limiters.entry(Arc::as_ptr(&of_relay.limiter));
@@ -355,7 +357,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
         Ok(setup)
     }
 
-    /// Tells the relay's health of the outbox's first trouble.
+    /// Reports the outbox's first failing operation in the relay's health.
     fn report(&self, run: &Run<S>) {
         let trouble = match run.setup.health_state.health() {
             Health::Degraded(troubles) => troubles.into_iter().next(),
@@ -368,14 +370,14 @@ impl<S: Send + Sync + 'static> Turns<S> {
             .note(operation, trouble.map_or(Ok(()), Err));
     }
 
-    /// With nothing to deliver, it has no trouble either.
+    /// Drops the outbox's setup. Also clears its failure from the relay's health, because it has nothing to deliver.
     fn forget(&mut self) {
         self.setup = None;
         self.many.note(Operation::ServingOutbox(self.name), Ok(()));
     }
 }
 
-/// Lets the run claim; or keeps it from that, and waits for a claim that is under way.
+/// Allows or forbids claims. When it forbids them, it also waits for any claim in progress.
 async fn allow_claims<S>(setup: &Setup<S>, may_claim: bool) {
     if let Some(OneOfMany {
         has_turn, claiming, ..

@@ -1,5 +1,5 @@
-//! A relay with many outboxes: [`list`] names them, [`survey`] finds those of a database that have work, and [`member`] serves each
-//! for as long as it has some. An outbox without work has no connection and sends no statement of its own.
+//! A relay that serves many outboxes. [`list`] names the outboxes, [`survey`] finds those in a database that have work, and
+//! [`member`] serves each one until it is idle. An idle outbox has no connection and sends no statements of its own.
 
 mod list;
 mod member;
@@ -28,19 +28,19 @@ use crate::{
     store::{MessageVersion, Route, Wanted},
 };
 
-/// What sets the setup of one of many outboxes apart.
+/// The additional state in the setup of an outbox that is one of many.
 pub(super) struct OneOfMany {
     pub(super) origin: Origin,
     pub(super) session: SharedSession,
-    /// Whether its run may claim.
+    /// Whether the outbox's run may claim.
     pub(super) has_turn: watch::Sender<bool>,
-    /// Read by each task while it claims, so that the end of a turn can wait for them.
+    /// Each task holds a read lock while it claims, so that the end of a turn can wait for claims in progress.
     pub(super) claiming: RwLock<()>,
 }
 
-/// One run of such a relay.
+/// One run of a relay that serves many outboxes.
 struct Many<S: 'static> {
-    /// The relay's own: its settings, its health, and the limits of its handlers.
+    /// The relay's own setup, which holds its settings, its health and the limits of its handlers.
     setup: Arc<Setup<S>>,
     builder: Arc<RelayBuilder<S, ()>>,
     mode: Mode,
@@ -52,7 +52,7 @@ struct Many<S: 'static> {
     panic: Mutex<Option<Box<dyn Any + Send>>>,
 }
 
-/// Serves until it is told to stop. A drain looks once, and goes on with the other outboxes after an error.
+/// Serves the outboxes until the relay is stopped. A drain surveys them once, and continues with the other outboxes if one fails.
 pub(super) fn run<S: Send + Sync + 'static>(
     setup: &Arc<Setup<S>>,
     builder: &Arc<RelayBuilder<S, ()>>,
@@ -88,7 +88,7 @@ pub(super) fn run<S: Send + Sync + 'static>(
     }
 }
 
-/// The rows that the relay claims, hands out, or moves into lanes.
+/// Describes the rows that count as work: those that the relay claims, fans out, or moves into lanes.
 fn wanted<S: Send + Sync + 'static>(setup: &Setup<S>, builder: &RelayBuilder<S, ()>) -> Wanted {
     let mut routes: Vec<_> = setup.served.iter().map(|served| served.route).collect();
     for entry in &builder.entries {
@@ -108,7 +108,7 @@ fn wanted<S: Send + Sync + 'static>(setup: &Setup<S>, builder: &RelayBuilder<S, 
 }
 
 impl<S: Send + Sync + 'static> Many<S> {
-    /// Keeps a survey running for each database of the list. A survey ends when its sender is dropped.
+    /// Keeps a survey running for each database in the list. A survey ends when its sender is dropped.
     async fn follow_the_list(self: &Arc<Self>) {
         let config = &self.setup.config;
         let Some(list) = &config.outboxes else { return };
@@ -146,7 +146,7 @@ impl<S: Send + Sync + 'static> Many<S> {
         self.setup.config.poll_interval * 10
     }
 
-    /// A panic of the task stops the relay, and reaches its caller.
+    /// Spawns a task. If the task panics, the relay stops and the panic propagates to the relay's caller.
     fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
         let many = Arc::clone(self);
         self.tasks.spawn(async move {
@@ -157,7 +157,7 @@ impl<S: Send + Sync + 'static> Many<S> {
         });
     }
 
-    /// Reports to the relay's health, and to the caller of a drain.
+    /// Records a result in the relay's health. In a drain, also keeps the first error for the caller.
     fn note(&self, operation: Operation, result: Result<(), Error>) {
         self.setup
             .health_state

@@ -26,10 +26,10 @@ use crate::{
     store::{self, Table, connect_briefly},
 };
 
-/// How many outboxes one statement looks at. Postgres locks each table and its indexes meanwhile.
+/// Maximum number of outboxes that one statement checks. Postgres locks each table and its indexes while the statement runs.
 const AT_ONCE: usize = 100;
 
-/// Surveys a database until the relay stops, or its list does not have the database any more.
+/// Surveys a database until the relay stops or the database is removed from the list.
 pub(super) async fn run<S: Send + Sync + 'static>(
     many: Arc<Many<S>>,
     other: Option<OtherDatabase>,
@@ -46,7 +46,7 @@ pub(super) async fn run<S: Send + Sync + 'static>(
             if many.mode == Mode::Drain {
                 return;
             }
-            // The survey of this database's former URL may clear the error as it ends.
+            // Report the error again after each poll, because the survey of this database's previous URL may clear it when it ends.
             tokio::time::sleep(many.setup.config.poll_interval).await;
         }
     };
@@ -65,12 +65,12 @@ struct Survey<'m, S: 'static> {
     database: Arc<Database>,
     connection: Connection,
     members: BTreeMap<Table, Member>,
-    /// Those that the database refuses to look at. They are left out until the next listing.
+    /// The tables for which the survey's statement failed. They are skipped until the list is next refreshed.
     refused: BTreeSet<Table>,
-    /// Why a name of the last listing is that of no outbox.
+    /// The error for an invalid table name in the last listing, if there was one.
     misnamed: Option<String>,
     listed_at: Option<Instant>,
-    /// When an outbox was last woken only to be purged, and how many were so far.
+    /// When an outbox was last woken only to be purged, and how many times that has happened.
     visited_at: Instant,
     visits: usize,
 }
@@ -87,7 +87,7 @@ impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
             many,
             name: other.map(|other| other.name),
             database: Arc::new(Database::new(pool, config.outboxes_at_once)),
-            // A table that a migration has locked must not hold up the others.
+            // A table that is locked by a migration must not block the survey of the others.
             connection: Connection::new(store, settle::limits(config.store_timeout)),
             members: BTreeMap::new(),
             refused: BTreeSet::new(),
@@ -139,7 +139,7 @@ impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
             .map_or(Ok(()), |why| Err(Error::config(why)))
     }
 
-    /// The tables that the list means now.
+    /// Resolves the list to the tables that it currently selects.
     async fn list(&mut self, tables: &[Tables]) -> Result<BTreeSet<Table>, Error> {
         let own = self.many.setup.outbox.settings().table.name();
         let mut names = Vec::new();
@@ -163,10 +163,10 @@ impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
         Ok(parsed.flatten().collect())
     }
 
-    /// Serves these tables from now on.
+    /// Makes `found` the set of tables that are served.
     async fn follow(&mut self, found: BTreeSet<Table>) {
         if !self.members.keys().eq(&found) {
-            // The server keeps a large plan for each statement of the former list.
+            // Reconnect, because the server caches a large plan for each statement of the previous list.
             self.connection.close().await;
         }
         self.members.retain(|table, _| found.contains(table));
@@ -180,14 +180,15 @@ impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
         self.listed_at = Some(Instant::now());
     }
 
-    /// Adds those of these tables that have work. If the database refuses the statement, halves find the table that is to blame.
+    /// Adds the tables that have work to `with_work`. If the statement fails, bisects the tables to find the one that causes the
+    /// failure.
     async fn look<'t>(
         &mut self,
         tables: &'t [Table],
         with_work: &mut Vec<&'t Table>,
     ) -> Result<(), Error> {
         let tables = Vec::from_iter(tables.iter().filter(|table| !self.refused.contains(table)));
-        // Busy ones are asked for with the others, so that the statement stays the same.
+        // Busy outboxes are queried along with the others, so that the statement's text does not change.
         if tables.iter().all(|table| self.members[table].is_busy()) {
             return Ok(());
         }
@@ -214,7 +215,8 @@ impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
         Ok(())
     }
 
-    /// With a retention, wakes the outboxes one after the other, so that idle ones are purged as well: one a second at most.
+    /// If the relay has a retention, wakes the outboxes one after another, so that idle ones are purged too. Wakes at most one
+    /// per second.
     fn visit(&mut self) {
         let config = &self.many.setup.config;
         if !config.retention.purges() || self.members.is_empty() {

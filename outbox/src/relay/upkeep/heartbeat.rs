@@ -1,4 +1,4 @@
-//! Tells others that this relay lives, and which topics it serves.
+//! Records in the register of live relays that this relay is running, and which topics it serves.
 
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ use crate::{
     store::{self, ALIVE, Route},
 };
 
-/// Three of them fit into the time after which a relay no longer counts as alive.
+/// The time between heartbeats. A relay counts as alive for three of these intervals.
 const INTERVAL: Duration = Duration::from_secs(ALIVE.as_secs() / 3);
 
-/// A relay that was not seen for this long leaves the register.
+/// A relay that has sent no heartbeat for this long is deleted from the register.
 const FORGET_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// When the next heartbeat is due; a drain has none.
+/// When the next heartbeat is due. `None` in a drain, which sends no heartbeats.
 pub(crate) struct Heartbeat(Option<Instant>);
 
 impl Heartbeat {
@@ -25,7 +25,7 @@ impl Heartbeat {
         Self((run.mode == Mode::Serve).then(Instant::now))
     }
 
-    /// Whether it is time, which this takes as done.
+    /// Returns whether a heartbeat is due. If so, assumes that the caller sends it, and schedules the next one.
     pub(crate) fn is_due(&mut self) -> bool {
         let now = Instant::now();
         let due = self.0.is_some_and(|due_at| due_at <= now);
@@ -39,7 +39,7 @@ impl Heartbeat {
         let (id, mut routes) = (run.id, run.setup.all_routes());
         let mut lacks = run.setup.health_state.unavailable();
         lacks.extend(run.setup.environment.leaves(&routes));
-        // Those of version 0.1 serve such topics as well, and take no lanes. So a lane says who does.
+        // Relays of format 2 also register ordered topics, but hold no lanes. Registering a lane shows that this relay does.
         routes.extend(run.setup.ordered().map(|ordered| Route {
             topic: ordered.lanes[0],
             ..run.setup.served[ordered.first].route
@@ -49,11 +49,11 @@ impl Heartbeat {
             .heartbeat(id, &served, FORGET_AFTER))
     }
 
-    /// The relay stops.
+    /// Removes the relay from the register when it stops.
     pub(crate) async fn end<S>(self, run: &Run<S>, connection: &mut Connection) {
         if self.0.is_some() {
             let id = run.id;
-            // If this fails, the register forgets the relay by itself.
+            // If this fails, the entry expires on its own.
             let _ = with_session!(*connection, "unregistering the relay", |session| session
                 .unregister(id));
         }

@@ -1,4 +1,4 @@
-//! What relays do for the tables besides delivering.
+//! A relay's maintenance work: heartbeats and purges.
 
 pub(super) mod heartbeat;
 pub(super) mod purge;

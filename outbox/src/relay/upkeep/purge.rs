@@ -25,14 +25,15 @@ const MAINTENANCE_LOCK: &str = "purge";
 /// The longest time between two purges.
 const LONGEST_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How often a relay looks whether there is an inbox by now.
+/// How often a relay checks whether an inbox table has been created.
 const LOOK_FOR_INBOX: Duration = Duration::from_secs(3_600);
 
-/// Purges now and then, as long as no other relay of the table does.
+/// Purges periodically, unless another relay of the outbox holds the maintenance lock.
 pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: CancellationToken) {
     let config = &run.setup.config;
     let mut connection = run.setup.connection(config.store_timeout);
-    // What nobody has asked for, a relay may lack the rights to.
+    // Without a configured retention, the relay may lack the privileges to purge. It starts only if it finds an inbox that it may
+    // purge.
     if !config.retention.purges() {
         run.activity.idle(Task::Purging);
         let found = inbox(&*run.setup.store, &mut connection);
@@ -47,7 +48,7 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
     while done.run_until_cancelled(tick.tick()).await.is_some() {
         let ours = done.run_until_cancelled(run.setup.check_environment());
         if !matches!(ours.await, Some(Ok(()))) {
-            // Who claims says so.
+            // The claiming task reports this error.
             run.activity.idle(Task::Purging);
             continue;
         }
@@ -57,14 +58,14 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
         };
         let result = purged.map(|purged| match purged {
             0 => {}
-            rows => tracing::debug!(rows, "purged what had settled long ago"),
+            rows => tracing::debug!(rows, "purged rows past their retention"),
         });
         run.setup.health_state.note(Operation::Purging, result);
         run.activity.idle(Task::Purging);
         connection.close().await;
     }
     if mine {
-        // The next relay need not wait until the lock expires. If this fails, it does.
+        // Release the lock, so that the next relay need not wait for it to expire. If this fails, the lock expires as usual.
         let _ = with_session!(connection, "releasing the maintenance lock", |session| {
             session.acquire_lock(MAINTENANCE_LOCK, run.id, Duration::ZERO)
         });
@@ -72,9 +73,9 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
     }
 }
 
-/// Waits until there is an inbox that this relay may purge, with the rights that a purge takes.
+/// Waits until an inbox exists and this relay has the privileges to purge it.
 async fn inbox(store: &dyn Store, connection: &mut Connection) {
-    // Not while it starts, when all others of a deploy do.
+    // Delay the first check, because all relays of a deployment start at about the same time.
     let first = tokio::time::Instant::now() + LONGEST_INTERVAL;
     let mut tick = tokio::time::interval_at(first, LOOK_FOR_INBOX);
     loop {
@@ -84,7 +85,7 @@ async fn inbox(store: &dyn Store, connection: &mut Connection) {
                 .has_inbox())?;
             Ok::<_, Error>(found && store.missing_rights(Uses::PURGES).await?.is_none())
         };
-        // The next look may tell more.
+        // Ignore errors, because the next check may succeed.
         let found = found.await.unwrap_or(false);
         connection.close().await;
         if found {
@@ -93,7 +94,7 @@ async fn inbox(store: &dyn Store, connection: &mut Connection) {
     }
 }
 
-/// Often enough that a row stays hardly longer than it should, and not more often than a poll.
+/// The time between purges: short enough that rows barely outlive their retention, but no shorter than the poll interval.
 pub(crate) fn interval(retention: Retention, poll_interval: Duration) -> Duration {
     let ages = [
         retention.delivered,
@@ -105,22 +106,22 @@ pub(crate) fn interval(retention: Retention, poll_interval: Duration) -> Duratio
     (shortest / 10).min(LONGEST_INTERVAL).max(poll_interval)
 }
 
-/// One purge, if this relay holds the lock or gets it; how many rows it deleted. `mine` tells whether this relay may
-/// hold it.
+/// Runs one purge if this relay holds or acquires the lock, and returns the number of deleted rows. Sets `mine` to whether this
+/// relay may be holding the lock.
 async fn purge<S>(
     run: &Run<S>,
     connection: &mut Connection,
     interval: Duration,
     mine: &mut bool,
 ) -> Result<u64, Error> {
-    // A relay that crashes while it holds the lock is replaced after a few turns.
+    // If a relay crashes while it holds the lock, another one takes over after three intervals.
     let (relay, hold) = (run.id, interval * 3);
     let mut ages = run.setup.config.retention;
     ages.inbox.get_or_insert(INBOX);
     let mut purging: Option<Purging> = None;
     let mut purged = 0;
     loop {
-        // Before the answer, which may not be awaited.
+        // Set this first: the lock may be granted even if this future is dropped before the response arrives.
         *mine = true;
         *mine = with_session!(*connection, "acquiring the maintenance lock", |session| {
             session.acquire_lock(MAINTENANCE_LOCK, relay, hold)

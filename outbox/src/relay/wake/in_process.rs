@@ -1,7 +1,8 @@
 //! In-process publish notifications, for databases without LISTEN/NOTIFY.
 //!
-//! The library sees a publish, but not its commit, which is the caller's. So the relay looks a few times, first soon and
-//! then later, and not again until the next publish. A transaction that takes longer waits for the next poll.
+//! The library sees a publish but not its commit, because the caller owns the transaction. After each publish, the relay
+//! therefore polls a few times at increasing intervals. If the transaction commits later than that, its message waits for the
+//! next regular poll.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,8 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::relay::Run;
 
-/// When to look after a publish, each counted from the look before. Together they are about a second, which is
-/// the default poll interval.
+/// The intervals between the extra polls that follow a publish. They add up to about a second, the default poll interval.
 const POLL_SCHEDULE: [Duration; 8] = [
     Duration::from_millis(4),
     Duration::from_millis(4),
@@ -23,8 +23,8 @@ const POLL_SCHEDULE: [Duration; 8] = [
     Duration::from_millis(512),
 ];
 
-/// Looks after each publish, until `done`. However much is published, looks are at least the first of those intervals
-/// apart.
+/// Triggers the extra polls after each publish, until `done` is cancelled. However many messages are published, these polls are
+/// at least the first interval of `POLL_SCHEDULE` apart.
 pub(crate) async fn run<S: Send + Sync + 'static>(
     run: Arc<Run<S>>,
     mut published: watch::Receiver<()>,

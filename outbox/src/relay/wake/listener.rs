@@ -1,8 +1,7 @@
 //! Listens for commits, so that messages need not wait for the next poll.
 //!
-//! Correctness relies on polling: whatever goes wrong here costs at most a poll. A listener that can't be
-//! trusted any more is replaced, and after each new one the relay looks for itself, since notifications
-//! that were sent in between are lost.
+//! Correctness relies on polling, so any failure here delays a message by at most one poll interval. A listener that may be
+//! broken is replaced. The relay polls after each new listener connects, because notifications sent in between are lost.
 
 use std::{
     fmt,
@@ -27,7 +26,7 @@ use crate::{
     store::{Listener, ListenerFactory, Notification},
 };
 
-/// How long to wait before a listener in the wrong place is tried again: that does not change soon.
+/// The delay before retrying a listener whose address is wrong, which is unlikely to be fixed soon.
 const WRONG_PLACE: Duration = Duration::from_secs(60);
 
 /// Listens until the relay stops.
@@ -55,7 +54,7 @@ struct ListenerTask<'a, S: 'static> {
 
 /// Why a listener ended.
 enum Ended {
-    /// It never received its own test.
+    /// It never received its own test notification.
     Unheard,
     /// It is connected to a pooler, which shares its sessions.
     Pooled,
@@ -105,7 +104,8 @@ impl<S: Send + Sync + 'static> ListenerTask<'_, S> {
         }
     }
 
-    /// A listener that receives notifications: its test is sent on another connection, as publishers send theirs.
+    /// Opens a listener, and verifies that it receives notifications. The test notification is sent on another connection, as a
+    /// publisher's would be.
     async fn open(&self) -> Result<Box<dyn Listener>, Ended> {
         let lost = |error| Ended::Lost(Some(error));
         let open = self.listeners.open(3 * self.heartbeat);
@@ -135,12 +135,13 @@ impl<S: Send + Sync + 'static> ListenerTask<'_, S> {
             Ok(Err(error)) => return Err(lost(error)),
             Err(_) => return Err(Ended::Unheard),
         }
-        // What was committed before it listened.
+        // Poll for messages that were committed before the listener was ready.
         self.run.wake.look();
         Ok(listener)
     }
 
-    /// Ends with an error, the notify leader's included: a relay that can't lead must not keep others from it.
+    /// Listens until an error occurs. An error in the notify leader also ends the listener, so that a relay that cannot lead does
+    /// not prevent another from taking the role.
     async fn listen(&self, listener: Box<dyn Listener>) -> Ended {
         let (chosen, received) = (Notify::new(), WakeCounter::default());
         let leader = async {
@@ -168,9 +169,9 @@ impl<S: Send + Sync + 'static> ListenerTask<'_, S> {
     ) -> Ended {
         let mut beat_at = Instant::now();
         loop {
-            // However many notifications there are: the server ends a session that sends nothing itself.
+            // Ping even while notifications keep arriving, because the server ends a session that sends nothing.
             if beat_at <= Instant::now() {
-                match self.answered("asking the listener", listener.ping()).await {
+                match self.answered("pinging the listener", listener.ping()).await {
                     Ok(true) => chosen.notify_one(),
                     Ok(false) => {}
                     Err(error) => return Ended::Lost(Some(error)),

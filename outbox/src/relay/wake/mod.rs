@@ -15,21 +15,21 @@ use tokio::sync::{Notify, watch};
 #[derive(Debug, Default)]
 pub(super) struct Wake {
     told: Notify,
-    /// The same for the task that claims from lanes.
+    /// Like `told`, but wakes the task that claims from lanes.
     lanes: Notify,
-    /// The same for the task that hands messages to subscribers.
+    /// Like `told`, but wakes the fan-out task.
     subscribers: Notify,
-    /// Other relays may have left lanes.
+    /// Whether another relay may have released lanes.
     lanes_left: AtomicBool,
     published: AtomicBool,
-    /// When the first of this relay's own retries is due.
+    /// When the earliest retry that this relay scheduled is due.
     retry: watch::Sender<Option<Instant>>,
 }
 
 /// Why the claiming task was woken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Woken {
-    /// A message was published, and all relays that listen know it.
+    /// A message was published, and all listening relays were notified.
     Published,
     /// Messages may have been published without a notification.
     Look,
@@ -47,29 +47,29 @@ impl Wake {
         self.subscribers.notify_one();
     }
 
-    /// Subscribers have got messages.
+    /// Signals that a fan-out has created copies for subscribers.
     pub(super) fn handed_out(&self) {
         self.told.notify_one();
     }
 
-    /// Waits until there may be something for subscribers. Safe to cancel.
+    /// Waits until there may be messages to fan out. Safe to cancel.
     pub(super) async fn published_anew(&self) {
         self.subscribers.notified().await;
     }
 
-    /// A relay asks all others to look.
+    /// Signals that a relay has asked all others to poll.
     pub(super) fn asked(&self) {
         self.lanes_left.store(true, Ordering::Release);
         self.look();
     }
 
-    /// Waits until there may be something in lanes; whether some may have been left. Safe to cancel.
+    /// Waits until there may be messages in lanes. Returns whether another relay may have released lanes. Safe to cancel.
     pub(super) async fn lanes(&self) -> bool {
         self.lanes.notified().await;
         self.lanes_left.swap(false, Ordering::AcqRel)
     }
 
-    /// Waits for either. Safe to cancel.
+    /// Waits for a signal to the claiming task, and returns its reason. Safe to cancel.
     pub(super) async fn woken(&self) -> Woken {
         self.told.notified().await;
         match self.published.swap(false, Ordering::AcqRel) {
@@ -78,7 +78,7 @@ impl Wake {
         }
     }
 
-    /// A retry that this relay has just recorded is due after this delay.
+    /// Notes that a retry which this relay has just recorded is due after `delay`.
     pub(super) fn retry_in(&self, delay: Duration) {
         let Some(at) = Instant::now().checked_add(delay) else {
             return;
@@ -92,7 +92,7 @@ impl Wake {
         });
     }
 
-    /// Waits until such a retry is due. Safe to cancel.
+    /// Waits until the earliest retry noted by `retry_in` is due. Safe to cancel.
     pub(super) async fn retry(&self) {
         let mut first = self.retry.subscribe();
         loop {
@@ -108,7 +108,7 @@ impl Wake {
                 _ = first.changed() => {}
             }
         }
-        // The look that follows tells when the next one is due.
+        // The probe that follows finds out when the next retry is due.
         self.retry.send_replace(None);
     }
 }

@@ -1,9 +1,9 @@
 //! Turns NOTIFY on only while a relay is idle.
 //!
-//! A NOTIFY makes the commits of all transactions that carry one wait for each other. So of all relays
-//! that listen one is the notify leader: it asks publishers for one notification, after which they send
-//! none for a while, and then has all relays look for what was published meanwhile. However much is
-//! published, few of the transactions carry a NOTIFY, and a message that comes alone is noticed at once.
+//! Postgres serializes the commits of all transactions that contain a NOTIFY. To limit that cost, one of the listening relays
+//! acts as the notify leader. It asks publishers for one notification, turns notifications off for a cooldown, and then makes all
+//! relays poll for the messages that were published in the meantime. Under heavy load, few transactions contain a NOTIFY, but a
+//! single message on a quiet system is still noticed immediately.
 
 use std::{
     convert::Infallible,
@@ -20,24 +20,24 @@ use crate::{
     store::{ListenerFactory, NotifyGate},
 };
 
-/// For each notification that there was, publishers send none for this long.
+/// Each notification that was received adds this much to the following cooldown.
 const NOTIFY_COOLDOWN: Duration = Duration::from_millis(10);
 
-/// The same at most, while much is published, or while a publisher's transaction stays open.
+/// Maximum cooldown. It is reached under heavy load, or while a publisher's transaction stays open.
 const LONGEST_COOLDOWN: Duration = Duration::from_millis(100);
 
-/// The longest wait for the transactions of publishers who did not notify. Those who publish meanwhile do,
-/// so that the leader waits for none while much is published.
+/// Maximum wait for the open transactions of publishers that did not notify. Publishers do notify during this wait, so the leader
+/// skips it under heavy load.
 const PUBLISHERS_TIMEOUT: Duration = Duration::from_millis(10);
 
-/// A message that comes alone is claimed first. To turn notifications off is not urgent then, and would
-/// take a processor of the database from that claim.
+/// The delay before turning notifications off after a single message, so that its claim runs first. Turning them off is not
+/// urgent then, and would compete with the claim for a database CPU.
 const AFTER_CLAIM: Duration = Duration::from_millis(1);
 
-/// A notification that takes longer than this does not come at once.
+/// A notification that arrives within this time counts as immediate.
 const AT_ONCE: Duration = Duration::from_millis(5);
 
-/// Leads until something goes wrong. `received` counts the notifications that this relay receives.
+/// Acts as the notify leader until an error occurs. `received` counts the notifications that this relay receives.
 pub(super) async fn run(
     listeners: &dyn ListenerFactory,
     heartbeat: Duration,
@@ -81,8 +81,8 @@ impl NotifyLeader<'_> {
         }
     }
 
-    /// Asks for a notification, after such a cooldown, and waits for it; false if the transaction of a
-    /// publisher who did not notify is still open.
+    /// Turns notifications on, waits for one, and turns them off again. `cooldown` is the cooldown that has just ended. Returns
+    /// false, without waiting, if a publisher that did not notify still has an open transaction.
     async fn ask_for_one(
         &self,
         gate: &mut dyn NotifyGate,
@@ -97,8 +97,8 @@ impl NotifyLeader<'_> {
             return Ok(false);
         }
         self.received.forget_last();
-        // Publishers who were not asked have committed: this relay looks. If the next notification comes
-        // at once, all others look for its sake.
+        // The publishers that did not notify have committed, so this relay polls. If the next notification arrives immediately,
+        // it makes the other relays poll too.
         self.wake.look();
         let next = tokio::time::timeout(AT_ONCE, self.received.next());
         if next.await.is_err() {
@@ -128,7 +128,7 @@ impl NotifyLeader<'_> {
     }
 }
 
-/// Counts notifications, and tells the leader of the next one.
+/// Counts notifications, and wakes the notify leader when one arrives.
 #[derive(Debug, Default)]
 pub(super) struct WakeCounter {
     received: Notify,
@@ -141,17 +141,17 @@ impl WakeCounter {
         self.received.notify_one();
     }
 
-    /// Waits for a notification; any number of them since the last call are one.
+    /// Waits for a notification. All notifications since the last call count as one.
     async fn next(&self) {
         self.received.notified().await;
     }
 
-    /// Has [`next`](Self::next) wait for one that is still to come.
+    /// Discards a pending signal, so that [`next`](Self::next) waits for a new notification.
     fn forget_last(&self) {
         let _ = self.received.notified().now_or_never();
     }
 
-    /// How many there were since the last call.
+    /// Returns the number of notifications since the last call.
     fn take(&self) -> u32 {
         self.count.swap(0, Ordering::Relaxed)
     }

@@ -8,8 +8,8 @@ use crate::relay::{
     wake::Woken,
 };
 
-/// Waits until then, or until the store notices a commit, a handler's limit lets another row start of a route
-/// that was `held_back`, or a retry of this relay's own is due. Returns why, if a signal ended the wait.
+/// Waits until the time `until`, or until the store detects a commit, a handler's limits let one of the `held_back` routes start
+/// another row, or one of this relay's own retries is due. If a wake signal ended the wait, returns its reason.
 pub(crate) async fn idle<S: Send + Sync + 'static>(
     run: &Run<S>,
     connection: &mut Connection,
@@ -24,7 +24,7 @@ pub(crate) async fn idle<S: Send + Sync + 'static>(
     }
 }
 
-/// Waits until the limit of one of these routes lets a row start.
+/// Waits until the limits of one of these routes allow another row to start.
 async fn freed<S: Send + Sync + 'static>(run: &Run<S>, held_back: &[usize]) {
     let served = held_back.iter().map(|&route| &run.setup.served[route]);
     let served: Vec<_> = served.collect();
@@ -44,7 +44,7 @@ async fn freed<S: Send + Sync + 'static>(run: &Run<S>, held_back: &[usize]) {
     }
 }
 
-/// Waits until the store has noticed a commit; for ever where something else tells of it.
+/// Waits until the store detects a commit. Never completes if the store does not watch for commits.
 pub(crate) async fn committed<S: Send + Sync + 'static>(run: &Run<S>, connection: &mut Connection) {
     let Some(interval) = run.setup.store.watch_interval() else {
         return std::future::pending().await;
@@ -53,14 +53,14 @@ pub(crate) async fn committed<S: Send + Sync + 'static>(run: &Run<S>, connection
         tokio::time::sleep(interval).await;
         let changed = with_session!(*connection, "watching for messages", |session| session
             .changed());
-        // The next look will say what is wrong.
+        // If this is an error, the next probe reports it.
         if !matches!(changed, Ok(false)) {
             return;
         }
     }
 }
 
-/// Waits until this time, or until the store has noticed a commit.
+/// Waits until the time `until`, or until a commit is detected.
 async fn noticed<S: Send + Sync + 'static>(
     run: &Run<S>,
     connection: &mut Connection,
@@ -75,13 +75,13 @@ async fn noticed<S: Send + Sync + 'static>(
             .changed())
         {
             Ok(false) => {}
-            // The next probe will say what is wrong.
+            // If this is an error, the next probe reports it.
             Ok(true) | Err(_) => break,
         }
         let wait = (Instant::now() + interval).min(until);
         tokio::select! {
             () = tokio::time::sleep_until(wait.into()) => {}
-            // The store does not notice what another task has committed on the same connection.
+            // The store does not detect a commit that another task made on the same connection.
             woken = run.wake.woken(), if run.setup.one_of_many.is_some() => return Some(woken),
         }
     }
