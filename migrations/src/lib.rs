@@ -1,18 +1,18 @@
-//! The plain SQL that creates and upgrades the tables of the crate `outbox`, with one folder for each database.
+//! The plain SQL that creates and upgrades the tables of the `outbox` crate, with one folder for each database.
 //!
 //! Applications do not need this crate. Call `outbox::migrate`, or get the scripts for your own migration tool from
-//! `outbox migrate --print`. Both insert the configured table name and record each version in the history table, which
-//! the files here do not.
+//! `outbox migrate --print`. Unlike the raw files here, both use your configured table name and record each migration in the
+//! history table.
 
-/// The newest version of the tables.
+/// The current table format.
 pub const LATEST: i32 = 6;
 
 /// One numbered migration.
 #[derive(Debug, Clone, Copy)]
 pub struct Migration {
-    /// The version of the tables after this migration.
+    /// The table format after this migration.
     pub version: i32,
-    /// A build can use the migrated tables if it knows at least this version.
+    /// The lowest table format that a build must support in order to use the migrated tables.
     pub min_reader: i32,
     /// The statements, written for the default table name.
     pub sql: &'static str,

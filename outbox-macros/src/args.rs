@@ -9,7 +9,7 @@ use syn::{
 
 use crate::{errors::Errors, span::unraw, suggest::repair};
 
-/// The one argument whose value may stand in parentheses: `ordered(pass)`.
+/// The only argument that accepts a value in parentheses: `ordered(pass)`.
 pub(crate) const ORDERED: &str = "ordered";
 
 /// One argument.
@@ -18,7 +18,7 @@ pub(crate) struct Arg {
     pub(crate) value: Option<Expr>,
 }
 
-/// The arguments of one attribute, each given once and each known.
+/// The arguments of one attribute, without unknown names or duplicates.
 #[derive(Default)]
 pub(crate) struct Args {
     given: Vec<Arg>,
@@ -26,7 +26,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Parses arguments. `valid` lists the known names; errors name the attribute by `of`.
+    /// Parses arguments. `valid` lists the known names, and `of` describes the attribute in error messages.
     pub(crate) fn parse(
         tokens: TokenStream,
         of: &str,
@@ -97,17 +97,17 @@ impl Args {
         }
     }
 
-    /// Whether an argument was invalid. The user has an error for it already.
+    /// Whether any argument was invalid. Its error has already been reported.
     pub(crate) fn saw_wrong(&self) -> bool {
         self.saw_wrong
     }
 
-    /// The argument of this name.
+    /// Returns the argument with this name.
     pub(crate) fn get(&self, name: &str) -> Option<&Arg> {
         self.given.iter().find(|arg| unraw(&arg.name) == name)
     }
 
-    /// Removes and returns the argument of this name.
+    /// Removes and returns the argument with this name.
     pub(crate) fn take(&mut self, name: &str) -> Option<Arg> {
         let at = self.given.iter().position(|arg| unraw(&arg.name) == name)?;
         Some(self.given.swap_remove(at))
@@ -187,7 +187,7 @@ impl Arg {
         }
     }
 
-    /// A whole number from 1 up.
+    /// A positive integer.
     pub(crate) fn count(&self, form: &str) -> syn::Result<u32> {
         let value = self.value(form)?;
         if let Expr::Lit(ExprLit {
@@ -198,7 +198,7 @@ impl Arg {
         {
             return Ok(number);
         }
-        Err(self.wrong(value, "a whole number from 1 up", form))
+        Err(self.wrong(value, "a positive integer", form))
     }
 
     /// The path of a function or constant.

@@ -1,4 +1,4 @@
-//! Parser for durations and rates, such as `30s` and `100/s`. Fractions such as `1.5h` are refused.
+//! Parser for durations and rates, such as `30s` and `100/s`. Fractions such as `1.5h` are rejected.
 
 use std::time::Duration;
 
@@ -26,14 +26,14 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
         .and_then(|number: u64| number.checked_mul(*nanos));
     match nanos {
         Some(0) => Err(format!(
-            "the duration `{text}` is zero; give at least `1ns`"
+            "the duration `{text}` is zero; use at least `1ns`"
         )),
         Some(nanos) => Ok(Duration::from_nanos(nanos)),
         None if number.is_empty() => Err(format!(
             "the duration `{text}` has no number; write one such as `30{unit}`"
         )),
         None => Err(format!(
-            "the duration `{text}` is too long; at most 584 years are possible"
+            "the duration `{text}` is too long; the maximum is 584 years"
         )),
     }
 }
@@ -42,13 +42,13 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
 pub(crate) fn parse_range(text: &str) -> Result<(Duration, Duration), String> {
     let Some((base, cap)) = text.split_once("..") else {
         return Err(format!(
-            "`{text}` is not a range of delays; write the first and the longest, such as `1s..5m`"
+            "`{text}` is not a range of delays; write the first delay and the maximum delay, such as `1s..5m`"
         ));
     };
     let (base, cap) = (parse(base)?, parse(cap)?);
     if base > cap {
         return Err(format!(
-            "the first delay of `{text}` is longer than the longest; swap them"
+            "the first delay of `{text}` is longer than the maximum delay; swap them"
         ));
     }
     Ok((base, cap))
@@ -63,7 +63,7 @@ pub(crate) fn parse_rate(text: &str) -> Result<(u32, Duration), String> {
         "s" => 1,
         "m" => 60,
         "h" => 60 * 60,
-        _ => return Err(format!("`{unit}` is not a rate's unit; {RATE}")),
+        _ => return Err(format!("`{unit}` is not a valid unit for a rate; {RATE}")),
     };
     let starts = number
         .bytes()
@@ -72,10 +72,10 @@ pub(crate) fn parse_rate(text: &str) -> Result<(u32, Duration), String> {
         .flatten();
     match starts {
         Some(0) => Err(format!(
-            "the rate `{text}` lets nothing start; give at least `1/{unit}`, or pause the topic"
+            "the rate `{text}` would never start a message; use at least `1/{unit}`, or pause the topic"
         )),
         Some(starts) => Ok((starts, Duration::from_secs(per))),
-        None => Err(format!("`{number}` is not a rate's number; {RATE}")),
+        None => Err(format!("`{number}` is not a valid number for a rate; {RATE}")),
     }
 }
 
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn malformed_durations_and_rates_are_rejected() {
         for text in [
             "",
             "100",

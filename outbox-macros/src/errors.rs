@@ -18,7 +18,7 @@ impl Errors {
         self.0.push(syn::Error::new(span, text));
     }
 
-    /// Adds an error of syn's.
+    /// Adds an error that syn returned.
     pub(crate) fn push(&mut self, error: syn::Error) {
         self.0.push(error);
     }

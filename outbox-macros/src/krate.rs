@@ -16,7 +16,7 @@ pub(crate) const CRATE: &str = "crate";
 /// The library's path.
 #[derive(Default)]
 pub(crate) struct Krate {
-    /// `::outbox`, unless the user gave another.
+    /// The path that the user gave, or `None` for `::outbox`.
     given: Option<TokenStream>,
 }
 
@@ -28,14 +28,14 @@ impl Krate {
         }
     }
 
-    /// An absolute path. A relative path would mean something else in each module, and an expansion
-    /// spans several.
+    /// Accepts only an absolute path. An expansion spans several modules, and a relative path would resolve differently in
+    /// each.
     pub(crate) fn absolute(path: &Path) -> syn::Result<Self> {
         absolute(path).map(|path| Self { given: Some(path) })
     }
 
-    /// The path's tokens at `span`, because rustc shows an error in an expression from its first
-    /// token on.
+    /// Returns the path's tokens located at `span`, because rustc reports an error in an expression starting from its first
+    /// token.
     pub(crate) fn at(&self, span: Span) -> TokenStream {
         match &self.given {
             None => quote_spanned!(span=> ::outbox),
@@ -53,14 +53,14 @@ impl Krate {
         (first.to_string() == "$crate").then_some(first)
     }
 
-    /// The module that expansions use.
+    /// Returns the path of the library's `__private` module, which expansions use.
     pub(crate) fn private(&self, span: Span) -> TokenStream {
         let krate = self.at(span);
         quote_spanned!(span=> #krate::__private)
     }
 }
 
-/// The user's token keeps its context, which `$crate` needs.
+/// Moves the user's token to `span` but keeps its hygiene context, which `$crate` needs in order to resolve.
 fn located(mut token: TokenTree, span: Span) -> TokenTree {
     token.set_span(span.resolved_at(token.span()));
     token

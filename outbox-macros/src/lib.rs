@@ -34,8 +34,8 @@ pub fn message(args: TokenStream, item: TokenStream) -> TokenStream {
     message::attribute(args.into(), item.into()).into()
 }
 
-/// The derive behind `#[outbox::message]`: it sees the fields after `#[cfg]` and `#[cfg_attr]`. `garde`
-/// is among its helper attributes so that a rule without its derive gets one error, ours.
+/// The derive that `#[outbox::message]` adds. Unlike the attribute, it sees the fields after `#[cfg]` and `#[cfg_attr]` are
+/// applied. It declares `garde` as a helper attribute, so that a rule without garde's derive produces only our error.
 #[doc(hidden)]
 #[proc_macro_derive(Message, attributes(outbox, garde))]
 pub fn derive_message(item: TokenStream) -> TokenStream {

@@ -1,15 +1,14 @@
-//! Merge patches (RFC 7396) for JSON: the difference between the schema of what is read and that of
-//! what is written.
+//! JSON merge patches (RFC 7396). A patch describes how a message's schema for reading differs from its schema for writing.
 //!
 //! The library and the macros each have a copy of this file, and a test compares them. The library
 //! writes such a patch into a schema file, and the macro applies it.
 //!
-//! An object in the patch changes the object in its place field by field, `null` removes a field,
-//! and anything else replaces the value.
+//! An object in the patch is merged into the corresponding object field by field, `null` removes a field, and any other
+//! value replaces the existing one.
 
 use serde_json::{Map, Value};
 
-/// The patched value.
+/// Applies `patch` to `value`.
 pub(crate) fn patched(mut value: Value, patch: &Value) -> Value {
     let Value::Object(patch) = patch else {
         return patch.clone();

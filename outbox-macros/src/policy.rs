@@ -1,4 +1,4 @@
-//! The arguments that set how messages are delivered, of a handler and of a forward.
+//! The delivery settings that a handler or a forward takes as arguments.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::{
     size, topic,
 };
 
-/// The names of the arguments of a forward.
+/// The arguments that a forward accepts.
 pub(crate) const ARGUMENTS: [&str; 7] = [
     "timeout",
     "max_attempts",
@@ -24,7 +24,7 @@ pub(crate) const ARGUMENTS: [&str; 7] = [
     "subscriber",
 ];
 
-/// What they say; `None` where the relay's builder decides.
+/// The parsed settings. A field is `None` if its argument is absent, so that the relay's setting or the default applies.
 #[derive(Default)]
 pub(crate) struct Policy {
     /// `Some(None)` is `timeout = none`.
@@ -34,20 +34,20 @@ pub(crate) struct Policy {
     concurrency: Option<u32>,
     /// The number of starts, and the time over which they are spread.
     rate: Option<(u32, Duration)>,
-    /// The most messages of one call.
+    /// Maximum number of messages per call.
     batch: Option<u32>,
-    /// The name by which it has the messages of the topic for itself.
+    /// The subscriber name, under which the handler or forward gets its own copy of each message.
     subscriber: Option<LitStr>,
-    /// The most bytes of one call; only of a handler.
+    /// Maximum total payload size per call, in bytes. Handlers only.
     batch_bytes: Option<usize>,
-    /// How long the first message waits for others; only of a handler.
+    /// How long the first message of a batch waits for more. Handlers only.
     linger: Option<Duration>,
-    /// How long all relays wait at most until what it needs is available; only of a handler.
+    /// Upper limit on how long relays wait for an unavailable dependency. Handlers only.
     max_unavailable: Option<Duration>,
 }
 
 impl Policy {
-    /// Takes them out of all arguments.
+    /// Removes the delivery settings from `args` and parses them.
     pub(crate) fn take(args: &mut Args, errors: &mut Errors) -> Self {
         Self {
             timeout: args
@@ -79,7 +79,7 @@ impl Policy {
         }
     }
 
-    /// Whether one call takes many messages.
+    /// Whether a call takes a batch of messages.
     pub(crate) fn has_batch(&self) -> bool {
         self.batch.is_some()
     }
@@ -135,7 +135,7 @@ impl Policy {
         }
     }
 
-    /// Who has the messages, if it has a name.
+    /// The subscriber name, if there is one.
     pub(crate) fn subscriber(&self) -> Option<&LitStr> {
         self.subscriber.as_ref()
     }

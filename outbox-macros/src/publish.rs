@@ -17,13 +17,13 @@ pub(crate) struct Publish<'a> {
     pub(crate) generics: &'a Generics,
     /// The `where` clause of its impls.
     pub(crate) bounds: Option<TokenStream>,
-    /// What is allowed in its impls.
+    /// The `#[allow]` attribute for its impls.
     pub(crate) allow: Option<TokenStream>,
     pub(crate) methods: bool,
 }
 
 impl Publish<'_> {
-    /// The impl of the trait, whose `publication` runs `body`, and the methods of the type unless
+    /// Generates the `Publish` impl, whose `publication` method runs `body`. Also generates the inherent methods, unless
     /// `methods = false`.
     pub(crate) fn expand(&self, body: &TokenStream) -> TokenStream {
         let Self {
@@ -48,7 +48,7 @@ impl Publish<'_> {
         }
     }
 
-    /// Methods of the type, so that the caller needs no import to publish.
+    /// Generates inherent methods, so that the caller can publish without importing the trait.
     fn methods(&self) -> TokenStream {
         let Self {
             krate,
@@ -63,8 +63,8 @@ impl Publish<'_> {
         let (krate, private) = (krate.at(span), krate.private(span));
         let (impl_generics, type_generics, _) = generics.split_for_impl();
         let [tx, messages] = ["tx", "messages"].map(ours);
-        // Short names read better in the documentation. A generic type may use the same ones, so it
-        // gets long ones.
+        // Short parameter names read better in the documentation. They could collide with a generic type's own parameters,
+        // so generic types get prefixed names.
         let [short, prefix] = if generics.params.is_empty() {
             ["", ""]
         } else {
@@ -81,8 +81,7 @@ impl Publish<'_> {
         quote_spanned! {span=>
             #allow
             impl #impl_generics #ident #type_generics #bounds {
-                /// Writes the message into the default outbox as part of the transaction open on
-                /// `tx`.
+                /// Writes the message to the default outbox, as part of the transaction `tx`.
                 ///
                 /// # Errors
                 ///
@@ -94,18 +93,17 @@ impl Publish<'_> {
                     <Self as #krate::Publish>::publish(self, #tx)
                 }
 
-                /// A publication with options: delay, dedup key, headers, id, another outbox.
+                /// Prepares a publish with options, such as a delay, a dedup key, headers, an id or another outbox.
                 #vis fn publication(&self) -> #krate::Publication<'_> {
                     <Self as #krate::Publish>::publication(self)
                 }
 
-                /// Writes many messages, in chunks of one statement each; the result is in their
-                /// order.
+                /// Writes several messages, using one statement per chunk. The results are in the same order as the
+                /// messages.
                 ///
                 /// # Errors
                 ///
-                /// See `outbox::Outbox::publish`. Nothing is sent to the database if one of them is
-                /// invalid.
+                /// See `outbox::Outbox::publish`. If any message is invalid, nothing is sent to the database.
                 #vis fn publish_all<
                     #of_outbox,
                     #of_message,

@@ -8,7 +8,7 @@ const UNITS: [(&str, usize); 5] = [
     ("MiB", 1_024 * 1_024),
 ];
 
-/// Parses a whole number and a unit; returns the bytes.
+/// Parses a whole number and a unit, and returns the size in bytes.
 pub(crate) fn parse(text: &str) -> Result<usize, String> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
@@ -17,7 +17,7 @@ pub(crate) fn parse(text: &str) -> Result<usize, String> {
     match size {
         Some(size @ 1..) => Ok(size),
         _ => Err(format!(
-            "`{text}` is not a size; write a whole number from 1 up and a unit, `B`, `KB`, `KiB`, `MB` or `MiB`, such as `256KB`"
+            "`{text}` is not a size; write a positive integer and a unit, `B`, `KB`, `KiB`, `MB` or `MiB`, such as `256KB`"
         )),
     }
 }

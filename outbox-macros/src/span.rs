@@ -1,10 +1,11 @@
-//! Spans of generated tokens: the place that an error shows, and the context that lints look at.
+//! Spans of generated tokens. A span has a location, which errors point to, and a hygiene context, which lints and name
+//! resolution use.
 //!
-//! An error has to point at the user's code, so generated tokens take the location of the user's
-//! tokens. Their *context* must be the macro's. In the user's context rustc and clippy lint
-//! generated code like the user's (about ten lints do), and the user's tokens could see our local
-//! variables. [`emitted`] keeps the location and replaces the context. Tokens of the user are
-//! passed on unchanged, because `$crate` and names from a `macro_rules!` resolve by their context.
+//! An error must point at the user's code, so generated tokens take the location of the user's tokens. Their *context* must
+//! be the macro's. In the user's context, rustc and clippy would lint generated code as if the user had written it (about
+//! ten lints do), and the user's tokens could see our local variables. [`emitted`] keeps the location and replaces the
+//! context. The user's own tokens are passed on unchanged, because `$crate` and names from a `macro_rules!` are resolved by
+//! their context.
 
 use proc_macro2::{Delimiter, Group, Ident, Span, TokenStream, TokenTree};
 use quote::{ToTokens, quote_spanned};
@@ -20,8 +21,8 @@ pub(crate) fn over(tokens: &impl ToTokens) -> Span {
     emitted(tokens.span())
 }
 
-/// The user's visibility for a generated item. rustc takes an item's context from its first token
-/// when it decides whether the item is unused.
+/// Copies the user's visibility for a generated item, in our context. When rustc decides whether an item is unused, it takes
+/// the item's context from its first token.
 pub(crate) fn visibility(vis: &Visibility) -> TokenStream {
     let with_context = |mut token: TokenTree| {
         token.set_span(emitted(token.span()));
@@ -33,12 +34,12 @@ pub(crate) fn visibility(vis: &Visibility) -> TokenStream {
         .collect()
 }
 
-/// A `const _` item that calls `function(args)` while the program compiles. If that panics, rustc
-/// shows the error at `tokens`.
+/// Generates a `const _` item that calls `function(args)` at compile time. If the call panics, rustc shows the error at
+/// `tokens`.
 ///
-/// The call keeps the user's own context, because rustc shows a panic at the call of the outermost
-/// macro, which would underline the whole attribute. The call's first and last token take the
-/// places of the user's first and last, since only rustc can join two places.
+/// The call keeps the user's context. Otherwise rustc would report the panic at the outermost macro call, and underline the
+/// whole attribute. The call's first and last tokens take the spans of the user's first and last tokens, because only rustc
+/// can join two spans.
 pub(crate) fn const_assert(
     tokens: &impl ToTokens,
     function: impl FnOnce(Span) -> TokenStream,
@@ -56,8 +57,8 @@ pub(crate) fn const_assert(
     quote_spanned!(emitted(first)=> const _: () = #function #args;)
 }
 
-/// The attribute or derive that is expanded, without rustc's note that the error comes from a
-/// macro. `near` is any token of the user.
+/// The span of the attribute or derive being expanded, without rustc's note that the error comes from a macro. `near` is the
+/// span of any of the user's tokens.
 pub(crate) fn invocation(near: Span) -> Span {
     Span::call_site().resolved_at(near)
 }
@@ -68,16 +69,15 @@ pub(crate) fn ours(name: &str) -> Ident {
     Ident::new(name, Span::mixed_site())
 }
 
-/// The name of a generated item that the user's code can see, at `ident`. It is raw, so that
-/// keywords of any edition work and naming lints stay silent.
+/// The name of a generated item that the user's code can see, located at `ident`. It is a raw identifier, so that keywords
+/// of any edition work and naming lints stay silent.
 pub(crate) fn visible(ident: &Ident) -> Ident {
     Ident::new_raw(&unraw(ident), ident.span().resolved_at(Span::call_site()))
 }
 
-/// The path of an item, for an import. rustc would take a single name for a local variable of the
-/// user, which can't be imported. In our own context it is no variable, because variables are
-/// hygienic and items are not. It is raw, because our edition may have keywords that the user's
-/// lacks.
+/// The path of an item, for use in an import. rustc could resolve a single identifier to one of the user's local variables,
+/// which can't be imported. Moving the identifier into our context prevents that, because variables are hygienic and items
+/// are not. The identifier is raw, because our edition may have keywords that the user's lacks.
 pub(crate) fn item(path: &Path) -> TokenStream {
     match path.get_ident() {
         Some(name) if !is_keyword(name) => {
@@ -87,7 +87,7 @@ pub(crate) fn item(path: &Path) -> TokenStream {
     }
 }
 
-/// Whether it is a word that can't be a name, not even a raw one.
+/// Whether `name` is a keyword that can't be used as an identifier, not even a raw one.
 pub(crate) fn is_keyword(name: &Ident) -> bool {
     ["self", "Self", "super", "crate", "$crate"].contains(&&*name.to_string())
 }
@@ -97,7 +97,7 @@ pub(crate) fn unraw(ident: &Ident) -> String {
     syn::ext::IdentExt::unraw(ident).to_string()
 }
 
-/// The tokens as an error shows them: `a :: b` becomes `a::b`.
+/// Formats tokens for an error message: `a :: b` becomes `a::b`.
 pub(crate) fn text(tokens: &impl ToTokens) -> String {
     let mut text = tokens.to_token_stream().to_string();
     for (spaced, tight) in [
@@ -114,7 +114,7 @@ pub(crate) fn text(tokens: &impl ToTokens) -> String {
     text
 }
 
-/// The user's tokens one after the other, such as attributes.
+/// Concatenates the user's tokens, such as a list of attributes.
 pub(crate) fn all<T: ToTokens>(items: &[T]) -> TokenStream {
     items.iter().map(ToTokens::to_token_stream).collect()
 }

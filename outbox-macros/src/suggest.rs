@@ -1,6 +1,6 @@
-//! Suggestions for misspelt names: the nearest valid one, and the list of all.
+//! Suggestions for misspelled names: the closest valid name, and the list of all valid names.
 
-/// The end of an error about an unknown name: a suggestion if one is near, and all valid names.
+/// Returns the end of an error about an unknown name: a suggestion if a valid name is close, followed by all valid names.
 pub(crate) fn repair(given: &str, valid: &[&str]) -> String {
     let list = list(valid);
     match nearest(given, valid) {
@@ -29,7 +29,7 @@ fn nearest<'a>(given: &str, valid: &[&'a str]) -> Option<&'a str> {
         .copied()
 }
 
-/// Levenshtein's distance, over bytes.
+/// The Levenshtein distance, over bytes.
 fn distance(a: &str, b: &str) -> usize {
     let b = b.as_bytes();
     let mut row: Vec<usize> = (0..=b.len()).collect();

@@ -51,7 +51,7 @@ impl ToTokens for Topic {
     }
 }
 
-/// Says what is wrong with the topic, and which characters are valid.
+/// Explains what is wrong with the topic, and which characters are valid.
 fn explain(topic: &str, malformed: Malformed) -> String {
     let wrong = match malformed {
         Malformed::Empty => "empty topic".to_owned(),
@@ -59,7 +59,7 @@ fn explain(topic: &str, malformed: Malformed) -> String {
             format!("topic of {bytes} bytes, at most {MAX_TOPIC} are allowed")
         }
         Malformed::Character(at) => {
-            // The first byte that is wrong starts a character, since all before it are ASCII.
+            // The first invalid byte is on a character boundary, because all bytes before it are ASCII.
             let character = topic[at..].chars().next().unwrap_or('?');
             format!("invalid character {character:?} at byte {at} in topic {topic:?}")
         }

@@ -1,16 +1,16 @@
 //! The grammar of topics: lowercase ASCII letters, digits, `-`, `_` and `.`, 1 to 255 bytes.
 //!
-//! The library and the macros each have a copy of this file, and a test compares them. The macro
-//! checks a topic that is a literal, and a `const fn` one that is a constant, by the same rules.
+//! The library and the macros each have a copy of this file, and a test compares them. The macros check literal topics, and
+//! the library checks constant topics in a `const fn`, so both need the same rules.
 
-/// The longest topic, in bytes.
+/// Maximum length of a topic, in bytes.
 pub(crate) const MAX_TOPIC: usize = 255;
 
-/// Why a text is not a topic.
+/// The reason why a string is not a valid topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Malformed {
     Empty,
-    /// Its length in bytes.
+    /// The string's length in bytes.
     TooLong(usize),
     /// The first offending byte's position.
     Character(usize),

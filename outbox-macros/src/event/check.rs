@@ -6,7 +6,7 @@ use syn::{Fields, Generics, Member, Type, Variant, Visibility};
 use super::parse::Parsed;
 use crate::{errors::Errors, krate::Krate};
 
-/// A checked event. Variants with an error are left out; the error is reported.
+/// A checked event. Invalid variants have been reported and are left out.
 pub(super) struct Event {
     pub(super) krate: Krate,
     pub(super) ident: Ident,
@@ -48,7 +48,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Event {
     }
 }
 
-/// The one field of the variant, named or not.
+/// Returns the variant's only field, whether it is named or not.
 fn wrapped(variant: Variant, errors: &mut Errors) -> Option<Wrapped> {
     let Variant {
         ident: name,
@@ -64,8 +64,8 @@ fn wrapped(variant: Variant, errors: &mut Errors) -> Option<Wrapped> {
         errors.at(
             &name,
             format!(
-                "variant `{name}` wraps {what}; each variant of an event wraps one message: \
-                 `{name}({name}Message)`, which is a struct under `#[outbox::message(topic = \"...\")]`"
+                "variant `{name}` wraps {what}; each variant of an event must wrap exactly one message: \
+                 write `{name}({name}Message)`, and put `#[outbox::message(topic = \"...\")]` on that type"
             ),
         );
         return None;

@@ -10,7 +10,7 @@ use crate::{
     span::{ours, over, unraw},
 };
 
-/// The impl. If the event has errors (`sound` is false), it is a stub.
+/// Generates the impl, or a stub if the event has errors (`sound` is false).
 pub(super) fn expand(event: &Event, sound: bool) -> TokenStream {
     let Event {
         krate,
@@ -49,7 +49,8 @@ pub(super) fn expand(event: &Event, sound: bool) -> TokenStream {
     tokens
 }
 
-/// What lets a router forward the event: its messages, in the terms of a macro of the library's, which names them often.
+/// Generates the impls that let a router forward the event. They repeat the list of messages many times, so the expansion
+/// passes the list once to a macro of the library.
 fn forwards(event: &Event) -> TokenStream {
     let Event {
         krate,
@@ -77,7 +78,7 @@ fn forwards(event: &Event) -> TokenStream {
     }
 }
 
-/// The type in a `Box`, an `Arc` or a reference, by which a variant may hold its message.
+/// Strips any `Box`, `Arc` or reference through which a variant holds its message.
 fn unboxed(ty: &Type) -> &Type {
     match ty {
         Type::Group(group) => unboxed(&group.elem),

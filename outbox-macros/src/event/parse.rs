@@ -13,11 +13,11 @@ pub(super) struct Parsed {
     pub(super) generics: Generics,
     pub(super) methods: bool,
     pub(super) variants: Vec<Variant>,
-    /// Whether the event or a variant of it is `#[deprecated]`.
+    /// Whether the event or one of its variants is `#[deprecated]`.
     pub(super) deprecated: bool,
 }
 
-/// Reads the enum; `None` if the item is no enum, or a message already.
+/// Parses the enum. Returns `None` if the item is not an enum, or is already a message.
 pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
     let DeriveInput {
         attrs,
@@ -29,8 +29,8 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
     let Data::Enum(data) = data else {
         errors.at(
             &ident,
-            "`Event` can be derived for an enum whose variants each wrap a message; \
-             for one message write `#[outbox::message(topic = \"...\")]`",
+            "`Event` can only be derived for an enum whose variants each wrap a message; \
+             for a single message, write `#[outbox::message(topic = \"...\")]`",
         );
         return None;
     };
@@ -38,7 +38,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         errors.at(
             &ident,
             format!(
-                "`{ident}` is a message, with a topic of its own, and can't be an event as well, which has \
+                "`{ident}` can't be both a message and an event: a message has its own topic, but an event uses \
                  the topics of the messages it wraps; remove `#[outbox::message]` or `outbox::Event`"
             ),
         );
@@ -53,7 +53,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
     for attr in inner.clone().filter(|attr| attr.path().is_ident("outbox")) {
         errors.at(
             attr,
-            "`#[outbox(..)]` has no effect on a part of an event; put the key on a field of the message",
+            "`#[outbox(..)]` has no effect on an event's variant or field; put the key on a field of the wrapped message",
         );
     }
     let deprecated = |attr: &Attribute| attr.path().is_ident("deprecated");

@@ -6,7 +6,7 @@ use syn::{Generics, Member, Type};
 use super::parse::{Field, Parsed};
 use crate::{errors::Errors, krate::Krate, span::text};
 
-/// A checked state: each part has a type of its own.
+/// A checked state, in which every extractable field has a distinct type.
 pub(super) struct State {
     pub(super) krate: Krate,
     pub(super) ident: Ident,

@@ -19,7 +19,7 @@ pub(super) struct Field {
     pub(super) skip: bool,
 }
 
-/// Reads the struct; `None` if the item is no struct.
+/// Parses the struct. Returns `None` if the item is not a struct.
 pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
     let DeriveInput {
         attrs,
@@ -31,7 +31,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
     let Data::Struct(data) = data else {
         errors.at(
             &ident,
-            "`FromRef` can be derived for a struct: each of its fields is what `State` can ask for",
+            "`FromRef` can only be derived for a struct, whose fields handlers then extract with `State`",
         );
         return None;
     };
@@ -52,7 +52,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         );
         let skip = args.take("skip");
         if let Some(value) = skip.as_ref().and_then(|arg| arg.value.as_ref()) {
-            errors.at(value, "`skip` has no value; write `#[from_ref(skip)]`");
+            errors.at(value, "`skip` takes no value; write `#[from_ref(skip)]`");
         }
         Field {
             member,

@@ -1,4 +1,4 @@
-//! What is different for a handler that takes many messages.
+//! Checks and code generation specific to batch handlers.
 
 use proc_macro2::{Ident, TokenStream};
 use quote::quote_spanned;
@@ -14,7 +14,7 @@ use crate::{
     span::{emitted, ours, unraw},
 };
 
-/// Checks what the arguments and the function say together.
+/// Checks that the batch arguments are consistent with the other arguments and with the function's signature.
 pub(super) fn check(args: &Args, signature: &Signature, errors: &mut Errors) {
     if args.get("batch").is_none() {
         return check_without(args, signature, errors);
@@ -25,8 +25,8 @@ pub(super) fn check(args: &Args, signature: &Signature, errors: &mut Errors) {
     {
         errors.at(
             &attempts.value,
-            "with `batch` a message needs at least 2 attempts: the last one is its own, so that none dies for the failure of \
-             another; write `max_attempts = 2` or more",
+            "`batch` requires at least 2 attempts: a message's last attempt runs alone, so that it is not dead-lettered because \
+             another message failed; write `max_attempts = 2` or more",
         );
     }
 }
@@ -39,22 +39,22 @@ fn check_without(args: &Args, signature: &Signature, errors: &mut Errors) {
         let name = unraw(&arg.name);
         errors.at(
             &arg.name,
-            format!("`{name}` is for a handler that takes many messages; add `batch = 100`, or remove it"),
+            format!("`{name}` applies only to a batch handler; add `batch = 100`, or remove it"),
         );
     }
-    // Whatever has another name may be a message: that is for the compiler to judge.
+    // A type with any other name could be a message, so leave that check to the compiler.
     if let Some(FnArg::Typed(first)) = signature.inputs.first()
         && let Some((list, _)) = list_of(&first.ty)
         && list == "Vec"
     {
         errors.at(
             &first.ty,
-            "a handler takes one message; to take many at once say how many: `#[outbox::handler(batch = 100)]`",
+            "a handler takes one message; to take several at once, set a batch size: `#[outbox::handler(batch = 100)]`",
         );
     }
 }
 
-/// The name of a type with parameters, and the first of these.
+/// Returns the name of a generic type and its first type argument.
 pub(super) fn list_of(ty: &Type) -> Option<(&Ident, &Type)> {
     match ty {
         Type::Group(group) => list_of(&group.elem),
@@ -73,7 +73,7 @@ pub(super) fn list_of(ty: &Type) -> Option<(&Ident, &Type)> {
     }
 }
 
-/// Decodes the messages, takes the rest from the state, and calls the function.
+/// Generates `start_many`, which decodes the messages, extracts the other arguments from the state, and calls the function.
 pub(super) fn start(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStream {
     let function = &handler.function;
     let span = emitted(function.span());

@@ -1,5 +1,4 @@
-//! Checks the signature: a relay must be able to call the function with a message and the parts of
-//! a delivery.
+//! Checks the signature: a relay must be able to call the function with a message and values extracted from a delivery.
 
 use proc_macro2::{Delimiter, Ident, Span, TokenStream, TokenTree};
 use quote::ToTokens;
@@ -11,7 +10,7 @@ use syn::{
 use super::parse::Parsed;
 use crate::{errors::Errors, krate::Krate, policy::Policy, span::visible, topic_arg::Topic};
 
-/// A checked handler. What is invalid is left out and reported.
+/// A checked handler. Invalid parts have been reported and are left out.
 pub(super) struct Handler {
     pub(super) krate: Krate,
     pub(super) attrs: Vec<Attribute>,
@@ -28,23 +27,23 @@ pub(super) struct Handler {
     pub(super) on_error: Option<ExprPath>,
 }
 
-/// One argument: the message, or what else the function needs.
+/// One argument of the function: the message or an extractor.
 pub(super) struct Argument {
     pub(super) ty: Type,
 }
 
 pub(super) enum Output {
-    /// Nothing is written after the arguments.
+    /// The function declares no return type.
     Unit,
     Type(Box<Type>),
     /// An `impl Trait`, which the expansion can't name a second time.
     Opaque(Span),
-    /// What a function without `async` returns. An attribute that expands first may have turned an
-    /// `async fn` into a function that returns a boxed future.
+    /// The return type of a function without `async`. An attribute that expands first may have turned an `async fn` into a
+    /// function that returns a boxed future.
     Future(Box<Type>),
 }
 
-/// Checks the function; `None` for a method, because an `impl` can't contain the marker type.
+/// Checks the function. Returns `None` for a method, because an `impl` can't contain the marker type.
 pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Handler> {
     let Parsed {
         krate,
@@ -68,7 +67,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Handler> {
     let function = signature.ident.clone();
     let output = output(&signature);
     if let (Some(path), Output::Unit) = (&on_error, &output) {
-        errors.at(path, format!("`{function}` returns no error to decide about; return a `Result`, or remove `on_error`"));
+        errors.at(path, format!("`on_error` has no effect, because `{function}` can't fail; return a `Result`, or remove `on_error`"));
     }
     let marker = visible(name.as_ref().unwrap_or(&function));
     let arguments = arguments(signature, errors);
@@ -102,7 +101,7 @@ fn refuse_qualifiers(signature: &Signature, errors: &mut Errors) {
     if let Safety::Unsafe(token) = safety {
         errors.at(
             token,
-            "a handler can't be `unsafe`: the relay could not uphold what it asks for; remove it",
+            "a handler can't be `unsafe`: the relay can't uphold its safety requirements; remove `unsafe`",
         );
     }
     if let Some(abi) = abi {
@@ -152,7 +151,7 @@ fn arguments(signature: Signature, errors: &mut Errors) -> Vec<Argument> {
     let mut arguments = Vec::new();
     for (n, input) in signature.inputs.into_iter().enumerate() {
         match input {
-            // `check` refuses methods before this.
+            // `check` has already rejected methods.
             FnArg::Receiver(_) => {}
             FnArg::Typed(argument) => {
                 for attr in argument
@@ -162,7 +161,7 @@ fn arguments(signature: Signature, errors: &mut Errors) -> Vec<Argument> {
                 {
                     errors.at(attr, "an argument of a handler can't be conditional; put the `cfg` on two handlers");
                 }
-                // The generics have an error already; a type that uses them needs no second one.
+                // Generic parameters have already been reported, so a type that uses them needs no second error.
                 if !generic {
                     refuse_borrow(&argument.ty, n == 0, errors);
                 }
@@ -177,7 +176,7 @@ fn refuse_borrow(ty: &Type, is_message: bool, errors: &mut Errors) {
     let what = if is_message {
         "the message"
     } else {
-        "what a delivery provides"
+        "each argument"
     };
     let bare = bare(ty);
     if let Type::Reference(reference) = bare {
@@ -187,18 +186,18 @@ fn refuse_borrow(ty: &Type, is_message: bool, errors: &mut Errors) {
             format!("a handler takes {what} by value; write `{owned}`"),
         );
     } else if says(ty, "impl") {
-        errors.at(ty, format!("a handler names the type of {what}: `impl Trait` could be any; write a concrete type"));
+        errors.at(ty, format!("a handler must name the type of {what}; replace `impl Trait` with a concrete type"));
     } else if borrows(ty.to_token_stream()) {
         errors.at(
             ty,
             format!(
-                "a handler owns {what}: a type with a lifetime can't be taken; use one without"
+                "a handler must own {what}; use a type without a lifetime"
             ),
         );
     } else if matches!(bare, Type::Infer(_)) {
         errors.at(
             ty,
-            format!("a handler names the type of {what}; write it instead of `_`"),
+            format!("a handler must name the type of {what}; replace `_` with a concrete type"),
         );
     }
 }

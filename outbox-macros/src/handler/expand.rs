@@ -10,7 +10,7 @@ use super::{
 };
 use crate::span::{self, all, emitted, ours, over, unraw};
 
-/// The marker and its impls. If the handler has errors (`sound` is false), the impls are stubs.
+/// Generates the marker type and its impls. If the handler has errors (`sound` is false), the impls are stubs.
 pub(super) fn expand(handler: &Handler, sound: bool) -> TokenStream {
     let Handler {
         krate,
@@ -21,7 +21,7 @@ pub(super) fn expand(handler: &Handler, sound: bool) -> TokenStream {
     } = handler;
     let span = emitted(function.span());
     let name = unraw(function);
-    let docs = format!("What a router lists to have `{name}` called.");
+    let docs = format!("The type that represents the handler `{name}` in a router.");
     let payload = ours("OutboxPayloadOfTheHandler");
     let private = krate.private(span);
     let vis = span::visibility(vis);
@@ -36,9 +36,8 @@ pub(super) fn expand(handler: &Handler, sound: bool) -> TokenStream {
         #vis enum #marker {}
 
         const _: () = {
-            // A function may take a message that is less visible than itself. As an associated type
-            // of the marker the message would be refused (E0446); as one of a private type it is
-            // accepted.
+            // A function may take a message type that is less visible than the function. rustc rejects such a type as an
+            // associated type of the marker (E0446), but accepts it as an associated type of a private type.
             enum #payload {}
             #items
         };
@@ -154,8 +153,8 @@ fn info(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStrea
     let Handler { function, .. } = handler;
     let span = emitted(function.span());
     let name = unraw(function);
-    // `line!` gives the place where the outermost macro was called. In the context of our own
-    // expansion that is the attribute, not the function.
+    // `line!` returns the location of the outermost macro call. In the context of our own expansion, that would be the
+    // attribute instead of the function.
     let place = function.span();
     let at = quote_spanned!(place=> ::core::concat!(::core::file!(), ":", ::core::line!()));
     let subscribed = handler
@@ -165,7 +164,7 @@ fn info(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStrea
     quote_spanned!(span=> #private::HandlerInfo::of::<#payload>(#name, #at) #subscribed)
 }
 
-/// Decodes the message, takes the rest from the delivery, and calls the function.
+/// Generates `start`, which decodes the message, extracts the other arguments from the delivery, and calls the function.
 fn start(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStream {
     let Handler {
         krate, function, ..
@@ -199,7 +198,8 @@ fn start(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStre
     }
 }
 
-/// The variables of the arguments after the first, and the statements that fill them `from` what the relay has.
+/// Returns a variable for each argument after the first, and the statements that initialize them. `from` generates the
+/// expression that extracts one argument.
 pub(super) fn taken(
     handler: &Handler,
     from: impl Fn(&Type, Span) -> TokenStream,
@@ -216,14 +216,14 @@ pub(super) fn taken(
     (names, taken)
 }
 
-/// What a function's result speaks for.
+/// Whether a function's result applies to one message or to a batch.
 #[derive(Clone, Copy)]
 pub(super) enum ResultOf {
     One,
     Many,
 }
 
-/// Awaits the function's future and turns its result into an outcome, or into those of many messages.
+/// Generates the code that awaits the function's future and converts its result into an outcome, or into a batch's outcomes.
 pub(super) fn outcome(
     handler: &Handler,
     future: TokenStream,
@@ -237,7 +237,7 @@ pub(super) fn outcome(
         on_error,
         ..
     } = handler;
-    // What turns the result into it, by the place that an error shows.
+    // The names of the conversion helpers, spanned at the location that an error should point to.
     let names = |span| {
         let names = match of {
             ResultOf::One => ["decide", "IntoOutcome", "into_outcome"],
@@ -278,9 +278,8 @@ pub(super) fn outcome(
     }
 }
 
-/// The user's `#[allow]`s on the function, repeated on impls that name the types of its signature.
-/// A deprecated function warns its callers; our call only passes the message on, so it must not
-/// warn.
+/// Repeats the user's `#[allow]`s from the function, for the impls that name the types in its signature. Also allows
+/// `deprecated` for a deprecated function, because the generated call only passes the message on and should not warn.
 fn allows(attrs: &[syn::Attribute], span: Span) -> TokenStream {
     let of = |name: &'static str| attrs.iter().filter(move |attr| attr.path().is_ident(name));
     let allowed: Vec<_> = of("allow").cloned().collect();

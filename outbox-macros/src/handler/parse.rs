@@ -34,7 +34,7 @@ const ARGUMENTS: &[&str] = &[
     "crate",
 ];
 
-/// A function under `#[outbox::handler]`, as written.
+/// A function annotated with `#[outbox::handler]`, as written.
 pub(super) struct Parsed {
     pub(super) krate: Krate,
     pub(super) attrs: Vec<Attribute>,
@@ -43,11 +43,11 @@ pub(super) struct Parsed {
     pub(super) topic: Option<Topic>,
     pub(super) policy: Policy,
     pub(super) on_error: Option<ExprPath>,
-    /// The marker's name, if it is not the function's.
+    /// The marker type's name, if it differs from the function's.
     pub(super) name: Option<Ident>,
 }
 
-/// Reads the function; `None` if the item is no function.
+/// Parses the function. Returns `None` if the item is not a function.
 pub(super) fn parse(args: TokenStream, item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
     let head = |input: ParseStream<'_>| {
         let attrs = input.call(Attribute::parse_outer)?;
@@ -61,7 +61,7 @@ pub(super) fn parse(args: TokenStream, item: TokenStream, errors: &mut Errors) -
     let Ok((attrs, vis, signature)) = head.parse2(item) else {
         errors.at_span(
             invocation(near),
-            "`#[outbox::handler]` makes a handler of an `async fn`; put it on one",
+            "`#[outbox::handler]` can only be applied to an `async fn`",
         );
         return None;
     };
@@ -91,5 +91,5 @@ fn name(arg: &Arg) -> syn::Result<Ident> {
         .get_ident()
         .filter(|name| !is_keyword(name))
         .cloned()
-        .ok_or_else(|| syn::Error::new_spanned(path, format!("`name` takes one name: `{FORM}`")))
+        .ok_or_else(|| syn::Error::new_spanned(path, format!("`name` takes a single identifier: `{FORM}`")))
 }

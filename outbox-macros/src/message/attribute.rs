@@ -58,7 +58,7 @@ pub(super) fn attach(args: TokenStream, item: TokenStream) -> TokenStream {
     quote!(#first #ours #rest)
 }
 
-/// Attributes that are no macros, or that have to come after our derives.
+/// Attributes that are not macros, or that must come after our derives.
 const INERT: &[&str] = &[
     "allow",
     "cfg",
@@ -93,8 +93,8 @@ fn split(item: TokenStream, attrs: &[Attribute]) -> (TokenStream, TokenStream) {
     (first, tokens.collect())
 }
 
-/// The serde derives that the item lacks. rustc has already removed derives above our attribute
-/// from the item; for these there is `serde = false`.
+/// Generates the serde derives that the item lacks. Derives above our attribute can't be detected, because rustc has already
+/// removed them from the item. That case needs `serde = false`.
 fn serde_derives(
     attrs: &[Attribute],
     krate: &Krate,
@@ -102,7 +102,7 @@ fn serde_derives(
     errors: &mut Errors,
 ) -> TokenStream {
     let derives = derives(attrs);
-    // rkyv has derives of the same names for traits of its own.
+    // rkyv has derives with the same names for its own traits.
     let has = |name: &str| {
         derives.iter().any(|path| {
             path.segments.last().is_some_and(|last| last.ident == name)
@@ -124,7 +124,7 @@ fn serde_derives(
         // serde takes the path as a string, in which `$crate` does not resolve.
         errors.at(
             &of_macro,
-            "serde can't find its way through `$crate`; derive `Serialize` and `Deserialize` below \
+            "serde can't resolve a path that starts with `$crate`; derive `Serialize` and `Deserialize` below \
              `#[outbox::message]`, or write `crate = ::path`",
         );
     }
@@ -148,7 +148,7 @@ pub(super) fn derives(attrs: &[Attribute]) -> Vec<Path> {
         .collect()
 }
 
-/// The derive of the message's schema, if the item does not have it itself.
+/// Generates the `JsonSchema` derive, unless the item already has it.
 fn schema_derive(
     attrs: &[Attribute],
     krate: &Krate,
@@ -166,8 +166,8 @@ fn schema_derive(
     if let Some(of_macro) = krate.of_macro() {
         errors.at(
             &of_macro,
-            "schemars can't find its way through `$crate`; derive `JsonSchema` below `#[outbox::message]`, or write \
-             `crate = ::path`, or `schema = false`",
+            "schemars can't resolve a path that starts with `$crate`; derive `JsonSchema` below `#[outbox::message]`, \
+             or write `crate = ::path` or `schema = false`",
         );
     }
     let private = krate.private(span);
@@ -179,7 +179,7 @@ fn schema_derive(
     quote_spanned!(span=> #[derive(#schemars::#derive)] #at)
 }
 
-/// Whether the item says itself where a crate is: `#[serde(crate = "...")]`.
+/// Whether the item already sets the crate's path, as in `#[serde(crate = "...")]`.
 fn names_crate(attrs: &[Attribute], attribute: &str) -> bool {
     attrs
         .iter()
@@ -195,12 +195,12 @@ fn names_crate(attrs: &[Attribute], attribute: &str) -> bool {
         })
 }
 
-/// Anything that is neither a struct nor an enum.
+/// Reports an item that is neither a struct nor an enum.
 fn refuse(item: TokenStream) -> TokenStream {
     let mut errors = Errors::default();
     errors.at_span(
         invocation(item.span()),
-        "`#[outbox::message]` makes a message of a struct or an enum; put it on one",
+        "`#[outbox::message]` can only be applied to a struct or an enum",
     );
     quote!(#item #errors)
 }

@@ -1,4 +1,4 @@
-//! Checks an item under `#[outbox::message]`: its fields, its version and its validation rules.
+//! Checks an item annotated with `#[outbox::message]`: its fields, its version and its validation rules.
 
 use proc_macro2::Ident;
 use syn::{Attribute, ExprPath, Generics, Path, Type, Visibility, spanned::Spanned as _};
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{errors::Errors, krate::Krate, topic_arg::Topic};
 
-/// A checked message. What is invalid is left out and reported.
+/// A checked message. Invalid parts have been reported and are left out.
 pub(super) struct Message {
     pub(super) krate: Krate,
     pub(super) ident: Ident,
@@ -20,7 +20,7 @@ pub(super) struct Message {
     pub(super) generics: Generics,
     pub(super) topic: Option<Topic>,
     pub(super) version: u32,
-    /// The message of the previous version.
+    /// The message type of the previous version.
     pub(super) from: Option<ExprPath>,
     pub(super) order: Option<Order>,
     pub(super) subscribers: bool,
@@ -36,7 +36,7 @@ pub(super) struct Message {
     pub(super) allows: Vec<Attribute>,
 }
 
-/// Checks the item; `None` if serde's derives fail on it, because then not even a stub compiles.
+/// Checks the item. Returns `None` if serde's derives would fail on it, because then not even a stub compiles.
 pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
     let Parsed {
         krate,
@@ -72,7 +72,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
     if let Some(expires) = expires.as_ref().filter(|_| is_read_only) {
         errors.at(
             &expires.at,
-            "a message expires by what its publisher says, and this program only reads it; remove `expires`",
+            "the publisher sets a message's expiry, and this program only reads the message; remove `expires`",
         );
     }
     let message = Message {
@@ -112,13 +112,13 @@ fn refuse_generics(generics: &Generics, errors: &mut Errors) {
     {
         errors.at(
             param,
-            "a message can't be generic: its topic would name many types; use a concrete type here, \
+            "a message can't be generic: its topic would be shared by several types; use a concrete type here, \
              or one message for each type",
         );
     }
 }
 
-/// Whether a field borrows and has no `#[serde(..)]` that says how to read it.
+/// Reports each field that borrows and has no `#[serde(..)]` attribute to deserialize it. Returns whether there was one.
 fn refuse_borrows(shape: &Shape, errors: &mut Errors) -> bool {
     let mut borrows = false;
     let fields: Vec<&Field> = match shape {
@@ -138,16 +138,16 @@ fn refuse_borrows(shape: &Shape, errors: &mut Errors) -> bool {
             borrows = true;
             errors.at(
                 &field.ty,
-                "a message can't borrow: nothing lends it the data when it is read back; \
-                 own it (`String` for `&str`, `Vec<T>` for `&[T]`)",
+                "a message can't borrow: it is deserialized from the database for delivery; \
+                 own the data (`String` for `&str`, `Vec<T>` for `&[T]`)",
             );
         }
     }
     borrows
 }
 
-/// The version and the message of the previous one. If stored messages can't be read any more, the
-/// user has to say so by `from = none`.
+/// Returns the version, and the message type of the previous version. Dropping support for stored messages of earlier
+/// versions must be explicit, with `from = none`.
 fn lineage(version: Version, errors: &mut Errors) -> (u32, Option<ExprPath>) {
     let Version {
         number,
@@ -162,13 +162,13 @@ fn lineage(version: Version, errors: &mut Errors) -> (u32, Option<ExprPath>) {
         (1, None) => (1, None),
         (1, Some(_)) if saw_wrong => (1, None),
         (1, Some(From::None(at))) => {
-            errors.at(&at, "nothing comes before version 1; remove `from`");
+            errors.at(&at, "version 1 has no previous version; remove `from`");
             (1, None)
         }
         (1, Some(From::Message(path))) => {
             errors.at(
                 &path,
-                "a message with `from` has a version above 1; add it: `version = 2`",
+                "`from` requires a version above 1; add `version = 2`",
             );
             (1, None)
         }
@@ -178,9 +178,9 @@ fn lineage(version: Version, errors: &mut Errors) -> (u32, Option<ExprPath>) {
                 errors.at(
                     &at,
                     format!(
-                        "version {number} has to say what becomes of stored messages of version {before}: \
-                         `from = Type` names the message that is version {before} of the topic, and which turns into this one \
-                         by `From`; `from = none` says that none are stored any more"
+                        "version {number} must declare how to read stored messages of version {before}; \
+                         write `from = Type`, where `Type` is version {before} of the topic and converts into this message \
+                         with `From`, or `from = none` if no such messages remain"
                     ),
                 );
             }
@@ -191,7 +191,7 @@ fn lineage(version: Version, errors: &mut Errors) -> (u32, Option<ExprPath>) {
     }
 }
 
-/// The derive whose rules run. Rules that would not run are an error, because nobody would notice.
+/// Returns the derive whose rules run. Rules that would not run are an error, because the omission would go unnoticed.
 fn rules(garde: Garde, errors: &mut Errors) -> Option<Path> {
     let Garde {
         derive,

@@ -27,11 +27,11 @@ use crate::{
     topic_arg::Topic,
 };
 
-/// The parts of the file that are checked while the program compiles.
+/// The parts of the schema file that are checked at compile time.
 struct File {
-    /// What is published: `x-outbox-topic` and the like included.
+    /// The schema of the payloads that the owner writes, including `x-outbox-topic` and similar keys.
     writes: Value,
-    /// What can be read.
+    /// The schema of the payloads that the owner can read.
     reads: Value,
     /// `orders.placed v1`.
     name: String,
@@ -43,7 +43,7 @@ impl Role {
     }
 }
 
-/// Checks the fields against the file, and has cargo build anew when the file changes.
+/// Checks the fields against the file, and makes cargo rebuild when the file changes.
 pub(super) fn expand(message: &Message, item: &DeriveInput, errors: &mut Errors) -> TokenStream {
     let Schema::Contract(Contract { file, role }) = &message.schema else {
         return TokenStream::new();
@@ -70,26 +70,25 @@ impl File {
     fn read(at: &LitStr, message: &Message) -> syn::Result<Self> {
         let wrong = |text: String| syn::Error::new_spanned(at, text);
         let name = at.value();
-        // cargo runs rustc in the workspace's folder, but the path starts at the package's own
-        // Cargo.toml.
+        // cargo runs rustc in the workspace's directory, but the path is relative to the package's own Cargo.toml.
         let folder = std::env::var("CARGO_MANIFEST_DIR").unwrap_or_default();
         let text = file::read(Path::new(&folder).join(&name)).map_err(|error| {
             let advice = match error.kind() {
                 ErrorKind::InvalidData => "",
-                _ => "; its path starts at the folder of this crate's Cargo.toml",
+                _ => "; the path is relative to this crate's Cargo.toml",
             };
             wrong(format!(
                 "the schema `{name}` can't be read: {error}{advice}"
             ))
         })?;
         let mut writes: Value = serde_json::from_str(&text)
-            .map_err(|error| wrong(format!("the schema `{name}` is no JSON: {error}")))?;
+            .map_err(|error| wrong(format!("the schema `{name}` is not valid JSON: {error}")))?;
         let topic = writes["x-outbox-topic"].as_str().map(str::to_owned);
         let version = writes["x-outbox-version"].as_u64();
         let (Some(topic), Some(version)) = (topic, version) else {
             return Err(wrong(format!(
-                "`{name}` is no schema of a message: `x-outbox-topic` or `x-outbox-version` is missing; the owner of the \
-                 message makes the file, by the test that its type brings"
+                "`{name}` is not a message schema: `x-outbox-topic` or `x-outbox-version` is missing; use the file that the \
+                 message's owner creates with its generated schema test"
             )));
         };
         let other_topic = match &message.topic {
@@ -99,8 +98,8 @@ impl File {
         };
         if other_topic || u64::from(message.version) != version {
             return Err(wrong(format!(
-                "`{name}` is the schema of {topic} version {version}, and this message is another one: correct its `topic` or \
-                 `version`, or name the other file"
+                "`{name}` is the schema of {topic} version {version}, which does not match this message; correct the \
+                 message's `topic` or `version`, or use a different file"
             )));
         }
         let patch = writes
@@ -212,7 +211,7 @@ fn fields(
     tokens
 }
 
-/// The name that a field has in the file. Adds the written ones to `covered`.
+/// Returns the field's name in the schema file. If the field is serialized, also adds its name to `covered`.
 fn known<'f>(
     field: &ast::Field<'_>,
     role: Role,
@@ -244,8 +243,7 @@ fn known<'f>(
     .map(str::to_owned)
 }
 
-/// The check of a field's type. It goes by a trait, because a macro can't know what a type's name
-/// means.
+/// Generates the check of a field's type. The check uses a trait, because a macro can't resolve type names.
 fn kind(
     file: &File,
     role: Role,
@@ -254,7 +252,7 @@ fn kind(
     container: &attr::Container,
     name: &str,
 ) -> TokenStream {
-    // The user's function decides what the field is in JSON.
+    // A custom serde function determines the field's JSON type, so it can't be checked here.
     if field.attrs.deserialize_with().is_some() || field.attrs.serialize_with().is_some() {
         return TokenStream::new();
     }

@@ -15,8 +15,8 @@ use crate::{
     topic_arg::Topic,
 };
 
-/// The impls. If the message has errors (`sound` is false) they are stubs, so that one mistake does
-/// not cause an error at each use of the message.
+/// Generates the impls. If the message has errors (`sound` is false), they are stubs, so that one mistake does not cause an
+/// error at each use of the message.
 pub(super) fn expand(message: &Message, sound: bool) -> TokenStream {
     let Message {
         krate,
@@ -128,7 +128,7 @@ fn publish(message: &Message, bounds: Option<TokenStream>, sound: bool) -> Token
     publish.expand(&body)
 }
 
-/// The uses of a deprecated message warn; its generated impls must not.
+/// Uses of a deprecated message should warn, but its generated impls should not.
 fn allow(message: &Message) -> Option<TokenStream> {
     let span = over(&message.ident);
     message
@@ -136,8 +136,8 @@ fn allow(message: &Message) -> Option<TokenStream> {
         .then(|| quote_spanned!(span=> #[allow(deprecated)]))
 }
 
-/// The topic. After an error it is a text that no other message has, because the router would
-/// report a second empty topic as served twice.
+/// Returns the topic. If the topic is invalid, returns a unique placeholder, because the router would report two empty
+/// topics as a duplicate.
 fn topic(message: &Message) -> TokenStream {
     let Message { topic, ident, .. } = message;
     let name = unraw(ident);
@@ -147,12 +147,12 @@ fn topic(message: &Message) -> TokenStream {
     }
 }
 
-/// What `from` adds to a message.
+/// The code that `from` adds to a message.
 #[derive(Default)]
 struct Lineage {
-    /// In the impl of the message.
+    /// Items inside the `Message` impl.
     items: TokenStream,
-    /// Beside it.
+    /// Items next to the `Message` impl.
     successor: TokenStream,
 }
 
@@ -196,7 +196,7 @@ fn lineage(message: &Message) -> Option<Lineage> {
     Some(Lineage { items, successor })
 }
 
-/// The check of a topic that is a constant, whose value only the compiler knows.
+/// Generates the check for a topic that is given as a constant, whose value only the compiler knows.
 fn assertion(message: &Message) -> Option<TokenStream> {
     let Message {
         topic: Some(Topic::Constant(constant)),
@@ -216,7 +216,7 @@ fn assertion(message: &Message) -> Option<TokenStream> {
     Some(quote!(#allow #is_valid))
 }
 
-/// What `#[outbox(tenant)]` adds to a message.
+/// Generates the items that `#[outbox(tenant)]` adds to the `Message` impl.
 fn tenant(message: &Message, this: &proc_macro2::Ident) -> Option<TokenStream> {
     if matches!(message.tenant, Key::None) {
         return None;
@@ -260,7 +260,7 @@ fn key(message: &Message, key: &Key, this: &proc_macro2::Ident) -> TokenStream {
     }
 }
 
-/// The key that the field behind `reference` makes.
+/// Generates the expression that converts the field behind `reference` into a key.
 fn key_of(field: &KeyField, reference: &TokenStream, krate: &Krate) -> TokenStream {
     let KeyField { ty, with, .. } = field;
     match with {
@@ -277,7 +277,7 @@ fn key_of(field: &KeyField, reference: &TokenStream, krate: &Krate) -> TokenStre
     }
 }
 
-/// First garde's rules, then the message's own function.
+/// Generates the body of `validate`, which runs garde's rules and then the message's own function.
 fn validate(message: &Message, this: &proc_macro2::Ident) -> TokenStream {
     let Message {
         krate,

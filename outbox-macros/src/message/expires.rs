@@ -1,4 +1,4 @@
-//! `expires = "10m", then = "delete"`: for how long a message may be tried.
+//! `expires = "10m", then = "delete"`: how long a message can be attempted.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(super) struct Expires {
     /// The argument's name.
     pub(super) at: Ident,
     after: Duration,
-    /// An expired message is deleted, and otherwise a dead letter.
+    /// Whether an expired message is deleted instead of dead-lettered.
     deletes: bool,
 }
 
@@ -29,7 +29,7 @@ impl Expires {
             if let Some(then) = then.filter(|_| !args.saw_wrong()) {
                 errors.at(
                     &then.name,
-                    "`then` is for a message that has expired; say when it does: `expires = \"10m\"`",
+                    "`then` applies only to a message that expires; add `expires = \"10m\"`",
                 );
             }
             return None;
@@ -42,7 +42,7 @@ impl Expires {
         })
     }
 
-    /// The item in the impl of the message.
+    /// Generates the `EXPIRES` constant of the `Message` impl.
     pub(super) fn item(&self, krate: &Krate) -> TokenStream {
         let Self { at, after, deletes } = self;
         let span = over(at);
@@ -60,14 +60,14 @@ fn after(arg: &Arg) -> syn::Result<Duration> {
     duration::parse(&text.value()).map_err(|error| syn::Error::new_spanned(text, error))
 }
 
-/// There is one thing to say.
+/// Checks the value of `then`. Only `"delete"` is valid.
 fn deletes(arg: &Arg) -> syn::Result<()> {
     let text = arg.text("then = \"delete\"")?;
     match text.value().as_str() {
         "delete" => Ok(()),
         _ => Err(syn::Error::new_spanned(
             text,
-            "write `then = \"delete\"`, or leave it out: then an expired message becomes a dead letter",
+            "write `then = \"delete\"`, or remove `then` to dead-letter expired messages",
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! The fields that are the key and the tenant of a message.
+//! The fields that hold a message's key and tenant.
 
 use proc_macro2::Ident;
 use syn::{ExprPath, Member, Type};
@@ -6,7 +6,7 @@ use syn::{ExprPath, Member, Type};
 use super::parse::{Field, Order, Shape, Variant};
 use crate::errors::Errors;
 
-/// How the key, or the tenant, is found.
+/// Where a message's key or tenant comes from.
 pub(super) enum Key {
     None,
     /// The field of a struct.
@@ -15,7 +15,7 @@ pub(super) enum Key {
     Variants(Vec<(Ident, KeyField)>),
 }
 
-/// A field that is the key, or the tenant.
+/// A field that holds the key or the tenant.
 pub(super) struct KeyField {
     pub(super) member: Member,
     pub(super) ty: Type,
@@ -23,7 +23,7 @@ pub(super) struct KeyField {
 }
 
 impl Key {
-    /// By the fields with `#[outbox(name)]`.
+    /// Finds the fields marked `#[outbox(name)]`, where `name` is `key` or `tenant`.
     pub(super) fn of(shape: &Shape, name: &str, errors: &mut Errors) -> Self {
         match shape {
             Shape::Struct(fields) => key_field(fields, name, errors)
@@ -33,19 +33,20 @@ impl Key {
     }
 }
 
-/// The order is that of a key, which each message needs.
+/// Checks an ordered message. Order is kept per key, so every message must have a key, and can't have a tenant.
 pub(super) fn check_order(order: &Order, key: &Key, tenant: &Key, errors: &mut Errors) {
     if !matches!(tenant, Key::None) {
         errors.at(
             &order.at,
-            "an ordered message is delivered by its key, and can't take turns by a tenant; remove `ordered` or `#[outbox(tenant)]`",
+            "an ordered message can't have a tenant, because its key determines the order of delivery; \
+             remove `ordered` or `#[outbox(tenant)]`",
         );
     }
     let fields: Vec<&KeyField> = match key {
         Key::None => {
             errors.at(
                 &order.at,
-                "an ordered message needs a key, by which its order is kept; mark a field with `#[outbox(key)]`",
+                "an ordered message needs a key, because order is kept per key; mark a field with `#[outbox(key)]`",
             );
             return;
         }
@@ -59,14 +60,14 @@ pub(super) fn check_order(order: &Order, key: &Key, tenant: &Key, errors: &mut E
         {
             errors.at(
                 &field.ty,
-                "the key of an ordered message can't be missing; make the field no `Option`, or make a key by \
+                "the key of an ordered message can't be optional; remove the `Option`, or compute a key with \
                  `#[outbox(key = path::to_fn)]`",
             );
         }
     }
 }
 
-/// The one field with `#[outbox(name)]`.
+/// Returns the field marked `#[outbox(name)]`, and reports any further ones.
 fn key_field(fields: &[Field], name: &str, errors: &mut Errors) -> Option<KeyField> {
     let mut found = None;
     for field in fields {
@@ -74,7 +75,8 @@ fn key_field(fields: &[Field], name: &str, errors: &mut Errors) -> Option<KeyFie
             if found.is_some() {
                 errors.at(
                     &key.at,
-                    format!("a message has one {name}; remove this one, or make it of both fields by `{name} = path::to_fn`"),
+                    format!("a message can have only one {name}; remove this one, or combine both values in one field and \
+                     convert it with `{name} = path::to_fn`"),
                 );
             } else {
                 found = Some(KeyField {
@@ -102,7 +104,7 @@ fn key_of_enum(variants: &[Variant], name: &str, errors: &mut Errors) -> Key {
             Some(key) => found.push((ident.clone(), key)),
             None => errors.at(
                 ident,
-                format!("variant `{ident}` has no {name}, but others have; mark one of its fields with `#[outbox({name})]`"),
+                format!("variant `{ident}` has no {name}, but other variants do; mark one of its fields with `#[outbox({name})]`"),
             ),
         }
     }

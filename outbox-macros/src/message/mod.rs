@@ -36,7 +36,7 @@ const ARGUMENTS: &[&str] = &[
     "crate",
 ];
 
-/// The helper attribute by which the attribute passes its arguments to the derive.
+/// The helper attribute that carries the attribute's arguments to the derive.
 const CARRIER: &str = "__message";
 
 pub(crate) fn attribute(args: TokenStream, item: TokenStream) -> TokenStream {
@@ -65,7 +65,7 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
 
 #[cfg(feature = "schema")]
 fn contract(message: &check::Message, item: TokenStream, errors: &mut Errors) -> TokenStream {
-    // `parse` has read the item before, so this can't fail.
+    // `parse` has already parsed the item, so this can't fail.
     let item = errors.ok(syn::parse2(item));
     item.map(|item| contract::expand(message, &item, errors))
         .unwrap_or_default()

@@ -1,4 +1,4 @@
-//! Parser for the item and its attributes. It checks only their form.
+//! Parser for the item and its attributes. It checks only their syntax.
 
 use proc_macro2::{Ident, Span, TokenStream, TokenTree};
 use syn::{
@@ -14,18 +14,18 @@ use crate::{
     topic_arg::Topic,
 };
 
-/// An item under `#[outbox::message]`, as written.
+/// An item annotated with `#[outbox::message]`, as written.
 pub(super) struct Parsed {
     pub(super) krate: Krate,
     pub(super) ident: Ident,
     pub(super) vis: Visibility,
     pub(super) generics: Generics,
     pub(super) shape: Shape,
-    /// `None` if it is missing or invalid; the error is reported.
+    /// `None` if the topic is missing or invalid, which has been reported.
     pub(super) topic: Option<Topic>,
     pub(super) version: Version,
     pub(super) order: Option<Order>,
-    /// `subscribers`: all its handlers have names.
+    /// `subscribers`: every handler of the topic must have a name.
     pub(super) subscribers: bool,
     pub(super) expires: Option<Expires>,
     pub(super) schema: Schema,
@@ -43,17 +43,17 @@ pub(super) struct Parsed {
 /// `version = 2, from = …`
 #[derive(Default)]
 pub(super) struct Version {
-    /// The number and its tokens; `None` if it is invalid, and the error is reported.
+    /// The number and its tokens. `None` if `version` is absent or invalid.
     pub(super) number: Option<(u32, Expr)>,
     pub(super) from: Option<From>,
-    /// Whether an argument was invalid. A missing argument is then no error of its own.
+    /// Whether any argument was invalid. If so, a missing argument is not reported as a separate error.
     pub(super) saw_wrong: bool,
 }
 
 /// `ordered`, `ordered(pass)`
 pub(super) struct Order {
     pub(super) at: Ident,
-    /// Whether a dead letter lets the messages behind it pass.
+    /// Whether a key continues with its next message after a dead letter.
     pub(super) passes: bool,
 }
 
@@ -90,7 +90,7 @@ pub(super) struct Key {
     pub(super) with: Option<ExprPath>,
 }
 
-/// What the item says about garde.
+/// The item's garde derives and attributes.
 #[derive(Default)]
 pub(super) struct Garde {
     /// A derive of `garde::Validate`, or of a bare `Validate`, below our attribute.
@@ -103,13 +103,13 @@ pub(super) struct Garde {
     pub(super) context: Option<Attribute>,
 }
 
-/// Reads the item; `None` if it is not a message's.
+/// Parses the item. Returns `None` if `#[outbox::message]` did not produce it.
 pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
     let item: DeriveInput = errors.ok(syn::parse2(item))?;
     let Some(tokens) = item.attrs.iter().find_map(carried) else {
         errors.at(
             &item.ident,
-            "write `#[outbox::message(topic = \"...\")]`, not the derive behind it",
+            "write `#[outbox::message(topic = \"...\")]` instead of using its internal derive",
         );
         return None;
     };
@@ -145,7 +145,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         Some(arg) => {
             errors.at(
                 &arg.name,
-                "write `subscribers` without a value: each handler says its own name",
+                "write `subscribers` without a value: each handler declares its own name",
             );
             false
         }
@@ -166,7 +166,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
                 .map(|variant| self::variant(variant, errors))
                 .collect(),
         ),
-        // The attribute has refused it before.
+        // The attribute has already rejected unions.
         Data::Union(_) => return None,
     };
     let DeriveInput {
@@ -216,7 +216,7 @@ fn topic(args: &mut Args, near: Span, errors: &mut Errors) -> Option<Topic> {
     if let Some(arg) = args.take("topic") {
         return errors.ok(Topic::parse(&arg));
     }
-    // A misspelt `topic` has an error already; that `topic` is missing follows from it.
+    // A misspelled `topic` has already been reported, and a second error for the missing argument would be noise.
     if !args.saw_wrong() {
         errors.at_span(
             invocation(near),
@@ -258,8 +258,8 @@ impl Order {
             Some(other) => {
                 errors.at(
                     other,
-                    "write `ordered`, by which a dead letter holds up its key until a person decides, or `ordered(pass)`, by \
-                     which the next message goes on",
+                    "write `ordered` to have a dead letter block its key until an operator resolves it, or `ordered(pass)` \
+                     to continue with the next message",
                 );
                 false
             }
@@ -309,7 +309,7 @@ fn keys(attr: &Attribute, errors: &mut Errors) -> Vec<Key> {
         return Vec::new();
     };
     if list.tokens.is_empty() {
-        errors.at(attr, "`#[outbox()]` says nothing; write `#[outbox(key)]`");
+        errors.at(attr, "`#[outbox()]` is empty; write `#[outbox(key)]`");
     }
     let mut args = Args::parse(
         list.tokens.clone(),
@@ -360,7 +360,7 @@ impl Garde {
     }
 }
 
-/// All attributes of the item, its fields, its variants and theirs.
+/// Returns all attributes of the item, its variants and all their fields.
 fn attributes(item: &DeriveInput) -> impl Iterator<Item = &Attribute> {
     let (fields, variants): (Vec<_>, Vec<_>) = match &item.data {
         Data::Struct(data) => (data.fields.iter().collect(), Vec::new()),

@@ -1,4 +1,4 @@
-//! The arguments `schema` and `role`, and the generated code that makes and tests the schema.
+//! The arguments `schema` and `role`, and the generated code that builds and tests the schema.
 
 use proc_macro2::{Ident, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
@@ -17,7 +17,7 @@ use crate::{
 /// `schema = …` and `role = …`.
 #[derive(Default)]
 pub(super) enum Schema {
-    /// The message's own; a test compares it with its file.
+    /// The message has its own schema, which a generated test compares with the committed file.
     #[default]
     Own,
     /// `schema = false`
@@ -32,10 +32,10 @@ pub(super) struct Contract {
     pub(super) role: Role,
 }
 
-/// What a program does with another team's message.
+/// How a program uses another team's message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
-    /// Without `role`: it may do both.
+    /// The default: the program may both read and publish the message.
     Both,
     Reader,
     Publisher,
@@ -59,7 +59,7 @@ impl Schema {
         };
         let role = match role {
             None => Role::Both,
-            // The role with the fewest requirements, so that no other errors follow from this one.
+            // Fall back to the role with the fewest requirements, so that this error causes no others.
             Some(arg) => errors.ok(self::role(&arg)).unwrap_or(Role::Reader),
         };
         match errors.ok(value(&schema)) {
@@ -78,7 +78,7 @@ impl Schema {
         }
     }
 
-    /// Whether the item is to derive `JsonSchema`. The derive reports what is wrong.
+    /// Whether the item should derive `JsonSchema`. Invalid arguments are ignored here, because the derive reports them.
     pub(super) fn is_derived(args: &mut Args) -> bool {
         let off = args.take("schema").and_then(|arg| value(&arg).ok());
         cfg!(feature = "schema") && !matches!(off, Some(Value::Off))
@@ -118,7 +118,7 @@ fn role(arg: &Arg) -> syn::Result<Role> {
 }
 
 impl Role {
-    /// The library's name for it.
+    /// Returns the path of the library's matching `Role` variant.
     fn tokens(self, private: &TokenStream) -> TokenStream {
         match self {
             Self::Both => quote!(#private::Role::Both),
@@ -132,7 +132,7 @@ impl Role {
     }
 }
 
-/// The schema's part of the impl of the message.
+/// Generates the schema-related items of the `Message` impl.
 pub(super) fn items(message: &Message) -> Option<TokenStream> {
     if !cfg!(feature = "schema") || matches!(message.schema, Schema::None) {
         return None;
@@ -175,7 +175,7 @@ fn key(key: &Key) -> String {
     names.join(", ")
 }
 
-/// The test that is generated for the message.
+/// Generates the message's schema test.
 pub(super) fn test(message: &Message) -> Option<TokenStream> {
     if !cfg!(feature = "schema") {
         return None;
@@ -211,7 +211,7 @@ pub(super) fn test(message: &Message) -> Option<TokenStream> {
     })
 }
 
-/// `OrderPlaced` as `order_placed`.
+/// Converts `OrderPlaced` to `order_placed`.
 fn snake(ident: &Ident) -> String {
     let mut snake = String::new();
     for c in unraw(ident).chars() {

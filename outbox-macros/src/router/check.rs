@@ -36,7 +36,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Router {
             .iter()
             .filter(|attr| !attr.path().is_ident("cfg"))
         {
-            errors.at(attr, "only `#[cfg(..)]` can stand on an entry of a router");
+            errors.at(attr, "only `#[cfg(..)]` is allowed on a router entry");
         }
     }
     let entries = once(entries, errors);
@@ -58,8 +58,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Router {
 /// exclude each other; if they don't, the compiler finds two handlers for one topic.
 fn once(entries: Vec<Entry>, errors: &mut Errors) -> Vec<Entry> {
     let mut kept: Vec<Entry> = Vec::new();
-    // The place in `kept` of each path without a `#[cfg]`. A map, because a router may have a
-    // thousand entries.
+    // The index in `kept` of each path without a `#[cfg]`. This is a map because a router may have a thousand entries.
     let mut places: HashMap<String, usize> = HashMap::new();
     for entry in entries {
         if entry.attrs.is_empty() {

@@ -1,13 +1,11 @@
-//! Writes the router's expression: first the compile-time checks, then the tables.
+//! Generates the router's expression: first the compile-time checks, then the tables.
 //!
-//! The checks don't depend on the state's type, which is inferred where the router is used. So they
-//! can stand in `const _` items, which `cargo check` evaluates. It does not evaluate an inline
-//! `const` in a generic function.
+//! The checks don't depend on the state's type, which is inferred where the router is used. They can therefore be `const _`
+//! items, which `cargo check` evaluates. It does not evaluate an inline `const` in a generic function.
 //!
-//! Handlers are imported, not named directly. A plain function, or a router without its `..`, is a
-//! value, and rustc would only say "expected type". An import accepts a value as well. The type of
-//! that name then comes from a glob import, which has a lower priority: it is `NotAHandler`, whose
-//! error says what to do.
+//! Handlers are imported instead of named directly, to get a better error. A plain function, or a router without its `..`,
+//! is a value, so naming it as a type would only make rustc say "expected type". An import accepts a value too. In that case
+//! the name resolves in the type namespace to a lower-priority glob import of `NotAHandler`, whose error explains the fix.
 
 use proc_macro2::{Ident, Span, TokenStream};
 use quote::{quote, quote_spanned};
@@ -27,8 +25,8 @@ const FALLBACK: &str = "outbox_fallback";
 const PARTS: &str = "OUTBOX_PARTS";
 const TABLE: &str = "OUTBOX_TABLE";
 
-/// The expression. `errors` are inside it, because a macro in expression position must expand to
-/// one expression.
+/// Generates the expression. The `errors` go inside it, because a macro in expression position must expand to one
+/// expression.
 pub(super) fn expand(router: &Router, errors: &TokenStream) -> TokenStream {
     let Router {
         krate,
@@ -90,10 +88,9 @@ pub(super) fn expand(router: &Router, errors: &TokenStream) -> TokenStream {
 struct Line {
     /// Imports the handler, so that the expansion contains its path once.
     import: TokenStream,
-    /// The type that the import's name has if the handler's path is not a type.
+    /// The type that the imported name resolves to if the handler's path is not a type.
     fallback: TokenStream,
-    /// An alias through the trait `Handler`. If the type is no handler, all uses report the same
-    /// single error.
+    /// An alias through the `Handler` trait. If the type is not a handler, all its uses produce a single error.
     alias: TokenStream,
     part: TokenStream,
     check: TokenStream,
@@ -145,7 +142,7 @@ impl Line {
         }
     }
 
-    /// A message, an event or a topic that goes to a sink.
+    /// Builds the entry that forwards a message, an event or a topic to a sink.
     fn forward(
         n: usize,
         entry: &Entry,
@@ -173,7 +170,7 @@ impl Line {
             }
         });
         let policy = policy.expand(&private);
-        // How it is forwarded stands in a type, since a constant takes no arguments.
+        // The forward's settings are stored in a type, because a constant can't take arguments.
         let way = Ident::new(&format!("OutboxWay{n}"), span);
         let leaving = match topic {
             Some(_) => quote_spanned!(span=> #private::Topic<#way>),

@@ -20,23 +20,23 @@ pub(super) struct Parsed {
 pub(super) struct Entry {
     /// Its `#[cfg]`s.
     pub(super) attrs: Vec<Attribute>,
-    /// Whether `..` comes before it: the path is that of another router.
+    /// Whether the entry starts with `..`, so that the path names another router.
     pub(super) joined: bool,
     pub(super) path: Path,
-    /// Where its messages go, if the path is that of a message or an event: `=> Sink(..)`.
+    /// The sink, if the entry is a forward: `=> Sink(..)`.
     pub(super) sink: Option<Sink>,
-    /// The topic that stands in place of a path, for messages that no type describes.
+    /// A topic literal given instead of a path, for messages that have no Rust type.
     pub(super) topic: Option<LitStr>,
 }
 
-/// Where messages go that leave the process.
+/// The sink of a forward.
 pub(super) struct Sink {
     pub(super) path: Path,
-    /// The arguments in the brackets after it.
+    /// The arguments in the parentheses after the path.
     pub(super) args: TokenStream,
 }
 
-/// Reads the list up to the first error.
+/// Parses the list up to the first error.
 pub(super) fn parse(input: TokenStream, errors: &mut Errors) -> Parsed {
     let mut parsed = Parsed {
         krate: Krate::default(),
@@ -136,7 +136,7 @@ impl Parse for Entry {
             false => None,
         };
         let path = match &topic {
-            // A name for errors and lists, which nothing else has.
+            // A topic has no path, so use a placeholder that gives errors the literal's span.
             Some(topic) => Ident::new("topic", topic.span()).into(),
             None => input.call(Path::parse_mod_style)?,
         };
@@ -153,7 +153,7 @@ impl Parse for Entry {
             let sink = input.parse().map_err(|_| {
                 syn::Error::new_spanned(
                     arrow,
-                    "expected a sink after `=>`, by the path of its type: `PaymentSettled => Sns`",
+                    "expected the type of a sink after `=>`: `PaymentSettled => Sns`",
                 )
             });
             Some(sink?)

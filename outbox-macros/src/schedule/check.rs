@@ -1,4 +1,4 @@
-//! The rules that the macro can check: topics, cron patterns and words.
+//! Checks what the macro can verify at compile time: topics, cron patterns and the value of `catch_up`.
 
 use super::{
     cron,
@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{errors::Errors, krate::Krate, topic_arg};
 
-/// A schedule whose entries keep the rules.
+/// A checked schedule. Invalid entries have been reported and are left out.
 pub(super) struct Schedule {
     pub(super) krate: Krate,
     pub(super) entries: Vec<Entry>,
@@ -28,7 +28,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Schedule {
             if !is_known {
                 errors.at(
                     word,
-                    "expected `catch_up = \"all\"`, which publishes each missed tick; without it the latest one is published",
+                    "expected `catch_up = \"all\"`, which publishes each missed tick; without it, only the latest is published",
                 );
             }
             is_known

@@ -7,12 +7,12 @@ use croner::{
     parser::{CronParser, FixedTimeRule, Seconds, Year},
 };
 
-/// Reads a pattern, or says what is wrong with it.
+/// Parses a pattern, or explains what is wrong with it.
 pub(crate) fn parse(pattern: &str) -> Result<Cron, String> {
     parse_with(pattern, FixedTimeRule::NoWildcard)
 }
 
-/// Like [`parse`], with another rule for daylight saving time.
+/// Like [`parse`], with a different rule for daylight saving time.
 pub(super) fn parse_with(pattern: &str, rule: FixedTimeRule) -> Result<Cron, String> {
     let parser = CronParser::builder()
         .seconds(Seconds::Disallowed)
@@ -23,14 +23,14 @@ pub(super) fn parse_with(pattern: &str, rule: FixedTimeRule) -> Result<Cron, Str
     let parsed = match fields {
         5 => parser.parse(pattern).map_err(|error| {
             let text = error.to_string();
-            // Its first words say of which kind the error is.
+            // Drop croner's prefix, which only names the kind of error.
             let reason = text.split_once(": ").map_or(&*text, |(_, reason)| reason);
             reason.trim_end_matches('.').to_owned()
         }),
         1 if pattern.trim_start().starts_with('@') => {
-            Err("names such as `@daily` are not known".to_owned())
+            Err("shortcuts such as `@daily` are not supported".to_owned())
         }
-        _ => Err(format!("the number of its fields is {fields}, not 5")),
+        _ => Err(format!("expected 5 fields, found {fields}")),
     };
     parsed.map_err(|reason| {
         format!(

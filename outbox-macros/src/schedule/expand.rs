@@ -1,4 +1,4 @@
-//! Writes the list as an expression.
+//! Generates the schedule's expression.
 
 use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
@@ -12,8 +12,8 @@ use crate::{
     span::{all, emitted, over},
 };
 
-/// The expression. `errors` are inside it, because a macro in expression position must expand to
-/// one expression.
+/// Generates the expression. The `errors` go inside it, because a macro in expression position must expand to one
+/// expression.
 pub(super) fn expand(schedule: &Schedule, errors: &TokenStream) -> TokenStream {
     let private = schedule.krate.private(emitted(Span::call_site()));
     let entries = schedule.entries.iter();

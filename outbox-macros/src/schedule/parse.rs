@@ -14,7 +14,7 @@ pub(super) struct Parsed {
     pub(super) entries: Vec<Entry>,
 }
 
-/// One message and its times.
+/// One recurring message and its schedule.
 pub(super) struct Entry {
     /// Its `#[cfg]`s.
     pub(super) attrs: Vec<Attribute>,
@@ -24,13 +24,13 @@ pub(super) struct Entry {
     pub(super) catch_up: Option<LitStr>,
 }
 
-/// What is published.
+/// The topic or message type that an entry publishes.
 pub(super) enum Subject {
     Topic(LitStr),
     Message(Path),
 }
 
-/// Reads the list up to the first error.
+/// Parses the list up to the first error.
 pub(super) fn parse(input: TokenStream, errors: &mut Errors) -> Parsed {
     let mut parsed = Parsed {
         krate: Krate::default(),
@@ -104,7 +104,7 @@ fn word(input: ParseStream<'_>, expected: &str) -> syn::Result<()> {
     match input.fork().parse::<Ident>() {
         Ok(word) if word == expected => input.parse::<Ident>().map(drop),
         _ => Err(input.error(format!(
-            "expected `{expected}`; an entry is `\"reports.daily\" at \"0 6 * * *\" in \"Europe/Berlin\"`, which `catch_up = \"all\"` may follow"
+            "expected `{expected}`; an entry is `\"reports.daily\" at \"0 6 * * *\" in \"Europe/Berlin\"`, optionally followed by `catch_up = \"all\"`"
         ))),
     }
 }

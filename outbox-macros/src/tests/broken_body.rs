@@ -7,7 +7,7 @@ use syn::{Item, ext::IdentExt as _};
 use crate::handler;
 
 #[test]
-fn the_function_and_its_marker_outlive_any_body() {
+fn the_function_and_its_marker_are_emitted_for_any_body() {
     for body in [
         "{ order. }",
         "{ let id = ; }",
@@ -32,7 +32,7 @@ fn the_function_and_its_marker_outlive_any_body() {
 }
 
 #[test]
-fn the_function_and_its_marker_outlive_a_mistake() {
+fn the_function_and_its_marker_are_emitted_despite_errors() {
     for (args, function) in [
         (
             quote!(timeout = "soon"),
@@ -60,7 +60,7 @@ fn the_function_and_its_marker_outlive_a_mistake() {
     }
 }
 
-/// The items after the function, which comes first and as it was typed.
+/// Returns the items after the function. The function must come first in the expansion, unchanged.
 fn beside(expansion: &TokenStream, function: &TokenStream) -> String {
     let expansion = expansion.to_string();
     expansion

@@ -1,6 +1,6 @@
 //! Tests of the generated tokens.
 //!
-//! `ui-tests/` tests what the compiler makes of them.
+//! `ui-tests/` tests how the compiler responds to them.
 
 mod broken_body;
 mod budget;

@@ -1,4 +1,4 @@
-//! Every generated path is absolute, so that items of the user's module can't take its place.
+//! Every generated path is absolute, so that items in the user's module can't shadow it.
 
 use std::collections::HashSet;
 
@@ -64,8 +64,7 @@ fn an_unqualified_path_would_be_found() {
     )));
 }
 
-/// The paths whose meaning depends on the surrounding module, and calls of methods that may be a
-/// trait's.
+/// Returns the paths whose meaning depends on the surrounding module, and the method calls that could resolve to a trait.
 fn unqualified(tokens: TokenStream) -> Vec<String> {
     let file: syn::File = syn::parse2(tokens).expect("an expansion is a list of items");
     let mut names = Names::default();
@@ -155,10 +154,10 @@ impl<'ast> Visit<'ast> for Paths {
         visit::visit_path(self, path);
     }
 
-    // `pub(crate)` is no path to an item.
+    // The `crate` in `pub(crate)` is not a path to an item.
     fn visit_visibility(&mut self, _: &'ast syn::Visibility) {}
 
-    // The body of the user's own function is the user's.
+    // Skip the user's own function, which the macro does not generate.
     fn visit_item_fn(&mut self, function: &'ast syn::ItemFn) {
         if function.sig.ident != "send_receipt" {
             visit::visit_item_fn(self, function);
@@ -186,7 +185,7 @@ impl<'ast> Visit<'ast> for Paths {
             .last()
             .is_some_and(|last| last.ident == "leaves")
         {
-            // The user's own types, as they stand in the event.
+            // The arguments are the user's own types, as written in the event.
             return;
         }
         let args = Punctuated::<Expr, Token![,]>::parse_terminated.parse2(call.tokens.clone());

@@ -4,7 +4,7 @@
 use proc_macro2::TokenStream;
 use quote::quote;
 
-/// An expansion, by the name of its sample.
+/// A sample's name and its expansion.
 pub(super) type Sample = (&'static str, TokenStream);
 
 /// All samples.
@@ -58,7 +58,7 @@ fn message_enum() -> TokenStream {
     )
 }
 
-/// The attribute's expansion, which is the item with more derives, and that of our own derive.
+/// Returns the attribute's expansion (the item with added derives), followed by the expansion of our own derive.
 pub(super) fn expanded_message(args: TokenStream, item: TokenStream) -> TokenStream {
     let item = crate::message::attribute(args, item);
     let derived = crate::message::derive(item.clone());
@@ -151,7 +151,7 @@ fn state_item() -> TokenStream {
     }
 }
 
-/// The item and what its derive adds.
+/// Returns the item followed by the output of its derive.
 fn beside(item: TokenStream, derived: TokenStream) -> TokenStream {
     quote!(#item #derived)
 }

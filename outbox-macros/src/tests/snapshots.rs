@@ -6,13 +6,13 @@ use proc_macro2::TokenStream;
 use super::samples;
 
 #[test]
-fn the_expansions_are_those_of_the_snapshots() {
+fn expansions_match_their_snapshots() {
     for (name, tokens) in samples::all() {
         insta::assert_snapshot!(name, pretty(tokens));
     }
 }
 
-/// Formatted nearly as by rustfmt.
+/// Formats the tokens almost as rustfmt would.
 fn pretty(tokens: TokenStream) -> String {
     let file = syn::parse2(tokens).expect("an expansion is a list of items");
     prettyplease::unparse(&file)

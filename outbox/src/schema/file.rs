@@ -1,19 +1,21 @@
-//! Text files as editors and shells save them: in UTF-8, or in UTF-16 with a byte-order mark, as on Windows.
+//! Reads text files as editors and shells save them: in UTF-8, or in UTF-16 with a byte-order mark, which is common on
+//! Windows.
 //!
-//! The macros, the library and the command each have a copy of this file, held equal by a test.
+//! The macros, the library and the `outbox` command each have a copy of this file. A test checks that the copies are
+//! identical.
 
 use std::{fs, io, path::Path};
 
-/// The text of a file, without its mark.
+/// Reads a text file, and strips its byte-order mark.
 ///
 /// # Errors
 ///
-/// [`io::ErrorKind::InvalidData`] for another encoding, with its name if it can be told.
+/// Returns [`io::ErrorKind::InvalidData`] for any other encoding. The error names the encoding if it can be detected.
 pub(crate) fn read(path: impl AsRef<Path>) -> io::Result<String> {
     text(fs::read(path)?)
 }
 
-/// As [`read`], of what was read already.
+/// Like [`read`], for bytes that are already in memory.
 pub(crate) fn text(bytes: Vec<u8>) -> io::Result<String> {
     let utf_16 = |units: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = units.as_chunks();
@@ -25,7 +27,7 @@ pub(crate) fn text(bytes: Vec<u8>) -> io::Result<String> {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(wrong("it is UTF-32".to_owned())),
         [0xff, 0xfe, units @ ..] => utf_16(units, u16::from_le_bytes),
         [0xfe, 0xff, units @ ..] => utf_16(units, u16::from_be_bytes),
-        // No text begins with U+0000, nor has it second.
+        // Real text never has U+0000 as its first or second character.
         [0, ..] | [_, 0, ..] => Err(wrong(
             "it is UTF-16 or UTF-32 without a byte-order mark".to_owned(),
         )),
@@ -61,20 +63,20 @@ mod tests {
     }
 
     #[test]
-    fn each_marked_text_is_the_same() {
+    fn supported_encodings_decode_to_the_same_text() {
         for bytes in [
             TEXT.into(),
             [b"\xef\xbb\xbf", TEXT.as_bytes()].concat(),
             [vec![0xff, 0xfe], utf_16(u16::to_le_bytes)].concat(),
             [vec![0xfe, 0xff], utf_16(u16::to_be_bytes)].concat(),
         ] {
-            assert_eq!(text(bytes).expect("it is marked"), TEXT);
+            assert_eq!(text(bytes).expect("the encoding is supported"), TEXT);
         }
-        assert_eq!(text(Vec::new()).expect("nothing is a text"), "");
+        assert_eq!(text(Vec::new()).expect("an empty file is valid"), "");
     }
 
     #[test]
-    fn other_encodings_are_named() {
+    fn errors_name_the_unsupported_encoding() {
         let utf_32: Vec<u8> = TEXT
             .chars()
             .flat_map(|c| u32::from(c).to_le_bytes())
