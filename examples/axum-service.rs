@@ -1,8 +1,8 @@
-//! A web service with a relay beside it: a request places an order and publishes its message in one
-//! transaction, the relay confirms the order after the commit, and one signal stops both.
+//! A web service that runs a relay in the same process. A request stores an order and publishes its message in one
+//! transaction, the relay confirms the order after the commit, and one signal stops both the server and the relay.
 //!
-//! Run it with `cargo run --example axum-service`. It needs no database server: its SQLite file is in the
-//! system's folder for temporary files, unless `DATABASE_URL` names another one. `PORT` is 3000 by default.
+//! Run it with `cargo run --example axum-service`. It needs no database server: it uses an SQLite file in the system's
+//! temporary directory, unless `DATABASE_URL` names another file. `PORT` defaults to 3000.
 //!
 //! ```text
 //! curl -i localhost:3000/orders --json '{"item": "teapot", "quantity": 1}'
@@ -39,7 +39,7 @@ struct OrderPlaced {
     quantity: u32,
 }
 
-/// What handlers need besides the message.
+/// The state that message handlers can extract from.
 #[derive(Clone, FromRef)]
 struct App {
     mailer: Mailer,
@@ -48,7 +48,7 @@ struct App {
 #[derive(Clone)]
 struct Mailer;
 
-/// Runs after the commit. `State` is that of outbox here, and that of axum in the routes.
+/// Runs after the commit. Message handlers take `outbox::State`, while the routes take axum's `State`.
 #[outbox::handler]
 async fn confirm(
     order: OrderPlaced,
@@ -66,7 +66,7 @@ struct NewOrder {
     quantity: u32,
 }
 
-/// Writes the order and publishes its message: one commit decides both.
+/// Stores the order and publishes its message in one transaction.
 async fn place(
     State(service): State<Service>,
     Json(new): Json<NewOrder>,
@@ -89,8 +89,8 @@ async fn place(
     Ok((StatusCode::CREATED, format!("order {order_id} is placed\n")))
 }
 
-/// For a probe that restarts the process: only a relay that has stopped needs that. One that can't reach
-/// its database goes on trying.
+/// A liveness probe. It fails only if the relay has stopped, because only then does the process need a restart. A relay that
+/// can't reach its database keeps retrying.
 async fn health(State(service): State<Service>) -> (StatusCode, String) {
     match service.relay.health() {
         Health::Live => (StatusCode::OK, "live\n".to_owned()),
@@ -137,7 +137,7 @@ impl IntoResponse for Failure {
     }
 }
 
-/// What the routes share.
+/// The axum state that the routes share.
 #[derive(Clone)]
 struct Service {
     pool: SqlitePool,
@@ -165,8 +165,7 @@ async fn main() -> anyhow::Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
     println!("listening on http://{}", listener.local_addr()?);
 
-    // One signal stops both: the server first, which answers the requests that it has, then the relay, which
-    // waits for the handlers that run.
+    // One signal stops both. The server first finishes its open requests, and the relay then waits for its running handlers.
     let relay = relay.spawn();
     axum::serve(listener, routes)
         .with_graceful_shutdown(stopped()?)
@@ -176,7 +175,7 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Ends on Ctrl-C, and on SIGTERM, by which Docker, Kubernetes and systemd stop a service.
+/// Completes on Ctrl-C, or on the SIGTERM that Docker, Kubernetes and systemd send to stop a service.
 fn stopped() -> std::io::Result<impl Future<Output = ()>> {
     #[cfg(unix)]
     let mut terminated = {
@@ -195,7 +194,7 @@ fn stopped() -> std::io::Result<impl Future<Output = ()>> {
     })
 }
 
-/// Opens the database, and creates what is missing.
+/// Opens the database, and creates the file and the tables if they are missing.
 async fn open() -> anyhow::Result<SqlitePool> {
     let options: SqliteConnectOptions = match std::env::var("DATABASE_URL") {
         Ok(url) => url.parse()?,

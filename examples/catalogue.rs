@@ -1,4 +1,4 @@
-//! What a shop publishes and handles, as a page for people or an AsyncAPI document for tools:
+//! Prints the messages that a shop publishes and handles, as a Markdown page or as an AsyncAPI document:
 //! `cargo run --example catalogue --features schema [-- asyncapi]`.
 
 use outbox::schema::Catalogue;
@@ -20,7 +20,7 @@ pub(crate) struct OrderPlaced {
     /// How the customer pays.
     #[garde(skip)]
     pub(crate) payment: Payment,
-    /// What the customer has to say.
+    /// A note from the customer.
     #[garde(inner(length(max = 500)))]
     pub(crate) note: Option<String>,
 }
@@ -31,10 +31,10 @@ pub(crate) struct OrderPlaced {
 )]
 #[schemars(crate = "outbox::schema::schemars")]
 pub(crate) struct Line {
-    /// Which article.
+    /// The product code.
     #[garde(length(min = 1))]
     pub(crate) sku: String,
-    /// How many of it.
+    /// The number of units.
     #[garde(range(min = 1))]
     pub(crate) quantity: u32,
 }
@@ -53,7 +53,7 @@ pub(crate) enum Payment {
     Invoice,
 }
 
-/// An order has left the house.
+/// An order has been shipped.
 #[outbox::message(topic = "orders.shipped")]
 #[derive(Debug)]
 pub(crate) struct OrderShipped {

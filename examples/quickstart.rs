@@ -17,8 +17,8 @@ use sqlx::{
     sqlite::{SqliteConnectOptions, SqliteJournalMode},
 };
 
-/// What the shop tells the rest of the world. The attribute gives it its topic, makes it
-/// serializable, and lets it be published; the rules run at publish and again before the handler.
+/// The message that the shop publishes. The attribute sets its topic, makes it serializable and adds `publish`. The garde
+/// rules run when the message is published, and again before the handler.
 #[outbox::message(topic = "orders.placed")]
 #[derive(Debug, garde::Validate)]
 struct OrderPlaced {
@@ -31,20 +31,20 @@ struct OrderPlaced {
     quantity: u32,
 }
 
-/// What the handlers need besides the message.
+/// The state that handlers can extract from.
 #[derive(Clone, FromRef)]
 struct App {
     mailer: Mailer,
 }
 
-/// A mail server that is down for the first two tries to reach it with order 2.
+/// A fake mail server that is down during the first two attempts for order 2.
 #[derive(Clone, Default)]
 struct Mailer {
     calls: Arc<AtomicU32>,
     sent: Arc<AtomicU32>,
 }
 
-/// Runs once the order's transaction has committed: again after an error, until it succeeds.
+/// Runs after the order's transaction has committed. If it fails, the relay retries it, up to five attempts in total.
 #[outbox::handler(topic = "orders.placed", max_attempts = 5, backoff = "100ms..1s")]
 async fn send_confirmation(
     order: OrderPlaced,
@@ -55,7 +55,7 @@ async fn send_confirmation(
     let attempt = delivery.attempt();
     if order.order_id == 2 && attempt < 3 {
         println!(
-            "   order {}: attempt {attempt} failed, it will be repeated",
+            "   order {}: attempt {attempt} failed and will be retried",
             order.order_id
         );
         return Err(std::io::Error::other("the mail server is down").into());
@@ -68,11 +68,11 @@ async fn send_confirmation(
     Ok(())
 }
 
-/// If this compiles, every handler takes the message of its topic, no topic has two handlers, and
-/// `OrderPlaced` has one.
+/// The compiler checks that each handler's message has the declared topic, that no topic has two handlers, and that
+/// `OrderPlaced` has a handler.
 static ROUTER: outbox::Router<App> = outbox::router![send_confirmation; requires OrderPlaced];
 
-// One thread, so that its lines always come in the same order.
+// A single thread keeps the output in the same order on every run.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
@@ -86,7 +86,7 @@ async fn main() -> anyhow::Result<()> {
         .await?;
     outbox::migrate(&pool).await?;
 
-    println!("1. Three customers order. Each order and its message commit together.");
+    println!("1. Three customers place orders. Each order and its message commit together.");
     for (order_id, item, quantity) in [(1, "teapot", 1), (2, "cup", 6), (3, "kettle", 1)] {
         let mut tx = pool.begin_with("BEGIN IMMEDIATE").await?;
         place(
@@ -116,7 +116,7 @@ async fn main() -> anyhow::Result<()> {
     tx.rollback().await?;
     print_tables(&pool).await?;
 
-    println!("3. A message with a quantity of 0 can't be published: its rules run before any SQL.");
+    println!("3. A message with a quantity of 0 can't be published: validation runs before any SQL.");
     let mut tx = pool.begin_with("BEGIN IMMEDIATE").await?;
     let refused = OrderPlaced {
         order_id: 5,
@@ -129,7 +129,7 @@ async fn main() -> anyhow::Result<()> {
         println!("   {error}");
     }
     tx.rollback().await?;
-    println!("   But somebody writes such a row by plain SQL.");
+    println!("   The same invalid message is then inserted with plain SQL.");
     sqlx::query("INSERT INTO outbox (topic, payload) VALUES ('orders.placed', ?1)")
         .bind(r#"{"order_id": 5, "item": "fork", "quantity": 0}"#)
         .execute(&pool)
@@ -142,7 +142,7 @@ async fn main() -> anyhow::Result<()> {
         .state(App {
             mailer: mailer.clone(),
         })
-        // One at a time and without jitter, for the same reason.
+        // One handler at a time and no jitter, so that the order of the output is predictable.
         .concurrency(1)
         .jitter(0.0)
         .build()
@@ -153,10 +153,10 @@ async fn main() -> anyhow::Result<()> {
     }
     let counts = handle.shutdown().await?;
 
-    println!("5. Nothing is left to do.");
+    println!("5. No messages are left to deliver.");
     print_tables(&pool).await?;
     println!(
-        "   the relay delivered {} and repeated {} attempts; the handler was called {} times and sent {} mails",
+        "   the relay delivered {} messages with {} retries; the handler was called {} times and sent {} emails",
         counts.delivered,
         counts.failed,
         mailer.calls.load(Ordering::Relaxed),

@@ -1,4 +1,4 @@
-//! What must be true at the end, whatever was killed on the way.
+//! The invariants that must hold at the end, even though a relay was killed.
 
 use std::{collections::BTreeSet, fmt::Debug};
 
@@ -18,18 +18,18 @@ pub(crate) async fn check(
         sqlx::query_scalar(AssertSqlSafe(sql)).fetch_one(pool).await
     };
     equal(
-        "the money in all accounts is what it was",
+        "total of all accounts, unchanged",
         cents("accounts").await?,
         ACCOUNTS * OPENING_CENTS,
     )?;
-    equal("the ledger's entries cancel out", cents("ledger").await?, 0)?;
+    equal("sum of the ledger's entries", cents("ledger").await?, 0)?;
     equal(
         "accounts that differ from the ledger",
         differing_accounts(pool).await?,
         0,
     )?;
     equal(
-        "the receipts sum up to what the ledger says was paid",
+        "sum of the receipts, equal to the ledger's payments",
         cents("receipts").await?,
         cents("ledger WHERE cents > 0").await?,
     )?;
@@ -55,7 +55,7 @@ pub(crate) async fn check(
         with_receipt(&refused),
         0,
     )?;
-    equal("receipts in all", receipts.len(), settled.len())?;
+    equal("total receipts", receipts.len(), settled.len())?;
     equal(
         "dead letters",
         outbox.dead_letters(pool).list().await?.len(),
@@ -63,7 +63,7 @@ pub(crate) async fn check(
     )
 }
 
-/// Accounts whose money is not what they opened with and the ledger added.
+/// Counts the accounts whose balance differs from their opening balance plus their ledger entries.
 async fn differing_accounts(pool: &PgPool) -> Result<i64, sqlx::Error> {
     sqlx::query_scalar(
         "SELECT count(*) FROM accounts WHERE cents <> $1

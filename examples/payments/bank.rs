@@ -1,4 +1,4 @@
-//! The bank: accounts, a ledger, and transfers that tell the rest of the world.
+//! The bank: accounts, a ledger, and transfers that each publish a message.
 
 use std::str::FromStr as _;
 
@@ -7,13 +7,13 @@ use outbox::Outbox;
 use sqlx::{PgPool, postgres::PgConnectOptions};
 use uuid::Uuid;
 
-/// What each account opens with: 100.00.
+/// The opening balance of each account: 100.00.
 pub(crate) const OPENING_CENTS: i64 = 10_000;
 
 pub(crate) const ACCOUNTS: i64 = 4;
 
-/// What the bank tells the rest of the world. The rules run before it is published, so a payment of
-/// nothing is refused before any SQL, and again before it is handled.
+/// The message that the bank publishes. The garde rules run when it is published, so a payment of zero is rejected before
+/// any SQL is sent. They run again before the handler.
 #[outbox::message(topic = "payments.settled")]
 #[derive(Debug, garde::Validate)]
 pub(crate) struct PaymentSettled {
@@ -25,30 +25,30 @@ pub(crate) struct PaymentSettled {
     pub(crate) amount_cents: i64,
 }
 
-/// What became of a transfer, with the id of its message.
+/// The outcome of a transfer, with the id of its message.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Settled(Uuid),
-    /// The payer had too little; all was rolled back.
+    /// The payer had insufficient funds, so the transaction was rolled back.
     Refused(Uuid),
 }
 
-/// The bank and its outbox live in a schema of their own.
+/// Connects to the database. The bank's tables and its outbox are in their own schema.
 pub(crate) async fn connect(url: &str) -> anyhow::Result<PgPool> {
     let options = PgConnectOptions::from_str(url)
         .context("DATABASE_URL is not the URL of a Postgres database")?
         .options([("search_path", "payments_example")]);
     PgPool::connect_with(options)
         .await
-        .context("the database of DATABASE_URL does not answer")
+        .context("could not connect to the database in DATABASE_URL")
 }
 
-/// The only thing that differs from `Outbox::default()` is where its table stands.
+/// The same as `Outbox::default()`, except that the table is in the example's schema.
 pub(crate) fn outbox() -> Result<Outbox, outbox::Error> {
     Outbox::builder().table("payments_example.outbox").build()
 }
 
-/// Makes the tables anew, and opens the accounts.
+/// Recreates the tables, and opens the accounts.
 pub(crate) async fn open(pool: &PgPool, outbox: &Outbox) -> anyhow::Result<()> {
     sqlx::raw_sql(
         "DROP SCHEMA IF EXISTS payments_example CASCADE;
@@ -68,7 +68,7 @@ pub(crate) async fn open(pool: &PgPool, outbox: &Outbox) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Moves money, and publishes that it did, in one transaction.
+/// Moves money and publishes a `PaymentSettled` message in one transaction.
 pub(crate) async fn transfer(
     pool: &PgPool,
     outbox: &Outbox,
@@ -94,7 +94,7 @@ pub(crate) async fn transfer(
     };
     let message = outbox.publish(&payment, &mut tx).await?.id;
 
-    // A real bank would look first. Here the message is in the table by now, and goes with the rest.
+    // A real bank would check the balance first. Checking it last shows that a rollback also removes the published message.
     let debited =
         sqlx::query("UPDATE accounts SET cents = cents - $2 WHERE id = $1 AND cents >= $2")
             .bind(from)

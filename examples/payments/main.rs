@@ -1,9 +1,9 @@
-//! A small bank on Postgres: each transfer commits together with its message, a relay in a process of
-//! its own writes the receipts, and that process is killed in the middle of it.
+//! A small bank on Postgres. Each transfer commits together with its message, and a relay in a separate process writes the
+//! receipts. The example kills that process while its handlers are running.
 //!
-//! Run it with `DATABASE_URL=postgres://… cargo run --example payments`, or let a private server be
-//! started for it: `./scripts/test --serve cargo run --example payments`. All that it writes is in the
-//! schema `payments_example`, which it makes anew each time.
+//! Run it with `DATABASE_URL=postgres://… cargo run --example payments`, or on a temporary server with
+//! `./scripts/test --serve cargo run --example payments`. It writes only to the schema `payments_example`, which it drops
+//! and recreates on each run.
 
 mod audit;
 mod bank;
@@ -18,7 +18,7 @@ use sqlx::PgPool;
 
 use crate::{bank::Outcome, process::RelayProcess};
 
-/// From, to and how many cents. Each account opens with 100.00, so three of these can't be paid.
+/// The payer, the payee and the amount in cents. Each account opens with 100.00, so three of these transfers fail.
 const TRANSFERS: [(i64, i64, i64); 12] = [
     (1, 2, 6_000),
     (1, 3, 5_000),
@@ -40,7 +40,7 @@ async fn main() -> anyhow::Result<()> {
     match std::env::args().nth(1).as_deref() {
         None => tell(&url).await,
         Some("relay") => receipts::serve(&url).await,
-        Some(other) => anyhow::bail!("no role `{other}`; run it without arguments"),
+        Some(other) => anyhow::bail!("unknown argument `{other}`; run the example without arguments"),
     }
 }
 
@@ -49,7 +49,7 @@ fn database_url() -> anyhow::Result<String> {
         .or_else(|_| std::env::var("OUTBOX_TEST_POSTGRES"))
         .ok()
         .context(
-            "DATABASE_URL names no Postgres database; set it, or let a private server be started: \
+            "DATABASE_URL is not set; set it to a Postgres URL, or run the example on a temporary server: \
              ./scripts/test --serve cargo run --example payments",
         )
 }
@@ -69,12 +69,12 @@ async fn tell(url: &str) -> anyhow::Result<()> {
         .filter(|outcome| matches!(outcome, Outcome::Settled(_)))
         .count();
     println!(
-        "   {settled} settled, {} rolled back for want of funds; messages in the outbox: {}",
+        "   {settled} settled, {} rolled back for insufficient funds; messages in the outbox: {}",
         outcomes.len() - settled,
         waiting(&pool, &outbox).await?
     );
 
-    println!("2. A relay starts in a process of its own, and is killed while its handlers run.");
+    println!("2. A relay starts in a separate process, and is killed while its handlers run.");
     let relay = RelayProcess::start()?;
     while receipts::written(&pool).await? == 0 {
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -86,7 +86,7 @@ async fn tell(url: &str) -> anyhow::Result<()> {
         waiting(&pool, &outbox).await?
     );
 
-    println!("3. Another relay takes over as soon as the leases of the dead one have lapsed.");
+    println!("3. Another relay reclaims the messages when the killed relay's leases expire.");
     let relay = RelayProcess::start()?;
     while waiting(&pool, &outbox).await? > 0 {
         tokio::time::sleep(Duration::from_millis(50)).await;

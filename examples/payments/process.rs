@@ -1,11 +1,12 @@
-//! A relay in a process of its own, as a service would run it: this program with another argument.
+//! Runs a relay in a separate process, as a service would, by starting this program again with the argument `relay`.
 
 use std::{
     io,
     process::{Child, Command, Stdio},
 };
 
-/// A running relay. It stops by itself when this program ends, whose end of the pipe it watches.
+/// A running relay process. It watches its standard input, so it stops by itself when this program exits and the pipe
+/// closes.
 pub(crate) struct RelayProcess(Child);
 
 impl RelayProcess {
@@ -17,14 +18,14 @@ impl RelayProcess {
         Ok(Self(child))
     }
 
-    /// SIGKILL: it has no chance to put anything in order.
+    /// Sends SIGKILL, so the relay has no chance to clean up.
     pub(crate) fn kill(mut self) -> io::Result<()> {
         self.0.kill()?;
         self.0.wait()?;
         Ok(())
     }
 
-    /// Lets it finish what it has begun.
+    /// Shuts the relay down gracefully, so that its running handlers finish.
     pub(crate) fn stop(mut self) -> anyhow::Result<()> {
         // `wait` closes the pipe first.
         let status = self.0.wait()?;

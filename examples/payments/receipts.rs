@@ -1,5 +1,4 @@
-//! The receipts: a handler that may run twice for the same message and writes one receipt, and the
-//! relay that calls it.
+//! An idempotent handler, which writes one receipt even if it runs twice for a message, and the relay that calls it.
 
 use std::time::Duration;
 
@@ -8,20 +7,20 @@ use sqlx::PgPool;
 
 use crate::bank::{self, PaymentSettled};
 
-/// How long the printer takes, after the receipt was written.
+/// The simulated time that it takes to print a receipt after it is stored.
 const PRINTING: Duration = Duration::from_millis(500);
 
-/// What the handlers need besides the message.
+/// The state that handlers can extract from.
 #[derive(Clone, FromRef)]
 struct App {
     pool: PgPool,
 }
 
-/// If this compiles, `PaymentSettled` has its handler, and no topic has two.
+/// The compiler checks that `PaymentSettled` has a handler, and that no topic has two.
 static ROUTER: outbox::Router<App> = outbox::router![write_receipt; requires PaymentSettled];
 
-/// Writes the receipt in a transaction of its own, with the message's id as primary key. The id is
-/// the same at every attempt: whoever comes second finds the receipt there, and is done as well.
+/// Writes the receipt in its own transaction, with the message's id as the primary key. The id is the same on every attempt,
+/// so a repeated attempt finds the existing receipt and succeeds without writing another.
 #[outbox::handler]
 async fn write_receipt(
     payment: PaymentSettled,
@@ -38,7 +37,7 @@ async fn write_receipt(
     .bind(payment.amount_cents)
     .execute(&mut *tx)
     .await?;
-    // For this story only: how often the handler got this far.
+    // Only for the example's output: records each attempt that got this far.
     sqlx::query("INSERT INTO handled (message_id, attempt) VALUES ($1, $2)")
         .bind(delivery.id())
         .bind(i64::from(delivery.attempt()))
@@ -46,8 +45,8 @@ async fn write_receipt(
         .await?;
     tx.commit().await?;
 
-    // The receipt is there, and the outbox does not know it yet: who is killed here, or before the
-    // relay has settled the message, leaves it to be delivered again.
+    // The receipt is committed, but the message is not settled yet. If the process is killed between here and the settle,
+    // the message is delivered again.
     tokio::time::sleep(PRINTING).await;
     Ok(())
 }
@@ -58,19 +57,19 @@ pub(crate) async fn serve(url: &str) -> anyhow::Result<()> {
     let relay = Relay::builder(&pool, &ROUTER)
         .outbox(&bank::outbox()?)
         .state(App { pool: pool.clone() })
-        // What a dead relay held waits for its lease. By default that is 30 s, too long for a story.
+        // The messages of a killed relay wait until their leases expire. The default of 30 s is too long for a demo.
         .lease(Duration::from_secs(2))
         .build()
         .await?;
     // A service would wait for a signal: `tokio::signal::ctrl_c()`.
     let counts = relay.run_until(input_closed()).await?;
-    println!("   this relay delivered {}, and stops", counts.delivered);
+    println!("   this relay delivered {} messages and stopped", counts.delivered);
     Ok(())
 }
 
 async fn input_closed() {
     let read = || std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-    // An error means the same as the end.
+    // Treat a read error like the end of the input.
     let _ = tokio::task::spawn_blocking(read).await;
 }
 
@@ -90,7 +89,7 @@ pub(crate) async fn written(pool: &PgPool) -> Result<i64, sqlx::Error> {
         .await
 }
 
-/// How many messages the handler got more than once.
+/// Counts the messages that the handler received more than once.
 pub(crate) async fn handled_again(pool: &PgPool) -> Result<i64, sqlx::Error> {
     let again = "SELECT message_id FROM handled GROUP BY message_id HAVING count(*) > 1";
     sqlx::query_scalar(sqlx::AssertSqlSafe(format!(

@@ -1,1 +1,1 @@
-//! Programs a newcomer runs; each one is a tested promise. See the files beside this folder.
+//! Example programs, each covered by a test. Their sources are in the parent directory.

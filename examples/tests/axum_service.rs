@@ -10,7 +10,7 @@ use std::{
 
 mod support;
 
-/// The service on a database and a port of its own; killed if the test fails.
+/// The running service, with its own database and port. It is killed if the test fails.
 struct Service {
     process: Child,
     printed: BufReader<ChildStdout>,
@@ -20,7 +20,7 @@ struct Service {
 
 impl Drop for Service {
     fn drop(&mut self) {
-        // It has ended already, unless the test failed.
+        // The process has already exited, unless the test failed.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -47,7 +47,7 @@ impl Service {
         }
     }
 
-    /// The status line and the body of the answer.
+    /// Sends a request, and returns the status line and the body of the response.
     fn ask(&self, method: &str, path: &str, json: &str) -> (String, String) {
         let mut stream = TcpStream::connect(&self.address).expect("it listens");
         let time = Some(Duration::from_secs(30));

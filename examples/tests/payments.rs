@@ -1,4 +1,4 @@
-//! The bank's books balance, whoever was killed on the way, and as often as it is run.
+//! The bank's books balance after a relay is killed, also when the example is run again.
 
 use std::process::{Command, Output};
 
@@ -44,7 +44,7 @@ mod postgres {
         let name = format!("outbox_test_{}", uuid::Uuid::now_v7().simple());
         run(format!("CREATE DATABASE {name}")).await;
         let database = (*server.connect_options()).clone().database(&name);
-        // It makes its tables anew, so it can be run again.
+        // The example recreates its tables, so it can run again.
         for _ in 0..2 {
             let mut command = payments();
             command.env("DATABASE_URL", database.to_url_lossy().as_str());
@@ -58,11 +58,11 @@ mod postgres {
                 "it failed: {said}\nafter:\n{printed}"
             );
             for line in [
-                "9 settled, 3 rolled back for want of funds; messages in the outbox: 9",
+                "9 settled, 3 rolled back for insufficient funds; messages in the outbox: 9",
                 "messages still in the outbox: 9",
-                "this relay delivered 9, and stops",
+                "this relay delivered 9 messages and stopped",
                 "receipts written: 9; messages that were handled twice",
-                "the money in all accounts is what it was: 40000",
+                "total of all accounts, unchanged: 40000",
                 "settled transfers with a receipt: 9",
                 "rolled back transfers with a receipt: 0",
                 "dead letters: 0",

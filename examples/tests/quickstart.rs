@@ -1,11 +1,11 @@
-//! The quickstart does what it says: its whole output is compared with `quickstart.txt`, and its figures are asserted.
+//! Compares the quickstart's whole output with `quickstart.txt`, and asserts on the figures that it prints.
 
 use std::process::Command;
 
 mod support;
 
 #[test]
-fn the_quickstart_tells_the_whole_story() {
+fn the_quickstart_prints_the_expected_output() {
     let output = Command::new(support::example("quickstart"))
         .output()
         .expect("the example starts");
@@ -17,7 +17,7 @@ fn the_quickstart_tells_the_whole_story() {
         "3 orders; messages: 3 waiting, 0 dead",
         "3 orders; messages: 4 waiting, 0 dead",
         "3 orders; messages: 0 waiting, 1 dead",
-        "delivered 3 and repeated 2 attempts; the handler was called 5 times and sent 3 mails",
+        "delivered 3 messages with 2 retries; the handler was called 5 times and sent 3 emails",
     ] {
         assert!(
             printed.contains(figure),

@@ -1,8 +1,8 @@
-//! Clients of a server on this machine that speaks SNS and SQS. A service takes its settings from the crate `aws-config`.
+//! Clients for a local server that emulates SNS and SQS. A real service would load its settings with the `aws-config` crate.
 
 macro_rules! client {
     ($name:ident, $sdk:ident) => {
-        #[doc = concat!("Of `", stringify!($sdk), "`.")]
+        #[doc = concat!("Creates a client of `", stringify!($sdk), "`.")]
         #[must_use]
         pub fn $name(endpoint: &str) -> $sdk::Client {
             use $sdk::config::{BehaviorVersion, Credentials, Region};

@@ -1,12 +1,12 @@
-//! Payments of which others hear by Amazon SNS: one commit decides the payment and the message, and what is committed
-//! is sent, whatever crashes in between.
+//! Records payments and announces them through Amazon SNS. Each payment commits together with its message, and every
+//! committed message is sent, even if the process crashes first.
 //!
 //! ```text
 //! cargo run -p settlements -- settlements.db http://127.0.0.1:4566 arn:aws:sns:eu-central-1:000000000000:payments
 //! ```
 //!
-//! It reads payments, one a line: an account and an amount in cents. Any server will do that speaks SNS. `bookkeeper` is a
-//! service that hears of them.
+//! The program reads one payment per line from standard input: an account and an amount in cents. It works with any server
+//! that implements the SNS API. The `bookkeeper` binary is a service that consumes the messages.
 
 use anyhow::{Context as _, Result};
 use outbox::{FromRef, Relay};
@@ -33,7 +33,7 @@ static ROUTER: outbox::Router<App> =
 async fn main() -> Result<()> {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
     let [file, endpoint, arn] = &arguments[..] else {
-        anyhow::bail!("which file, which address of SNS, and which topic?");
+        anyhow::bail!("usage: settlements DATABASE_FILE SNS_ENDPOINT TOPIC_ARN");
     };
     let options = SqliteConnectOptions::new()
         .filename(file)
@@ -54,14 +54,14 @@ async fn main() -> Result<()> {
     println!("ready");
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Some(line) = lines.next_line().await? {
-        let (account, cents) = line.split_once(' ').context("an account and an amount")?;
+        let (account, cents) = line.split_once(' ').context("expected `ACCOUNT CENTS`")?;
         settle(&pool, account.parse()?, cents.parse()?).await?;
     }
     relay.shutdown().await?;
     Ok(())
 }
 
-/// Records a payment and publishes that it is settled.
+/// Records a payment and publishes its message in one transaction.
 async fn settle(pool: &SqlitePool, account: i64, cents: i64) -> Result<()> {
     let mut tx = pool.begin_with("BEGIN IMMEDIATE").await?;
     sqlx::query("INSERT INTO payments (account, cents) VALUES (?1, ?2)")

@@ -1,4 +1,4 @@
-//! A message that comes twice is booked once.
+//! A message that is delivered twice is booked once.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -13,7 +13,7 @@ use outbox_tests::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_comes_twice_is_booked_once() {
+async fn a_duplicate_message_is_booked_once() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("books.db").display().to_string();
     let port = free_port();
@@ -48,5 +48,5 @@ async fn a_message_that_comes_twice_is_booked_once() {
     let mut lines = read.await.expect("ends");
     lines.sort();
     let booked = "booked 1250 for account 42";
-    assert_eq!(lines, [booked, booked, "booked before", "ready"]);
+    assert_eq!(lines, ["already booked", booked, booked, "ready"]);
 }

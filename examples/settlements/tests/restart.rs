@@ -1,4 +1,4 @@
-//! A payment is settled, the process dies before anything is sent, and after its restart the topic has it once.
+//! A payment commits, and the process dies before it sends the message. After a restart, the message reaches the SNS topic.
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -26,7 +26,7 @@ fn start(arguments: [&str; 3]) -> (Child, impl Iterator<Item = String>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_payment_is_told_of_once_though_the_process_dies() {
+async fn a_committed_payment_is_sent_after_a_crash() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("settlements.db").display().to_string();
     let port = free_port();
@@ -70,7 +70,7 @@ async fn a_payment_is_told_of_once_though_the_process_dies() {
     first.wait().expect("it ends");
     server.thaw();
 
-    // The next process takes the message once the lease of the dead one is over. The test does not wait for that.
+    // The next process reclaims the message once the killed one's lease expires. Expire the lease instead of waiting for it.
     let options = sqlx::sqlite::SqliteConnectOptions::new().filename(&file);
     let pool = sqlx::SqlitePool::connect_with(options)
         .await

@@ -1,8 +1,8 @@
-//! What the tests of the examples share.
+//! Helpers shared by the tests of the examples.
 
 use std::path::PathBuf;
 
-/// Cargo builds a package's examples along with its tests, into the folder beside theirs.
+/// Returns the path of an example's binary. Cargo builds a package's examples along with its tests, in a sibling directory.
 pub(crate) fn example(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("a test knows its own path");
     let profile = test

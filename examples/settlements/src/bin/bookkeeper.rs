@@ -1,13 +1,14 @@
-//! Books the payments that others have settled, each one once, though SQS may deliver a message more than once.
+//! Consumes settled payments from SQS and books each one exactly once, even though SQS may deliver a message more than once.
 //!
 //! ```text
 //! cargo run -p settlements --bin bookkeeper -- books.db http://127.0.0.1:4566 http://127.0.0.1:4566/000000000000/ledger
 //! ```
 //!
-//! The inbox and the booking are one commit. A message is deleted from the queue after that: if this process dies in between, it comes
-//! again, and the inbox knows it.
+//! The inbox record and the booking commit in one transaction, and the message is deleted from the queue afterwards. If the
+//! process dies between the two steps, SQS delivers the message again, and the inbox recognizes it as a duplicate.
 //!
-//! Subscribe the queue to the topic with `RawMessageDelivery`, and give it a redrive policy for what can't be booked.
+//! Subscribe the queue to the topic with `RawMessageDelivery`, and give it a redrive policy for messages that can't be
+//! booked.
 
 use anyhow::{Context as _, Result};
 use aws_sdk_sqs::types::Message;
@@ -17,7 +18,7 @@ use sqlx::{SqlitePool, sqlite::SqliteConnectOptions};
 
 static LEDGER: Inbox = Inbox::new("ledger");
 
-/// As its publisher writes it. This service needs none of the publisher's code.
+/// The payload as the publisher writes it. This service does not depend on the publisher's code.
 #[derive(Deserialize)]
 struct PaymentSettled {
     account: i64,
@@ -28,7 +29,7 @@ struct PaymentSettled {
 async fn main() -> Result<()> {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
     let [file, endpoint, queue] = &arguments[..] else {
-        anyhow::bail!("which file, which address of SQS, and which queue?");
+        anyhow::bail!("usage: bookkeeper DATABASE_FILE SQS_ENDPOINT QUEUE_URL");
     };
     let options = SqliteConnectOptions::new()
         .filename(file)
@@ -51,12 +52,12 @@ async fn main() -> Result<()> {
             .send()
             .await?;
         for message in received.messages.unwrap_or_default() {
-            // It comes again, and goes to the queue's dead-letter queue at last.
+            // SQS redelivers a message that fails here, and eventually moves it to the dead-letter queue.
             if let Err(error) = book(&pool, &message).await {
                 eprintln!("not booked: {error}");
                 continue;
             }
-            let receipt = message.receipt_handle.context("a receipt")?;
+            let receipt = message.receipt_handle.context("the message has no receipt handle")?;
             let done = sqs.delete_message().queue_url(queue);
             done.receipt_handle(receipt).send().await?;
         }
@@ -68,7 +69,7 @@ async fn book(pool: &SqlitePool, message: &Message) -> Result<()> {
     let id = attributes.and_then(|attributes| attributes.get("id")?.string_value());
     let mut tx = pool.begin_with("BEGIN IMMEDIATE").await?;
     if !LEDGER.receive(id, &mut tx).await?.is_first() {
-        println!("booked before");
+        println!("already booked");
         return Ok(());
     }
     let payment: PaymentSettled = serde_json::from_str(message.body().unwrap_or_default())?;
