@@ -1,18 +1,18 @@
-//! The body of a response, which may be slow, huge or endless.
+//! Reads response bodies, which may be slow, huge or endless.
 
 use std::{sync::Arc, time::Duration};
 
 use reqwest::Response;
 use tokio::{sync::Semaphore, time::timeout};
 
-/// No more of a body is read, and for no longer.
+/// Limits on how much of a body is read, and for how long.
 const MAX_BYTES: usize = 64 * 1024;
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
-/// How many bodies one sink discards at the same time. Each keeps a connection open.
+/// Maximum number of bodies that one sink discards concurrently. Each of them keeps a connection open.
 const MAX_DISCARDING: usize = 64;
 
-/// Reads bodies that nobody needs in the background. A connection can only be reused once its response has been read to the
+/// Reads and discards unneeded bodies in the background. A connection can be reused only after its response has been read to the
 /// end, but a delivery must not wait for that.
 pub(crate) struct Discarder(Arc<Semaphore>);
 
@@ -21,7 +21,7 @@ impl Discarder {
         Self(Arc::new(Semaphore::new(MAX_DISCARDING)))
     }
 
-    /// Returns at once. Dropping a response that has not ended closes its connection.
+    /// Returns immediately. If a response is dropped before its body has ended, its connection is closed.
     pub(crate) fn discard(&self, response: Response) {
         if response.content_length() != Some(0)
             && let Ok(permit) = Arc::clone(&self.0).try_acquire_owned()
@@ -34,16 +34,18 @@ impl Discarder {
     }
 }
 
-/// The start of the body as text. This is far more than the relay stores, because it masks a text before it cuts it.
+/// Returns the start of the body as text. This is much more than the relay stores, because the relay masks sensitive values before
+/// it truncates the text.
 pub(crate) async fn text(response: Response) -> String {
     let (bytes, is_complete) = read(response).await;
     let text = String::from_utf8_lossy(&bytes);
-    // The body may break off within a value, and a mask would not recognise half of a card number or an address.
+    // An incomplete body may end in the middle of a value, and masking would not recognize half of a card number or an address. So
+    // drop the unfinished word.
     let is_in_word = |c: char| !is_complete && !c.is_whitespace() && !"\"{}[]<>,;".contains(c);
     text.trim_end_matches(is_in_word).trim().to_owned()
 }
 
-/// Reads within the limits; also returns whether the body ended.
+/// Reads the body up to the limits. Also returns whether the body was read to its end.
 async fn read(mut response: Response) -> (Vec<u8>, bool) {
     let mut bytes = Vec::new();
     let to_end = async {

@@ -1,4 +1,4 @@
-//! The configuration: where messages go, and what goes with them.
+//! Configuration of the sink: destination URLs, signing secrets, headers and the HTTP client.
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
@@ -16,13 +16,13 @@ use crate::{
     status::Statuses,
 };
 
-/// How long one request may take. Standard Webhooks recommends 15 to 30 s.
+/// Default request timeout. Standard Webhooks recommends 15 to 30 s.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Web application firewalls block requests without a `User-Agent`.
 const USER_AGENT: &str = concat!("outbox/", env!("CARGO_PKG_VERSION"));
 
-/// Why a configuration can't be used. It quotes no secret, and of a URL only the host.
+/// The error returned for an invalid configuration. Its text never contains a secret or a full URL, only the URL's host or scheme.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidConfig(String);
@@ -40,8 +40,8 @@ impl Destinations {
     }
 }
 
-/// Builds an [`Http`]; made by [`Http::builder`].
-#[must_use = "it does nothing until `build`"]
+/// A builder for [`Http`], created by [`Http::builder`].
+#[must_use = "a builder does nothing until you call `build`"]
 pub struct HttpBuilder {
     client: ClientBuilder,
     has_client: bool,
@@ -73,7 +73,7 @@ impl HttpBuilder {
         }
     }
 
-    /// Where messages go whose topic has no URL of its own.
+    /// Sets the default URL, which is used for every topic that has no URL of its own.
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
@@ -86,7 +86,7 @@ impl HttpBuilder {
         self
     }
 
-    /// Where the messages of this topic go.
+    /// Sets the URL for one topic.
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
@@ -102,11 +102,11 @@ impl HttpBuilder {
         self
     }
 
-    /// Signs each request, as [Standard Webhooks](https://www.standardwebhooks.com) has it: HMAC-SHA256 over the id, the
-    /// time and the exact body. The secret is `whsec_` and 24 to 64 bytes in base64.
+    /// Signs each request as specified by [Standard Webhooks](https://www.standardwebhooks.com), with an HMAC-SHA256 of the message
+    /// id, the timestamp and the exact body. The secret must be `whsec_` followed by 24 to 64 base64-encoded bytes.
     ///
-    /// Given twice, each request has a signature by both. So a secret can be replaced: add the new one here, then at the
-    /// receiver, then remove the old one.
+    /// If you call this more than once, each request carries one signature per secret. To rotate a secret, add the new one here,
+    /// switch the receiver to it, and then remove the old one.
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
@@ -122,7 +122,7 @@ impl HttpBuilder {
         self
     }
 
-    /// A header of each request, such as `authorization`. No message can replace it.
+    /// Adds a header, such as `authorization`, to every request. A message's headers cannot override it.
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
@@ -138,8 +138,8 @@ impl HttpBuilder {
         self
     }
 
-    /// Sends messages as CloudEvents 1.0, in the binary mode: `ce-id`, `ce-source` with this URI, `ce-type` with the
-    /// topic, `ce-time`, `ce-partitionkey` with the key and `ce-dataversion`.
+    /// Sends messages as CloudEvents 1.0 in binary mode. The headers include `ce-id`, `ce-source` (the given URI), `ce-type` (the
+    /// topic), `ce-time`, `ce-partitionkey` (the key) and `ce-dataversion`.
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
@@ -155,7 +155,7 @@ impl HttpBuilder {
         self
     }
 
-    /// How long one request may take. Default: 15 s. The forward's own `timeout` in the router should be longer.
+    /// Sets the timeout of each request. Default: 15 s. Keep it shorter than the forward's `timeout` in the router.
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
@@ -171,7 +171,7 @@ impl HttpBuilder {
         self
     }
 
-    /// Changes what a status, from 200 to 599, means for the message. The [crate's page](crate) lists the defaults.
+    /// Sets how a response status, from 200 to 599, is handled. The [crate documentation](crate) lists the defaults.
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
@@ -180,7 +180,7 @@ impl HttpBuilder {
     /// let http = Http::builder()
     ///     .url("https://shop.example/hooks")
     ///     .on_status(404, StatusAction::DeadLetter) // this receiver does not know the order
-    ///     .on_status(409, StatusAction::Delivered) // it has the message already
+    ///     .on_status(409, StatusAction::Delivered) // this receiver already has the message
     ///     .build()?;
     /// # Ok(())
     /// # }
@@ -190,12 +190,12 @@ impl HttpBuilder {
         self
     }
 
-    /// Stores the first 500 bytes of an error response's body with the message's error, so that you can tell dead letters
-    /// apart. The sink waits up to 1 s for such a body. Default: off.
+    /// Stores the first 500 bytes of an error response's body with the message's error, so that you can see why the receiver
+    /// rejected the message. The sink waits up to 1 s for the body. Default: off.
     ///
-    /// Receivers often repeat the payload in their errors. The text is therefore a [detail](outbox::HandlerError::detail): it
-    /// passes through the relay's `error_text`, is never logged, and is not stored for a sealed message. Nothing is stored for
-    /// a status that means [`Unavailable`](StatusAction::Unavailable).
+    /// Error responses often quote the payload, so the body is stored as an error [detail](outbox::HandlerError::detail): it passes
+    /// through the relay's `error_text` function, is never logged, and is not stored for a sealed (encrypted) message. No body is
+    /// stored for a status that maps to [`Unavailable`](StatusAction::Unavailable).
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
@@ -208,8 +208,8 @@ impl HttpBuilder {
         self
     }
 
-    /// Allows URLs of `http://`, by which payloads and signatures can be read on their way. For a service on the same
-    /// machine or in a mesh that encrypts.
+    /// Allows `http://` URLs, which expose payloads and signatures to anyone on the network path. Use this for a receiver on the
+    /// same machine, or in a service mesh that encrypts traffic.
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
@@ -223,8 +223,8 @@ impl HttpBuilder {
         self
     }
 
-    /// Uses your own settings for the client, such as certificates or a proxy. The sink still sets the timeout and turns
-    /// redirects off. Give your client a `user_agent`: it replaces the sink's, and some firewalls block requests without one.
+    /// Uses your own client settings, such as certificates or a proxy. The sink still sets the timeout and disables redirects. Set
+    /// a `user_agent` on your client: the sink's default does not apply to it, and some firewalls block requests without one.
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_http::InvalidConfig> {
@@ -239,12 +239,12 @@ impl HttpBuilder {
         self
     }
 
-    /// The sink.
+    /// Builds the sink.
     ///
     /// # Errors
     ///
-    /// For a URL that is none or has another scheme than `https`, a secret or a header that can't be used, a status outside
-    /// 200 to 599, a timeout of zero, and where the system has no certificates.
+    /// Fails if no URL is set, if a URL is malformed or does not use `https` (or `http`, where allowed), if a secret or a header is
+    /// invalid, if a status is outside 200 to 599, if the timeout is zero, or if the system has no TLS certificates.
     pub fn build(self) -> Result<Http, InvalidConfig> {
         let url = |text: &String| address(text, self.plain_http);
         let destinations = Destinations {
@@ -259,12 +259,12 @@ impl HttpBuilder {
         let is_encrypted = urls.clone().any(|url| url.scheme() == "https");
         if urls.count() == 0 {
             return Err(InvalidConfig(
-                "there is no URL to send to; give one by `url` or `topic`".to_owned(),
+                "no URL is configured for the webhook; set one with `url` or `topic`".to_owned(),
             ));
         }
         if self.timeout.is_zero() {
             return Err(InvalidConfig(
-                "the timeout is zero, so every request would fail; give a time such as 15 s"
+                "the timeout is zero, so every request would fail; set a duration such as 15 s"
                     .to_owned(),
             ));
         }
@@ -275,12 +275,12 @@ impl HttpBuilder {
             .find(|status| !(200..600).contains(*status))
         {
             return Err(InvalidConfig(format!(
-                "{status} is not the status of a final HTTP response; give one from 200 to 599"
+                "{status} is not the status of a final HTTP response; use a status from 200 to 599"
             )));
         }
         let keys = self.secrets.iter().map(|secret| {
             Key::parse(secret).ok_or_else(|| {
-                InvalidConfig("a secret is `whsec_` and 24 to 64 bytes in base64".to_owned())
+                InvalidConfig("a webhook secret must be `whsec_` followed by 24 to 64 base64-encoded bytes".to_owned())
             })
         });
         let keys = keys.collect::<Result<_, _>>()?;
@@ -291,7 +291,7 @@ impl HttpBuilder {
         }
         let source = self.source.as_deref().map(|source| {
             let value = encoded(source, Encoding::CloudEvents);
-            value.ok_or_else(|| InvalidConfig("the source of CloudEvents is empty".to_owned()))
+            value.ok_or_else(|| InvalidConfig("the CloudEvents source is empty; set `cloud_events` to a URI".to_owned()))
         });
         let source = source.transpose()?;
         let client = with_tls(self.client, self.has_client, is_encrypted)?
@@ -299,7 +299,7 @@ impl HttpBuilder {
             .referer(false)
             .timeout(self.timeout)
             .build()
-            .map_err(|error| InvalidConfig(format!("the client can't be made: {error}")))?;
+            .map_err(|error| InvalidConfig(format!("cannot create the HTTP client: {error}")))?;
         Ok(Http(Arc::new(Inner {
             client,
             destinations,
@@ -314,18 +314,18 @@ impl HttpBuilder {
 }
 
 fn address(text: &str, plain_http: bool) -> Result<Url, InvalidConfig> {
-    // The text itself may hold a password.
+    // The URL may contain a password, so errors must not quote it.
     let url = Url::parse(text)
-        .map_err(|error| InvalidConfig(format!("a URL to send to can't be read: {error}")))?;
+        .map_err(|error| InvalidConfig(format!("a webhook URL is invalid: {error}")))?;
     let host = url.host_str().unwrap_or_default();
     match url.scheme() {
         "https" => Ok(url),
         "http" if plain_http => Ok(url),
         "http" => Err(InvalidConfig(format!(
-            "messages to `{host}` would not be encrypted; write `https://`, or allow it by `allow_plain_http`"
+            "messages to `{host}` would not be encrypted; use `https://`, or set `allow_plain_http`"
         ))),
         scheme => Err(InvalidConfig(format!(
-            "a webhook has a URL of `https://`, not `{scheme}:`"
+            "a webhook URL must start with `https://`, not `{scheme}:`"
         ))),
     }
 }
@@ -333,10 +333,10 @@ fn address(text: &str, plain_http: bool) -> Result<Url, InvalidConfig> {
 fn header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), InvalidConfig> {
     let parsed = HeaderName::from_bytes(name.as_bytes());
     let parsed = parsed
-        .map_err(|_| InvalidConfig(format!("{name:?} can't be the name of a header of HTTP")))?;
+        .map_err(|_| InvalidConfig(format!("{name:?} is not a valid HTTP header name")))?;
     if crate::headers::is_reserved(&parsed) && !crate::headers::is_login(&parsed) {
         return Err(InvalidConfig(format!(
-            "the header `{parsed}` is set by the connection or by this sink"
+            "the header `{parsed}` cannot be configured, because it is reserved for the connection or the sink"
         )));
     }
     let mut value = HeaderValue::from_str(value).map_err(|_| {
@@ -348,7 +348,7 @@ fn header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), InvalidC
     Ok((parsed, value))
 }
 
-/// What the client encrypts by. The application's own client keeps its certificates.
+/// Configures TLS. A client supplied by the application keeps its own certificates.
 #[cfg(feature = "tls-rustls")]
 fn with_tls(
     client: ClientBuilder,
@@ -358,11 +358,11 @@ fn with_tls(
     use rustls::{ClientConfig, RootCertStore, crypto::ring};
     use rustls_platform_verifier::BuilderVerifierExt as _;
     if is_own {
-        // It may have none, and would panic then. An application that has chosen one keeps it.
+        // The client panics if no crypto provider is installed. This does not replace one that the application has installed.
         let _ = ring::default_provider().install_default();
         return Ok(client);
     }
-    let failed = |error: rustls::Error| InvalidConfig(format!("TLS can't be used: {error}"));
+    let failed = |error: rustls::Error| InvalidConfig(format!("cannot set up TLS: {error}"));
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let config = config
         .with_safe_default_protocol_versions()
@@ -370,7 +370,7 @@ fn with_tls(
     let config = if is_encrypted {
         config.with_platform_verifier().map_err(failed)?
     } else {
-        // A system without certificates can send by plain HTTP.
+        // Plain HTTP must work on a system that has no certificates.
         config.with_root_certificates(RootCertStore::empty())
     };
     Ok(client.tls_backend_preconfigured(config.with_no_client_auth()))
@@ -386,7 +386,7 @@ fn with_tls(
         return Ok(client);
     }
     let text =
-        "a URL of `https://` needs the feature `tls-rustls`, or a `client` with TLS of its own";
+        "an `https://` URL requires the `tls-rustls` feature, or your own `client` with TLS support";
     Err(InvalidConfig(text.to_owned()))
 }
 
@@ -401,7 +401,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_is_said_without_a_secret() {
+    fn configuration_errors_do_not_reveal_secrets() {
         let http = Http::builder;
         for (builder, expected) in [
             (http(), "no URL"),
@@ -410,7 +410,7 @@ mod tests {
                 "`shop.example` would not be encrypted",
             ),
             (http().url("ftp://pa55.example"), "not `ftp:`"),
-            (http().url("pa55"), "can't be read"),
+            (http().url("pa55"), "URL is invalid"),
             (
                 http().url("https://shop.example").secret("pa55"),
                 "`whsec_`",

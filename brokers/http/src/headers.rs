@@ -1,4 +1,4 @@
-//! The headers of a request. What a publisher has attached to a message replaces none of the connection's or ours.
+//! Request headers. A publisher's header never overrides a connection header or one that the sink sets.
 
 use std::{collections::BTreeMap, fmt::Write as _, time::SystemTime};
 
@@ -7,7 +7,7 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::signature::seconds;
 
-/// Those that belong to the connection or to the body.
+/// Headers that describe the connection or the transfer of the body.
 const OF_THE_CONNECTION: [&str; 12] = [
     "host",
     "connection",
@@ -23,7 +23,7 @@ const OF_THE_CONNECTION: [&str; 12] = [
     "origin",
 ];
 
-/// Those that begin so are ours, or say who sends.
+/// Prefixes of headers that the sink sets, or that describe the body or the sender.
 const RESERVED: [&str; 8] = [
     "webhook-",
     "ce-",
@@ -35,7 +35,7 @@ const RESERVED: [&str; 8] = [
     "access-control-",
 ];
 
-/// Whether a message may not set this header.
+/// Whether publishers are forbidden to set this header.
 pub(crate) fn is_reserved(name: &HeaderName) -> bool {
     let text = name.as_str();
     OF_THE_CONNECTION.contains(&text)
@@ -43,7 +43,7 @@ pub(crate) fn is_reserved(name: &HeaderName) -> bool {
         || is_login(name)
 }
 
-/// Whether the header says who sends, which the configuration may.
+/// Whether the header carries credentials. The sink's configuration may set these headers, but a publisher may not.
 pub(crate) fn is_login(name: &HeaderName) -> bool {
     ["authorization", "cookie", "cookie2", "proxy-authorization"].contains(&name.as_str())
 }
@@ -51,15 +51,16 @@ pub(crate) fn is_login(name: &HeaderName) -> bool {
 /// Which characters of a value are percent-encoded, besides those that are not printable ASCII.
 #[derive(Clone, Copy)]
 pub(crate) enum Encoding {
-    /// As few as it takes for one decoding to give the text back: `%`, and a space at either end, which HTTP would strip.
+    /// The minimum needed for one decoding to restore the text: `%`, and a leading or trailing space, which HTTP would strip.
     Reversible,
     /// Space, `"` and `%`, as the HTTP binding of CloudEvents requires.
     CloudEvents,
-    /// None if the text is printable ASCII, since values such as `baggage` have an encoding of their own. Otherwise `%`.
+    /// Only `%`, and only if the text is not entirely printable ASCII. Printable values are left unchanged, because headers such as
+    /// `baggage` have their own encoding.
     Publisher,
 }
 
-/// The text as a header's value, in which no line can end; `None` if the text is empty.
+/// Encodes the text as a header value that contains no line breaks. Returns `None` if the text is empty.
 pub(crate) fn encoded(text: &str, encoding: Encoding) -> Option<HeaderValue> {
     let is_printable = |byte: u8| matches!(byte, b' '..=b'~');
     let is_plain = text.bytes().all(is_printable);
@@ -117,7 +118,7 @@ pub(crate) fn add_own(
     headers.extend(source.map(|source| (HeaderName::from_static("ce-source"), source.clone())));
 }
 
-/// Adds the publisher's headers, except those that could be taken for the connection's or the sink's.
+/// Adds the publisher's headers, except those that could be mistaken for connection headers or for the sink's own.
 pub(crate) fn add_messages(headers: &mut HeaderMap, of_message: &BTreeMap<String, String>) {
     for (name, value) in of_message {
         if let Ok(name) = HeaderName::from_bytes(name.as_bytes())
@@ -131,8 +132,8 @@ pub(crate) fn add_messages(headers: &mut HeaderMap, of_message: &BTreeMap<String
     }
 }
 
-/// Whether the name is one of the sink's own with an underscore. Servers that follow CGI, as those of PHP and Python do, may
-/// present `outbox_topic` and `outbox-topic` to the application as the same header.
+/// Whether the name is one of the sink's headers spelled with an underscore. Servers that follow the CGI convention, as PHP and
+/// Python servers do, may present `outbox_topic` and `outbox-topic` to the application as the same header.
 fn is_alias(name: &HeaderName) -> bool {
     matches!(
         name.as_str().split_once('_'),
@@ -158,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_line_ends_within_a_value() {
+    fn line_breaks_in_header_values_are_encoded() {
         for (text, expected) in [
             ("100 %", "100 %"),
             ("a\r\nhost: b", "a%0D%0Ahost: b"),
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_replaces_nothing() {
+    fn publisher_headers_cannot_override_reserved_or_configured_headers() {
         let mut headers = HeaderMap::new();
         headers.insert("x-tenant", HeaderValue::from_static("ours"));
         let names = [

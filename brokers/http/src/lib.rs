@@ -23,7 +23,7 @@ pub use self::{
     status::StatusAction,
 };
 
-/// Sends messages to webhooks; see the [crate's page](crate). Cheap to clone.
+/// A sink that sends messages to webhooks. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Http(Arc<Inner>);
 
@@ -31,9 +31,9 @@ struct Inner {
     client: Client,
     destinations: Destinations,
     keys: Vec<Key>,
-    /// The same for each request.
+    /// The configured headers, which are added to every request.
     headers: HeaderMap,
-    /// The `source` of CloudEvents.
+    /// The CloudEvents `source`, if CloudEvents are enabled.
     source: Option<HeaderValue>,
     statuses: Statuses,
     keeps_error_body: bool,
@@ -41,7 +41,7 @@ struct Inner {
 }
 
 impl Http {
-    /// Says where messages go, and how.
+    /// Returns a builder that configures the sink.
     pub fn builder() -> HttpBuilder {
         HttpBuilder::new()
     }
@@ -98,7 +98,7 @@ impl Sink for Http {
         match self.0.destinations.of(topic) {
             Some(_) => Ok(()),
             None => Err(HandlerError::dead_letter(
-                "it has no URL; give one by `HttpBuilder::topic`, or one for all topics by `HttpBuilder::url`",
+                "the topic has no webhook URL; set one with `HttpBuilder::topic`, or set a default with `HttpBuilder::url`",
             )),
         }
     }
@@ -106,7 +106,7 @@ impl Sink for Http {
     async fn deliver(&self, messages: Vec<Outgoing>) {
         for message in messages {
             let Some(url) = self.0.destinations.of(message.topic()) else {
-                message.unavailable("the topic has no URL");
+                message.unavailable("the topic has no webhook URL");
                 continue;
             };
             self.send(message, url.clone()).await;
@@ -115,7 +115,7 @@ impl Sink for Http {
 }
 
 impl fmt::Debug for Http {
-    /// Neither URLs nor headers, since both may hold secrets.
+    /// Omits the URLs and headers, because both may contain secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Http").finish_non_exhaustive()
     }

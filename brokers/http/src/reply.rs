@@ -1,4 +1,4 @@
-//! What a receiver's answer means for the message.
+//! Maps a receiver's response, or a failed request, to the message's outcome.
 
 use std::{
     error::Error,
@@ -12,13 +12,13 @@ use reqwest::{Response, StatusCode, header::RETRY_AFTER};
 
 use crate::StatusAction;
 
-/// A longer `Retry-After` counts as this long. It is also the limit of the relay for the wait of a whole topic.
+/// Upper limit on `Retry-After`. The relay applies the same limit when a whole topic waits.
 const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(15 * 60);
 
 pub(crate) enum Reply {
     Taken,
     Refused(HandlerError),
-    /// It did not come in time.
+    /// No response arrived, because the request timed out or the connection was lost.
     None(String),
 }
 
@@ -27,11 +27,12 @@ pub(crate) fn of_response(response: &Response, action: StatusAction) -> Reply {
     let mut text = format!("the receiver answered {status}");
     let mut delay = retry_after(response);
     if status.is_redirection() {
-        text.push_str("; redirects are not followed: name the address that it leads to");
-        // On a redirect, the header is about the request to the new address.
+        text.push_str("; redirects are not followed, so configure the final URL instead");
+        // On a redirect, `Retry-After` applies to the request to the new URL.
         delay = None;
     }
-    // Elsewhere HTTP gives the header no meaning, and a short one would use up the attempts faster than the backoff.
+    // HTTP does not define `Retry-After` for other statuses, and a short delay would use up the attempts faster than the backoff
+    // does.
     let is_throttled = matches!(
         status,
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
@@ -50,7 +51,8 @@ pub(crate) fn of_response(response: &Response, action: StatusAction) -> Reply {
     })
 }
 
-/// The delay that the receiver asks for, in seconds or as a date; `None` if it is unreadable or already over.
+/// Parses `Retry-After`, given in seconds or as a date. Returns `None` if the header is missing or invalid, or if the time has
+/// already passed.
 fn retry_after(response: &Response) -> Option<Duration> {
     let value = response.headers().get(RETRY_AFTER)?.to_str().ok()?;
     let delay = match value.parse::<u64>() {
@@ -64,21 +66,21 @@ fn retry_after(response: &Response) -> Option<Duration> {
     (!delay.is_zero()).then(|| delay.min(LONGEST_RETRY_AFTER))
 }
 
-/// A URL may hold a secret, and stays out of the text.
+/// Classifies a failed request. The error text omits the URL, which may contain a secret.
 pub(crate) fn of_error(error: &reqwest::Error) -> Reply {
     if error.is_timeout() && !error.is_connect() {
         return Reply::None("the receiver did not answer in time".to_owned());
     }
     let said = innermost(error).unwrap_or_else(|| "the request failed".to_owned());
     if error.is_connect() {
-        Reply::Refused(HandlerError::unavailable(format!("no connection: {said}")))
+        Reply::Refused(HandlerError::unavailable(format!("the connection to the receiver failed: {said}")))
     } else {
-        // It may have arrived.
-        Reply::None(format!("the connection was lost: {said}"))
+        // The receiver may have received the request.
+        Reply::None(format!("the connection to the receiver was lost: {said}"))
     }
 }
 
-/// The text of the last cause.
+/// Returns the text of the root cause.
 fn innermost(error: &dyn Error) -> Option<String> {
     let causes = iter::successors(error.source(), |&cause| cause.source());
     causes.last().map(ToString::to_string)

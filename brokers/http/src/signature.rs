@@ -1,4 +1,4 @@
-//! Signatures as Standard Webhooks has them.
+//! Request signatures, as specified by Standard Webhooks.
 
 use std::time::SystemTime;
 
@@ -7,11 +7,11 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use reqwest::header::HeaderValue;
 use sha2::Sha256;
 
-/// A secret that the receiver has, too.
+/// A signing secret that is shared with the receiver.
 pub(crate) struct Key(Hmac<Sha256>);
 
 impl Key {
-    /// Reads `whsec_` and 24 to 64 bytes in base64.
+    /// Parses `whsec_` followed by 24 to 64 base64-encoded bytes.
     pub(crate) fn parse(secret: &str) -> Option<Self> {
         let bytes = STANDARD.decode(secret.strip_prefix("whsec_")?).ok()?;
         let is_long_enough = (24..=64).contains(&bytes.len());
@@ -27,17 +27,17 @@ impl Key {
     }
 }
 
-/// The time as it is signed and sent.
+/// Returns the Unix timestamp that is signed and sent.
 pub(crate) fn seconds(time: SystemTime) -> u64 {
     let since = time.duration_since(SystemTime::UNIX_EPOCH);
     since.unwrap_or_default().as_secs()
 }
 
-/// The header's value: a signature by each key.
+/// Returns the value of `webhook-signature`, which has one signature per key.
 pub(crate) fn header(keys: &[Key], id: &str, time: SystemTime, body: &str) -> HeaderValue {
     let signatures = keys.iter().map(|key| key.sign(id, seconds(time), body));
     let signatures = signatures.collect::<Vec<_>>().join(" ");
-    // Base64 is printable.
+    // Base64 is printable ASCII, so this cannot fail.
     HeaderValue::from_str(&signatures).unwrap_or(HeaderValue::from_static(""))
 }
 
@@ -45,9 +45,9 @@ pub(crate) fn header(keys: &[Key], id: &str, time: SystemTime, body: &str) -> He
 mod tests {
     use super::*;
 
-    /// The vector of the specification's own libraries.
+    /// The test vector used by the Standard Webhooks reference libraries.
     #[test]
-    fn the_known_vector_is_signed_as_by_others() {
+    fn signature_matches_the_reference_test_vector() {
         let key = Key::parse("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("a key");
         let signature = key.sign(
             "msg_p5jXN8AQM9LWM0D4loKWxJek",
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_secret_is_refused() {
+    fn malformed_secrets_are_rejected() {
         let of = |bytes: usize| format!("whsec_{}", STANDARD.encode(vec![7; bytes]));
         for bytes in [24, 64] {
             assert!(Key::parse(&of(bytes)).is_some());

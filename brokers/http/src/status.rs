@@ -1,24 +1,25 @@
-//! What the status of a response means for the message.
+//! Maps response statuses to actions.
 
 use std::collections::BTreeMap;
 
-/// What the relay does with a message when the receiver answers with a certain status; see
+/// The action that the relay takes when the receiver responds with a given status. See
 /// [`HttpBuilder::on_status`](crate::HttpBuilder::on_status).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StatusAction {
-    /// The receiver has the message.
+    /// The receiver has accepted the message.
     Delivered,
-    /// The attempt counts as failed, and the message is sent again after the backoff while attempts are left. After a 429 or 503,
-    /// a `Retry-After` replaces the backoff, up to 15 minutes. Other messages continue.
+    /// The attempt counts as failed, and the message is retried after the backoff if it has attempts left. On a 429 or 503, a
+    /// `Retry-After` of up to 15 minutes replaces the backoff. Other messages continue.
     Retry,
-    /// The receiver is at fault. No attempt is counted, and the whole topic waits. A `Retry-After` applies to all relays.
+    /// The receiver cannot accept any messages at the moment. No attempt is counted, and the whole topic waits. A `Retry-After`
+    /// applies to all relays.
     Unavailable,
-    /// The receiver will never accept this message, which becomes a dead letter at once.
+    /// The receiver will never accept this message, so it is dead-lettered immediately.
     DeadLetter,
 }
 
-/// The statuses whose action is not the default one.
+/// Overrides of the default actions, by status.
 #[derive(Default)]
 pub(crate) struct Statuses(pub(crate) BTreeMap<u16, StatusAction>);
 
@@ -27,8 +28,8 @@ impl Statuses {
         self.0.get(&status).copied().unwrap_or(match status {
             200..300 => StatusAction::Delivered,
             300..400 | 401 | 403 | 404 | 407 | 410 | 429 | 502..=504 => StatusAction::Unavailable,
-            // The method, the URL and the content headers are the same for every message of a topic. As dead letters, these
-            // would turn one wrong setting into a dead backlog.
+            // The method, the URL and the content headers are the same for every message of a topic. If these statuses meant
+            // `DeadLetter`, one wrong setting would dead-letter the entire backlog.
             405 | 406 | 411 | 414 | 415 => StatusAction::Unavailable,
             400 | 412 | 413 | 422 | 431 => StatusAction::DeadLetter,
             _ => StatusAction::Retry,

@@ -1,4 +1,4 @@
-//! The sink's defaults for librdkafka, and the settings that it refuses.
+//! The sink's defaults for librdkafka, and the settings that it rejects.
 
 use rdkafka::{ClientConfig, producer::FutureProducer};
 
@@ -18,7 +18,7 @@ pub(crate) fn complete(
     if let Some(acks) = values(&config, ACKS).find(|acks| is_zero(acks)) {
         return Err(InvalidConfig::Unacknowledged(acks.to_owned()));
     }
-    // The timeout is shorter than the relay's for a sink, so librdkafka gives a record up before the relay does.
+    // This timeout is shorter than the relay's timeout for a sink, so librdkafka gives up on a record before the relay does.
     for (names, value) in [(TIMEOUT, "30000"), (LINGER, "1")] {
         if values(&config, names).next().is_none() {
             config.set(names[0], value);
@@ -29,7 +29,7 @@ pub(crate) fn complete(
         idempotent.set(IDEMPOTENCE, "true");
         match idempotent.create() {
             Ok(producer) => return Ok((idempotent, producer)),
-            // An application that chooses `acks` may choose settings that exclude idempotence, such as `acks=1`.
+            // An application that sets `acks` may use settings that are incompatible with idempotence, such as `acks=1`.
             Err(_) if values(&config, ACKS).next().is_some() => {}
             Err(error) => return Err(error.into()),
         }

@@ -16,43 +16,43 @@ use rdkafka::{
 
 use self::producer::Producer;
 
-/// The most messages that wait for their confirmations together.
+/// Maximum number of messages in one batch. Their acknowledgements are awaited together.
 const BATCH: usize = 500;
 
-/// The longest name of a topic.
+/// Maximum length of a Kafka topic name.
 const LONGEST_TOPIC: usize = 249;
 
-/// How long the brokers have to say whether a topic exists, and to make room in the client's queue.
+/// Timeout for fetching a topic's metadata, and for waiting until the client's queue has room.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A KRaft broker that creates topics on demand reports a topic as unknown until it has created it. So the check asks
-/// this many more times, with a pause before each.
+/// A KRaft broker that creates topics on demand reports a topic as unknown until the topic is created. The startup check therefore
+/// retries this many times, with a pause before each retry.
 const TOPIC_RECHECKS: u32 = 12;
 const TOPIC_RECHECK_PAUSE: Duration = Duration::from_millis(250);
 
-/// Sends messages to Kafka; see the [crate's page](crate). Cheap to clone.
+/// A sink that sends messages to Kafka. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Kafka {
     batching: Arc<Producer>,
-    /// Sends each record in a batch of its own, so that a refusal is about that record.
+    /// Sends each record in its own batch, so that a rejection can be attributed to that record.
     unbatched: Arc<Producer>,
     topic: Arc<dyn Fn(&str) -> String + Send + Sync>,
-    /// The `source` of CloudEvents.
+    /// The CloudEvents `source`, if CloudEvents are enabled.
     source: Option<Arc<str>>,
 }
 
-/// Why a configuration can't be used.
+/// The error returned for an invalid configuration.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidConfig {
-    /// No broker acknowledges anything.
-    #[error("with `acks={0}` success says nothing; leave it out, or write `acks=all`")]
+    /// `acks` is zero, so brokers would not acknowledge records.
+    #[error("`acks={0}` can lose messages, because brokers do not acknowledge them; remove the setting, or use `acks=all`")]
     Unacknowledged(String),
-    /// librdkafka takes no such setting. Its value is not told, since it may be a password.
-    #[error("librdkafka refuses the setting `{0}`")]
+    /// librdkafka rejected the name or value of this setting. The error omits the value, because it may be a password.
+    #[error("librdkafka rejected the setting `{0}`; check its name and value")]
     Setting(String),
-    /// What else librdkafka says.
-    #[error("librdkafka refuses the configuration: {0}")]
+    /// librdkafka rejected the configuration for another reason.
+    #[error("librdkafka rejected the configuration: {0}")]
     Refused(String),
 }
 
@@ -66,7 +66,7 @@ impl From<KafkaError> for InvalidConfig {
 }
 
 impl Kafka {
-    /// Sends by this configuration of librdkafka. It connects in the background.
+    /// Creates a sink from a librdkafka configuration. The sink connects in the background.
     ///
     /// ```
     /// # fn main() -> Result<(), outbox_kafka::InvalidConfig> {
@@ -79,7 +79,7 @@ impl Kafka {
     ///
     /// # Errors
     ///
-    /// For `acks=0`, and for what librdkafka refuses.
+    /// Fails if `acks` is zero, or if librdkafka rejects the configuration.
     pub fn new(config: ClientConfig) -> Result<Self, InvalidConfig> {
         let (config, first) = config::complete(config)?;
         let mut unbatched = config.clone();
@@ -92,7 +92,7 @@ impl Kafka {
         })
     }
 
-    /// Says the topic of Kafka for one of the outbox. Default: the same.
+    /// Sets the function that maps an outbox topic to a Kafka topic. By default, the name is unchanged.
     ///
     /// ```
     /// # fn example(kafka: outbox_kafka::Kafka) {
@@ -105,7 +105,7 @@ impl Kafka {
         self
     }
 
-    /// Sends messages as CloudEvents 1.0 in the binary mode, with this URI as their source.
+    /// Sends messages as CloudEvents 1.0 in binary mode, with the given URI as their `source`.
     ///
     /// ```
     /// # fn example(kafka: outbox_kafka::Kafka) {
@@ -129,13 +129,13 @@ impl Sink for Kafka {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         if name.is_empty() || name.len() > LONGEST_TOPIC || !name.bytes().all(is_allowed) {
             return Err(HandlerError::dead_letter(format!(
-                "{name:?} is no topic of Kafka: 1 to {LONGEST_TOPIC} letters, digits, `.`, `_` and `-`"
+                "{name:?} is not a valid Kafka topic name; use 1 to {LONGEST_TOPIC} ASCII letters, digits, `.`, `_` or `-`"
             )));
         }
         let mut rechecks = 0..TOPIC_RECHECKS;
         while self.is_unknown(&name).await? {
             if rechecks.next().is_none() {
-                let missing = format!("the topic `{name}` does not exist");
+                let missing = format!("the Kafka topic `{name}` does not exist");
                 return Err(HandlerError::dead_letter(missing));
             }
             tokio::time::sleep(TOPIC_RECHECK_PAUSE).await;
@@ -147,7 +147,8 @@ impl Sink for Kafka {
         let sends = messages
             .into_iter()
             .map(|message| self.send(&self.batching, message));
-        // A broker refuses a whole batch for one record, and a batch mixes the records of concurrent calls.
+        // One invalid record makes the broker reject the whole batch, which can include records from concurrent calls. So resend
+        // each rejected record alone.
         for (message, _) in join_all(sends).await.into_iter().flatten() {
             match self.send(&self.unbatched, message).await {
                 Some((message, error))
@@ -163,8 +164,8 @@ impl Sink for Kafka {
 }
 
 impl Kafka {
-    /// Whether the brokers say that they do not know the topic. Other errors of the topic do not count: a user who may only
-    /// send may not ask, and a new topic has no leader yet.
+    /// Whether the brokers report the topic as unknown. Other topic errors are ignored: a write-only user may lack permission to
+    /// read metadata, and a new topic has no leader yet.
     async fn is_unknown(&self, name: &str) -> Result<bool, HandlerError> {
         let producer = self.batching.current().map_err(HandlerError::unavailable)?;
         let name = name.to_owned();
@@ -184,7 +185,8 @@ impl Kafka {
         }
     }
 
-    /// Sends a message and answers for it. Returns the message unanswered if its batch is refused for its contents.
+    /// Sends a message and reports its outcome. If the broker rejects the contents of the batch, returns the message and the error
+    /// instead, without reporting an outcome.
     async fn send(&self, by: &Producer, message: Outgoing) -> Option<(Outgoing, KafkaError)> {
         let producer = match by.current() {
             Ok(producer) => producer,
@@ -224,7 +226,7 @@ fn is_about_contents(error: &KafkaError) -> bool {
 }
 
 impl fmt::Debug for Kafka {
-    /// Without the configuration, which may hold a password.
+    /// Omits the configuration, which may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Kafka").finish_non_exhaustive()
     }

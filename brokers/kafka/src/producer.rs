@@ -43,7 +43,7 @@ impl Producer {
     }
 }
 
-/// Whether a producer sends nothing any more after this error.
+/// Whether this error leaves the producer permanently unable to send.
 pub(crate) fn is_over(error: &KafkaError) -> bool {
     matches!(
         error.rdkafka_error_code(),

@@ -1,4 +1,4 @@
-//! A message as a record.
+//! Converts a message to a Kafka record.
 
 use outbox::Outgoing;
 use rdkafka::{
@@ -20,7 +20,8 @@ pub(crate) fn of<'m>(
     }
 }
 
-/// The message's id, topic and version, or the headers of a CloudEvent from this source.
+/// Builds the record's headers: the message's id, topic and version (or the CloudEvents headers, if `source` is set), followed by
+/// the publisher's headers.
 pub(crate) fn headers(message: &Outgoing, source: Option<&str>) -> OwnedHeaders {
     let id = message.id().to_string();
     let version = message.version().to_string();

@@ -1,4 +1,4 @@
-//! Messages on their way from a database to topics, on a broker of the tests' own.
+//! Tests that forward messages from a database to a Kafka broker, which each test starts itself.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -33,21 +33,21 @@ static ROUTER: outbox::Router<Kafka> = outbox::router![Task => Kafka];
 
 static IN_ORDER: outbox::Router<Kafka> = outbox::router![AccountChanged => Kafka];
 
-/// Each message has a call of its own, and the calls run at the same time.
+/// Sends each message in a separate call, and runs the calls concurrently.
 static CONCURRENT: outbox::Router<Kafka> =
     outbox::router![Task => Kafka(batch = 1, concurrency = 8)];
 
 /// Two topics on one broker.
 static BOTH: outbox::Router<Kafka> = outbox::router![Task => Kafka, OtherTask => Kafka];
 
-/// How many messages pass while a broker is in trouble.
+/// Number of messages to forward in the tests that disrupt the broker.
 const MANY: usize = 20_000;
 
 struct Broker {
     port: u16,
-    /// The port that it sends its clients to.
+    /// The port that the broker advertises to its clients.
     advertised: u16,
-    /// The port of a server that speaks S3 and keeps its records; otherwise they end with the broker.
+    /// The port of an S3-compatible server that stores the records. Without one, they are lost when the broker stops.
     storage: Option<u16>,
     process: Process,
 }
@@ -116,7 +116,7 @@ impl Broker {
         config(format!("127.0.0.1:{}", self.port))
     }
 
-    /// All records of a topic, once there are so many different ones.
+    /// Returns all records of a topic, after waiting for `expected` distinct ones.
     fn received(&self, topic: &str, expected: usize) -> Vec<Record> {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", format!("127.0.0.1:{}", self.port));
@@ -155,7 +155,7 @@ impl Broker {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_has_all_that_the_message_carries() {
+async fn a_record_has_the_key_payload_and_headers_of_the_message() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
     for (kafka, topic, [id_header, topic_header]) in [
         (
@@ -204,7 +204,7 @@ async fn a_record_has_all_that_the_message_carries() {
 }
 
 #[tokio::test]
-async fn what_can_not_work_is_refused_at_the_start() {
+async fn invalid_settings_and_topic_names_are_rejected_at_startup() {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", "127.0.0.1:1");
     for (name, value, expected) in [
@@ -230,12 +230,12 @@ async fn what_can_not_work_is_refused_at_the_start() {
     let error = try_relay!(db, ROUTER, kafka)
         .expect_err("is refused")
         .to_string();
-    assert!(error.contains("\"a b\" is no topic of Kafka"), "{error}");
+    assert!(error.contains("\"a b\" is not a valid Kafka topic name"), "{error}");
     db.remove().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_is_too_large_is_dead_and_its_neighbours_arrive() {
+async fn an_oversized_record_is_dead_lettered_and_the_others_are_delivered() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
     let ids = db.publish_all(&Task::numbered(4)).await;
     db.enlarge_task(ids[2], 1_200_000).await;
@@ -245,14 +245,14 @@ async fn a_record_that_is_too_large_is_dead_and_its_neighbours_arrive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frozen_broker_costs_nothing() {
+async fn a_frozen_broker_costs_no_attempt_and_loses_no_message() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
     db.publish_all(&Task::numbered(MANY)).await;
     let kafka = Kafka::new(broker.config()).expect("a sink");
     let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
     delivers(&relay, 1_000).await;
     broker.process.freeze();
-    // Longer than a record may take: the producer gives up what is under way.
+    // Stay frozen for longer than `message.timeout.ms`, so that the producer gives up on the records in flight.
     unavailable(&relay, "").await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     broker.process.thaw();
@@ -263,7 +263,7 @@ async fn a_frozen_broker_costs_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_order_of_keys_outlasts_a_frozen_broker() {
+async fn key_order_is_preserved_when_the_broker_freezes() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
     let accounts = ["a", "b", "c", "d", "e", "f", "g", "h"];
     change(&db, &accounts, 1..=500).await;
@@ -277,7 +277,7 @@ async fn the_order_of_keys_outlasts_a_frozen_broker() {
     let mut numbers: HashMap<_, Vec<_>> = HashMap::new();
     let mut seen = HashSet::new();
     for (_, value, headers) in broker.received("lab.account", 4_000) {
-        // What was under way when the broker froze may come again, and consumers know it by its id.
+        // Records that were in flight when the broker froze may arrive twice. Consumers recognize them by their id.
         if seen.insert(headers["id"].clone()) {
             let change: AccountChanged = serde_json::from_str(&value).expect("a change");
             numbers
@@ -293,22 +293,22 @@ async fn the_order_of_keys_outlasts_a_frozen_broker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_whose_answer_was_lost_is_there_once() {
+async fn a_lost_acknowledgement_causes_no_duplicate() {
     lose_answers(&[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_whose_answer_was_lost_is_there_once_with_acks_all() {
+async fn a_lost_acknowledgement_causes_no_duplicate_with_acks_all() {
     lose_answers(&[("acks", "all")]).await;
 }
 
-/// Loses the broker's answers for some records. An idempotent producer's retries add no duplicates.
+/// Drops the broker's acknowledgements for some records, and checks that the idempotent producer's retries add no duplicates.
 async fn lose_answers(settings: &[(&str, &str)]) {
     let (db, port) = (Db::sqlite().await, free_port());
     let proxy = Proxy::to("127.0.0.1", port).await;
     let broker = Broker::with(port, proxy.port(), None).await;
     let mut config = config(format!("127.0.0.1:{}", proxy.port()));
-    // The producer must not give up before it has retried, or the relay sends the records anew.
+    // The producer must not time out before it has retried, or the relay would resend the records.
     config.set("message.timeout.ms", "120000");
     for (name, value) in settings {
         config.set(*name, *value);
@@ -327,7 +327,7 @@ async fn lose_answers(settings: &[(&str, &str)]) {
     db.remove().await;
 }
 
-/// How many different messages these are.
+/// Counts the distinct messages among these records.
 fn distinct(records: &[Record]) -> usize {
     let messages = records
         .iter()
@@ -335,7 +335,7 @@ fn distinct(records: &[Record]) -> usize {
     messages.collect::<HashSet<_>>().len()
 }
 
-/// Two brokers that are told what to answer, with a partition of each topic on each, and a sink for them.
+/// Returns two mock brokers and a sink for them. Each broker leads one partition of each topic.
 fn mocked() -> (MockCluster<'static, DefaultProducerContext>, Kafka) {
     let brokers = MockCluster::new(2).expect("two brokers");
     for topic in ["lab.task", "lab.errand"] {
@@ -350,7 +350,7 @@ fn mocked() -> (MockCluster<'static, DefaultProducerContext>, Kafka) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_broker_refuses_for_now_costs_no_attempt() {
+async fn temporary_broker_errors_cost_no_attempt() {
     use RDKafkaRespErr::*;
     let (db, (brokers, kafka)) = (Db::sqlite().await, mocked());
     let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
@@ -360,7 +360,7 @@ async fn what_a_broker_refuses_for_now_costs_no_attempt() {
         RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED,
         RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED,
         RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART,
-        // After these the producer sends nothing any more.
+        // The following errors are fatal to the producer.
         RD_KAFKA_RESP_ERR_INVALID_PRODUCER_EPOCH,
         RD_KAFKA_RESP_ERR_PRODUCER_FENCED,
         RD_KAFKA_RESP_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER,
@@ -376,30 +376,30 @@ async fn what_a_broker_refuses_for_now_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_invalid_record_takes_no_neighbours_with_it() {
+async fn an_invalid_record_does_not_fail_the_rest_of_its_batch() {
     let (db, (brokers, kafka)) = (Db::sqlite().await, mocked());
-    // The first answer is for all of them together, and the second one for the first by itself.
+    // The first rejection applies to the whole batch, and the second to the first record that is resent alone.
     let refusal = RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_RECORD;
     brokers.request_errors(RDKafkaApiKey::Produce, &[refusal; 2]);
     db.publish_all(&Task::numbered(20)).await;
     let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
     forwarded(&db).await;
     let counts = relay.shutdown().await.expect("stops");
-    // None is dead if the client was slow, and each answer was for a batch.
+    // If the client was slow, both rejections may have applied to batches, in which case nothing is dead-lettered.
     assert!(counts.dead <= 1, "{counts:?}");
     assert_eq!(counts.delivered + counts.dead, 20, "{counts:?}");
     db.remove().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_invalid_record_takes_no_records_of_other_calls_with_it() {
+async fn an_invalid_record_does_not_fail_records_of_concurrent_calls() {
     use RDKafkaRespErr::*;
     for refusal in [
         RD_KAFKA_RESP_ERR_INVALID_RECORD,
         RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE,
     ] {
         let (db, (brokers, _)) = (Db::sqlite().await, mocked());
-        // A batch leaves when it has the records of all eight calls, so that both refusals could hit all of them.
+        // The batch is sent only when it has the records of all eight calls, so both rejections could affect all of them.
         let mut config = config(brokers.bootstrap_servers());
         config.set("batch.num.messages", "8");
         config.set("linger.ms", "10000");
@@ -456,7 +456,7 @@ fn a_setting_under_its_other_name_overrides_the_default() {
         // Settings reach librdkafka in a random order, so a default that competes with them wins only sometimes.
         for _ in 0..20 {
             let mut config = ClientConfig::new();
-            // librdkafka refuses these two together, but neither of them beside the sink's default for the other.
+            // librdkafka rejects these two values together, but accepts each one with the sink's default for the other setting.
             config.set(timeout, "100");
             config.set("queue.buffering.max.ms", "200");
             let error = Kafka::new(config).expect_err("both settings apply");
@@ -502,7 +502,7 @@ async fn keys_are_partitioned_by_crc32_unless_murmur2_is_chosen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_is_refused_stops_no_other() {
+async fn an_unavailable_topic_does_not_block_other_topics() {
     let (db, (brokers, kafka)) = (Db::sqlite().await, mocked());
     let refuse = |error| brokers.topic_error("lab.errand", error).expect("a topic");
     refuse(RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED);
@@ -518,11 +518,11 @@ async fn a_topic_that_is_refused_stops_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_without_a_broker_holds_up_its_own_records() {
+async fn a_partition_without_a_broker_delays_only_its_own_records() {
     let (db, (brokers, kafka)) = (Db::sqlite().await, mocked());
     let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
     brokers.broker_down(2).expect("a broker");
-    // Each has a key of its own.
+    // Each message has a different key.
     let tasks = (0..100).map(|number| Task::named(&number.to_string()));
     db.publish_all(&tasks.collect::<Vec<_>>()).await;
     unavailable(&relay, "lab.task").await;
@@ -534,7 +534,7 @@ async fn a_partition_without_a_broker_holds_up_its_own_records() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_queue_of_the_client_is_waited_for() {
+async fn the_sink_waits_when_the_client_queue_is_full() {
     let (db, (brokers, _)) = (Db::sqlite().await, mocked());
     let mut config = config(brokers.bootstrap_servers());
     config.set("queue.buffering.max.messages", "50");
@@ -566,7 +566,7 @@ async fn a_killed_broker_loses_nothing() {
     db.remove().await;
 }
 
-/// Makes the bucket of S3 that a broker keeps its records in.
+/// Creates the S3 bucket in which the broker stores its records.
 async fn bucket(port: u16) {
     let made = || async {
         let mut server = TcpStream::connect(("127.0.0.1", port)).ok()?;

@@ -17,18 +17,18 @@ use async_nats::{
 use futures_util::future::join_all;
 use outbox::{HandlerError, Outgoing, Sink};
 
-/// The most messages that wait for their acknowledgements together.
+/// Maximum number of messages in one batch. Their acknowledgements are awaited together.
 const BATCH: usize = 500;
 
-/// As many unacknowledged messages as the client can count.
+/// The highest limit on unacknowledged messages that the client supports.
 const UNLIMITED: usize = u32::MAX as usize;
 
-const NOT_CONNECTED: &str = "NATS is unreachable, or refuses the client's login";
+const NOT_CONNECTED: &str = "NATS is unreachable, or rejected the client's credentials";
 
 /// The header that carries the message's topic.
 const TOPIC: &str = "outbox-topic";
 
-/// Sends messages to JetStream; see the [crate's page](crate). Cheap to clone.
+/// A sink that sends messages to NATS JetStream. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Nats {
     client: Client,
@@ -38,7 +38,7 @@ pub struct Nats {
 }
 
 impl Nats {
-    /// Sends by this client, which reconnects by itself.
+    /// Creates a sink that uses the given client. The client reconnects automatically.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), async_nats::ConnectError> {
@@ -50,7 +50,8 @@ impl Nats {
     /// ```
     #[must_use]
     pub fn new(client: Client) -> Self {
-        // The relay limits them. Calls that waited here for each other's acknowledgements would wait for ever.
+        // The relay already limits the messages in flight. With a second limit here, concurrent calls could deadlock, each waiting
+        // for the others' acknowledgements.
         let jetstream = ContextBuilder::new().max_ack_inflight(UNLIMITED);
         Self {
             jetstream: jetstream.build(client.clone()),
@@ -60,7 +61,7 @@ impl Nats {
         }
     }
 
-    /// Says the subject of a topic. Default: the topic itself.
+    /// Sets the function that maps a topic to a NATS subject. By default, the subject is the topic.
     ///
     /// ```no_run
     /// # fn example(nats: outbox_nats::Nats) {
@@ -105,11 +106,11 @@ impl Sink for Nats {
         };
         Err(match error.kind() {
             GetStreamByNameErrorKind::NotFound => HandlerError::dead_letter(format!(
-                "no stream takes the subject `{subject}`; create one, or set `check_stream` to false if the subject is \
+                "no stream stores the subject `{subject}`; create one, or set `check_stream` to false if the subject is \
                  imported from another account"
             )),
             GetStreamByNameErrorKind::InvalidSubject => HandlerError::dead_letter(format!(
-                "`{subject}` is no subject of NATS; give another by `Nats::subject`"
+                "`{subject}` is not a valid NATS subject; map the topic to a valid one with `Nats::subject`"
             )),
             _ if !self.is_connected() => HandlerError::unavailable(NOT_CONNECTED),
             _ => HandlerError::unavailable(error),
@@ -124,7 +125,7 @@ impl Sink for Nats {
             match self.send(&message).await {
                 Ok(acknowledged) => sent.push(answered(message, acknowledged)),
                 Err(error) if error.kind() == PublishErrorKind::TimedOut => {
-                    // The server reads nothing, and what the client keeps for it is full.
+                    // The server has stopped reading, and the client's send buffer is full.
                     let unsent = iter::once(message).chain(messages.by_ref());
                     unsent.for_each(|message| message.unavailable(&error));
                 }
@@ -138,13 +139,14 @@ impl Sink for Nats {
 }
 
 impl Nats {
-    /// Whether the client is connected and knows the server's limits. It reports the state before it stores the limits.
+    /// Whether the client is connected and knows the server's limits. Both are checked because the client reports `Connected`
+    /// before it has stored the limits.
     fn is_connected(&self) -> bool {
         self.client.connection_state() == State::Connected
             && self.client.try_server_info().is_some()
     }
 
-    /// Hands a message to the client, which sends it in the background.
+    /// Passes a message to the client, which sends it in the background.
     async fn send(&self, message: &Outgoing) -> Result<PublishAckFuture, PublishError> {
         let subject = (self.subject)(message.topic());
         let payload = message.payload().to_owned().into();
@@ -156,11 +158,11 @@ impl Nats {
 
 async fn answered(message: Outgoing, acknowledged: PublishAckFuture) {
     match acknowledged.await {
-        // A replicated stream of NATS 2.10.14 to 2.10.29 remembers a message's id even if it fails to store the message,
-        // and answers the retry as a duplicate of sequence 0. Stored messages are numbered from 1.
+        // In NATS 2.10.14 to 2.10.29, a replicated stream remembers a message's id even if it fails to store the message, and
+        // reports the retry as a duplicate with sequence number 0. Stored messages are numbered from 1.
         Ok(ack) if ack.sequence == 0 => message.unavailable(format!(
-            "the stream `{}` reported a duplicate but has not stored the message; it may be full, and accepts the \
-             message only after its duplicate window",
+            "the stream `{}` reported a duplicate but has not stored the message; the stream may be full, and will not \
+             accept the message until its duplicate window has passed",
             ack.stream
         )),
         Ok(_) => message.ack(),
@@ -171,14 +173,14 @@ async fn answered(message: Outgoing, acknowledged: PublishAckFuture) {
 fn refused(message: Outgoing, error: PublishError) {
     match error.kind() {
         PublishErrorKind::MaxPayloadExceeded => message.fail(HandlerError::dead_letter(error)),
-        // It may have arrived; the stream drops the second one by its id.
+        // The message may have been stored. If so, the stream recognizes the retry by its id and drops it.
         PublishErrorKind::TimedOut | PublishErrorKind::BrokenPipe => message.unanswered(error),
         _ if is_too_large(&error) => message.fail(HandlerError::dead_letter(error)),
         _ => message.unavailable(error),
     }
 }
 
-/// Whether the stream takes no message of this size, though the server does.
+/// Whether the message exceeds the stream's size limit, which can be lower than the server's.
 fn is_too_large(error: &PublishError) -> bool {
     let refused = error.source();
     let refused = refused.and_then(|source| source.downcast_ref::<jetstream::Error>());
@@ -194,7 +196,7 @@ fn is_too_large(error: &PublishError) -> bool {
 fn headers(message: &Outgoing) -> HeaderMap {
     let mut headers = HeaderMap::new();
     for (name, value) in message.headers() {
-        // Some clients look headers up without regard to case.
+        // Some clients look up headers case-insensitively.
         let is_reserved = name.eq_ignore_ascii_case(TOPIC)
             || name
                 .get(..5)
@@ -214,7 +216,7 @@ fn headers(message: &Outgoing) -> HeaderMap {
     headers
 }
 
-/// The text without line breaks, which would end the header.
+/// Percent-encodes line breaks, which would otherwise end the header.
 fn one_line(text: &str) -> HeaderValue {
     let text = text.replace('\r', "%0D").replace('\n', "%0A");
     HeaderValue::from_str(&text).unwrap_or_default()

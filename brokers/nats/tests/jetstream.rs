@@ -1,4 +1,4 @@
-//! Messages on their way from a database to a stream, while the server is there, gone, frozen and killed.
+//! Tests that forward messages from a database to a stream while the server is running, down, frozen or killed.
 
 use std::{path::Path, process::Command, time::Duration};
 
@@ -20,10 +20,10 @@ use outbox_tests::{
 
 static ROUTER: outbox::Router<Nats> = outbox::router![Task => Nats(timeout = "2s")];
 
-/// Leaves it to the client to give up.
+/// Uses the default timeout, so that the NATS client times out first.
 static PATIENT: outbox::Router<Nats> = outbox::router![Task => Nats];
 
-/// A server of the test's own. What it has acknowledged is on its disk.
+/// A server started by the test. It stores acknowledged messages on disk.
 struct Server {
     folder: tempfile::TempDir,
     port: u16,
@@ -39,8 +39,8 @@ fn start(folder: &Path, port: u16) -> Process {
     )
 }
 
-/// Whoever logs in as `limited` may not publish to these subjects. The user `importer` belongs to another account,
-/// which imports the subjects of tasks.
+/// Writes the server's configuration. The user `limited` may not publish to the `denied` subjects. The user `importer` belongs to
+/// another account, which imports the task subjects.
 fn configure(folder: &Path, denied: &str) {
     let config = format!(
         "max_payload: 2000000
@@ -66,20 +66,20 @@ fn configure(folder: &Path, denied: &str) {
     std::fs::write(folder.join("config"), config).expect("a file");
 }
 
-/// A client that connects in the background, as often as it has to.
+/// Returns a client that connects in the background and always reconnects.
 async fn client(port: u16, user: &str) -> async_nats::Client {
     async_nats::ConnectOptions::with_user_and_password(user.to_owned(), "none".to_owned())
         .retry_on_initial_connect()
         .max_reconnects(None)
         .reconnect_delay_callback(|_| millis(50))
-        // It takes two or three of them for the client to notice that no answer comes any more.
+        // The client needs two or three unanswered pings to notice that the server has stopped responding.
         .ping_interval(secs(1))
         .connect(format!("127.0.0.1:{port}"))
         .await
         .expect("connects in the background")
 }
 
-/// A stream that takes the subject of tasks.
+/// The configuration of a stream that stores the task subject.
 fn tasks() -> Config {
     Config {
         name: "TASKS".to_owned(),
@@ -105,7 +105,7 @@ impl Server {
         self.process = start(self.folder.path(), self.port);
     }
 
-    /// With a stream that takes the subject of tasks.
+    /// Starts a server with a stream that stores the task subject.
     async fn with_stream() -> (Self, Nats, jetstream::Context) {
         let server = Self::new();
         let client = client(server.port, "anybody").await;
@@ -126,7 +126,7 @@ async fn stored(context: &jetstream::Context) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_arrives_once_with_all_that_it_carries() {
+async fn a_message_arrives_once_with_its_payload_and_headers() {
     let db = Db::sqlite().await;
     let (_server, nats, context) = Server::with_stream().await;
     let mut tx = db.begin().await;
@@ -161,10 +161,10 @@ async fn a_message_arrives_once_with_all_that_it_carries() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_with_a_destination_is_found_at_the_start() {
+async fn a_missing_stream_or_invalid_subject_fails_the_startup_check() {
     let db = Db::sqlite().await;
     let (_server, nats, _) = Server::with_stream().await;
-    for (subject, expected) in [("other.task", "no stream takes"), ("a..b", "no subject")] {
+    for (subject, expected) in [("other.task", "no stream stores"), ("a..b", "not a valid NATS subject")] {
         let nats = nats.clone().subject(move |_| subject.to_owned());
         let refused = try_relay!(db, ROUTER, nats).expect_err("is refused");
         let error = refused.to_string();
@@ -221,8 +221,8 @@ async fn a_relay_starts_while_the_server_is_down_and_keeps_a_large_message() {
     db.remove().await;
 }
 
-/// Only a full replicated stream of NATS 2.10.14 to 2.10.29 gives this answer, and the tests have no such server. So a
-/// plain subscriber stands in for the stream and replies to each publish as that stream does.
+/// Only a full replicated stream on NATS 2.10.14 to 2.10.29 sends this reply, and the tests have no such server. A plain subscriber
+/// therefore stands in for the stream and sends the same reply to each publish.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_duplicate_without_a_sequence_number_is_not_delivered() {
     let db = Db::sqlite().await;
@@ -253,7 +253,7 @@ async fn a_duplicate_without_a_sequence_number_is_not_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_is_too_large_is_dead_and_its_neighbours_arrive() {
+async fn an_oversized_message_is_dead_lettered_and_the_others_are_delivered() {
     let db = Db::sqlite().await;
     let (_server, nats, context) = Server::with_stream().await;
     let ids = db.publish_all(&Task::numbered(5)).await;
@@ -267,7 +267,7 @@ async fn a_message_that_is_too_large_is_dead_and_its_neighbours_arrive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_whose_answer_was_lost_is_there_once() {
+async fn a_lost_acknowledgement_causes_no_duplicate() {
     let db = Db::sqlite().await;
     let (server, _, context) = Server::with_stream().await;
     let proxy = Proxy::to("127.0.0.1", server.port).await;
@@ -283,7 +283,7 @@ async fn a_message_whose_answer_was_lost_is_there_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_that_is_gone_or_full_costs_no_attempt() {
+async fn a_missing_or_full_stream_costs_no_attempt() {
     let db = Db::sqlite().await;
     let (_server, nats, context) = Server::with_stream().await;
     let relay = relay!(db, ROUTER, nats; max_attempts(1)).spawn();
@@ -297,7 +297,7 @@ async fn a_stream_that_is_gone_or_full_costs_no_attempt() {
         ..tasks()
     };
     let made = context.create_stream(small).await;
-    made.expect("makes a small stream");
+    made.expect("creates a small stream");
     unavailable(&relay, "maximum messages exceeded").await;
     assert_eq!(stored(&context).await, 10);
     let grown = context.update_stream(tasks()).await;
@@ -308,7 +308,7 @@ async fn a_stream_that_is_gone_or_full_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_right_costs_no_attempt() {
+async fn a_missing_permission_costs_no_attempt() {
     let db = Db::sqlite().await;
     let (server, _, context) = Server::with_stream().await;
     let nats = Nats::new(client(server.port, "limited").await);
@@ -323,7 +323,7 @@ async fn a_missing_right_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_relay_that_is_killed_after_the_acknowledgement_sends_the_same_again() {
+async fn a_relay_killed_before_settling_causes_no_duplicate() {
     if let Some((db, port)) = told().await {
         let relay = relay!(db, ROUTER, Nats::new(client(port, "anybody").await));
         relay.run_until(std::future::pending()).await.expect("runs");
@@ -331,7 +331,7 @@ async fn a_relay_that_is_killed_after_the_acknowledgement_sends_the_same_again()
     let db = Db::sqlite().await;
     let (server, nats, context) = Server::with_stream().await;
     let relay = again(
-        "a_relay_that_is_killed_after_the_acknowledgement_sends_the_same_again",
+        "a_relay_killed_before_settling_causes_no_duplicate",
         &db,
         server.port,
     );
@@ -351,10 +351,10 @@ async fn a_relay_that_is_killed_after_the_acknowledgement_sends_the_same_again()
     db.remove().await;
 }
 
-/// How many messages pass while the server is in trouble.
+/// Number of messages to forward in the tests that disrupt the server.
 const MANY: usize = 20_000;
 
-/// Lets a relay deliver, and disturbs the server in the middle; no message is lost, dead or there twice.
+/// Disrupts the server while a relay is delivering, and checks that no message is lost, dead-lettered or duplicated.
 async fn disturbed(disturb: impl AsyncFnOnce(&mut Server)) {
     let db = Db::sqlite().await;
     let (mut server, nats, context) = Server::with_stream().await;
@@ -368,7 +368,7 @@ async fn disturbed(disturb: impl AsyncFnOnce(&mut Server)) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_server_loses_nothing() {
+async fn a_killed_server_causes_no_message_loss() {
     disturbed(async |server| {
         server.process.kill();
         tokio::time::sleep(secs(2)).await;
@@ -378,7 +378,7 @@ async fn a_killed_server_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frozen_server_costs_nothing() {
+async fn a_frozen_server_causes_no_loss_or_duplicates() {
     disturbed(async |server| {
         server.process.freeze();
         tokio::time::sleep(Duration::from_secs(6)).await;
@@ -388,11 +388,11 @@ async fn a_frozen_server_costs_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_reads_nothing_costs_no_attempt() {
+async fn a_server_that_stops_reading_costs_no_attempt() {
     const MANY: usize = 1_000;
     let db = Db::sqlite().await;
     let (server, _, context) = Server::with_stream().await;
-    // More than the connection takes while nothing reads from it.
+    // More data than the connection can buffer while the server is not reading.
     db.insert_tasks("lab.task", MANY).await;
     db.execute(
         r#"UPDATE outbox SET payload = '{"name":"' || hex(zeroblob(10000)) || '","number":9}'"#,
@@ -406,7 +406,7 @@ async fn a_server_that_reads_nothing_costs_no_attempt() {
     let relay = relay.spawn();
     let claimed = || db.count("state = 'processing'");
     eventually(LONG, claimed, |claimed| *claimed == MANY as i64).await;
-    // At most one finds out whether the server reads again.
+    // At most one message stays in flight, as the trial that tests whether the server has recovered.
     eventually(LONG * 4, claimed, |claimed| *claimed <= 1).await;
     server.process.thaw();
     eventually(secs(60), || db.count("state <> 'dead'"), |left| *left == 0).await;

@@ -1,4 +1,4 @@
-//! A channel of RabbitMQ on a connection of its own.
+//! A RabbitMQ channel with a dedicated connection.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -14,16 +14,16 @@ use lapin::{
 use outbox::{HandlerError, Outgoing};
 use tokio::time::{Instant, timeout_at};
 
-/// How long the server has for a connection. One that is about to start may take it and never speak.
+/// Timeout for connecting. A server that is starting may accept a connection and never respond on it.
 const TO_CONNECT: Duration = Duration::from_secs(10);
 
-/// How long it has for the confirmations of a batch.
+/// Timeout for publishing a batch and receiving its confirmations.
 const TO_CONFIRM: Duration = Duration::from_secs(30);
 
-/// The codes by which the server closes a channel or a connection for what one message contains.
+/// The reply codes with which the server closes a channel or connection because of one message's contents.
 const ABOUT_A_MESSAGE: [u16; 5] = [311, 406, 501, 502, 505];
 
-/// The bytes of a content header frame beside its properties: 8 of the frame, and 12 for class, weight and body size.
+/// Size of a content header frame without its properties: 8 bytes of framing, and 12 for class, weight and body size.
 const HEADER_FRAME_OVERHEAD: usize = 20;
 
 /// Where the messages of a topic are published.
@@ -32,11 +32,11 @@ pub(crate) struct Route {
     pub(crate) key: ShortString,
 }
 
-/// What is left of a batch.
+/// The result of sending a batch.
 pub(crate) enum Sent {
-    /// Each message has its answer, and the channel can be used again, or can't.
+    /// Every message's outcome has been reported. `is_well` is true if the channel can be reused.
     All { is_well: bool },
-    /// One of these closed the channel. Others of them may have arrived.
+    /// One of these messages made the server close the channel. The others may have been delivered.
     Refused(Vec<Outgoing>, Error),
 }
 
@@ -55,7 +55,7 @@ impl Channel {
                 }
                 _ => HandlerError::unavailable(error),
             }),
-            Err(_) => Err(HandlerError::unavailable("RabbitMQ does not answer")),
+            Err(_) => Err(HandlerError::unavailable("the connection to RabbitMQ timed out")),
         }
     }
 
@@ -75,11 +75,11 @@ impl Channel {
         self.connection.status().connected() && self.channel.status().connected()
     }
 
-    /// AMQP puts all headers of a message into one frame. A larger one would end the connection, and with it the
+    /// Checks that the headers fit into one frame, as AMQP requires. An oversized frame would close the connection and lose the
     /// confirmations of other messages.
     fn check_size(&self, properties: &BasicProperties) -> Result<(), String> {
         let encoded = gen_properties(properties)(Vec::new().into());
-        let encoded = encoded.map_err(|error| format!("the headers can't be encoded: {error}"))?;
+        let encoded = encoded.map_err(|error| format!("cannot encode the message's headers: {error}"))?;
         let bytes = HEADER_FRAME_OVERHEAD + encoded.write.len();
         let limit = self.connection.configuration().frame_max() as usize;
         if bytes > limit {
@@ -91,14 +91,14 @@ impl Channel {
         Ok(())
     }
 
-    /// Sends a batch, and answers for each message as far as RabbitMQ does.
+    /// Sends a batch and reports each message's outcome, except for the messages that it returns in `Sent::Refused`.
     pub(crate) async fn send(
         &self,
         messages: Vec<Outgoing>,
         route: &Route,
         properties_of: impl Fn(&Outgoing) -> BasicProperties,
     ) -> Sent {
-        // Otherwise RabbitMQ confirms what no queue takes.
+        // Without `mandatory`, RabbitMQ confirms an unroutable message and silently drops it.
         let options = BasicPublishOptions {
             mandatory: true,
             ..BasicPublishOptions::default()
@@ -122,7 +122,7 @@ impl Channel {
                 Ok(Err(error)) => failed.push((message, error)),
                 Err(_) => {
                     is_well = false;
-                    message.unanswered("RabbitMQ takes nothing");
+                    message.unanswered("RabbitMQ did not accept the message in time");
                 }
             }
         }
@@ -136,11 +136,11 @@ impl Channel {
                 }
                 Err(_) => {
                     is_well = false;
-                    message.unanswered("no confirmation in time");
+                    message.unanswered("RabbitMQ did not confirm the message in time");
                     continue;
                 }
             };
-            // The client gives what is returned to whichever confirmation comes next.
+            // The client attaches a returned message to whichever confirmation arrives next, so match returned messages by id.
             let is_confirmed = matches!(confirmation, Confirmation::Ack(_));
             if let Confirmation::Ack(Some(back)) | Confirmation::Nack(Some(back)) = confirmation {
                 let id = back.properties.message_id().as_ref();
@@ -150,11 +150,11 @@ impl Channel {
         }
         for (message, is_confirmed) in confirmed {
             if returned.contains(&message.id().to_string()) {
-                message.unavailable("no queue takes its routing key");
+                message.unavailable("RabbitMQ returned the message, because no queue matches its routing key");
             } else if is_confirmed {
                 message.ack();
             } else {
-                message.unavailable("RabbitMQ has no room for the message");
+                message.unavailable("RabbitMQ rejected the message (nack); a queue may be full");
             }
         }
         let about = failed.iter().find(|(_, error)| is_about_a_message(error));
@@ -174,7 +174,7 @@ fn is_about_a_message(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::ProtocolError(error) if ABOUT_A_MESSAGE.contains(&error.get_id()))
 }
 
-/// Whether the exchange is there, or the queue that the default exchange leads to.
+/// Checks that the exchange exists or, for the default exchange, that the queue exists.
 pub(crate) async fn check(address: &str, route: &Route) -> Result<(), HandlerError> {
     let (exchange, key) = (route.exchange.as_str(), route.key.as_str());
     let open = Channel::open(address).await?;
@@ -203,13 +203,13 @@ pub(crate) async fn check(address: &str, route: &Route) -> Result<(), HandlerErr
             "" => format!("the queue `{key}` does not exist"),
             exchange => format!("the exchange `{exchange}` does not exist"),
         })),
-        // A user who may only send may not ask.
+        // A write-only user may lack permission for this check.
         Some(_) => Ok(()),
         None => Err(HandlerError::unavailable(error)),
     }
 }
 
-/// The reason for which the server closed only the channel. `None` if the connection failed.
+/// Returns the error if the server closed only the channel, or `None` if the connection failed.
 fn channel_error(error: &Error) -> Option<&AMQPSoftError> {
     match error.kind() {
         ErrorKind::ProtocolError(error) => match error.kind() {

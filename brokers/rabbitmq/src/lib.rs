@@ -13,29 +13,29 @@ use tokio::sync::Mutex;
 
 use self::channel::{Channel, Route, Sent};
 
-/// The most messages that wait for their confirmations together.
+/// Maximum number of messages in one batch. Their confirmations are awaited together.
 const BATCH: usize = 500;
 
-/// What every version of RabbitMQ takes, unless it is told otherwise.
+/// The largest payload that every RabbitMQ version accepts by default.
 const LARGEST: usize = 16 * 1024 * 1024;
 
-/// The longest name of a header or an exchange, and the longest routing key.
+/// Maximum length, in bytes, of a header name, an exchange name or a routing key.
 const LONGEST_NAME: usize = 255;
 
-/// Sends messages to RabbitMQ; see the [crate's page](crate). Cheap to clone.
+/// A sink that sends messages to RabbitMQ. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct RabbitMq {
     address: Arc<str>,
     exchange: Arc<str>,
     routing_key: Arc<dyn Fn(&str) -> String + Send + Sync>,
     largest: usize,
-    /// One batch at a time is on its way: the client gives a message that is returned to whichever confirmation
-    /// comes next, and only a whole batch tells which ones they were.
+    /// Only one batch is sent at a time. The client attaches a returned message to whichever confirmation arrives next, so the sink
+    /// needs all confirmations of a batch to know which messages were returned.
     channel: Arc<Mutex<Option<Channel>>>,
 }
 
 impl RabbitMq {
-    /// Sends to the server at this address. It connects when there is something to send, and again after an error.
+    /// Creates a sink for the server at the given address. The sink connects on demand, and reconnects after an error.
     ///
     /// ```
     /// let rabbitmq = outbox_rabbitmq::RabbitMq::new("amqp://shop@127.0.0.1:5672/%2f");
@@ -50,7 +50,7 @@ impl RabbitMq {
         }
     }
 
-    /// The exchange that takes the messages. Default: the one without a name.
+    /// Sets the exchange to publish to. By default, the sink uses RabbitMQ's default (nameless) exchange.
     ///
     /// ```
     /// let rabbitmq = outbox_rabbitmq::RabbitMq::new("amqp://127.0.0.1").exchange("events");
@@ -61,7 +61,7 @@ impl RabbitMq {
         self
     }
 
-    /// Says the routing key of a topic. Default: the topic itself.
+    /// Sets the function that maps a topic to a routing key. By default, the routing key is the topic.
     ///
     /// ```
     /// let rabbitmq = outbox_rabbitmq::RabbitMq::new("amqp://127.0.0.1")
@@ -73,7 +73,8 @@ impl RabbitMq {
         self
     }
 
-    /// The largest payload that the server takes, in bytes. A larger one would close the channel. Default: 16 MiB.
+    /// Sets the maximum payload size that the server accepts, in bytes. A larger message is dead-lettered without being sent,
+    /// because it would make the server close the channel. Default: 16 MiB.
     ///
     /// ```
     /// let rabbitmq = outbox_rabbitmq::RabbitMq::new("amqp://127.0.0.1").max_size(128 * 1024 * 1024);
@@ -88,13 +89,13 @@ impl RabbitMq {
         let short = |what: &str, text: &str| {
             ShortString::try_new(text).map_err(|_| {
                 format!(
-                    "{what} has {} bytes, of which {LONGEST_NAME} are allowed",
+                    "{what} is {} bytes long, but the limit is {LONGEST_NAME}",
                     text.len()
                 )
             })
         };
         Ok(Route {
-            exchange: short("the exchange's name", &self.exchange)?,
+            exchange: short("the exchange name", &self.exchange)?,
             key: short("the routing key", &(self.routing_key)(topic))?,
         })
     }
@@ -128,13 +129,14 @@ impl Sink for RabbitMq {
             .partition(|message| message.payload().len() <= self.largest);
         for message in too_large {
             let bytes = message.payload().len();
-            let text = format!("{bytes} bytes, of which {} are allowed", self.largest);
+            let text = format!("the payload is {bytes} bytes, but `max_size` is {}", self.largest);
             message.fail(HandlerError::dead_letter(text));
         }
         let mut held = self.channel.lock().await;
         let mut waiting = vec![messages];
         while let Some(messages) = waiting.pop() {
-            // Taken out: whatever ends this call early leaves no channel with confirmations that nobody awaits.
+            // Take the channel out of the mutex, so that a cancelled call drops it instead of leaving it with outstanding
+            // confirmations.
             let open = match held.take() {
                 Some(channel) if channel.is_open() => Ok(channel),
                 _ => Channel::open(&self.address).await,
@@ -155,7 +157,7 @@ impl Sink for RabbitMq {
                         message.fail(HandlerError::dead_letter(error));
                     }
                 }
-                // Each by itself, to find the one that closes the channel.
+                // Resend each message alone, to find the one that closes the channel.
                 Sent::Refused(messages, _) => {
                     waiting.extend(messages.into_iter().map(|message| vec![message]));
                 }
@@ -168,12 +170,12 @@ fn properties(message: &Outgoing) -> BasicProperties {
     let text = |text: &str| AMQPValue::LongString(LongString::from(text));
     let mut headers = FieldTable::default();
     for (name, value) in message.headers() {
-        // By these two a sender names more routing keys.
+        // RabbitMQ treats `CC` and `BCC` as additional routing keys.
         if name.len() <= LONGEST_NAME && !["CC", "BCC"].contains(&name.as_str()) {
             headers.insert(name.as_str().into(), text(value));
         }
     }
-    // Signed, because an unsigned integer ends the connection of older Go and Node.js clients.
+    // The integer is signed because older Go and Node.js clients lose their connection when they receive an unsigned one.
     let version = AMQPValue::LongLongInt(message.version().into());
     headers.insert("version".into(), version);
     if let Some(key) = message.key() {
@@ -190,7 +192,7 @@ fn properties(message: &Outgoing) -> BasicProperties {
 }
 
 impl fmt::Debug for RabbitMq {
-    /// Without the address, which may hold a password.
+    /// Omits the address, which may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RabbitMq")
             .field("exchange", &self.exchange)

@@ -1,7 +1,7 @@
-//! Messages on their way from a database to queues.
+//! Tests that forward messages from a database to RabbitMQ queues.
 //!
-//! RabbitMQ needs many processor-seconds to start, and each test runs in a process of its own. So one test starts one
-//! server and runs all scenarios against it. `OUTBOX_TEST_RABBITMQ` is the path of `rabbitmq-server`; the default is Debian's.
+//! RabbitMQ takes a lot of CPU time to start, and each test runs in its own process. A single test therefore starts one server and
+//! runs all scenarios against it. `OUTBOX_TEST_RABBITMQ` is the path of `rabbitmq-server`, and defaults to Debian's.
 
 use std::{
     collections::HashSet,
@@ -32,12 +32,12 @@ use outbox_tests::{
 
 static ROUTER: outbox::Router<RabbitMq> = outbox::router![Task => RabbitMq];
 
-/// Gives the server little time.
+/// Uses a short timeout.
 static HURRIED: outbox::Router<RabbitMq> = outbox::router![Task => RabbitMq(timeout = "2s")];
 
 static BOTH: outbox::Router<RabbitMq> = outbox::router![Task => RabbitMq, OtherTask => RabbitMq];
 
-/// Runs scenarios at the same time, each with queues of its own, and returns the names of those that panicked.
+/// Runs scenarios concurrently, each with its own queues, and returns the names of those that panicked.
 macro_rules! failures {
     ($server:expr; $($scenario:ident),* $(,)?) => {{
         let scenarios = [$(
@@ -55,20 +55,20 @@ async fn all_scenarios_pass_on_one_server() {
     let mut server = Server::new().await;
     let mut failed = failures!(
         &server;
-        a_message_arrives_by_an_exchange_with_all_that_it_carries,
-        a_missing_destination_is_found_at_the_start,
-        what_no_queue_takes_waits_and_is_not_confirmed,
-        a_message_that_is_too_large_is_dead,
+        a_message_arrives_through_an_exchange_with_its_properties_and_headers,
+        a_missing_destination_fails_the_startup_check,
+        unroutable_messages_wait_until_the_queue_exists,
+        an_oversized_message_is_dead_lettered,
         headers_that_exceed_a_frame_are_dead_lettered_and_disturb_no_other_message,
-        a_message_whose_confirmation_was_lost_is_there_twice_with_one_id,
-        a_full_queue_takes_what_has_room_and_the_rest_waits,
-        a_missing_exchange_or_right_costs_no_attempt,
-        a_topic_that_is_refused_stops_no_other,
+        a_lost_confirmation_causes_a_duplicate_with_the_same_id,
+        messages_wait_while_the_queue_is_full,
+        a_missing_exchange_or_permission_costs_no_attempt,
+        an_unavailable_topic_does_not_block_other_topics,
         a_routing_key_that_is_too_long_is_reported_and_costs_no_attempt,
     );
     failed.extend(failures!(
         &mut server;
-        a_killed_server_loses_nothing_and_a_relay_starts_while_it_is_down,
+        no_message_is_lost_and_a_relay_can_start_after_the_server_is_killed,
     ));
     assert!(failed.is_empty(), "these scenarios failed: {failed:#?}");
 }
@@ -81,7 +81,7 @@ fn server_program() -> PathBuf {
     )
 }
 
-/// Looks for a program beside the server first, where an installation outside the system also has its Erlang.
+/// Looks for the program in the server's directory first, because a standalone installation keeps its Erlang there.
 fn installed(program: impl AsRef<OsStr>) -> Command {
     let beside = server_program().with_file_name("");
     let system = std::env::var_os("PATH").unwrap_or_default();
@@ -91,14 +91,14 @@ fn installed(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// One scheduler that is not bound to a core, and no busy waiting for work.
+/// Erlang flags that save CPU time: a single scheduler that is not bound to a core, and no busy waiting.
 const FRUGAL: &str = "+S 1 +stbt u +sbwt none +sbwtdcpu none +sbwtdio none";
 
-/// A server with a folder, and a register of Erlang's, of its own.
+/// A server with its own directory and its own Erlang port mapper (`epmd`).
 struct Server {
     folder: tempfile::TempDir,
     ports: [u16; 3],
-    /// Ends after the server.
+    /// The port mapper, which is stopped after the server.
     _register: Process,
     process: Child,
 }
@@ -108,13 +108,13 @@ fn start(folder: &Path, ports: [u16; 3]) -> Child {
     command(server_program(), folder, ports)
         .stdout(Stdio::null())
         .stderr(Stdio::null())
-        // Its script starts others.
+        // The script starts child processes, which must be killed with it.
         .process_group(0)
         .spawn()
         .expect("rabbitmq-server, which scripts/setup installs")
 }
 
-/// One of RabbitMQ's programs for the server in this folder.
+/// Builds a command that runs one of RabbitMQ's programs for the server in `folder`.
 fn command(
     program: impl AsRef<OsStr>,
     folder: &Path,
@@ -175,7 +175,7 @@ impl Server {
             // Each attempt starts threads, which would take processor time from the server.
             tokio::time::sleep(millis(250)).await;
             let connected = Connection::connect(&address, ConnectionProperties::default());
-            // A server that is about to start may take a connection and never speak on it.
+            // A server that is starting may accept a connection and never respond on it.
             let connected = tokio::time::timeout(secs(5), connected).await;
             connected.is_ok_and(|connected| connected.is_ok())
         };
@@ -183,7 +183,7 @@ impl Server {
         eventually(secs(300), connects, |answers| *answers).await;
     }
 
-    /// Tells the server something as its operator does. The words are separated by spaces.
+    /// Runs `rabbitmqctl` with the given space-separated arguments.
     async fn control(&self, words: &str) {
         let mut command = command("rabbitmqctl", self.folder.path(), self.ports);
         command.args(words.split(' '));
@@ -236,17 +236,17 @@ impl Client {
             ..QueueDeclareOptions::default()
         };
         let made = self.channel.queue_declare(name.into(), options, arguments);
-        made.await.expect("makes the queue");
+        made.await.expect("declares the queue");
     }
 
-    /// An exchange that leads everything to this queue.
+    /// Declares an exchange that routes all messages to `queue`.
     async fn exchange(&self, name: &str, queue: &str) {
         let (options, none) = (ExchangeDeclareOptions::default(), FieldTable::default);
         let kind = ExchangeKind::Topic;
         let made = self
             .channel
             .exchange_declare(name.into(), kind, options, none());
-        made.await.expect("makes the exchange");
+        made.await.expect("declares the exchange");
         let (key, options) = ("#".into(), QueueBindOptions::default());
         let bound = self
             .channel
@@ -254,7 +254,7 @@ impl Client {
         bound.await.expect("binds the queue");
     }
 
-    /// Takes all messages out of a queue, or so many if there will be more.
+    /// Consumes all messages in a queue. If the queue has fewer than `expected`, waits for the rest.
     async fn received(&self, queue: &str, expected: u32) -> Vec<Delivery> {
         let options = QueueDeclareOptions {
             passive: true,
@@ -272,7 +272,7 @@ impl Client {
         let all = within(secs(90), consumer.try_collect::<Vec<_>>());
         let all = all.await.expect("messages");
         let end = self.channel.basic_cancel(name(), Default::default());
-        end.await.expect("consumes no more");
+        end.await.expect("cancels the consumer");
         all
     }
 }
@@ -281,7 +281,7 @@ fn to(server: &Server, queue: &'static str) -> RabbitMq {
     RabbitMq::new(server.address()).routing_key(move |_| queue.to_owned())
 }
 
-async fn a_message_arrives_by_an_exchange_with_all_that_it_carries(server: &Server) {
+async fn a_message_arrives_through_an_exchange_with_its_properties_and_headers(server: &Server) {
     let db = Db::sqlite().await;
     let client = Client::of(server).await;
     client.queue("by-exchange").await;
@@ -324,7 +324,7 @@ async fn a_message_arrives_by_an_exchange_with_all_that_it_carries(server: &Serv
     db.remove().await;
 }
 
-async fn a_missing_destination_is_found_at_the_start(server: &Server) {
+async fn a_missing_destination_fails_the_startup_check(server: &Server) {
     let db = Db::sqlite().await;
     for (rabbitmq, expected) in [
         (to(server, "nowhere"), "the queue `nowhere`"),
@@ -338,7 +338,7 @@ async fn a_missing_destination_is_found_at_the_start(server: &Server) {
     db.remove().await;
 }
 
-async fn what_no_queue_takes_waits_and_is_not_confirmed(server: &Server) {
+async fn unroutable_messages_wait_until_the_queue_exists(server: &Server) {
     let db = Db::sqlite().await;
     let client = Client::of(server).await;
     client.queue("late").await;
@@ -348,14 +348,14 @@ async fn what_no_queue_takes_waits_and_is_not_confirmed(server: &Server) {
         .queue_delete("late".into(), Default::default());
     gone.await.expect("deletes the queue");
     db.publish_all(&Task::numbered(100)).await;
-    unavailable(&relay, "no queue takes").await;
+    unavailable(&relay, "no queue matches").await;
     client.queue("late").await;
     ends(&db, relay, 100, 0).await;
     assert_eq!(client.received("late", 0).await.len(), 100);
     db.remove().await;
 }
 
-async fn a_message_that_is_too_large_is_dead(server: &Server) {
+async fn an_oversized_message_is_dead_lettered(server: &Server) {
     let db = Db::sqlite().await;
     let client = Client::of(server).await;
     client.queue("small").await;
@@ -385,7 +385,7 @@ async fn headers_that_exceed_a_frame_are_dead_lettered_and_disturb_no_other_mess
         ))
         .await;
     };
-    // The default `frame_max`, less the bytes that the rest of a task's header frame needs.
+    // The default `frame_max`, minus the size of the rest of a task's header frame.
     let largest = 131_072 - 139;
     set_header(5, largest).await;
     set_header(10, largest + 1).await;
@@ -404,7 +404,7 @@ async fn headers_that_exceed_a_frame_are_dead_lettered_and_disturb_no_other_mess
     db.remove().await;
 }
 
-/// The ready-made relay does not check topics that it finds by a pattern, so such a key can reach `deliver`.
+/// The ready-made relay does not check topics that match a pattern, so an overlong routing key can reach `deliver`.
 async fn a_routing_key_that_is_too_long_is_reported_and_costs_no_attempt(server: &Server) {
     #[derive(Clone)]
     struct Unchecked(RabbitMq);
@@ -423,12 +423,12 @@ async fn a_routing_key_that_is_too_long_is_reported_and_costs_no_attempt(server:
     assert!(!error.is_unavailable(), "{error}");
     db.publish(&Task::named("kept")).await;
     let relay = relay!(db, UNCHECKED, Unchecked(rabbitmq); max_attempts(1)).spawn();
-    unavailable(&relay, "the routing key has 256 bytes").await;
+    unavailable(&relay, "the routing key is 256 bytes long").await;
     assert_eq!(relay.shutdown().await.expect("stops").dead, 0);
     db.remove().await;
 }
 
-/// How many different messages these are.
+/// Counts the distinct messages among these deliveries.
 fn distinct(received: &[Delivery]) -> usize {
     let messages = received
         .iter()
@@ -437,7 +437,7 @@ fn distinct(received: &[Delivery]) -> usize {
     messages.collect::<HashSet<_>>().len()
 }
 
-async fn a_message_whose_confirmation_was_lost_is_there_twice_with_one_id(server: &Server) {
+async fn a_lost_confirmation_causes_a_duplicate_with_the_same_id(server: &Server) {
     let db = Db::sqlite().await;
     let client = Client::of(server).await;
     client.queue("twice").await;
@@ -458,7 +458,7 @@ async fn a_message_whose_confirmation_was_lost_is_there_twice_with_one_id(server
     db.remove().await;
 }
 
-async fn a_full_queue_takes_what_has_room_and_the_rest_waits(server: &Server) {
+async fn messages_wait_while_the_queue_is_full(server: &Server) {
     let db = Db::sqlite().await;
     let client = Client::of(server).await;
     let mut arguments = FieldTable::default();
@@ -468,14 +468,14 @@ async fn a_full_queue_takes_what_has_room_and_the_rest_waits(server: &Server) {
     client.queue_with("full", arguments).await;
     db.publish_all(&Task::numbered(30)).await;
     let relay = relay!(db, ROUTER, to(server, "full"); max_attempts(1)).spawn();
-    unavailable(&relay, "no room").await;
-    // Whoever takes messages makes room.
+    unavailable(&relay, "a queue may be full").await;
+    // Consuming messages makes room in the queue.
     let (received, _) = tokio::join!(client.received("full", 30), ends(&db, relay, 30, 0));
     assert_eq!((received.len(), distinct(&received)), (30, 30));
     db.remove().await;
 }
 
-async fn a_missing_exchange_or_right_costs_no_attempt(server: &Server) {
+async fn a_missing_exchange_or_permission_costs_no_attempt(server: &Server) {
     let db = Db::sqlite().await;
     let client = Client::of(server).await;
     client.queue("behind").await;
@@ -500,7 +500,7 @@ async fn a_missing_exchange_or_right_costs_no_attempt(server: &Server) {
     db.remove().await;
 }
 
-async fn a_topic_that_is_refused_stops_no_other(server: &Server) {
+async fn an_unavailable_topic_does_not_block_other_topics(server: &Server) {
     let db = Db::sqlite().await;
     let client = Client::of(server).await;
     for queue in ["refused.task", "refused.errand"] {
@@ -518,7 +518,7 @@ async fn a_topic_that_is_refused_stops_no_other(server: &Server) {
         number,
     });
     db.publish_all(&errands.collect::<Vec<_>>()).await;
-    unavailable(&relay, "no queue takes").await;
+    unavailable(&relay, "no queue matches").await;
     db.publish_all(&Task::numbered(1_000)).await;
     let tasks = || db.count("topic = 'lab.task'");
     eventually(LONG * 6, tasks, |left| *left == 0).await;
@@ -528,7 +528,7 @@ async fn a_topic_that_is_refused_stops_no_other(server: &Server) {
     db.remove().await;
 }
 
-async fn a_killed_server_loses_nothing_and_a_relay_starts_while_it_is_down(server: &mut Server) {
+async fn no_message_is_lost_and_a_relay_can_start_after_the_server_is_killed(server: &mut Server) {
     const MANY: usize = 8_000;
     let (db, other_db) = (Db::sqlite().await, Db::sqlite().await);
     let client = Client::of(server).await;

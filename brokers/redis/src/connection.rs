@@ -1,11 +1,11 @@
-//! The connection that all batches share, and the next one when something is wrong with it.
+//! The connection that all batches share. It is replaced when it fails.
 
 use std::{io, time::Duration};
 
 use redis::{AsyncConnectionConfig, Client, InfoDict, RedisError, aio::MultiplexedConnection};
 use tokio::{sync::Mutex, time::timeout};
 
-/// How long the server has to take a connection, and to show that one still works.
+/// Timeout for connecting, and for testing an existing connection.
 pub(crate) const TO_CONNECT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Shared {
@@ -13,7 +13,7 @@ pub(crate) struct Shared {
     current: Mutex<Option<MultiplexedConnection>>,
 }
 
-/// A connection on which the server has just answered.
+/// A connection on which the server has just replied.
 pub(crate) struct Ready {
     pub(crate) connection: MultiplexedConnection,
     /// The server's eviction policy, if that policy can delete a stream.
@@ -28,17 +28,18 @@ impl Shared {
         }
     }
 
-    /// Returns the shared connection, or opens a new one if the server does not answer on it.
+    /// Returns the shared connection, or opens a new one if the server does not reply on it.
     pub(crate) async fn get(&self) -> Result<Ready, RedisError> {
         let mut current = self.current.lock().await;
-        // The server, or a firewall, may have closed it since the last batch, and a frozen network tells nobody.
+        // Test the connection first. The server or a firewall may have closed it since the last batch, and a network that drops
+        // packets causes no error.
         if let Some(connection) = current.take()
             && let Ok(ready) = probe(connection).await
         {
             *current = Some(ready.connection.clone());
             return Ok(ready);
         }
-        // The client's own limit for an answer is half a second.
+        // Disable the client's default response timeout, which is only half a second.
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(TO_CONNECT))
             .set_response_timeout(None);
@@ -50,7 +51,8 @@ impl Shared {
         Ok(ready)
     }
 
-    /// The next batch gets another connection: a server that takes no messages may have a successor at the same address.
+    /// Makes the next batch open a new connection. If a server rejects writes, another server may have replaced it at the same
+    /// address.
     pub(crate) async fn replace(&self) {
         *self.current.lock().await = None;
     }
@@ -64,7 +66,7 @@ async fn probe(mut connection: MultiplexedConnection) -> Result<Ready, RedisErro
     let evicts_by = match answer.map_err(io::Error::from)? {
         Ok(memory) => eviction_policy(&memory),
         Err(error) if matches!(error.code(), None | Some("NOAUTH")) => return Err(error),
-        // A user who may only write may not run INFO. The refusal still shows that the connection works.
+        // A write-only user may lack permission to run INFO. The error reply still shows that the connection works.
         Err(_) => None,
     };
     Ok(Ready {

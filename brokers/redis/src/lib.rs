@@ -11,13 +11,13 @@ use tokio::time::timeout;
 
 use self::connection::{Shared, TO_CONNECT};
 
-/// The most messages that wait for their answers together.
+/// Maximum number of messages in one batch. Their replies are awaited together.
 const BATCH: usize = 500;
 
-/// How long the server may be silent while messages wait for answers.
+/// Maximum time to wait for the server's next reply.
 const TO_ANSWER: Duration = Duration::from_secs(10);
 
-/// Sends messages to Redis Streams; see the [crate's page](crate). Cheap to clone.
+/// A sink that sends messages to Redis Streams. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Redis {
     connection: Arc<Shared>,
@@ -27,7 +27,7 @@ pub struct Redis {
 }
 
 impl Redis {
-    /// Sends to this client's server. It connects when there is something to send, and again after an error.
+    /// Creates a sink that uses the given client. The sink connects on demand, and reconnects after an error.
     ///
     /// ```
     /// # fn main() -> redis::RedisResult<()> {
@@ -40,7 +40,7 @@ impl Redis {
     pub fn new(client: Client) -> Self {
         #[cfg(feature = "tls-rustls")]
         if let redis::ConnectionAddr::TcpTls { .. } = client.get_connection_info().addr() {
-            // Without one the client would panic. An application that has chosen one keeps it.
+            // The client panics if no crypto provider is installed. This does not replace one that the application has installed.
             let _ = rustls::crypto::ring::default_provider().install_default();
         }
         Self {
@@ -51,7 +51,7 @@ impl Redis {
         }
     }
 
-    /// Says the stream of a topic: its key in Redis. Default: the topic itself.
+    /// Sets the function that maps a topic to the Redis key of its stream. By default, the key is the topic.
     ///
     /// ```
     /// # fn example(redis: outbox_redis::Redis) {
@@ -64,8 +64,8 @@ impl Redis {
         self
     }
 
-    /// Keeps about this many messages in each stream, and at least so many: Redis drops older ones, whether a consumer has
-    /// read them or not. 0 means no limit, which is the default.
+    /// Trims each stream to approximately this many messages, but never fewer. Redis deletes the oldest messages, whether or not a
+    /// consumer has read them. The default is 0, which means no limit.
     ///
     /// ```
     /// # fn example(redis: outbox_redis::Redis) {
@@ -74,7 +74,7 @@ impl Redis {
     /// ```
     #[must_use]
     pub fn max_len(mut self, messages: usize) -> Self {
-        // To Redis, `MAXLEN 0` means to delete every entry as soon as it is added.
+        // With `MAXLEN 0`, Redis would delete every entry as soon as it is added.
         self.max_len = (messages > 0).then_some(messages);
         self
     }
@@ -95,8 +95,8 @@ impl Redis {
         self
     }
 
-    /// Connects to a server that keeps what it acknowledges. An eviction policy makes the server `unavailable`, so that the
-    /// service still starts, and only the topics of this sink wait.
+    /// Connects, and checks that the server cannot evict streams. An unsafe eviction policy is reported as `unavailable`, so that
+    /// the service still starts and only this sink's topics wait.
     async fn connect(&self) -> Result<MultiplexedConnection, HandlerError> {
         let ready = self.connection.get().await.map_err(classify)?;
         match ready.evicts_by {
@@ -143,14 +143,14 @@ impl Sink for Redis {
         match timeout(TO_CONNECT, asked.query_async::<String>(&mut connection)).await {
             Ok(Ok(kind)) if ["none", "stream"].contains(&&*kind) => Ok(()),
             Ok(Ok(kind)) => Err(HandlerError::dead_letter(format!(
-                "the key `{stream}` holds a {kind} and no stream"
+                "the key `{stream}` holds a {kind}, not a stream"
             ))),
             Ok(Err(error)) => match error.kind() {
-                // Who may only write may not ask.
+                // A write-only user may lack permission to run TYPE.
                 ErrorKind::Server(ServerErrorKind::NoPerm) => Ok(()),
                 _ => Err(classify(error)),
             },
-            Err(_) => Err(HandlerError::unavailable("Redis does not answer")),
+            Err(_) => Err(HandlerError::unavailable("Redis did not reply in time")),
         }
     }
 
@@ -164,7 +164,7 @@ impl Sink for Redis {
                 return;
             }
         };
-        // Commands of their own and no pipeline of the client's, which loses all answers if one is missing.
+        // Send separate commands instead of a client pipeline, which loses all replies if one of them is missing.
         let added = messages.iter().map(|message| {
             let (add, mut connection) = (self.add(message), connection.clone());
             async move { add.query_async::<()>(&mut connection).await }
@@ -183,9 +183,9 @@ impl Sink for Redis {
                 }
                 Ok(None) | Err(_) => {
                     is_well = false;
-                    // Redis answers in order: whoever comes next has waited as long.
+                    // Redis replies in order, so the remaining messages have already waited just as long.
                     patience = Duration::ZERO;
-                    message.unanswered(format!("no answer within {TO_ANSWER:?}"));
+                    message.unanswered(format!("Redis did not reply within {TO_ANSWER:?}"));
                 }
             }
         }
@@ -195,7 +195,7 @@ impl Sink for Redis {
     }
 }
 
-/// Whether the server takes no message of this size. Some of these answers end the connection.
+/// Whether the message exceeds the server's size limit. Some of these errors also close the connection.
 fn is_too_large(error: &RedisError) -> bool {
     let detail = error.detail().unwrap_or_default();
     // Other protocol errors, such as "unauthenticated multibulk length", are not the message's fault.
@@ -207,7 +207,7 @@ fn classify(error: RedisError) -> HandlerError {
     match error.code() {
         Some("WRONGPASS" | "NOAUTH") => HandlerError::dead_letter(error),
         Some("MOVED") => HandlerError::dead_letter(format!(
-            "another node of a Redis Cluster has the stream, and the sink follows none: {error}"
+            "the stream is on another Redis Cluster node, and the sink does not follow redirects: {error}"
         )),
         _ if error.is_io_error() => {
             HandlerError::unavailable(format!("Redis is unreachable: {error}"))
@@ -217,7 +217,7 @@ fn classify(error: RedisError) -> HandlerError {
 }
 
 impl fmt::Debug for Redis {
-    /// Without the client, which may hold a password.
+    /// Omits the client, which may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Redis")
             .field("max_len", &self.max_len)

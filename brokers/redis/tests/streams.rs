@@ -1,4 +1,4 @@
-//! Messages on their way from a database to a stream, on servers of the tests' own.
+//! Tests that forward messages from a database to a stream on a Redis server, which each test starts itself.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -19,10 +19,10 @@ use redis::{AsyncConnectionConfig, Client, FromRedisValue, aio::MultiplexedConne
 
 static ROUTER: outbox::Router<Redis> = outbox::router![Task => Redis];
 
-/// Lets the server answer for no message until `CLIENT UNPAUSE`.
+/// Makes the server block all writes until `CLIENT UNPAUSE`.
 const PAUSE: &str = "CLIENT PAUSE 600000 WRITE";
 
-/// A server of the test's own. What it has answered for is on its disk.
+/// A server started by the test. It writes each entry to disk before it replies.
 struct Server {
     folder: tempfile::TempDir,
     port: u16,
@@ -65,7 +65,7 @@ impl Server {
     async fn answers(&self) {
         let answers = || async {
             let mut connection = self.connects().await?;
-            // It answers this with an error while it reads its disk.
+            // The server replies with an error while it is loading its data.
             redis::cmd("PING").query_async::<()>(&mut connection).await
         };
         let answered = eventually(LONG, answers, Result::is_ok).await;
@@ -82,7 +82,7 @@ impl Server {
             .await
     }
 
-    /// What the server says to a command, whose words are separated by spaces.
+    /// Runs a command, given as space-separated words, and returns the reply.
     async fn says<T: FromRedisValue>(&self, command: &str) -> T {
         let mut words = command.split(' ');
         let mut asked = redis::cmd(words.next().expect("a command"));
@@ -92,7 +92,7 @@ impl Server {
         said.unwrap_or_else(|error| panic!("{command}: {error}"))
     }
 
-    /// What is in the stream of tasks.
+    /// Returns the entries of the task stream.
     async fn stored(&self) -> Vec<HashMap<String, String>> {
         let entries = self.says::<Vec<(String, HashMap<String, String>)>>("XRANGE lab.task - +");
         entries
@@ -102,7 +102,7 @@ impl Server {
             .collect()
     }
 
-    /// Waits until messages are on their way to the server, which has been told to [`PAUSE`].
+    /// Waits until the server, after a [`PAUSE`], is blocking the sink's writes.
     async fn holds_messages(&self) {
         let asked = || self.says::<String>("INFO clients");
         eventually(LONG, asked, |info| info.contains("blocked_clients:1")).await;
@@ -114,7 +114,7 @@ impl Server {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_arrives_with_all_that_it_carries() {
+async fn an_entry_has_all_fields_of_the_message() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let mut tx = db.begin().await;
     let task = Task::named("Grüße");
@@ -141,7 +141,7 @@ async fn a_message_arrives_with_all_that_it_carries() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_keeps_as_many_messages_as_it_is_told() {
+async fn max_len_trims_the_stream() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     db.publish_all(&Task::numbered(1_000)).await;
     let relay = relay!(db, ROUTER, server.sink().max_len(100));
@@ -256,7 +256,7 @@ async fn a_relay_starts_while_the_server_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_stays_wrong_is_found_at_the_start() {
+async fn a_wrong_key_type_or_bad_credentials_fail_the_startup_check() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     server.says::<()>("SET shop:lab.task 1").await;
     server
@@ -288,7 +288,7 @@ async fn what_stays_wrong_is_found_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_is_too_large_is_dead_and_its_neighbours_arrive() {
+async fn an_oversized_message_is_dead_lettered_and_the_others_are_delivered() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let ids = db.publish_all(&Task::numbered(20)).await;
     db.enlarge_task(ids[10], 1_200_000).await;
@@ -298,7 +298,7 @@ async fn a_message_that_is_too_large_is_dead_and_its_neighbours_arrive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_takes_nothing_costs_no_attempt() {
+async fn a_server_that_rejects_writes_costs_no_attempt() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let proxy = Proxy::to("127.0.0.1", server.port).await;
     let redis = Redis::new(client(proxy.port()));
@@ -320,7 +320,7 @@ async fn a_server_that_takes_nothing_costs_no_attempt() {
         unavailable(&relay, expected).await;
         server.says::<()>(end).await;
         forwarded(&db).await;
-        // Another server may have become the one that takes messages.
+        // The sink reconnects, because another server may have become the primary.
         assert!(proxy.accepted() > connections, "{trouble}");
     }
     ends(&db, relay, 400, 0).await;
@@ -329,21 +329,21 @@ async fn a_server_that_takes_nothing_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_that_is_lost_between_two_batches_costs_nothing() {
+async fn a_connection_lost_between_batches_is_replaced_before_sending() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let proxy = Proxy::to("127.0.0.1", server.port).await;
     let relay = relay!(db, ROUTER, Redis::new(client(proxy.port())));
     for lose in [Proxy::cut, Proxy::swallow] {
         lose(&proxy);
         db.publish(&Task::named("next")).await;
-        // It would not wait for a sink that is unavailable.
+        // `drain` does not wait for an unavailable sink, so the first send has to succeed.
         assert_eq!(relay.drain().await.expect("drains").delivered, 1);
     }
     db.remove().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_whose_answer_was_lost_is_there_twice_with_one_id() {
+async fn a_lost_reply_causes_a_duplicate_with_the_same_id() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let proxy = Proxy::to("127.0.0.1", server.port).await;
     let redis = Redis::new(client(proxy.port()));
@@ -360,7 +360,7 @@ async fn a_message_whose_answer_was_lost_is_there_twice_with_one_id() {
     db.remove().await;
 }
 
-/// How many different messages these are.
+/// Counts the distinct messages among these entries.
 fn distinct(stored: &[HashMap<String, String>]) -> usize {
     let messages = stored
         .iter()
@@ -369,7 +369,7 @@ fn distinct(stored: &[HashMap<String, String>]) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_plain_sql_published_arrives() {
+async fn a_message_published_with_plain_sql_is_delivered() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let (id, payload) = (
         "019b3cf0-7a51-7d3e-8f00-0123456789ab",
@@ -389,7 +389,7 @@ async fn a_message_that_plain_sql_published_arrives() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_waits_for_the_messages_that_are_on_their_way() {
+async fn shutdown_waits_for_messages_in_flight() {
     const MANY: usize = 2_000;
     let (db, server) = (Db::sqlite().await, Server::new().await);
     db.insert_tasks(TASK, MANY).await;
@@ -400,7 +400,7 @@ async fn a_stop_waits_for_the_messages_that_are_on_their_way() {
     let stop = relay.shutdown();
     tokio::pin!(stop);
     let early = tokio::time::timeout(millis(50), &mut stop).await;
-    assert!(early.is_err(), "messages are on their way: {early:?}");
+    assert!(early.is_err(), "shutdown must wait for the messages in flight: {early:?}");
     server.says::<()>("CLIENT UNPAUSE").await;
     let counts = within(LONG, stop).await.expect("stops");
     let stored = server.stored().await;
@@ -412,7 +412,7 @@ async fn a_stop_waits_for_the_messages_that_are_on_their_way() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_that_ends_while_the_server_is_slow_loses_nothing() {
+async fn no_message_is_lost_when_a_lease_expires_while_the_server_is_slow() {
     let (db, server) = (Db::sqlite().await, Server::new().await);
     let relay = relay!(db, ROUTER, server.sink(); lease(secs(1)), store_timeout(millis(500)));
     server.says::<()>(PAUSE).await;
@@ -433,7 +433,7 @@ async fn a_lease_that_ends_while_the_server_is_slow_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_relay_that_is_killed_after_the_answer_sends_the_same_again() {
+async fn a_relay_killed_before_settling_causes_a_duplicate_with_the_same_id() {
     if let Some((db, port)) = told().await {
         let relay = relay!(db, ROUTER, Redis::new(client(port)));
         relay.run_until(std::future::pending()).await.expect("runs");
@@ -442,7 +442,7 @@ async fn a_relay_that_is_killed_after_the_answer_sends_the_same_again() {
     server.says::<()>(PAUSE).await;
     db.publish(&Task::named("twice")).await;
     let relay = again(
-        "a_relay_that_is_killed_after_the_answer_sends_the_same_again",
+        "a_relay_killed_before_settling_causes_a_duplicate_with_the_same_id",
         &db,
         server.port,
     );
@@ -458,12 +458,12 @@ async fn a_relay_that_is_killed_after_the_answer_sends_the_same_again() {
     db.remove().await;
 }
 
-/// Lets a relay deliver, and disturbs the server while messages are on their way; none is lost or dead.
+/// Disrupts the server while messages are in flight, and checks that none is lost or dead-lettered.
 async fn disturbed(disturb: impl AsyncFnOnce(&mut Server, &RelayHandle)) {
     const MANY: usize = 20_000;
     let (db, mut server) = (Db::sqlite().await, Server::new().await);
     db.insert_tasks(TASK, MANY).await;
-    // One is for a message whose time is over just as the server answers for others again.
+    // The extra attempt is for a message that times out just as the server starts replying to others again.
     let relay = relay!(db, ROUTER, server.sink(); max_attempts(2)).spawn();
     delivers(&relay, 1_000).await;
     server.says::<()>(PAUSE).await;
@@ -478,7 +478,7 @@ async fn disturbed(disturb: impl AsyncFnOnce(&mut Server, &RelayHandle)) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_server_loses_nothing() {
+async fn a_killed_server_causes_no_message_loss() {
     disturbed(async |server, relay| {
         server.process.kill();
         unavailable(relay, "").await;
@@ -488,7 +488,7 @@ async fn a_killed_server_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frozen_server_loses_nothing() {
+async fn a_frozen_server_causes_no_message_loss() {
     disturbed(async |server, relay| {
         server.process.freeze();
         unavailable(relay, "").await;

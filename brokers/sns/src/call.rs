@@ -1,15 +1,15 @@
-//! One call for several messages, and an answer for each.
+//! Sends messages in batch API calls, and reports the outcome of each message.
 
 use outbox::{HandlerError, Outgoing};
 
 use crate::entry::{Entry, TIMEOUT, calls};
 
-/// What SNS and SQS differ in.
+/// The differences between SNS and SQS.
 pub(crate) trait Service: Sync {
-    /// The size up to which entries share a call. A larger entry is sent alone, and the service decides.
+    /// Maximum total size of the entries in one call. A larger entry is sent alone, and the service decides whether to accept it.
     const CALL_BYTES: usize;
 
-    /// Sends these entries, whose ids are their places.
+    /// Sends the entries in one call. Each entry's id is its index.
     fn send(
         &self,
         destination: &str,
@@ -17,15 +17,15 @@ pub(crate) trait Service: Sync {
     ) -> impl Future<Output = Result<Answer, Failure>> + Send;
 }
 
-/// The answer to a call. An entry in neither list was not delivered, as far as anybody knows.
+/// The response to a call. An entry that is in neither list is treated as not delivered.
 #[derive(Debug, Default)]
 pub(crate) struct Answer {
-    /// The ids of entries that the service has.
+    /// The ids of the entries that the service accepted.
     pub(crate) taken: Vec<String>,
     pub(crate) refused: Vec<Refused>,
 }
 
-/// An entry that the service does not have.
+/// An entry that the service rejected.
 #[derive(Debug)]
 pub(crate) struct Refused {
     pub(crate) id: String,
@@ -38,9 +38,9 @@ pub(crate) struct Refused {
 #[derive(Debug)]
 pub(crate) enum Failure {
     Unavailable(String),
-    /// The service may have the message, or did not say whose fault it is that it does not.
+    /// The service may have accepted the message, or it reported a failure without a clear cause.
     Silence(String),
-    /// By what an entry contains.
+    /// The service rejected the contents of an entry.
     Refused(String),
 }
 
@@ -54,7 +54,7 @@ impl Failure {
     }
 }
 
-/// Hands on messages of one topic, and answers for each.
+/// Sends messages of one topic, and reports the outcome of each.
 pub(crate) async fn deliver<S: Service>(service: &S, destination: &str, messages: Vec<Outgoing>) {
     let entries = messages
         .into_iter()
@@ -68,10 +68,10 @@ pub(crate) async fn deliver<S: Service>(service: &S, destination: &str, messages
                 continue;
             }
             Ok(Err(failure)) => failure,
-            Err(_) => Failure::Silence("no answer in time".to_owned()),
+            Err(_) => Failure::Silence("AWS did not respond in time".to_owned()),
         };
         if matches!(failure, Failure::Refused(_)) && call.len() > 1 {
-            // One bad entry makes a whole call fail: each is sent alone.
+            // One invalid entry fails the whole call, so resend each entry alone.
             waiting.extend(call.into_iter().map(|entry| vec![entry]));
             continue;
         }
@@ -89,7 +89,7 @@ fn tell(call: Vec<Entry>, answer: &Answer) {
             continue;
         }
         let Some(refused) = answer.refused.iter().find(|refused| refused.id == id) else {
-            // Dropped: a failed attempt.
+            // Dropping the message counts as a failed attempt.
             continue;
         };
         Failure::from(refused).report(message);

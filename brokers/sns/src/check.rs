@@ -1,4 +1,4 @@
-//! Whether a destination exists.
+//! The startup check that a destination exists.
 
 use std::{error::Error, fmt::Debug};
 
@@ -7,7 +7,8 @@ use outbox::HandlerError;
 
 use crate::{entry::TIMEOUT, failure::is_denied};
 
-/// Awaits the answer to a question about a destination. `is_missing` says whether an error means that there is none.
+/// Awaits a request for the destination's attributes. `is_missing` returns whether an error means that the destination does not
+/// exist.
 pub(crate) async fn check<T, E, R>(
     destination: String,
     asked: impl Future<Output = Result<T, SdkError<E, R>>>,
@@ -21,7 +22,7 @@ where
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(error)) => error,
         Err(_) => {
-            let why = format!("no answer about {destination}");
+            let why = format!("the check of {destination} timed out");
             return Err(HandlerError::unavailable(why));
         }
     };
@@ -30,10 +31,10 @@ where
             let why = format!("{destination} does not exist");
             Err(HandlerError::dead_letter(why))
         }
-        // A caller who may only send may not ask.
+        // A send-only caller may lack permission to read the attributes.
         Some(error) if error.code().is_some_and(is_denied) => Ok(()),
         Some(error) => Err(HandlerError::unavailable(format!(
-            "{destination} can't be checked: {}: {}",
+            "cannot check {destination}: {}: {}",
             error.code().unwrap_or("an error without a code"),
             error.message().unwrap_or_default()
         ))),

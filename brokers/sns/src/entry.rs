@@ -1,33 +1,34 @@
-//! What is sent of a message, by the limits of SNS and SQS.
+//! Converts messages to batch entries that respect the limits of SNS and SQS.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use outbox::{HandlerError, Outgoing};
 use sha2::{Digest as _, Sha256};
 
-/// Not `topic`, because publishers may already use a header of that name, and subscriptions may filter by it.
+/// The attribute that carries the topic. It is not named `topic`, because publishers may already use a header of that name, and
+/// subscriptions may filter on it.
 const TOPIC: &str = "outbox-topic";
 
-/// More attributes reach no queue with raw delivery.
+/// Maximum number of attributes. SNS does not deliver a message with more to a queue that uses raw message delivery.
 const MOST_ATTRIBUTES: usize = 10;
 
-/// The most bytes that a topic or a queue can be configured to accept in one message.
+/// The highest message size limit, in bytes, that a topic or queue can be configured with.
 pub(crate) const LARGEST: usize = 1024 * 1024;
 
-/// The longest name of a group.
+/// Maximum length of a message group id.
 const LONGEST_GROUP: usize = 128;
 
-/// The longest name of an attribute.
+/// Maximum length of an attribute name.
 const LONGEST_NAME: usize = 256;
 
-/// How long one call may take, its own repetitions included.
+/// Timeout for one call, including the SDK's own retries.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A message, and how it leaves.
+/// A message with the attributes and the group that it is sent with.
 pub(crate) struct Entry {
     pub(crate) message: Outgoing,
     pub(crate) attributes: BTreeMap<String, String>,
-    /// Only of a FIFO destination: the group.
+    /// The message group, if the destination is FIFO.
     pub(crate) group: Option<String>,
 }
 
@@ -49,7 +50,7 @@ impl Entry {
     /// Adds the attribute `outbox-topic` if there is room. It never displaces a header's attribute, which the filter of a
     /// subscription may depend on, and never makes the entry exceed a size limit that it would otherwise meet.
     fn add_topic(&mut self, call_bytes: usize) {
-        // A header has an attribute of its own only if `headers` is unused.
+        // Headers have their own attributes only if the `headers` attribute is unused, so this overwrites nothing.
         if let Some(header) = self.attributes.remove(TOPIC) {
             let together = serde_json::json!({ TOPIC: header }).to_string();
             self.attributes.insert("headers".to_owned(), together);
@@ -68,7 +69,7 @@ impl Entry {
         }
     }
 
-    /// What counts against the limit of a call.
+    /// The entry's size, as it counts toward the limit of a call.
     fn bytes(&self) -> usize {
         let attributes = self.attributes.iter();
         let attributes = attributes.map(|(name, value)| attribute_bytes(name, value));
@@ -87,7 +88,7 @@ pub(crate) fn calls(entries: Vec<Entry>, call_bytes: usize) -> Vec<Vec<Entry>> {
     for entry in entries {
         let bytes = entry.bytes();
         if bytes > LARGEST {
-            let text = format!("{bytes} bytes with its attributes, of which {LARGEST} are allowed");
+            let text = format!("the message is {bytes} bytes including its attributes, but the limit is {LARGEST}");
             entry.message.fail(HandlerError::dead_letter(text));
             continue;
         }
@@ -116,7 +117,8 @@ fn attributes(message: &Outgoing) -> BTreeMap<String, String> {
     with_headers(own, message.headers())
 }
 
-/// Adds the headers, each as an attribute, or together where they don't fit.
+/// Adds each header as an attribute. If the headers do not fit or one is not a valid attribute, adds them as one JSON attribute
+/// instead.
 fn with_headers(
     mut own: BTreeMap<String, String>,
     headers: &BTreeMap<String, String>,
@@ -163,7 +165,7 @@ fn is_value(text: &str) -> bool {
     !text.is_empty() && text.chars().all(is_allowed)
 }
 
-/// A key as the name of a group.
+/// Returns the message group id for a key: the key itself if it is a valid id, and otherwise its hash.
 fn group(key: &str) -> String {
     let is_plain = key.bytes().all(|byte| byte.is_ascii_graphic());
     if !key.is_empty() && key.len() <= LONGEST_GROUP && is_plain {
@@ -191,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn ten_attributes_are_the_most() {
+    fn headers_are_combined_when_they_exceed_ten_attributes() {
         let attributes = with_headers(own(), &headers(8));
         assert_eq!(
             (attributes.len(), attributes.contains_key("headers")),
@@ -208,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_can_be_no_attribute_is_not_lost() {
+    fn a_header_that_is_not_a_valid_attribute_is_sent_as_json() {
         for (name, value) in [
             ("a b", "v"),
             ("AWS.x", "v"),
@@ -227,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_can_be_no_group_is_hashed() {
+    fn a_key_that_is_not_a_valid_group_id_is_hashed() {
         assert_eq!(group("customer-1"), "customer-1");
         let hashed = group("Grüße");
         assert_eq!(hashed.len(), 64);

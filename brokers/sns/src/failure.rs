@@ -1,4 +1,4 @@
-//! What an error of a call, or of one of its entries, means.
+//! Classifies the errors of a call and of its individual entries.
 
 use std::{error::Error, fmt::Debug};
 
@@ -6,7 +6,7 @@ use aws_sdk_sqs::error::{BuildError, DisplayErrorContext, ProvideErrorMetadata, 
 
 use crate::call::{Failure, Refused};
 
-/// The codes that blame the contents of an entry.
+/// Error codes that indicate a problem with an entry's contents.
 const ABOUT_AN_ENTRY: [&str; 12] = [
     "BatchRequestTooLong",
     "InvalidAttributeValue",
@@ -52,7 +52,7 @@ impl From<&Refused> for Failure {
         let code = &refused.code;
         let why = format!("{code}: {}", refused.text.as_deref().unwrap_or_default());
         let lower = code.to_ascii_lowercase();
-        // `SenderFault` alone does not blame the entry: missing permissions are the sender's fault too.
+        // `SenderFault` alone does not mean that the entry is invalid, because it is also set for missing permissions.
         if refused.senders_fault && is_about_an_entry(code, &why) {
             Self::Refused(why)
         } else if is_denied(code) || lower.contains("kms") || lower.contains("throttl") {
@@ -66,7 +66,7 @@ impl From<&Refused> for Failure {
 fn is_about_an_entry(code: &str, text: &str) -> bool {
     // Some codes begin with the name of the service.
     let code = code.rsplit(['.', '#']).next().unwrap_or(code);
-    // The destination is a parameter as well.
+    // An invalid destination is also reported as an invalid parameter.
     ABOUT_AN_ENTRY.contains(&code) && !text.contains("TopicArn") && !text.contains("QueueUrl")
 }
 

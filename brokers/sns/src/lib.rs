@@ -9,5 +9,5 @@ mod sqs;
 
 pub use self::{sns::Sns, sqs::Sqs};
 
-/// The most messages of one call.
+/// Maximum number of messages in one call.
 const BATCH: usize = 10;

@@ -1,4 +1,4 @@
-//! Sends messages to topics of SNS.
+//! The sink for SNS topics.
 
 use std::{fmt, sync::Arc};
 
@@ -16,7 +16,7 @@ use crate::{
     entry::Entry,
 };
 
-/// Sends messages to topics of SNS; see the [crate's page](crate). Cheap to clone.
+/// A sink that sends messages to SNS topics. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Sns {
     client: Client,
@@ -24,7 +24,7 @@ pub struct Sns {
 }
 
 impl Sns {
-    /// Sends by this client. `arn` says the ARN for a topic of the outbox.
+    /// Creates a sink that uses the given client. `arn` maps an outbox topic to the ARN of an SNS topic.
     ///
     /// ```
     /// # fn example(client: aws_sdk_sns::Client) {
@@ -95,7 +95,7 @@ impl Sink for Sns {
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
         let arn = (self.arn)(topic);
         let asked = self.client.get_topic_attributes().topic_arn(&arn).send();
-        check(format!("the topic of SNS `{arn}`"), asked, |error| {
+        check(format!("the SNS topic `{arn}`"), asked, |error| {
             error.is_not_found_exception() || error.is_invalid_parameter_exception()
         })
         .await

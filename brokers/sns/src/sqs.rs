@@ -1,4 +1,4 @@
-//! Sends messages to queues of SQS.
+//! The sink for SQS queues.
 
 use std::{fmt, sync::Arc};
 
@@ -16,7 +16,7 @@ use crate::{
     entry::{Entry, LARGEST},
 };
 
-/// Sends messages to queues of SQS; see the [crate's page](crate). Cheap to clone.
+/// A sink that sends messages to SQS queues. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Sqs {
     client: Client,
@@ -24,7 +24,7 @@ pub struct Sqs {
 }
 
 impl Sqs {
-    /// Sends by this client. `url` says the URL for a topic of the outbox.
+    /// Creates a sink that uses the given client. `url` maps an outbox topic to the URL of an SQS queue.
     ///
     /// ```
     /// # fn example(client: aws_sdk_sqs::Client) {
@@ -94,7 +94,7 @@ impl Sink for Sqs {
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
         let url = (self.url)(topic);
         let asked = self.client.get_queue_attributes().queue_url(&url).send();
-        check(format!("the queue `{url}`"), asked, |error| {
+        check(format!("the SQS queue `{url}`"), asked, |error| {
             error.is_queue_does_not_exist() || error.is_invalid_address()
         })
         .await

@@ -1,4 +1,4 @@
-//! The body of a response: it delays no delivery, and is stored only on request.
+//! Response bodies never delay a delivery, and are stored only with `keep_error_body`.
 
 use axum::{http::StatusCode, response::IntoResponse as _};
 use outbox_http::HttpBuilder;
@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::{ROUTER, drained, publish, server, through_a_proxy, to};
 
-/// A receiver that sends a status and the start of a body, and never the end. Returns its URL.
+/// Starts a receiver that sends a status and the start of a body, but never finishes the body. Returns its URL.
 async fn endless(status: u16, start: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!(
@@ -67,7 +67,7 @@ async fn connections_are_reused_after_a_response_with_a_body() {
     db.remove().await;
 }
 
-/// The error that is stored for a message which the receiver refuses.
+/// Returns the error that is stored for a message that the receiver rejects.
 async fn stored_error(builder: HttpBuilder) -> String {
     let db = Db::sqlite().await;
     let id = publish(&db, 5).await;

@@ -1,4 +1,4 @@
-//! What a receiver reads from the headers of a request.
+//! The request headers, as a receiver sees them.
 
 use axum::{
     http::{HeaderMap, StatusCode},
@@ -9,7 +9,7 @@ use outbox_tests::Db;
 
 use crate::{PaymentSettled, drained, server, to};
 
-/// The headers that arrive for a message with this key and these headers of its publisher.
+/// Publishes a message with the given key and headers, and returns the headers of the resulting request.
 async fn received(
     db: &Db,
     configure: fn(HttpBuilder) -> HttpBuilder,

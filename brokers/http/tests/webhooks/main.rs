@@ -1,4 +1,4 @@
-//! Messages on their way from a database to a web server.
+//! Tests that forward messages from a database to a local web server.
 
 mod bodies;
 mod headers;
@@ -44,7 +44,7 @@ static ROUTER: outbox::Router<Http> =
 
 type Requests = Arc<Mutex<Vec<(HeaderMap, String)>>>;
 
-/// A web server that answers as the test says; its address and what it gets.
+/// Starts a web server that responds with `answer`. Returns its URL and the requests that it receives.
 async fn server<F>(answer: impl Fn() -> F + Clone + Send + Sync + 'static) -> (String, Requests)
 where
     F: Future<Output = Response> + Send + 'static,
@@ -91,7 +91,7 @@ async fn drained(db: &Db, http: &Http) -> Counts {
 }
 
 #[tokio::test]
-async fn a_request_is_signed_and_says_what_it_is() {
+async fn a_request_is_signed_and_has_the_message_headers() {
     let db = Db::sqlite().await;
     let (url, requests) = server(|| async { StatusCode::NO_CONTENT.into_response() }).await;
     let secrets = [
@@ -176,7 +176,7 @@ async fn a_redirect_is_not_followed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_receiver_that_is_frozen_costs_no_attempt() {
+async fn an_unresponsive_receiver_costs_no_attempt() {
     let db = Db::sqlite().await;
     let thawed = Gate::closed();
     let gate = thawed.clone();
@@ -207,7 +207,7 @@ async fn a_receiver_that_is_frozen_costs_no_attempt() {
 }
 
 #[tokio::test]
-async fn a_topic_without_a_url_is_found_at_the_start() {
+async fn a_topic_without_a_url_fails_the_startup_check() {
     let db = Db::sqlite().await;
     let http = Http::builder()
         .topic("orders.placed", "http://127.0.0.1:1/")
@@ -222,7 +222,7 @@ async fn a_topic_without_a_url_is_found_at_the_start() {
     db.remove().await;
 }
 
-/// A proxy of the web server at this URL, and the URL that leads through it.
+/// Starts a proxy for the web server at `url`. Returns the proxy and the URL that goes through it.
 async fn through_a_proxy(url: &str) -> (Proxy, String) {
     let port = url.split([':', '/']).nth(4).expect("a port");
     let proxy = Proxy::to("127.0.0.1", port.parse().expect("a number")).await;
@@ -230,7 +230,7 @@ async fn through_a_proxy(url: &str) -> (Proxy, String) {
     (proxy, through)
 }
 
-/// How many different messages were sent.
+/// Counts the distinct messages that were sent.
 fn distinct(requests: &Requests) -> usize {
     let requests = requests.lock().expect("not poisoned");
     let ids = requests.iter().map(|(headers, _)| &headers["webhook-id"]);
@@ -238,7 +238,7 @@ fn distinct(requests: &Requests) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_whose_answer_was_lost_is_sent_again_with_its_id() {
+async fn a_message_is_resent_with_the_same_id_after_a_lost_response() {
     let db = Db::sqlite().await;
     let (url, requests) = server(|| async { StatusCode::OK.into_response() }).await;
     let (proxy, url) = through_a_proxy(&url).await;
@@ -256,7 +256,7 @@ async fn a_message_whose_answer_was_lost_is_sent_again_with_its_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_receiver_that_is_down_loses_nothing() {
+async fn no_message_is_lost_while_the_receiver_is_down() {
     const MANY: usize = 500;
     let db = Db::sqlite().await;
     let (url, requests) = server(|| async { StatusCode::OK.into_response() }).await;
@@ -271,14 +271,14 @@ async fn a_receiver_that_is_down_loses_nothing() {
     unavailable(&relay, "connection").await;
     proxy.admit();
     let counts = ends(&db, relay, MANY, 0).await;
-    // An attempt is lost by those whose connection was cut while others were answered.
+    // A message uses up an attempt if its connection was cut while other requests got responses.
     assert!(counts.retried < 100, "{counts:?}");
     assert_eq!(distinct(&requests), MANY);
     db.remove().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_receiver_that_is_busy_says_when_to_come_back() {
+async fn the_topic_waits_for_retry_after_when_the_receiver_returns_429() {
     let db = Db::sqlite().await;
     let calls = Arc::new(AtomicUsize::new(0));
     let (url, requests) = server(move || {
@@ -301,7 +301,7 @@ async fn a_receiver_that_is_busy_says_when_to_come_back() {
     let relay = relay.spawn();
     unavailable(&relay, "429").await;
     assert_eq!(requests.lock().expect("not poisoned").len(), 1);
-    // One is refused for good, and its neighbours arrive.
+    // One message is rejected permanently, and the others are delivered.
     ends(&db, relay, 9, 1).await;
     assert!(start.elapsed() >= secs(2), "{:?}", start.elapsed());
     db.remove().await;

@@ -1,4 +1,4 @@
-//! What the status of a response and its `Retry-After` mean for a message and its topic.
+//! How a response's status and `Retry-After` header affect a message and its topic.
 
 use std::{
     sync::{
@@ -25,7 +25,7 @@ use outbox_tests::{
 
 use crate::{ROUTER, Requests, drained, publish, server, to};
 
-/// What becomes of a message that is answered with this status.
+/// Returns the action that the relay takes when the receiver responds with `status`.
 async fn action(
     db: &Db,
     status: u16,
@@ -127,7 +127,7 @@ async fn busy_at_first(status: StatusCode, retry_after: &str) -> (HttpBuilder, R
     (to(&url), requests)
 }
 
-/// For how much longer all relays wait.
+/// Returns the remaining time of the wait that all relays share.
 async fn shared_wait(db: &Db) -> Option<Duration> {
     let stats = each!(db, pool => db.outbox().stats(pool).await).expect("counts");
     let until = stats

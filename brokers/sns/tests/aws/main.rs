@@ -1,4 +1,4 @@
-//! Messages on their way from a database to topics and queues, on a server of the tests' own.
+//! Tests that forward messages from a database to SNS topics and SQS queues on a local emulator, which each test starts itself.
 
 mod played;
 
@@ -26,13 +26,13 @@ struct App {
 
 static ROUTER: outbox::Router<App> = outbox::router![Task => Sqs, OtherTask => Sns];
 
-/// A server that nobody else uses.
+/// An emulator that is private to one test.
 struct Aws {
     port: u16,
     process: Process,
 }
 
-/// A client that asks nobody else for its credentials, and leaves it to the relay to send something again.
+/// Builds a client with static credentials and without retries, so that only the relay resends messages.
 macro_rules! client {
     ($sdk:ident, $port:expr) => {{
         use $sdk::config::{BehaviorVersion, Credentials, Region, retry::RetryConfig};
@@ -71,15 +71,15 @@ impl Aws {
         if name.ends_with(".fifo") {
             request = request.attributes(QueueAttributeName::FifoQueue, "true");
         }
-        let made = request.send().await.expect("makes the queue");
+        let made = request.send().await.expect("creates the queue");
         made.queue_url.expect("a URL")
     }
 
-    /// A topic whose messages reach this queue as they are.
+    /// Creates a topic that delivers to `queue` with raw message delivery.
     async fn topic(&self, name: &str, queue: &str) -> String {
         let topics = client!(aws_sdk_sns, self.port);
         let made = topics.create_topic().name(name).send().await;
-        let arn = made.expect("makes the topic").topic_arn.expect("an ARN");
+        let arn = made.expect("creates the topic").topic_arn.expect("an ARN");
         let name = queue.rsplit('/').next().unwrap_or_default();
         let subscribed = topics
             .subscribe()
@@ -91,12 +91,12 @@ impl Aws {
         arn
     }
 
-    /// A relay's state, for these destinations.
+    /// Builds the relay's state for the given destinations.
     fn app(&self, url: &str, arn: &str) -> App {
         app(self.port, url, arn)
     }
 
-    /// How many messages are in a queue.
+    /// Returns the number of messages in a queue.
     async fn stored(&self, queue: &str) -> usize {
         let asked = client!(aws_sdk_sqs, self.port)
             .get_queue_attributes()
@@ -107,7 +107,7 @@ impl Aws {
         said.and_then(|count| count.parse().ok()).expect("a number")
     }
 
-    /// Takes all messages out of a queue.
+    /// Receives all messages in a queue.
     async fn received(&self, queue: &str, expected: usize) -> Vec<Message> {
         let queues = client!(aws_sdk_sqs, self.port);
         let mut all = Vec::new();
@@ -147,7 +147,7 @@ fn attribute<'m>(message: &'m Message, name: &str) -> Option<&'m str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_reach_a_queue_directly_and_by_a_topic() {
+async fn messages_reach_a_queue_directly_and_through_a_topic() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let (direct, by_topic) = (aws.queue("direct").await, aws.queue("by-topic").await);
     let app = aws.app(&direct, &aws.topic("topic", &by_topic).await);
@@ -179,20 +179,20 @@ async fn messages_reach_a_queue_directly_and_by_a_topic() {
     assert_eq!(message.body(), Some(r#"{"name":"other","number":1}"#));
     assert_eq!(attribute(message, "id"), Some(&*id.to_string()));
     assert_eq!(attribute(message, "outbox-topic"), Some("lab.errand"));
-    let together = attribute(message, "headers").expect("more than ten don't arrive");
+    let together = attribute(message, "headers").expect("the headers are combined into one attribute");
     assert!(together.contains("\"h11\":\"v\""), "{together}");
     db.remove().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fifo_queue_drops_what_is_sent_again() {
+async fn a_fifo_queue_drops_a_resent_message() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let queue = aws.queue("tasks.fifo").await;
     let app = aws.app(&queue, &aws.topic("topic", &queue).await);
     let id = db.publish(&Task::named("Grüße")).await.id;
     let relay = relay!(db, ROUTER, app; keep_delivered(true));
     assert_eq!(relay.drain().await.expect("drains").delivered, 1);
-    // As after a crash between the acknowledgement and its record.
+    // Simulate a crash after the acknowledgement but before the relay has settled the message.
     db.execute("UPDATE outbox SET state = 'pending', settled_at = NULL")
         .await;
     assert_eq!(relay.drain().await.expect("drains").delivered, 1);
@@ -205,7 +205,7 @@ async fn a_fifo_queue_drops_what_is_sent_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_destination_is_found_at_the_start() {
+async fn a_missing_destination_fails_the_startup_check() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let queue = aws.queue("there").await;
     let topic = aws.topic("there", &queue).await;
@@ -221,7 +221,7 @@ async fn a_missing_destination_is_found_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_that_is_too_large_is_dead_and_its_neighbours_arrive() {
+async fn an_oversized_message_is_dead_lettered_and_the_others_are_delivered() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let queue = aws.queue("tasks").await;
     let app = aws.app(&queue, &aws.topic("topic", &queue).await);
@@ -242,7 +242,7 @@ async fn a_message_that_is_too_large_is_dead_and_its_neighbours_arrive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outage_costs_nothing() {
+async fn an_outage_costs_no_attempt() {
     const MANY: usize = 500;
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let queue = aws.queue("tasks").await;
@@ -270,7 +270,7 @@ async fn an_outage_costs_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_loses_nothing() {
-    // For each one the server looks through all that it has.
+    // Kept small, because the emulator scans all stored messages for each new one.
     const MANY: usize = 4_000;
     let (db, folder) = (Db::sqlite().await, tempfile::tempdir().expect("a folder"));
     let folder = folder.path().display().to_string();
@@ -290,7 +290,7 @@ async fn a_restart_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_message_whose_answer_was_lost_is_sent_again_with_its_id() {
+async fn a_message_is_resent_with_the_same_id_after_a_lost_response() {
     let (db, aws) = (Db::sqlite().await, Aws::start().await);
     let (once, twice) = (aws.queue("once.fifo").await, aws.queue("twice").await);
     let proxy = Proxy::to("127.0.0.1", aws.port).await;
@@ -318,7 +318,7 @@ async fn a_message_whose_answer_was_lost_is_sent_again_with_its_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_destination_or_right_costs_no_attempt() {
+async fn a_missing_destination_or_permission_costs_no_attempt() {
     let db = Db::sqlite().await;
     let aws = Aws::with(free_port(), &[("AUTH", "true")]).await;
     let queue = aws.queue("tasks").await;
@@ -365,7 +365,7 @@ async fn a_missing_destination_or_right_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_taken_or_refused_is_told_from_what_is_unknown() {
+async fn each_entry_of_a_partially_failed_call_gets_its_own_outcome() {
     let (db, service) = (Db::sqlite().await, Played::start().await);
     let relay = relay!(db, ROUTER, app(service.port, "queue", "topic"); max_attempts(2));
     db.publish_all(&Task::numbered(5)).await;
@@ -379,7 +379,8 @@ async fn what_is_taken_or_refused_is_told_from_what_is_unknown() {
         unavailable(&relay, why).await;
     }
     service.throttles(false);
-    // Of each first five, one is refused for good, one throttled, and two are sent again: a failure, and one without a word.
+    // In each service's first call of five messages, one is accepted, one is rejected permanently and one is throttled. The other
+    // two are retried: one failed, and one is missing from the response.
     let counts = ends(&db, relay, 48, 2).await;
     assert_eq!(counts.retried, 4, "{counts:?}");
     db.remove().await;
@@ -392,7 +393,7 @@ async fn the_topic_attribute_is_not_forged_and_displaces_no_header() {
     let app = aws.app(&queue, &aws.topic("topic", &queue).await);
     let relay = relay!(db, ROUTER, app);
     let numbered = ["h0", "h1", "h2", "h3", "h4", "h5", "h6", "h7"];
-    // Beside `id`, `version` and `key`: the message's headers, and the attributes that are expected.
+    // Each case lists the message's headers, and the attributes expected in addition to `id`, `version` and `key`.
     for (headers, expected) in [
         (vec!["topic"], vec!["topic", "outbox-topic"]),
         (
@@ -441,7 +442,7 @@ async fn the_topic_attribute_makes_no_message_too_large() {
     let app = aws.app(&queue, &aws.topic("topic", &queue).await);
     db.insert_tasks(TASK, 1).await;
     db.insert_tasks("lab.errand", 1).await;
-    // The attributes `id` and `version` count 58 bytes, and the JSON around the name 22.
+    // The attributes `id` and `version` take 58 bytes, and the JSON around the name takes 22.
     for (topic, limit) in [(TASK, 1024 * 1024), ("lab.errand", 256 * 1024)] {
         let id = db.rows(&format!("topic = '{topic}'")).await[0].id;
         db.enlarge_task(id, limit - 58 - 22).await;
@@ -457,7 +458,7 @@ async fn the_topic_attribute_makes_no_message_too_large() {
     db.remove().await;
 }
 
-/// The stand-in plays a topic whose `MaximumMessageSize` was raised to 512 KiB.
+/// The mock simulates a topic whose `MaximumMessageSize` was raised to 512 KiB.
 #[tokio::test(flavor = "multi_thread")]
 async fn sns_decides_whether_a_message_over_256_kib_is_too_large() {
     let (db, service) = (Db::sqlite().await, Played::start().await);
@@ -473,9 +474,9 @@ async fn sns_decides_whether_a_message_over_256_kib_is_too_large() {
     db.remove().await;
 }
 
-/// No source says whether AWS reports these codes entry by entry, so the stand-in does.
+/// AWS does not document whether it reports these codes for individual entries, so the mock assumes that it does.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_senders_fault_that_does_not_blame_the_entry_costs_no_attempt() {
+async fn a_sender_fault_unrelated_to_the_entry_costs_no_attempt() {
     let (db, service) = (Db::sqlite().await, Played::start().await);
     let relay = relay!(db, ROUTER, app(service.port, "queue", "topic"); max_attempts(1));
     service.refuses(Some("NeverHeardOf"));

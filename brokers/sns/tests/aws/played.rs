@@ -1,5 +1,5 @@
-//! SQS and SNS as far as their documentation says what no server of the tests does: answers for a part of a call,
-//! throttling, and a topic's `MaximumMessageSize`.
+//! A mock of SQS and SNS for documented behaviour that the emulator lacks: partially failed calls, throttling, and a topic's
+//! `MaximumMessageSize`.
 
 use std::{
     future::IntoFuture as _,
@@ -9,7 +9,7 @@ use std::{
 use axum::{Router, http::StatusCode};
 use serde_json::{Value, json};
 
-/// Both services at one port. Of five messages they take the first one only; of others all.
+/// Serves both APIs on one port. If a call has exactly five messages, only the first is accepted. Other calls succeed entirely.
 pub(crate) struct Played {
     pub(crate) port: u16,
     behaviour: Arc<Mutex<Behaviour>>,
@@ -18,14 +18,14 @@ pub(crate) struct Played {
 #[derive(Clone, Copy, Default)]
 struct Behaviour {
     throttles: bool,
-    /// Every entry is refused with this code, as the sender's fault.
+    /// If set, every entry is rejected with this code and marked as the sender's fault.
     refuses: Option<&'static str>,
-    /// The most bytes of a request to SNS.
+    /// Maximum size of an SNS request, in bytes.
     max_size: Option<usize>,
 }
 
-/// Why messages are refused: the place in their call, the code, and whether that is the sender's fault. The fifth one is
-/// not mentioned.
+/// The failed entries of a five-message call: the index, the error code, and whether it is the sender's fault. The fifth message is
+/// missing from the response.
 const REFUSED: [(usize, &str, bool); 3] = [
     (1, "InternalError", false),
     (2, "RequestThrottled", true),
@@ -65,7 +65,7 @@ impl Played {
     }
 }
 
-/// How many messages of a call are taken, and which are refused.
+/// Returns the number of accepted messages in a call, and the rejected ones.
 fn said(messages: usize, behaviour: Behaviour) -> (usize, Vec<(usize, &'static str, bool)>) {
     match (messages, behaviour.refuses) {
         (all, Some(code)) => (0, (0..all).map(|n| (n, code, true)).collect()),
