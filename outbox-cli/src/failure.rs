@@ -105,7 +105,7 @@ impl From<outbox::Error> for Failure {
 const WORDS: [(&str, &str); 3] = [
     ("`outbox::migrate(&pool)`", "`outbox migrate`"),
     (
-        "use an outbox of `Outbox::builder().transaction_pooling(true)`",
+        "configure the outbox with `Outbox::builder().transaction_pooling(true)`",
         "add --pooler",
     ),
     ("update the `outbox` crate", "update this command"),

@@ -32,7 +32,7 @@ async fn a_message_in_any_state_is_shown(db: Db) {
     let shown = outbox(&db, &["show", &dead.to_string()]).await;
     for told in [
         "orders.placed, version 1",
-        "dead: it waits for a person; since ",
+        "dead: waiting for an operator to redrive or discard it; since ",
         "550 no\\u{1b}[31m mailbox",
         &format!("outbox dead redrive {dead}"),
     ] {

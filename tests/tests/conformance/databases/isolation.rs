@@ -251,7 +251,7 @@ async fn a_relay_needs_no_right_to_change_the_schema(db: Db) {
     let (says, grants) = text.split_once("run: ").expect("what to do");
     assert!(
         says.contains(&format!(
-            "\"{role}\" lacks rights: DELETE on \"public\".\"outbox\", DELETE on \
+            "\"{role}\" lacks privileges: DELETE on \"public\".\"outbox\", DELETE on \
              \"public\".\"outbox_relays\", SELECT on \"public\".\"outbox_paused\";"
         )),
         "{says}"

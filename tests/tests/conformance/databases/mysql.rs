@@ -329,7 +329,7 @@ async fn a_relay_needs_no_right_to_change_the_schema(_: Db) {
     let text = error.to_string();
     let (says, grants) = text.split_once("run: ").expect("what to do");
     assert!(
-        says.contains("lacks rights: DELETE on `outbox`, DELETE on `outbox_relays`, SELECT on `outbox_paused`;"),
+        says.contains("lacks privileges: DELETE on `outbox`, DELETE on `outbox_relays`, SELECT on `outbox_paused`;"),
         "{says}"
     );
     db.execute(grants).await;

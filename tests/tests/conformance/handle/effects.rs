@@ -273,7 +273,7 @@ async fn a_message_that_another_relay_has_taken_is_refused(db: Db) {
     db.publish(&Task::named("stolen")).await;
     let relay = relay!(db, OVERTAKEN, scene).spawn();
     let (text, _) = told.recv().await.expect("a refusal");
-    assert!(text.contains("another relay has it"), "{text}");
+    assert!(text.contains("another relay claimed the message"), "{text}");
     relay.shutdown().await.expect("stops");
     assert_eq!(effects(&db, "stolen").await, 0);
 }

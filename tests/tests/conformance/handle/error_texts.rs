@@ -115,7 +115,7 @@ async fn a_masked_text_is_nowhere_in_the_clear(db: Db) {
     // The mask has panicked, and the message goes on without the text.
     let unforeseen = rows.iter().find(|row| row.payload.contains("unforeseen"));
     let texts = unforeseen.expect("its row").texts();
-    assert!(texts[0].contains("left out"), "{texts:?}");
+    assert!(texts[0].contains("error text omitted"), "{texts:?}");
     assert_eq!(texts[1], "no account of ****");
 }
 

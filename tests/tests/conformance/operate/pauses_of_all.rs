@@ -206,7 +206,7 @@ async fn reasons_of_the_librarys_own_are_refused(db: Db) {
     ] {
         let paused = each!(db, pool => db.outbox().pause(pool, TASK, Some(own)).await);
         let error = paused.expect_err("it would be taken for the library's");
-        assert!(error.is_config() && error.to_string().contains("other words"));
+        assert!(error.is_config() && error.to_string().contains("is reserved"));
     }
     assert_eq!(db.scalar(rows).await, before);
     let stats = each!(db, pool => db.outbox().stats(pool).await).expect("counts");

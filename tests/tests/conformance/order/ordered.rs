@@ -203,7 +203,7 @@ async fn a_key_can_pass_over_its_dead_letter(db: Db) {
     eventually(LONG, || db.count("state = 'dead'"), |dead| *dead == 1).await;
     unavailable(
         &relay,
-        "1 held up by dead letters; `outbox keys lab.account`",
+        "dead letters block 1 of its keys; `outbox keys lab.account`",
     )
     .await;
     let passed = each!(db, pool => db.outbox().pass_over(pool, "lab.account", "a").await);
@@ -320,7 +320,9 @@ async fn the_released_relay_delivers_what_has_no_order_any_more(db: Db) {
 }
 
 async fn the_released_relay_delivers_after_the_manuals_sql(db: Db) {
-    let page = include_str!("../../../../outbox/docs/publish/order.md");
+    let page = include_str!("../../../../outbox/docs/upgrade/upgrading.md");
+    let heading = "### Move ordered messages out of their lanes";
+    let (_, page) = page.split_once(heading).expect("the section exists");
     let (_, rest) = page.split_once("```sql\n").expect("there is SQL");
     let (sql, _) = rest.split_once("```").expect("it ends");
     let sql = sql.replace("accounts.changed", "lab.task");

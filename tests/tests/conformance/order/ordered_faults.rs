@@ -250,7 +250,7 @@ async fn the_order_is_not_taken_from_what_a_killed_relay_has(db: Db) {
     killed.await.expect("ends");
     let unorder = async || each!(db, pool => db.outbox().unorder(pool, "lab.account").await);
     let refused = unorder().await.expect_err("is refused").to_string();
-    assert!(refused.contains("in hand"), "{refused}");
+    assert!(refused.contains("in flight"), "{refused}");
     outlive_leases(&db).await;
     assert!(eventually(LONG, unorder, Result::is_ok).await.is_ok());
     assert_eq!(

@@ -303,23 +303,23 @@ async fn a_schedule_that_can_not_work_is_refused(db: Db) {
     for (schedule, expected) in [
         (
             schedule!["lab.yearly" at "0 0 1 1 *" in "Europe/Berln"],
-            "\"Europe/Berln\" is not a time zone that is known here",
+            "\"Europe/Berln\" is not a time zone known to this process",
         ),
         (
             schedule!["lab.yearly" at "0 0 30 2 *" in "UTC"],
-            "never comes",
+            "never matches a date",
         ),
         (
             schedule!["lab.yearly" at "0 0 * * *" in "UTC", "lab.yearly" at "0  0 * * *" in "UTC"],
-            "it is listed at tests/tests/conformance/publish/recurring.rs:",
+            "the same entry is also listed at tests/tests/conformance/publish/recurring.rs:",
         ),
         (
             schedule!["lab.day" at "0 0 * * *" in "UTC"],
-            "its handler `note_day` can't read what is made from a tick",
+            "its handler `note_day` can't decode the payload that is built from a tick",
         ),
         (
             schedule![OtherDay at "0 0 * * *" in "UTC"],
-            "its handler `note_day` can't read what is made from a tick",
+            "its handler `note_day` can't decode the payload that is built from a tick",
         ),
     ] {
         let refused = try_relay!(db, ROUTER, Recorder::succeeding(); schedule(schedule));

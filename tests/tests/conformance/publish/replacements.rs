@@ -269,10 +269,10 @@ async fn what_can_not_replace_is_refused(db: Db) {
     let captured = db.outbox_builder().captured(true).build().expect("builds");
     let mut tx = db.begin().await;
     for (publication, says) in [
-        (task.publication(), "by its dedup key"),
+        (task.publication(), "needs a dedup key"),
         (keyed().id(uuid::Uuid::now_v7()), "keeps its id"),
         (keyed().to(&captured), "can't be replaced"),
-        (keyed().header("outbox-replaces", "1"), "outbox's own"),
+        (keyed().header("outbox-replaces", "1"), "reserved for outbox"),
         (ordered.publication().dedup_key(KEY), "are ordered"),
     ] {
         let error = publication.replace(&mut tx).await.expect_err(says);

@@ -299,7 +299,7 @@ async fn what_can_not_be_sealed_is_refused(db: Db) {
         (&task, Keys::named("").outbox(&db), "give the key a name"),
         (&task, Keys::named("a\0").outbox(&db), "give the key a name"),
         (&Dated, Keys::named("2026").outbox(&db), "give at most 9999"),
-        (&fields, db.outbox(), "outbox's own name"),
+        (&fields, db.outbox(), "a name reserved for outbox"),
     ];
     let mut tx = db.begin().await;
     for (message, outbox, says) in cases {

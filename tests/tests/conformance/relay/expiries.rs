@@ -448,7 +448,7 @@ async fn plain_sql_says_when_a_message_expires(db: Db) {
     names.sort();
     assert_eq!(names, ["delayed", "in time"]);
     let reason = last_error(&db, wrong).await;
-    assert!(reason.contains("`outbox-expires` says no time"), "{reason}");
+    assert!(reason.contains("`outbox-expires` is not a valid duration"), "{reason}");
     // A redrive lifts this as well.
     let redriven = each!(db, pool => db.outbox().dead_letters(pool).redrive_all().await);
     assert_eq!(redriven.expect("redrives"), 2);
@@ -466,7 +466,7 @@ async fn an_expiry_has_its_limits(db: Db) {
         (
             &db.outbox(),
             expires(Duration::ZERO),
-            "longer time than zero",
+            "a duration greater than zero",
         ),
         (&db.outbox(), expires(century + secs(1)), "100 years"),
         (

@@ -216,7 +216,9 @@ async fn a_topic_with_tenants_can_become_ordered(db: Db) {
 async fn the_released_relay_delivers_after_the_manuals_sql(db: Db) {
     flood(&db, 1).await;
     assert_eq!(released_relay_starts(&db).await, ["last"]);
-    let page = include_str!("../../../../outbox/docs/handle/tenants.md");
+    let page = include_str!("../../../../outbox/docs/upgrade/upgrading.md");
+    let heading = "### Move messages out of their shares";
+    let (_, page) = page.split_once(heading).expect("the section exists");
     let (_, rest) = page.split_once("```sql\n").expect("there is SQL");
     let (sql, _) = rest.split_once("```").expect("it ends");
     db.execute(&sql.replace("mails.requested", TASK)).await;
