@@ -1,12 +1,12 @@
-//! The manual, one topic a page. The [front page](crate) lists the pages in the order of a reader's way.
+#![cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
+#![doc = include_str!("../docs/README.md")]
 
-// The texts stand in `outbox/docs`, where a code host shows them: there the pages link to each other's files.
-// `docs/links.md` gives the same names to modules. It comes first, and in Markdown the first definition of a
-// link counts. What follows a page here are links that only rustdoc can resolve. It copies no pictures: there they are empty. Doctests go without the names, so
-// that their lines are those of the page.
+// The pages are in `outbox/docs`, where they link to each other's files, so that a code host can show them. `docs/links.md` maps
+// the same link names to modules. It is included first, and in Markdown the first definition of a link wins. Doctests leave it out,
+// so that their line numbers are those of the page. rustdoc copies no images, so image links are empty there.
 
-/// A page. Its programs are tested where the features that they need are on, and those `of_drivers` in `tests/drivers`, since
-/// they name crates that this one has under other names; that of the web page in `outbox-web`.
+/// Declares a page, followed by links to the API reference. Its examples are tested when the features in `needs` are on. The examples
+/// of a page marked `of_drivers` use crates that this one lacks or renames, so `tests/drivers` and `outbox-web` test them.
 macro_rules! page {
     ($name:ident, $file:literal, of_drivers, api $api:literal) => {
         #[cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
@@ -31,6 +31,11 @@ page!(getting_started, "start/getting-started.md", needs ["sqlite", "garde"], ap
 page!(axum, "start/axum.md", needs [], api
     "[`Relay::spawn`](crate::Relay::spawn), [`Relay::health`](crate::Relay::health), \
      [`Error::invalid`](crate::Error::invalid)");
+page!(choosing, "start/choosing.md", needs [], api "[`Relay`](crate::Relay), [`Outbox`](crate::Outbox)");
+page!(processes, "handle/processes.md", needs [], api
+    "[`Delivery::begin`](crate::Delivery::begin), [`Publication`](crate::Publication), [`Outbox::cancel`](crate::Outbox::cancel)");
+page!(glossary, "reference/glossary.md", needs [], api "the [crate root](crate)");
+page!(upgrading, "upgrade/upgrading.md", needs [], api "[`migrate`](crate::migrate()), [`check`](crate::check())");
 page!(brokers, "brokers/brokers.md", needs [], api
     "[`Sink`](crate::Sink), [`Outgoing`](crate::Outgoing), [`HandlerError`](crate::HandlerError)");
 page!(ready_made_relay, "brokers/ready-made-relay.md", needs [], api
@@ -116,7 +121,7 @@ pub mod delivery_guarantees {}
 #[cfg_attr(any(not(doctest), feature = "postgres"), doc = include_str!("../docs/operate/migrations.md"))]
 pub mod migrations {}
 
-// These two are also the first page of the module that they are about, where their programs are tested.
+// These two pages also document the modules of the same name, and their examples are tested there.
 #[cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
 #[cfg_attr(not(doctest), doc = include_str!("../docs/publish/schema.md"))]
 pub mod schema {}
@@ -124,3 +129,7 @@ pub mod schema {}
 #[cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
 #[cfg_attr(not(doctest), doc = include_str!("../docs/start/testing.md"))]
 pub mod testing {}
+
+// These pages are sections of `drivers`.
+#[doc(hidden)]
+pub use self::{drivers as diesel, drivers as rusqlite, drivers as sea_orm, drivers as tokio_postgres};

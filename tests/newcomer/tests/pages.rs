@@ -1,4 +1,4 @@
-//! The README and the manual: links lead somewhere, on a code host and in rustdoc, and what the pages name exists.
+//! Checks the README and the manual: links resolve on a code host and in rustdoc, and the named tests and settings exist.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -55,11 +55,23 @@ impl Page {
     }
 }
 
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(folder).expect("a folder");
+    entries.map(|entry| entry.expect("an entry").path())
+}
+
+/// The pages of all groups, without the index.
 fn manual() -> Vec<Page> {
-    let folder = fs::read_dir(root().join("outbox/docs")).expect("the manual");
-    let files = folder.map(|entry| entry.expect("an entry").path());
+    let groups = entries(&root().join("outbox/docs")).filter(|path| path.is_dir());
+    let files = groups.flat_map(|group| entries(&group));
     let pages = files.filter(|path| path.extension().is_some_and(|end| end == "md"));
-    pages.map(Page::read).collect()
+    let pages: Vec<_> = pages.map(Page::read).collect();
+    assert!(pages.len() > 30, "the manual has only {} pages", pages.len());
+    pages
+}
+
+fn index() -> Page {
+    Page::read(root().join("outbox/docs/README.md"))
 }
 
 fn readme() -> Page {
@@ -67,23 +79,23 @@ fn readme() -> Page {
 }
 
 #[test]
-fn the_readme_is_short_and_lists_every_page() {
-    let readme = readme();
-    // Its definitions of links are not shown.
-    let lines = readme.text.lines().count() - readme.links.len();
-    assert!(lines <= 130, "the README shows {lines} lines");
+fn the_readme_is_short() {
+    let lines = readme().text.lines().count();
+    assert!(lines <= 120, "the README has {lines} lines");
+}
+
+#[test]
+fn the_index_lists_every_page() {
+    let index = index();
     for page in manual() {
-        let target = format!("outbox/docs/{}", page.name());
-        assert!(
-            readme.links.values().any(|link| *link == target),
-            "the README does not list {target}"
-        );
+        let mut targets = index.links.values();
+        assert!(targets.any(|target| page.path.ends_with(target)), "the index does not list {}", page.name());
     }
 }
 
 #[test]
 fn every_link_leads_to_a_file_and_is_used() {
-    for page in manual().into_iter().chain([readme()]) {
+    for page in manual().into_iter().chain([readme(), index()]) {
         let folder = page.path.parent().expect("a folder");
         for (name, target) in &page.links {
             assert!(
@@ -122,7 +134,7 @@ fn every_link_leads_to_a_file_and_is_used() {
 fn every_link_has_its_counterpart_in_rustdoc() {
     let modules = definitions(&read(&root().join("outbox/src/docs/links.md")));
     let tests = definitions(&read(&root().join("outbox/src/docs/tests.md")));
-    for page in manual().into_iter().chain([readme()]) {
+    for page in manual().into_iter().chain([readme(), index()]) {
         let counterparts: BTreeSet<_> = match page.name().as_str() {
             "delivery-guarantees.md" => modules.keys().chain(tests.keys()).collect(),
             _ => modules.keys().collect(),
@@ -140,7 +152,7 @@ fn every_link_has_its_counterpart_in_rustdoc() {
 /// rustdoc hides lines that begin with `# `, and a code host shows them.
 #[test]
 fn no_program_has_hidden_lines() {
-    for page in manual().into_iter().chain([readme()]) {
+    for page in manual().into_iter().chain([readme(), index()]) {
         let blocks = page.text.split("```").skip(1).step_by(2);
         for block in blocks.filter(|block| block.starts_with("rust")) {
             let hidden = block
@@ -163,7 +175,7 @@ fn every_guarantee_has_its_test() {
             continue;
         }
         let target = &page.links[file];
-        let source = read(&root().join("outbox/docs").join(target));
+        let source = read(&page.path.with_file_name(target));
         assert!(
             source.contains(&format!("fn {name}(")),
             "the page names the test `{name}`, which is not in {target}"
