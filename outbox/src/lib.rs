@@ -1,7 +1,7 @@
-// The front page is the README: it stands beside this crate in the repository, and inside of it in the package. On a
-// code host its links lead to files. The definitions before it lead to modules, and the first one counts.
+// The front page is the README, which is next to this crate in the repository and inside it in the package. On a code host, its
+// links point to files. The definitions included before it point to modules, and the first definition of a link wins.
 #![cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
-// Its program needs SQLite to compile.
+// The README's example needs SQLite to compile.
 #![cfg_attr(
     any(not(doctest), feature = "sqlite"),
     doc = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/", env!("CARGO_PKG_README")))
@@ -11,21 +11,23 @@
     allow(
         dead_code,
         unused_imports,
-        reason = "only the databases' stores use some of it"
+        reason = "some code is used only by the stores of the databases"
     )
 )]
 
-// Lets expansions say `::outbox` inside this crate and its doctests as well.
+// Lets macro expansions refer to `::outbox` inside this crate and its doctests too.
 extern crate self as outbox;
 
-// In the order of a message's way: what it is, how it is published and stored, what may become of it,
-// who takes it, and who delivers it.
+// The modules follow a message: its type, how it is published and stored, its lifecycle, its handlers, and the relay.
+//
+// A public module must not have the name of a macro or function of the root. `use outbox::handler` would import both, and collide
+// with a user's own module `handler`.
 mod message;
 mod topic;
 mod version;
 
 mod drivers;
-mod publish;
+pub mod publish;
 mod store;
 mod subscriber;
 
@@ -35,28 +37,28 @@ mod lane;
 mod lease;
 mod lifecycle;
 mod origin;
-mod seal;
+pub mod seal;
 
 mod handler;
-mod inbox;
+pub mod inbox;
 mod router;
-mod sink;
+pub mod sink;
 
 mod decode;
-mod relay;
+pub mod relay;
 #[cfg(feature = "schedule")]
 mod schedule;
 
-// The operator's side, and what all the others use.
+// The operator's API, and code that all other modules use.
 mod config;
 mod error;
 mod meter;
 mod migrate;
-mod operator;
+pub mod operator;
 mod retention;
 mod trace_context;
 
-// Their first pages link to others of the manual.
+// The documentation of these two modules links to pages of the manual.
 #[cfg(feature = "testing")]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("docs/links.md"))]
 pub mod testing;
@@ -68,7 +70,7 @@ pub mod schema;
 #[cfg(any(doc, doctest))]
 pub mod docs;
 
-// Names that links in the documentation use.
+// Earlier paths of the manual's pages.
 #[cfg(any(doc, doctest))]
 #[doc(hidden)]
 pub use self::docs::{
@@ -84,49 +86,53 @@ pub mod __private;
 pub use outbox_macros::schedule;
 pub use outbox_macros::{Event, FromRef, handler, message, router};
 
-#[cfg(feature = "axum-0_8")]
-pub use self::inbox::{Idempotency, RequestTransaction, Rollback, idempotent};
 #[cfg(feature = "schedule")]
 pub use self::schedule::{Schedule, Tick};
 pub use self::{
     config::{Outbox, OutboxBuilder},
     error::Error,
-    handler::{
-        Batch, Committed, Decision, Delivery, DeliveryTransaction, FromDelivery, FromRef,
-        HandlerError, Item, ResultExt, State, TestDelivery,
-    },
-    inbox::{Earlier, Freshness, Inbox, MessageId, Received, Request, Requested},
-    lifecycle::MessageState,
+    handler::{Delivery, FromRef, HandlerError, ResultExt, State},
     message::{Invalid, Key, Message},
     migrate::{check, migrate},
+    publish::Publish,
+    relay::Relay,
+    router::Router,
+    store::{DatabasePool, DatabaseUrl, Published, connect},
+};
+
+/// Batches, transactions and other types for handlers. The most common ones, such as [`Delivery`], are in the crate root.
+pub mod handle {
+    pub use crate::{
+        handler::{Batch, Committed, Decision, DeliveryTransaction, FromDelivery, Item, TestDelivery},
+        origin::Origin,
+    };
+}
+
+/// Support for a database driver that this crate does not know. See [Other drivers](crate::docs::drivers).
+pub mod driver {
+    pub use crate::store::{Answering, Dialect, Driver, DriverError};
+}
+
+// These items are documented in their modules. Their paths in the root were released, so they keep working.
+#[cfg(feature = "axum-0_8")]
+#[doc(hidden)]
+pub use self::inbox::{Idempotency, RequestTransaction, Rollback, idempotent};
+#[doc(hidden)]
+pub use self::{
+    handler::{Batch, Committed, Decision, DeliveryTransaction, FromDelivery, Item, TestDelivery},
+    inbox::{Earlier, Freshness, Inbox, MessageId, Received, Request, Requested},
+    lifecycle::MessageState,
     operator::{
-        amend::{Cancellation, MessageRef, Rescheduling},
-        bulk::Bulk,
-        dead_letters::DeadLetters,
-        erase::{Erase, Erased},
-        held_up::HeldUpKey,
-        journal::Journal,
-        purge::Purge,
-        stats::{RouteStats, Stats, StatsQuery},
-        story::{Found, Standing, Story},
-        subscribers::Subscriber,
+        Bulk, Cancellation, DeadLetters, Erase, Erased, Found, HeldUpKey, Journal, MessageRef, Purge, Rescheduling, RouteStats, Standing, Stats, StatsQuery, Story, Subscriber,
     },
     origin::Origin,
-    publish::{
-        Enlist, EnlistBlocking, Enlisted, EnlistedBlocking, Publication, Publish, Publishing,
-        Replacement, Sqlx, blocking,
-    },
-    relay::{
-        Counts, Died, Failing, HasState, Health, NeedsState, Outboxes, Relay, RelayBuilder,
-        RelayHandle, StateOf, Trouble,
-    },
+    publish::{Enlist, EnlistBlocking, Enlisted, EnlistedBlocking, Publication, Publishing, Replacement, Sqlx, blocking},
+    relay::{Counts, Died, Failing, HasState, Health, NeedsState, Outboxes, RelayBuilder, RelayHandle, StateOf, Trouble},
     retention::Retention,
-    router::{Router, forwards::Forwards},
+    router::forwards::Forwards,
     seal::{Seal, SealError, Sealed},
     sink::{Outgoing, Sink},
     store::{
-        Answering, Contents, DatabasePool, DatabaseUrl, DeadLetter, DeadReason, Dialect, Discarded,
-        Driver, DriverError, Failure, Fate, Inspected, JournalEntry, ListenerAddress, LiveRelay,
-        MigrationScript, Paused, Published, Unavailable, connect,
+        Answering, Contents, DeadLetter, DeadReason, Dialect, Discarded, Driver, DriverError, Failure, Fate, Inspected, JournalEntry, ListenerAddress, LiveRelay, MigrationScript, Paused, Unavailable,
     },
 };

@@ -1,8 +1,8 @@
-//! Sealed (encrypted) payloads: the application's cipher, and the format in which a row stores its output.
-//!
-//! The payload of a sealed row is `{"outbox-sealed":"name of the key","base64":"…"}`. The row has a version tag, so that relays
-//! without a seal don't claim it. Rows in a lane have no tag and are recognized by their payload alone. Relays of format 2 never claim
-//! from lanes.
+//! Sealed (encrypted) payloads: the trait for your cipher, and its types. See [Sealed payloads](crate::docs::sealing).
+
+// The payload of a sealed row is `{"outbox-sealed":"name of the key","base64":"…"}`. The row has a version tag, so that relays
+// without a seal don't claim it. Rows in a lane have no tag and are recognized by their payload alone. Relays of format 2 never claim
+// from lanes.
 
 use std::{
     fmt,

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fmt, future::Future, marker::PhantomData, time:
 use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
+pub use crate::router::forwards::Forwards;
 use crate::{
     FromRef, HandlerError, Message, Router,
     decode::{Undecodable, decode, is_json},
@@ -227,6 +228,7 @@ impl fmt::Debug for Outgoing {
 }
 
 /// The options of a router entry `Message => Sink(..)`. The macro generates a type for each entry and implements this for it.
+#[doc(hidden)]
 pub trait Way: 'static {
     /// The entry's source text.
     const NAME: &'static str;
@@ -246,6 +248,7 @@ pub trait Way: 'static {
     label = "neither a message nor an event of messages",
     note = "annotate the type with `#[outbox::message(topic = \"...\")]`, or, if it is an enum of messages, with `#[derive(outbox::Event)]`"
 )]
+#[doc(hidden)]
 pub trait Leaves<W> {
     /// The descriptions that the router's compile-time checks need.
     const INFOS: &'static [HandlerInfo];
@@ -257,6 +260,7 @@ pub trait Leaves<W> {
     label = "`{K}` is not a sink in this router's state",
     note = "implement `outbox::Sink` for `{K}`, and make it a field of a state with `#[derive(outbox::FromRef)]`"
 )]
+#[doc(hidden)]
 pub trait LeavesBy<K, S: 'static, W> {
     /// An entry for each topic.
     const ENTRIES: &'static [Entry<S>];
@@ -267,12 +271,14 @@ pub trait LeavesBy<K, S: 'static, W> {
     message = "`{Self}` can't be forwarded as part of an event",
     label = "not a message; every variant of a forwarded event must wrap a message"
 )]
+#[doc(hidden)]
 pub trait Variant<W> {
     /// See [`Leaves::INFOS`].
     const INFO: HandlerInfo;
 }
 
 /// Like `Variant`, for the sink `K` and the router state `S`.
+#[doc(hidden)]
 pub trait VariantBy<K, S: 'static, W> {
     /// See [`LeavesBy::ENTRIES`].
     const ENTRY: Entry<S>;
@@ -280,6 +286,7 @@ pub trait VariantBy<K, S: 'static, W> {
 
 /// The untyped messages of the topic that `W` names. They are published with plain SQL and have version 1.
 #[derive(Debug)]
+#[doc(hidden)]
 pub struct Topic<W>(PhantomData<fn() -> W>);
 
 /// A marker for the message type of an entry.
@@ -365,6 +372,7 @@ macro_rules! __leaves {
 
 /// Returns the router entries for `X => K`.
 #[must_use]
+#[doc(hidden)]
 pub const fn forwards<X, K, S: 'static, W>() -> Router<S>
 where
     X: Leaves<W> + LeavesBy<K, S, W>,

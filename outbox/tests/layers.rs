@@ -45,9 +45,9 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 fn no_folder_imports_one_that_imports_it() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let lib = fs::read_to_string(src.join("lib.rs")).expect("lib.rs");
-    let exports = lib.split("pub use self::{").nth(1).expect("exports");
-    let exported: BTreeMap<&str, &str> = items(exports)
-        .into_iter()
+    let lists = lib.split("pub use self::{").skip(1);
+    let exported: BTreeMap<&str, &str> = lists
+        .flat_map(items)
         .filter_map(|item| item.split_once("::"))
         .flat_map(|(module, names)| words(names).map(move |name| (name, module)))
         .collect();

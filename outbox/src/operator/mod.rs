@@ -1,7 +1,8 @@
-//! The operator's side of an outbox: to see what is stuck and why, and to let it go.
+//! Types for inspecting and repairing an outbox: statistics, dead letters, pauses, purges and the journal.
 //!
-//! Whatever changes many rows is a [`Bulk`]: in chunks, each a transaction of its own, so that a lost
-//! connection leaves nothing half done and the same call goes on with the rest.
+//! The operations are methods of [`Outbox`](crate::Outbox), and [Operations](crate::docs::operations) describes them. An operation
+//! that changes many rows returns a [`Bulk`]. It works in chunks, each in its own transaction, so after a lost connection you can
+//! repeat the same call to process the rest.
 
 mod adopt;
 pub(crate) mod amend;
@@ -19,3 +20,20 @@ pub(crate) mod stats;
 pub(crate) mod story;
 pub(crate) mod subscribers;
 mod sweep;
+
+pub use self::{
+    amend::{Cancellation, MessageRef, Rescheduling},
+    bulk::Bulk,
+    dead_letters::DeadLetters,
+    erase::{Erase, Erased},
+    held_up::HeldUpKey,
+    journal::Journal,
+    purge::Purge,
+    stats::{RouteStats, Stats, StatsQuery},
+    story::{Found, Standing, Story},
+    subscribers::Subscriber,
+};
+pub use crate::{
+    lifecycle::MessageState,
+    store::{Contents, DeadLetter, DeadReason, Discarded, Failure, Inspected, JournalEntry, LiveRelay, MigrationScript, Paused, Unavailable},
+};

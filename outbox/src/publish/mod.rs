@@ -32,6 +32,7 @@ pub(crate) use self::{
     envelope::{Contents, check_delay, check_json},
     replace::REPLACES,
 };
+pub use crate::store::Fate;
 use crate::{
     Error, Outbox, Published,
     error::Kind,

@@ -101,7 +101,7 @@ impl Environment {
 }
 
 /// Returns the tables' environment, first assigning `own` if they have none. The role may lack the privilege to assign it.
-async fn theirs(admin: &dyn Admin, own: &str, is_first: bool) -> Result<Option<String>, Error> {
+async fn theirs(admin: &Admin, own: &str, is_first: bool) -> Result<Option<String>, Error> {
     const ASKING: &str = "reading the tables' environment";
     let named = async || {
         let paused = admin.paused().await.context(ASKING)?;

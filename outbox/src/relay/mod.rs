@@ -1,8 +1,10 @@
-//! The relay: claims, delivers and settles messages, and renews their leases in the meantime.
+//! The relay claims messages, delivers them and records their outcomes.
 //!
-//! A [`Run`] has one task per connection, and [`run`] starts and stops them all. [`claim`] fetches rows. [`deliver`] runs their
-//! handlers, renews their leases and records their outcomes. [`wake`] signals the claiming task when there may be new rows, and
-//! [`upkeep`] purges old rows.
+//! Start with [`Relay::builder`]. [Run relays](crate::docs::running_relays) explains how to deploy one.
+
+// A `Run` has one task per connection, and `run` starts and stops them all. `claim` fetches rows. `deliver` runs their handlers,
+// renews their leases and records their outcomes. `ordered` claims and delivers the messages of ordered topics, and `fan_out` gives
+// each subscriber its copy. `wake` signals the claiming task when there may be new rows, and `upkeep` purges old rows.
 
 mod activity;
 mod assemble;
@@ -75,6 +77,7 @@ pub use self::{
     many::Outboxes,
     state::{HasState, NeedsState, StateOf},
 };
+pub use crate::{retention::Retention, store::ListenerAddress};
 use crate::{
     Error, Origin, Outbox,
     handler::PoolDemand,

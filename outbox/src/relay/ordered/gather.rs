@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The messages for the next call.
-pub(super) struct Gathered<S: 'static>(Mutex<Vec<Joining<S>>>);
+pub(crate) struct Gathered<S: 'static>(Mutex<Vec<Joining<S>>>);
 
 impl<S: 'static> Default for Gathered<S> {
     fn default() -> Self {

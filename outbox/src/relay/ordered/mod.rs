@@ -67,7 +67,7 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
         before: None,
         readers: Readers::One,
         versions: ordered.versions.clone(),
-        handed_out: hand_out::MOST,
+        handed_out: fan_out::MOST,
         in_vain: HashMap::new(),
         written: [false; LANES],
         watermarks: Default::default(),
