@@ -197,8 +197,12 @@ async fn a_table_may_be_written_anew_under_what_is_in_hand(db: Db) {
         starts.recv().await.expect("its handler starts");
     }
     let before = db.scalar(PLACES).await;
-    db.execute("VACUUM FULL outbox").await;
-    assert_ne!(db.scalar(PLACES).await, before);
+    // The deleted row is copied too, as long as a snapshot may see it. Any open transaction on the server can cause that.
+    let rewritten = async || {
+        db.execute("VACUUM FULL outbox").await;
+        db.scalar(PLACES).await
+    };
+    eventually(LONG, rewritten, |places| *places != before).await;
     held.let_go();
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
     let counts = relay.shutdown().await.expect("stops");
