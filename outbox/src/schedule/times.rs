@@ -250,7 +250,7 @@ mod tests {
     #[test]
     fn an_error_says_what_to_write() {
         for (pattern, zone, expected) in [
-            ("0 6 * *", "UTC", "the number of its fields is 4, not 5"),
+            ("0 6 * *", "UTC", "expected 5 fields, found 4"),
             ("0 24 * * *", "UTC", "is not a cron pattern"),
             (
                 "0 6 * * *",

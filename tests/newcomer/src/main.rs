@@ -3,7 +3,7 @@ use std::time::Duration;
 use outbox::{Delivery, Relay, State};
 use sqlx::SqlitePool;
 
-/// What is published. Its rules run before any SQL, and again before the handler.
+/// The message. It is validated when you publish it, and again before the handler runs.
 #[outbox::message(topic = "payments.settled")]
 #[derive(Debug, garde::Validate)]
 pub struct PaymentSettled {
@@ -14,27 +14,27 @@ pub struct PaymentSettled {
     pub amount_cents: i64,
 }
 
-/// What handlers need besides the message.
+/// The state that handlers can extract.
 #[derive(Clone, outbox::FromRef)]
 pub struct App {
     mailer: Mailer,
 }
 
-/// Runs after the commit: again after an error, until it succeeds.
+/// Runs after the commit. If it returns an error, the relay retries it.
 #[outbox::handler]
 pub async fn send_receipt(
     payment: PaymentSettled,
     State(mailer): State<Mailer>,
     delivery: Delivery,
 ) -> Result<(), outbox::HandlerError> {
-    // The id is the same at every attempt: an idempotency key.
+    // The id is the same for every attempt, so it works as an idempotency key.
     mailer
         .send(payment.account_id, payment.amount_cents, delivery.id())
         .await?;
     Ok(())
 }
 
-/// If this compiles, `PaymentSettled` has its handler, and no topic has two.
+/// The compiler checks that `PaymentSettled` has a handler, and that no topic has two unnamed ones.
 static ROUTER: outbox::Router<App> = outbox::router![send_receipt; requires PaymentSettled];
 
 #[tokio::main]
@@ -53,7 +53,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .await?
         .spawn();
 
-    // One commit decides both: the business row and the message.
+    // The account update and the message commit together, or not at all.
     let mut tx = pool.begin_with("BEGIN IMMEDIATE").await?;
     sqlx::query("INSERT INTO accounts (id, cents) VALUES (7, 1999) ON CONFLICT DO UPDATE SET cents = cents + 1999")
         .execute(&mut *tx)

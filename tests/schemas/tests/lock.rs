@@ -238,11 +238,11 @@ pub struct RulesV1 {{ #[garde({rules})] pub quantity: u32 }}
     );
     let told = project.test(&second, "").text;
     for remedy in [
-        "`currency`: `#[serde(default)]`, or an `Option`, since rows already written lack it",
+        "`currency`: add `#[serde(default)]` or make it an `Option`, because rows already written lack this field",
         "`amount`: if it is `total` under a new name, `#[serde(rename = \"total\")]` keeps the name in payloads",
         "`Settled`: if it is `Paid` under a new name, `#[serde(rename = \"Paid\")]` keeps the name in payloads",
         "`remark`: if it is `note` under a new name, `#[serde(rename = \"note\")]` keeps the name in payloads",
-        "`RulesV1` has to stay as it was: give it back its rules",
+        "`RulesV1` must not change: restore its validation rules",
     ] {
         assert!(told.contains(remedy), "not told: {remedy}\n{told}");
     }
@@ -287,7 +287,7 @@ fn a_file_that_is_not_the_messages_is_refused() {
     );
     let broken = says("{");
     assert!(
-        broken.contains("v1.json can't be read: this is no schema of a message: EOF"),
+        broken.contains("v1.json can't be read: not a valid message schema: EOF"),
         "{broken}"
     );
 }
@@ -307,8 +307,8 @@ pub struct Even {
 "#;
     let told = project.test(code, "accept").says();
     assert!(
-        told.contains("no sample of `Even` (numbers.even version 1) can be made up from its schema: payload is invalid: is not 7")
-            && told.contains("write one by hand, into schemas/numbers.even/v1.sample.json"),
+        told.contains("no sample of `Even` (numbers.even version 1) can be generated from its schema: payload is invalid: is not 7")
+            && told.contains("write one by hand in schemas/numbers.even/v1.sample.json"),
         "{told}"
     );
     let sample = project.path("schemas/numbers.even/v1.sample.json");

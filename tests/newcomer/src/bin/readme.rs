@@ -19,11 +19,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     outbox::migrate(&pool).await?;
 
     let mut tx = pool.begin_with("BEGIN IMMEDIATE").await?;
-    // Your own statements run on the same transaction: `.execute(&mut *tx)`.
+    // Run your own statements in the same transaction, with `.execute(&mut *tx)`.
     OrderPlaced { id: 42 }.publish(&mut tx).await?;
     tx.commit().await?;
 
-    // A service awaits `relay.run_until(shutdown)` instead.
+    // `drain` delivers the due messages and returns. A service awaits `relay.run_until(shutdown)` instead.
     let relay = Relay::builder(&pool, &ROUTER).build().await?;
     println!("delivered: {}", relay.drain().await?.delivered);
     Ok(())
