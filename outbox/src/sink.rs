@@ -103,6 +103,19 @@ impl Outgoing {
         self.0.delivery.id()
     }
 
+    /// The id under which the message was published.
+    ///
+    /// It differs from [`id`](Self::id) for a [subscriber's](crate::docs::subscribers) copy. A receiver that detects duplicates by
+    /// this id handles a message once, even if two forwards send it.
+    pub fn message_id(&self) -> Uuid {
+        self.0.delivery.message_id()
+    }
+
+    /// The message's position among those of its key, if the topic is ordered. See [`Delivery::position`](crate::Delivery::position).
+    pub fn position(&self) -> Option<&str> {
+        self.0.delivery.position()
+    }
+
     /// The message's topic.
     pub fn topic(&self) -> &'static str {
         self.0.delivery.topic()

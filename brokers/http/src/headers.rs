@@ -103,6 +103,8 @@ pub(crate) fn add_own(
     add("webhook-id", id);
     add("webhook-timestamp", &seconds(now).to_string());
     add("outbox-topic", message.topic());
+    add("outbox-message-id", &message.message_id().to_string());
+    add("outbox-position", message.position().unwrap_or_default());
     if source.is_none() {
         add("outbox-version", &version);
         add("outbox-key", key);
@@ -135,10 +137,11 @@ pub(crate) fn add_messages(headers: &mut HeaderMap, of_message: &BTreeMap<String
 /// Whether the name is one of the sink's headers spelled with an underscore. Servers that follow the CGI convention, as PHP and
 /// Python servers do, may present `outbox_topic` and `outbox-topic` to the application as the same header.
 fn is_alias(name: &HeaderName) -> bool {
+    let name = name.as_str().replace('_', "-");
     matches!(
-        name.as_str().split_once('_'),
+        name.split_once('-'),
         Some(
-            ("outbox", "topic" | "version" | "key")
+            ("outbox", "topic" | "version" | "key" | "message-id" | "position")
                 | ("webhook", "id" | "timestamp" | "signature")
                 | (
                     "ce",

@@ -4,8 +4,8 @@ use axum::{
     http::{HeaderMap, StatusCode},
     response::IntoResponse as _,
 };
-use outbox_http::HttpBuilder;
-use outbox_tests::Db;
+use outbox_http::{Http, HttpBuilder};
+use outbox_tests::{Db, relay};
 
 use crate::{PaymentSettled, drained, server, to};
 
@@ -76,7 +76,7 @@ async fn printable_headers_of_the_publisher_arrive_unchanged() {
 #[tokio::test]
 async fn the_topic_is_always_sent_and_a_publisher_cannot_forge_it() {
     let db = Db::sqlite().await;
-    let forged = ["Outbox-Topic", "outbox_topic", "CE_Type"].map(|name| (name, "refunds.approved"));
+    let forged = ["Outbox-Topic", "outbox_topic", "outbox_message_id", "CE_Type"].map(|name| (name, "refunds.approved"));
     for configure in [|builder| builder, cloud_events] {
         let headers = received(&db, configure, "a", &forged).await;
         assert_eq!(
@@ -105,5 +105,41 @@ async fn requests_have_a_user_agent_that_can_be_replaced() {
         let headers = received(&db, configure, "a", &[]).await;
         assert_eq!(Vec::from_iter(headers.get_all("user-agent")), ["shop"]);
     }
+    db.remove().await;
+}
+
+#[outbox::message(topic = "accounts.changed", ordered, subscribers)]
+struct AccountChanged {
+    #[outbox(key)]
+    account: String,
+}
+
+static TWO_FORWARDS: outbox::Router<Http> = outbox::router![
+    AccountChanged => Http(subscriber = "old"),
+    AccountChanged => Http(subscriber = "new"),
+];
+
+#[tokio::test]
+async fn copies_of_a_message_have_its_published_id_and_their_position() {
+    let db = Db::sqlite().await;
+    let (url, requests) = server(|| async { StatusCode::OK.into_response() }).await;
+    let http = to(&url).build().expect("a sink");
+    let relay = relay!(db, TWO_FORWARDS, http);
+    let account = "a".to_owned();
+    let id = db.publish(&AccountChanged { account }).await.id;
+    assert_eq!(relay.drain().await.expect("drains").delivered, 2);
+
+    let requests = requests.lock().expect("not poisoned").clone();
+    let [(one, _), (other, _)] = &requests[..] else {
+        panic!("{requests:?}")
+    };
+    assert_ne!(one["webhook-id"], other["webhook-id"]);
+    for headers in [one, other] {
+        assert_eq!(headers["outbox-message-id"], id.to_string());
+        let position = headers["outbox-position"].to_str().expect("a text");
+        assert!(!position.is_empty() && !position.contains('%'), "{position}");
+    }
+    let plain = received(&db, |builder| builder, "a", &[]).await;
+    assert_eq!(plain.get("outbox-position"), None);
     db.remove().await;
 }

@@ -113,6 +113,7 @@ async fn a_request_is_signed_and_has_the_message_headers() {
     assert_eq!(body, r#"{"account":"Grüße","cents":5}"#);
     for (name, value) in [
         ("webhook-id", &*id.to_string()),
+        ("outbox-message-id", &*id.to_string()),
         ("outbox-topic", "payments.settled"),
         ("outbox-version", "1"),
         ("outbox-key", "Gr%C3%BC%C3%9Fe"),
