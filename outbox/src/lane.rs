@@ -62,7 +62,6 @@ pub(crate) fn is_in_order(place: &str) -> bool {
 }
 
 /// Whether this names a lane, rather than a key's queue or a topic.
-#[cfg(feature = "postgres")]
 pub(crate) fn is_lane(place: &str) -> bool {
     is_in_order(place) && LaneKey::of_line(place).is_none()
 }

@@ -60,6 +60,8 @@ fn told(visit: &Visit, entry: &JournalEntry, here: Option<Uuid>) -> Markup {
     let did = match &*entry.action {
         "redrive" => "redrove",
         "correct" => "corrected and redrove",
+        "replay" => "replayed",
+        "adopt" => return html! { "assigned the tables to an environment" },
         "discard" => "discarded",
         "purge" => "purged",
         "cancel" => "cancelled",

@@ -39,7 +39,7 @@ pub struct Subscriber {
     pub since: SystemTime,
 }
 
-const DOING: &str = "ending a subscription";
+const DOING: &str = "changing a subscriber's messages";
 
 /// Maximum time until relays include a new subscriber in fan-out.
 const JOINED: Duration = Duration::from_secs(10);
