@@ -1,4 +1,4 @@
-//! Changing a message that waits: each statement finds it by a unique index, and locks no other.
+//! Cancels or reschedules a pending message. Each statement finds the message through a unique index, and locks no other row.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ pub(crate) async fn amend(
                 &statements.reschedule_by_id,
                 &statements.reschedule_by_dedup_key,
             );
-            // The due time stands in it three times.
+            // The statement uses the due time three times.
             let query = super::query(reschedule).bind(delay).bind(at);
             let query = query.bind(delay).bind(at).bind(delay).bind(at);
             bound(query, target)
@@ -67,8 +67,8 @@ pub(crate) async fn amend(
         if state != Some(MessageState::Pending) {
             return Ok(Amended::Not(state));
         }
-        // Either it was due then already, and the pool's options count only rows that differ afterwards; or it has come
-        // back from a relay in between. This transaction has it locked: the change finds it.
+        // The row is pending, but no row was affected. Either it already had this due time and the connection counts only rows whose
+        // values changed, or a relay has just made it pending again. This transaction holds its lock, so a second try finds it.
         change().execute(connection).await?;
     }
     if matches!(amendment, Amendment::Reschedule(_)) {

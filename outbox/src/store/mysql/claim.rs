@@ -25,7 +25,7 @@ statements!("sql/claim.sql":
     now, probe, due, claim, expired, reclaim, rows, held, dead_letter,
 );
 
-/// The clock's question, for the pool's connections as well.
+/// The query that reads the database's clock.
 fn now(outbox: &Prepared) -> Query {
     super::query(&outbox.mysql().claim.now)
 }
@@ -37,7 +37,7 @@ impl Claims for Connected {
         now.fetch_one(self.connection()).await?.time(0)
     }
 
-    /// No watermark can be of use here: an index is not searched by a bound that differs by route.
+    /// Ignores the watermarks, because the server cannot use a bound that differs per route in an index search.
     async fn probe(
         &mut self,
         routes: &[Route],
@@ -103,7 +103,7 @@ impl Connected {
     }
 }
 
-/// Claims the rows that a query finds and locks: they stay as it has seen them.
+/// Claims the rows that the query `due` selects. The query locks them, so they cannot change before the update.
 pub(super) async fn claim_due(
     tx: &mut MySqlConnection,
     due: Query,

@@ -1,6 +1,6 @@
 //! Lanes of ordered topics.
 //!
-//! An index is not searched by a range of topics, so that each lane and line is found by a descent of its own.
+//! The statements do not search the index by a range of topics. Each lane and each key's queue is found with its own index descent.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -40,7 +40,7 @@ impl Lanes for Connected {
         let statements = &outbox.mysql().lanes;
         let mut taken = Vec::new();
         for lane in lanes {
-            // To write to a lane that another relay holds would wait for its claims.
+            // Read first, because a write to a lane that another relay holds would wait for that relay's claims.
             let mut holder = self.holder(&outbox, lane).await?;
             if holder.is_none() {
                 let take = super::query(&statements.take)
@@ -183,7 +183,7 @@ impl Lanes for Connected {
 }
 
 impl Connected {
-    /// An operator's change, with its entry in the journal; how many rows it were.
+    /// Applies an operator's change and writes its journal entry. Returns the number of changed rows.
     async fn change(&mut self, changes: Vec<Query>, entry: &Entry) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();
         let mut tx = self.begin().await?;
@@ -201,7 +201,7 @@ impl Connected {
         ended(tx, changed).await
     }
 
-    /// The versions that have rows in this place.
+    /// Returns the versions that have rows in this lane, key's queue or topic.
     async fn versions(
         &mut self,
         outbox: &Prepared,
@@ -228,7 +228,7 @@ impl Connected {
 
     async fn try_restore(&mut self, lane: &str) -> Result<Restored, sqlx::Error> {
         let outbox = self.outbox.clone();
-        // A lane `07`, its lines `07k...`, and nothing from `07l` on.
+        // For lane `07`, the range covers `07` and its keys' queues `07k...`, and nothing from `07l` on.
         let end = format!("{lane}l");
         let routes = routes(&outbox, self.connection(), lane, &end).await?;
         let mut tx = self.begin().await?;
@@ -275,7 +275,7 @@ async fn claim_in_order(
     Ok(rows)
 }
 
-/// The next rows of all places together, which are locked.
+/// Locks and returns the next rows across all places of the claim.
 pub(super) async fn next(
     outbox: &Prepared,
     tx: &mut MySqlConnection,
@@ -290,7 +290,7 @@ pub(super) async fn next(
     Ok(rows)
 }
 
-/// The rows to claim from one place, in their order.
+/// Returns the rows to claim from one lane or key's queue, in order.
 async fn due(
     outbox: &Prepared,
     tx: &mut MySqlConnection,
@@ -304,7 +304,8 @@ async fn due(
     let Some(held) = held.fetch_optional(&mut *tx).await? else {
         return Ok(Vec::new());
     };
-    // What came later may follow a row of its key that one of the statements below was too early to see.
+    // Claim only up to this time. A later row could follow a row of the same key that one of the statements below ran too early to
+    // see.
     let now = held.time(0)?;
     let until = claim.cutoff.map_or(now, |cutoff| cutoff.min(now));
     let versions = versions(outbox, &mut *tx, &place.name).await?;
@@ -392,7 +393,7 @@ async fn spread(
     let statements = &outbox.mysql().lanes;
     let mut lanes = Vec::new();
     for version in versions {
-        // What relays that know of no lanes have left there.
+        // Restore rows that older relays, which do not support lanes, left unsettled under the plain topic.
         let restore = super::query(&statements.restore)
             .bind(topic)
             .bind(version.column());

@@ -1,7 +1,7 @@
-//! Migrations: numbered plain SQL from `migrations/mysql`, one migrator at a time.
+//! Applies the numbered SQL scripts from `migrations/mysql`, one migrator at a time.
 //!
-//! Each statement commits by itself here. So all of them can be run again, and the history is written last: a
-//! migration that was cut off begins anew.
+//! MySQL commits each DDL statement separately. So every statement is safe to repeat, and the history is written last: an
+//! interrupted migration starts again from its beginning.
 
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, MySqlConnection, Row as _,
@@ -28,10 +28,10 @@ const MIGRATIONS: Migrations = Migrations {
 
 const OPERATION: &str = "migrating the outbox's tables";
 
-/// Waits at most this long for another migrator, and for a table's lock.
+/// Limits the wait for a table lock. `LOCK` has the same limit for the wait for another migrator.
 const SETTINGS: &str = "SET SESSION lock_wait_timeout = 10";
 
-/// One lock per outbox. It belongs to the session, which is ours alone, and ends with it.
+/// One lock per outbox. It belongs to the migrator's dedicated session, and is released when that session ends.
 const LOCK: &str =
     "SELECT GET_LOCK(CONCAT('outbox ', SHA2(CONCAT(IFNULL(?, DATABASE()), '.', ?), 224)), 10)";
 
@@ -52,12 +52,12 @@ pub(super) async fn migrate(store: &Mysql) -> Result<(), Error> {
     let locked: Option<i64> = row.and_then(|row| row.try_get(0)).context(OPERATION)?;
     if locked != Some(1) {
         return Err(Error::new(Kind::Busy(
-            "migrating the outbox's tables, which another migrator has been doing for 10 s",
+            "migrating the outbox's tables, which another migrator has blocked for 10 s",
         )));
     }
     let known = history(table, &mut connection).await.context(OPERATION)?;
     if known.iter().any(|step| step.version >= LATEST) {
-        // Up to date, or newer than this build: nothing to do, or nothing it may do.
+        // The tables are up to date or newer than this build, so there is nothing to apply.
         return compatible(&known);
     }
     let newest = known.iter().map(|step| step.version).max().unwrap_or(0);
@@ -77,7 +77,7 @@ pub(super) fn inbox_script(table: &Table) -> String {
 }
 
 pub(super) async fn migrate_inbox(store: &Mysql) -> Result<(), Error> {
-    const OPERATION: &str = "making the table of the inbox";
+    const OPERATION: &str = "creating the inbox table";
     let mut connection = store.lend().await.context(OPERATION)?;
     let script = inbox_script(&store.outbox.settings().table);
     let made = connection.execute(AssertSqlSafe(script)).await;
@@ -85,7 +85,7 @@ pub(super) async fn migrate_inbox(store: &Mysql) -> Result<(), Error> {
     made.map(drop).context(OPERATION)
 }
 
-/// Makes the schema first, which is a database here.
+/// Returns the migration scripts. If a schema is configured, the first script creates it, as a database.
 pub(super) fn scripts(table: &Table) -> Vec<MigrationScript> {
     let mut scripts = MIGRATIONS.rendered(table);
     if let (Some(schema), Some(first)) = (table.schema(), scripts.first_mut()) {

@@ -1,20 +1,19 @@
-//! MySQL 8.0.17 and MariaDB 10.6, and later.
+//! MySQL 8.0.17 and later, and MariaDB 10.6 and later.
 //!
-//! Neither has partial indexes, arrays, or a clock in UTC that moves within a statement; only MariaDB returns what a
-//! statement has written. So lists are JSON, a generated column stands in for a partial index, and what is to be
-//! changed is locked and read first.
+//! Neither has partial indexes, arrays, or a UTC clock that advances within a statement, and only MariaDB has RETURNING. So lists
+//! are passed as JSON, a generated column replaces the partial indexes, and rows are locked and read before they are changed.
 //!
-//! Idioms that the statements in `sql/` share:
+//! The statements in `sql/` share these idioms:
 //!
-//! * `JSON_TABLE(..) AS listed STRAIGHT_JOIN .. FORCE INDEX (PRIMARY)` finds rows one by one by their ids, so that no
-//!   other is locked, whatever the statistics say.
-//! * `FOR UPDATE /*!80001 OF o */`: MySQL would lock the list as well, which it can't, and MariaDB does not know how to
-//!   be told. `/*M! .. */` is for MariaDB alone.
-//! * `CONVERT(CONVERT(? USING utf8mb4) USING ascii)`: topics are ASCII, and no other text can be compared with them; its
-//!   characters become question marks. Without the inner CONVERT, MySQL refuses a parameter that has such characters.
+//! * `JSON_TABLE(..) AS listed STRAIGHT_JOIN .. FORCE INDEX (PRIMARY)` looks up each row by id regardless of the statistics, so that
+//!   no other row is locked.
+//! * `FOR UPDATE /*!80001 OF o */`: without `OF`, MySQL tries to lock the JSON list too, and fails. MariaDB does not support `OF`,
+//!   and ignores this comment. Only MariaDB runs the contents of `/*M! .. */`.
+//! * `CONVERT(CONVERT(? USING utf8mb4) USING ascii)`: the topic column is ASCII, so a parameter must be converted before it is
+//!   compared. Non-ASCII characters become question marks. Without the inner CONVERT, MySQL rejects a parameter that contains them.
 //! * `?1`, `?2`: the statements that [`admin`](super::admin) runs number their parameters, and [`bind`] turns those into plain `?`.
-//! * `LONGTEXT /*M! CHARACTER SET utf8mb4 */`: by itself, MariaDB takes the character set of the database, which may
-//!   know no character of four bytes.
+//! * `LONGTEXT /*M! CHARACTER SET utf8mb4 */`: MariaDB defaults to the database's character set, which may not support four-byte
+//!   characters.
 
 mod amend;
 mod claim;
@@ -82,8 +81,9 @@ impl Statements {
     }
 }
 
-/// Puts the names into SQL written for the default ones: the prefix `outbox` of a name in backticks, which all are
-/// tables', becomes the table's name, with its schema before it. The name of a constraint is one of the whole database's.
+/// Substitutes the configured names into SQL that is written for the default names. In backticks, a name that starts with `outbox`
+/// is always a table: the prefix becomes the configured table name, qualified with its schema. The constraint is renamed too,
+/// because constraint names must be unique within a database.
 fn rendered(table: &Table, sql: &str) -> String {
     let constraint = |name: &str| format!("`unsubscribe_{name}`");
     let sql = table.render_in_backticks(sql);
@@ -107,7 +107,7 @@ impl Mysql {
         }
     }
 
-    /// One of the pool's connections, for a call of several statements.
+    /// Borrows a pooled connection for a call that runs several statements.
     async fn lend(&self) -> Result<Lent<sqlx::MySql>, sqlx::Error> {
         Lent::of(&self.pool).await
     }
@@ -132,8 +132,8 @@ pub(super) async fn from_pool(
     })
 }
 
-/// Ends a transaction as its work has ended. One that is dropped instead keeps its locks until the
-/// connection is used again.
+/// Commits the transaction if `work` succeeded, and rolls it back otherwise. A transaction that is only dropped keeps its locks
+/// until the connection is next used.
 async fn ended<T>(
     tx: Transaction<'_, sqlx::MySql>,
     work: Result<T, sqlx::Error>,
@@ -141,7 +141,7 @@ async fn ended<T>(
     match work {
         Ok(done) => tx.commit().await.map(|()| done),
         Err(error) => {
-            // What is wrong has been said; a connection that can't roll back does it by ending.
+            // Return the original error. If the rollback fails, the server rolls back when the connection closes.
             let _ = tx.rollback().await;
             Err(error)
         }
@@ -154,7 +154,7 @@ fn query(sql: &Arc<str>) -> Query {
     sqlx::query(AssertSqlSafe(Arc::clone(sql)))
 }
 
-/// The server's number of an error.
+/// Returns the server's error number.
 fn code(error: &sqlx::Error) -> Option<u16> {
     let error = error.as_database_error()?;
     let error = error.try_downcast_ref::<MySqlDatabaseError>()?;
@@ -212,7 +212,7 @@ impl Store for Mysql {
         Ok(Box::new(session))
     }
 
-    /// Each of them costs statements of its own.
+    /// Each lane needs its own statements, so claiming from several at once saves nothing.
     fn lanes_at_once(&self) -> usize {
         1
     }
@@ -228,7 +228,7 @@ impl Store for Mysql {
 
     fn listeners(&self, _: &ListenerAddress) -> Result<Arc<dyn ListenerFactory>, Error> {
         Err(Error::config(
-            "`.listener(..)` is for Postgres; remove it: on MySQL and MariaDB the relay polls",
+            "`.listener(..)` is for Postgres only; remove it, because the relay polls on MySQL and MariaDB",
         ))
     }
 }

@@ -35,7 +35,7 @@ pub(super) struct Statements {
     many: Arc<str>,
     one_fresh: Arc<str>,
     one_in_transaction: Arc<str>,
-    /// That one has written nothing inside a transaction, and is not worth another try.
+    /// Set once `one_in_transaction` has inserted nothing inside a transaction, so that it is not tried again.
     cannot_tell: AtomicBool,
     many_fresh: Arc<str>,
     written: Arc<str>,
@@ -44,12 +44,12 @@ pub(super) struct Statements {
     by_key: Arc<str>,
 }
 
-/// Refused outside of a transaction: there, a savepoint is gone with the statement that made it. DDL ends a
-/// transaction, and sqlx does not notice.
+/// Fails outside a transaction, where a savepoint ends with the statement that created it. The check is needed because DDL ends a
+/// transaction without sqlx noticing.
 const VERIFY_TRANSACTION: &str =
     "SAVEPOINT outbox_in_transaction; RELEASE SAVEPOINT outbox_in_transaction";
 
-/// For programs in other languages; the page `plain_sql` says what else may be given.
+/// The example INSERT for programs in other languages. The manual's page `plain_sql` describes the optional columns.
 const PLAIN: &str = "INSERT INTO `outbox` (`topic`, `payload`)
 VALUES ('orders.placed', '{\"order\": 42}');
 ";
@@ -77,11 +77,12 @@ impl Statements {
     }
 }
 
-/// When one row is written, and when the nth of many is.
+/// The write time of a single row, and of the nth row in a multi-row INSERT.
 const NOW: &str = "UTC_TIMESTAMP(6)";
 const NTH: &str = "(UTC_TIMESTAMP(6) + INTERVAL message.n - 1 MICROSECOND)";
 
-/// The statement as it is, or as the outbox is for a reader of the stream of changes; `at` is when a row was written.
+/// Adapts an INSERT for change data capture, where rows are written as already delivered at the time `at`. Returns it unchanged
+/// unless `captured`.
 fn written(sql: &str, captured: bool, at: &str) -> String {
     match captured {
         true => sql.replace("'pending', NULL", &format!("'delivered', {at}")),
@@ -119,14 +120,14 @@ pub(crate) async fn insert(
 struct Inserts<'a> {
     outbox: &'a Prepared,
     connection: &'a mut MySqlConnection,
-    /// The server has yet to say that a transaction is open.
+    /// The server has not yet confirmed that a transaction is open.
     has_to_verify: bool,
 }
 
-/// Below this no server's `max_allowed_packet` is worth a question.
+/// Statements below this size are sent without checking the server's `max_allowed_packet`.
 const SMALL: usize = 64 * 1024;
 
-/// What a statement has beside the texts of its rows.
+/// An allowance for the size of a statement, apart from the contents of its rows.
 const OVERHEAD: usize = 4 * 1024;
 
 const PUBLISHING: &str = "publishing";
@@ -148,7 +149,7 @@ impl Inserts<'_> {
         }
     }
 
-    /// Whether the INSERT of this row may ask for the transaction, which saves a round trip.
+    /// Whether this row's INSERT can check for an open transaction itself, which saves a round trip.
     fn may_verify_itself(&self, row: &Envelope) -> bool {
         let cannot_tell = &self.outbox.mysql().publish.cannot_tell;
         row.fresh
@@ -157,7 +158,8 @@ impl Inserts<'_> {
             && !cannot_tell.load(Ordering::Relaxed)
     }
 
-    /// Writes such a row; false if the server can't tell that a transaction is open, although one is.
+    /// Inserts a row with the built-in transaction check. Returns false, with nothing inserted, if a transaction is open but the
+    /// server does not support that check.
     async fn write_in_transaction(&mut self, row: &Envelope) -> Result<bool, Error> {
         let statements = &self.outbox.mysql().publish;
         let query = super::query(&statements.one_in_transaction)
@@ -176,7 +178,8 @@ impl Inserts<'_> {
         Ok(false)
     }
 
-    /// How many bytes the server takes in one packet. What is larger it does not refuse: it ends the connection.
+    /// Returns the server's maximum packet size in bytes. The server closes the connection on a larger packet, instead of only
+    /// rejecting it.
     async fn packet(&mut self) -> Result<usize, Error> {
         let row = sqlx::query("SELECT CAST(@@max_allowed_packet AS SIGNED)")
             .fetch_one(&mut *self.connection)
@@ -245,7 +248,7 @@ impl Inserts<'_> {
         Existing::read(&query.fetch_all(&mut *self.connection).await?)
     }
 
-    /// Which rows of the chunk were written, by the token that they carry, which is taken away again.
+    /// Returns the ids of the chunk's rows that were inserted. They are identified by their temporary token, which is then removed.
     async fn written(
         &mut self,
         token: Uuid,
@@ -290,7 +293,7 @@ impl Writer for Inserts<'_> {
         if all < SMALL {
             return Ok(CHUNK_BYTES);
         }
-        // Quotes take two bytes when they are written as JSON inside of JSON, control characters six.
+        // Leave room for escaping: as JSON inside JSON, a quote takes two bytes and a control character takes six.
         Ok((self.packet().await? / 8).clamp(1, CHUNK_BYTES))
     }
 
@@ -315,8 +318,8 @@ impl Writer for Inserts<'_> {
         Ok(usize::try_from(written).unwrap_or(usize::MAX))
     }
 
-    /// At REPEATABLE READ, to look for what is not there locks the place where it would be, in which others
-    /// publish. A row whose key is taken is most likely not there by its id.
+    /// Looks up dedup keys first, and ids only for the remaining rows. At REPEATABLE READ, searching for a missing row locks the gap
+    /// where it would be, which blocks other publishers. If a row's dedup key is taken, its id most likely does not exist.
     async fn existing(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {
         const OPERATION: &str = "looking for duplicates";
         let statements = &self.outbox.mysql().publish;

@@ -1,4 +1,4 @@
-//! What the role of a relay may do.
+//! Checks the privileges of a relay's role.
 
 use sqlx::{AssertSqlSafe, Executor as _, MySqlConnection, Row as _};
 
@@ -8,13 +8,13 @@ use super::{
 };
 use crate::{Error, error::Context as _};
 
-/// A table, and what is done with it.
+/// A table, and the privileges needed on it, each with a statement that requires it.
 type Rights = (&'static str, &'static [(&'static str, &'static str)]);
 
 type Among = fn(Uses) -> bool;
 
-/// The tables, and a statement for each thing that a relay does with them. EXPLAIN asks for the same rights as the
-/// statement, and does nothing.
+/// The tables and privileges that every relay needs. Each statement is run with EXPLAIN, which requires the same privileges but
+/// changes nothing.
 const NEEDED: [Rights; 4] = [
     (
         "`outbox`",
@@ -49,7 +49,7 @@ const NEEDED: [Rights; 4] = [
     ),
 ];
 
-/// What it does on top, if this is among its uses.
+/// Additional privileges, each with the condition under which a relay needs them.
 const BESIDES: [(Among, Rights); 5] = [
     (
         |uses| uses.purges || uses.publishes,
@@ -120,7 +120,7 @@ const BESIDES: [(Among, Rights); 5] = [
     ),
 ];
 
-const OPERATION: &str = "checking the relay's rights";
+const OPERATION: &str = "checking the relay's privileges";
 
 pub(super) async fn missing(store: &Mysql, uses: Uses) -> Result<Option<MissingRights>, Error> {
     let mut connection = store.lend().await.context(OPERATION)?;
@@ -148,7 +148,7 @@ async fn found(
                 Err(error) if matches!(super::code(&error), Some(1142 | 1143)) => {
                     missing.push(format!("{right} on {name}"));
                 }
-                // A table that is missing is found missing by the versions.
+                // A missing table is reported by the table format check instead.
                 Err(error) if super::super::is_missing_table(&error) => {}
                 Err(error) => return Err(error),
             }
@@ -163,7 +163,7 @@ async fn found(
     }))
 }
 
-/// As GRANT takes it.
+/// Returns the current account, in the form that GRANT expects.
 async fn role(connection: &mut MySqlConnection) -> Result<String, sqlx::Error> {
     let row = sqlx::query("SELECT CURRENT_USER()")
         .fetch_one(connection)

@@ -1,4 +1,4 @@
-//! A connection of a relay's own.
+//! A relay's dedicated connection.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::{Error, error::Context as _};
 pub(super) struct Connected {
     pub(super) outbox: Prepared,
     connection: MySqlConnection,
-    /// How long an operation tries again that meets rows which others have locked.
+    /// How long an operation keeps retrying when other transactions have locked its rows.
     pub(super) patience: Duration,
 }
 
@@ -58,7 +58,7 @@ impl Session for Connected {
     }
 
     async fn close(self: Box<Self>) {
-        // Whether the server still listens makes no difference any more.
+        // The connection is being discarded, so an error does not matter.
         let _ = self.connection.close().await;
     }
 

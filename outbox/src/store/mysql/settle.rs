@@ -1,8 +1,8 @@
-//! Renewal and settle.
+//! Renews leases and settles messages.
 //!
-//! No statement returns what it has changed. So the rows are locked and read first, and changed then by
-//! statements that repeat what they rely on all the same. A lock that another transaction has is not waited
-//! for: the server counts such waits in whole seconds.
+//! An UPDATE cannot return the rows that it changed, so the rows are locked and read first. The statements that then change them
+//! still repeat their conditions. No statement waits for another transaction's lock, because the server measures lock timeouts in
+//! whole seconds.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -115,7 +115,7 @@ async fn move_deadlines(
     })
 }
 
-/// A batch by verdict, as the JSON arrays that the statements take.
+/// A batch grouped by verdict, as the JSON arrays that the statements bind.
 #[derive(Default)]
 struct Sorted {
     delivered: Vec<Value>,

@@ -1,4 +1,4 @@
-//! Messages for each subscriber, and the list of subscribers.
+//! Fans out messages to subscribers.
 
 use async_trait::async_trait;
 use sqlx::MySqlConnection;
@@ -50,7 +50,7 @@ impl Connected {
     }
 }
 
-/// Tells the relays of this process, as nothing else does.
+/// Notifies the relays in this process. MySQL has no notifications of its own.
 fn tell(outbox: &Prepared, messages: u64) {
     if messages > 0 {
         outbox.published().send_replace(());

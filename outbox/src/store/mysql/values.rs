@@ -1,4 +1,4 @@
-//! How ids, times and texts stand in MySQL: times as DATETIME(6) in UTC, read as microseconds since 1970.
+//! Reads and binds MySQL values. Times are stored as DATETIME(6) in UTC, and read as microseconds since 1970.
 
 use std::string::FromUtf8Error;
 
@@ -29,7 +29,7 @@ impl Columns for MySqlRow {
         self.try_get(column)
     }
 
-    /// A dedup key's column compares bytes, and so is not held to be UTF-8 as the texts are.
+    /// The dedup key column is binary, so unlike the text columns it may hold invalid UTF-8.
     fn whole_text(
         &self,
         column: usize,
@@ -51,12 +51,12 @@ impl Columns for MySqlRow {
     }
 }
 
-/// An id or a token as it stands in the JSON that statements take.
+/// Formats an id or token for the JSON that the statements bind.
 pub(super) fn hex(id: Uuid) -> String {
     id.simple().to_string()
 }
 
-/// The ids that a statement's JSON_TABLE lists.
+/// Formats ids as the JSON array that a statement's JSON_TABLE reads.
 pub(super) fn ids_json(ids: impl IntoIterator<Item = Uuid>) -> String {
     Value::from_iter(ids.into_iter().map(|id| json!(hex(id)))).to_string()
 }

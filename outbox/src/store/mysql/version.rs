@@ -1,4 +1,4 @@
-//! Which server that is, and what it has to be told.
+//! Detects the server's type and version, and builds the session settings for it.
 
 use std::time::Duration;
 
@@ -7,27 +7,27 @@ use sqlx::{MySqlConnection, Row as _};
 use super::super::Limits;
 use crate::{Error, error::Context as _};
 
-/// A server that is new enough.
+/// A server with a supported version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Server {
     MariaDb,
     MySql,
 }
 
-/// The first with SKIP LOCKED and JSON_TABLE.
+/// The first MariaDB version with SKIP LOCKED and JSON_TABLE.
 const MARIADB: (u32, u32, u32) = (10, 6, 0);
 
-/// The first whose texts can be compared byte for byte; SKIP LOCKED is older.
+/// The first MySQL version that can compare text byte for byte. SKIP LOCKED was added earlier.
 const MYSQL: (u32, u32, u32) = (8, 0, 17);
 
-/// A relay has nothing to say for as long as nothing is published. For so many seconds, which are the servers' own default,
-/// they do not end its sessions for that.
+/// The minimum `wait_timeout` in seconds, which is also the servers' default. A relay's session can be idle for as long as nothing
+/// is published, and a shorter timeout would end it.
 const IDLE: u32 = 28_800;
 
 impl Server {
-    /// Asks the server.
+    /// Queries the server's version, and fails if it is too old.
     pub(super) async fn of(connection: &mut MySqlConnection) -> Result<Self, Error> {
-        const OPERATION: &str = "asking for the server's version";
+        const OPERATION: &str = "reading the server's version";
         let row = sqlx::query("SELECT VERSION()").fetch_one(connection).await;
         let text: String = row.and_then(|row| row.try_get(0)).context(OPERATION)?;
         Self::parse(&text)
@@ -39,7 +39,7 @@ impl Server {
         } else {
             (Self::MySql, "MySQL", MYSQL)
         };
-        // MariaDB may put this before its own, for replicas that know no greater one.
+        // MariaDB may add this prefix to its version, for replicas that reject higher version numbers.
         let numbers = text.strip_prefix("5.5.5-").unwrap_or(text);
         let mut numbers = numbers
             .split(|c: char| !c.is_ascii_digit())
@@ -49,7 +49,7 @@ impl Server {
         if version < oldest {
             let (major, minor, patch) = oldest;
             return Err(Error::config(format!(
-                "the server is {name} {}, which lacks what the outbox needs, such as FOR UPDATE SKIP LOCKED; \
+                "the server is {name} {}, which lacks features that the outbox needs, such as FOR UPDATE SKIP LOCKED; \
                  use {name} {major}.{minor}.{patch} or later",
                 text.strip_prefix("5.5.5-").unwrap_or(text)
             )));
@@ -57,11 +57,11 @@ impl Server {
         Ok(server)
     }
 
-    /// How a relay's session has to behave, whatever the server's or the role's defaults are.
+    /// Returns the SQL that configures a relay's session, overriding the defaults of the server and the account.
     pub(super) fn settings(self, limits: Limits) -> String {
         let seconds = |limit: Duration| limit.as_secs().max(1);
         let mut sql = format!(
-            // At REPEATABLE READ a claim would lock the gaps between rows, and so keep publishers from writing.
+            // At REPEATABLE READ, a claim would lock the gaps between rows, which would block publishers.
             "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; \
              SET SESSION TRANSACTION READ WRITE; \
              SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION', \
@@ -77,7 +77,7 @@ impl Server {
                     seconds(limits.statement)
                 );
             }
-            // Of what only reads; other statements are given up by this side.
+            // This limit applies only to reads. Other statements are timed out by the relay.
             Self::MySql => {
                 sql += &format!(
                     ", max_execution_time = {}",
@@ -94,7 +94,7 @@ mod tests {
     use super::Server;
 
     #[test]
-    fn servers_are_told_apart() {
+    fn version_text_distinguishes_mariadb_from_mysql() {
         for text in [
             "10.6.0-MariaDB",
             "5.5.5-10.11.6-MariaDB-0+deb12u1",
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_server_is_refused_by_its_version() {
+    fn unsupported_server_versions_are_rejected() {
         let refused = |text: &str| Server::parse(text).expect_err(text).to_string();
         assert!(
             refused("10.5.27-MariaDB-log")

@@ -1,4 +1,4 @@
-//! Changing a message that waits.
+//! Cancels or reschedules a pending message.
 
 use std::sync::Arc;
 

@@ -19,7 +19,7 @@ use crate::lifecycle::Retry;
 
 statements!("sql/claim.sql": now, probe, claim, expired, reclaim, dead_letter);
 
-/// The clock's question, for the pool's connections as well.
+/// The query that reads the database's clock.
 fn now(outbox: &Prepared) -> Query {
     super::query(outbox, &outbox.postgres().claim.now)
 }

@@ -1,4 +1,5 @@
-//! Indexes that are made and dropped while publishers write: by statements that each take two transactions of their own.
+//! Creates and drops indexes without blocking publishers. The `CONCURRENTLY` statements that do this manage their own transactions,
+//! so they cannot be part of the migration's transaction.
 
 use std::{
     pin::pin,
@@ -13,26 +14,27 @@ use sqlx::{
 use super::{DEFAULT_SCHEMA, Postgres};
 use crate::{Error, error::Context as _};
 
-/// The migration to version 3. Its comment has the statements for tables that are in use.
+/// The migration to table format 3. Its header comment contains the statements for tables that are in use.
 const SCRIPT: &str = outbox_migrations::POSTGRES.migrations[2].sql;
 
-/// What stands before those that come first, and those that come once no older build runs.
+/// Prefixes of the statements to run before the migration, and of those to run once no older build is left.
 const BEFORE: &str = "--> ";
 const AFTER: &str = "--< ";
 
-/// How long a statement waits for transactions that began before it.
+/// How long a statement may wait for transactions that started before it.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The same for one that can as well be run another day.
+/// The shorter limit for statements that can be left to a later migration.
 const LITTLE_PATIENCE: Duration = Duration::from_secs(1);
 
-/// How often the migrator looks whether a statement waits, or whether it is this migrator's turn.
+/// How often the migrator checks whether its statement is blocked, or retries the lock on index changes.
 const LOOK: Duration = Duration::from_millis(100);
 
-const MAKING: &str = "making the outbox's indexes";
+const MAKING: &str = "building the outbox's indexes";
 
-/// Makes the indexes that the script would make while publishers wait, unless another migrator has made them. In a small
-/// table the script does it within milliseconds, and need not wait for every transaction of the database as this does.
+/// Builds the migration's indexes concurrently, unless another migrator already has. The script would block publishers while it
+/// builds them. Small tables are left to the script, which takes only milliseconds there and, unlike a concurrent build, does not
+/// have to wait for every open transaction in the database.
 pub(super) async fn make(store: &Postgres) -> Result<(), Error> {
     const WANTED: &str = r#"
 SELECT pg_relation_size('"public"."outbox"') > 1024 * 1024
@@ -59,8 +61,9 @@ WHERE indrelid = '"public"."outbox"'::regclass AND NOT indisvalid AND indexrelid
     turn.rollback().await.context(MAKING)
 }
 
-/// Drops the indexes that only older builds use, once none of them runs: for an hour, one of them may come back. Relays say
-/// what they know. Publishers don't: the index by which they find duplicates stays for a week.
+/// Drops the indexes that only older builds use, once no such build is running. They are kept for at least an hour after the
+/// migration, in case an older relay comes back. Relays report the table format that they support, but publishers do not, so the
+/// index that older publishers use to find duplicates is kept for a week.
 pub(super) async fn drop_old(store: &Postgres) -> Result<(), Error> {
     const OLD: &str = r#"
 SELECT to_regclass('OLD') IS NOT NULL
@@ -100,7 +103,7 @@ fn rendered(store: &Postgres, sql: &str) -> String {
     store.outbox.settings().table.render(sql, DEFAULT_SCHEMA)
 }
 
-/// The statements of the script's comment that are marked so.
+/// Returns the statements in the script's header comment that have the prefix `mark`.
 fn statements(store: &Postgres, mark: &str) -> Vec<String> {
     SCRIPT
         .lines()
@@ -109,8 +112,9 @@ fn statements(store: &Postgres, mark: &str) -> Vec<String> {
         .collect()
 }
 
-/// Waits until no other migrator makes indexes. Two of them on one table would wait for each other: each for the
-/// other's snapshot. So no migrator waits inside of a statement, and the transaction that holds the lock does nothing else.
+/// Waits for the lock that lets only one migrator at a time change indexes. Two concurrent builds on one table would each wait for
+/// the other's snapshot. For the same reason, a migrator polls for the lock instead of blocking in a statement, and the transaction
+/// that holds the lock does nothing else.
 async fn turn(store: &Postgres) -> Result<Transaction<'_, sqlx::Postgres>, Error> {
     const BEGIN: &str =
         "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = 0";
@@ -125,11 +129,11 @@ async fn turn(store: &Postgres) -> Result<Transaction<'_, sqlx::Postgres>, Error
     }
 }
 
-/// Two connections of their own: one works, the other looks whether it gets on.
+/// Two dedicated connections: `worker` runs the statements, and `foreman` checks whether they are blocked.
 struct Work {
     worker: PgConnection,
     foreman: PgConnection,
-    /// The comment by which the worker's statements are known, through a pooler as well.
+    /// An SQL comment that identifies the worker's statements in `pg_stat_activity`, even through a pooler.
     mark: String,
     patience: Duration,
 }
@@ -139,13 +143,13 @@ impl Work {
         let options = store.servers.choose().await.context(MAKING)?.options();
         let mut worker = options.connect().await.context(MAKING)?;
         if !store.outbox.settings().transaction_pooling {
-            // A role's limits are made for other statements.
+            // The role's timeouts are meant for ordinary statements, not for index builds.
             let unlimited = "SET statement_timeout = 0; SET lock_timeout = 0";
             worker.execute(unlimited).await.context(MAKING)?;
         }
         let mut foreman = options.connect().await.context(MAKING)?;
         let mark = rendered(store, r#"/* outbox::migrate of "public"."outbox" */ "#);
-        // That of a migrator that died goes on without it.
+        // Cancel any statement left by a crashed migrator, because the server keeps running it.
         of_marked(&mut foreman, CANCELLED, &mark).await?;
         Ok(Self {
             worker,
@@ -155,11 +159,11 @@ impl Work {
         })
     }
 
-    /// Runs a statement for as long as it takes, unless others keep it waiting.
+    /// Runs a statement with no time limit, but cancels it if other transactions block it for longer than `patience`.
     async fn run(&mut self, statement: &str) -> Result<(), Error> {
-        // By this the caller tells that it is worth another try.
+        // This error code shows the caller that the failure is retryable.
         const KEPT_WAITING: &str = "DO $$ BEGIN RAISE lock_not_available \
-            USING MESSAGE = 'a transaction that began before is still open'; END $$";
+            USING MESSAGE = 'the index change is blocked by an older transaction that is still open'; END $$";
         let statement = AssertSqlSafe(format!("{}{statement}", self.mark));
         let mut running = pin!(sqlx::raw_sql(statement).execute(&mut self.worker));
         let mut waits_since = None;
@@ -181,20 +185,20 @@ impl Work {
     }
 
     async fn end(self) {
-        // Whatever they answer, they are gone.
+        // The connections are gone even if closing them fails.
         let _ = self.worker.close().await;
         let _ = self.foreman.close().await;
     }
 }
 
-/// Whether the worker's statement waits for another transaction.
+/// Checks whether the worker's statement is waiting for another transaction.
 const WAITING: &str = "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
 
-/// Whether there was one to be cancelled.
+/// Cancels the worker's statement, and returns whether there was one.
 const CANCELLED: &str =
     "SELECT count(pg_cancel_backend(pid)) > 0 FROM pg_stat_activity WHERE state = 'active'";
 
-/// Asks this of the sessions whose statement begins with the mark.
+/// Runs `sql`, restricted to the sessions whose current statement starts with `mark`.
 async fn of_marked(foreman: &mut PgConnection, sql: &str, mark: &str) -> Result<bool, Error> {
     let marked = format!(
         "{sql} AND datname = current_database() AND pid <> pg_backend_pid() AND starts_with(query, '{mark}')"
@@ -202,8 +206,8 @@ async fn of_marked(foreman: &mut PgConnection, sql: &str, mark: &str) -> Result<
     truth(foreman, marked).await
 }
 
-/// Asks by the simple protocol: it leaves no snapshot behind, for which the making of an index would wait, and a pooler
-/// gives all of it to one session.
+/// Runs a query that returns a boolean. It uses the simple query protocol, which leaves no snapshot open for an index build to wait
+/// for, and which a pooler sends to a single session.
 async fn truth(connection: &mut PgConnection, sql: String) -> Result<bool, Error> {
     let row = sqlx::raw_sql(AssertSqlSafe(sql)).fetch_one(connection);
     row.await.and_then(|row| row.try_get(0)).context(MAKING)

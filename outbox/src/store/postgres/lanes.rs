@@ -22,7 +22,7 @@ statements!("sql/lanes.sql": take, keep, leave, restore, lines, held, unwritten,
     settled, plain, spread, first, pass_over, gather);
 
 impl Statements {
-    /// Those that have parts in common, whole.
+    /// Assembles the statements that are built from shared parts.
     pub(super) fn joined(mut self) -> Self {
         let Self {
             held,
@@ -44,7 +44,7 @@ fn names(rows: &[PgRow]) -> Result<Vec<String>, sqlx::Error> {
     rows.iter().map(|row| row.text(0)).collect()
 }
 
-/// One of the statements that take the next rows.
+/// Binds the parameters of a statement that takes the next rows from lanes.
 pub(super) fn next(outbox: &Prepared, sql: &Arc<str>, claim: &OrderedClaim) -> Query {
     let of = |name: fn(&Place) -> &String| claim.places.iter().map(name).cloned().collect();
     let (lanes, places): (Vec<_>, Vec<_>) = (of(|place| &place.lane), of(|place| &place.name));
@@ -55,7 +55,7 @@ pub(super) fn next(outbox: &Prepared, sql: &Arc<str>, claim: &OrderedClaim) -> Q
     let Hand {
         rows, of_places, ..
     } = &claim.hand;
-    // Arrays begin at 1, and a slice has its last one.
+    // Postgres arrays start at 1, and a slice includes its upper bound.
     let (firsts, lasts): (Vec<_>, Vec<_>) = of_places
         .iter()
         .map(|rows| (number(rows.start + 1), number(rows.end)))
@@ -115,7 +115,7 @@ impl Lanes for Connected {
             .bind(relay);
         let mut statements = vec![leave];
         if self.outbox.settings().wake {
-            // Relays that listen take them at once.
+            // Notify listening relays, so that they take the lanes immediately.
             statements.push(signals::notify(&self.outbox, signals::LOOK.to_owned()));
         }
         self.run_all(statements).await.map(drop)
@@ -209,7 +209,7 @@ impl Lanes for Connected {
 }
 
 impl Connected {
-    /// A claim that writes none of its rows.
+    /// Claims rows without updating them. Only the lanes' rows in `outbox_duties` record the claim.
     async fn read_in_order(
         &mut self,
         claim: &OrderedClaim,
@@ -245,7 +245,7 @@ impl Connected {
         Ok(rows)
     }
 
-    /// An operator's change, with its entry in the journal; how many rows it were.
+    /// Applies an operator's change and writes its journal entry. Returns the number of changed rows.
     async fn change(&mut self, query: Query, entry: &Entry) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();
         let mut tx = self.begin().await?;

@@ -1,4 +1,4 @@
-//! Claims by a list of ids.
+//! Claims rows by a list of ids.
 
 use async_trait::async_trait;
 use uuid::Uuid;

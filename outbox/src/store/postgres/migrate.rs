@@ -1,4 +1,4 @@
-//! Migrations: numbered plain SQL from `migrations/postgres`, one transaction, one lock.
+//! Applies the numbered SQL scripts from `migrations/postgres`, in one transaction and under one lock.
 
 use std::time::{Duration, Instant};
 
@@ -19,26 +19,26 @@ const MIGRATIONS: Migrations = Migrations {
     note: r#"INSERT INTO "public"."outbox_history" ("version", "min_reader") VALUES"#,
 };
 
-/// Waits at most this long for another migrator.
+/// Starts the migration's transaction. `lock_timeout` limits the wait for another migrator.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; \
     SET LOCAL lock_timeout = '2s'; SET LOCAL statement_timeout = '10min'; \
     SET LOCAL idle_in_transaction_session_timeout = '1min'";
 
-/// Statements that come after one that waits for a table's lock wait as well, those of publishers included. So
-/// it waits shortly, and comes again.
+/// While the migration waits for a table lock, later statements queue behind it, including those of publishers. So the migration
+/// waits only briefly, and then retries.
 const SHORT_WAITS: &str = "SET LOCAL lock_timeout = '300ms'";
 
-/// How long a migration that others stand in the way of comes again.
+/// How long to keep retrying a migration that other sessions block.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How long it leaves the others alone in between.
+/// The pause between retries, which lets other sessions proceed.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// One lock per outbox; transaction-scoped, so that it works through a pooler and can't be left behind.
+/// One lock per outbox. It is transaction-scoped, so that it works through a pooler and cannot be leaked.
 const LOCK: &str = "SELECT pg_advisory_xact_lock(hashtext('outbox migration'), hashtext($1))";
 
-const KEPT_WAITING: &str = "migrating the outbox's tables, which others have been using for 10 s: another \
-    migrator, or a transaction left open (pg_stat_activity tells)";
+const KEPT_WAITING: &str = "migrating the outbox's tables, which another migrator or an open \
+    transaction has blocked for 10 s (find it in pg_stat_activity)";
 
 pub(super) async fn migrate(store: &Postgres) -> Result<(), Error> {
     let newest = versions(store).await?.iter().map(|step| step.version).max();
@@ -62,7 +62,7 @@ pub(super) async fn migrate(store: &Postgres) -> Result<(), Error> {
             Ok(()) => break,
         }
     }
-    // A role that may not do so, or is kept waiting, leaves it to the next migration.
+    // If the role lacks the privilege or the drop is blocked, the next migration tries again.
     let _ = indexes::drop_old(store).await;
     Ok(())
 }
@@ -79,7 +79,7 @@ async fn attempt(store: &Postgres) -> Result<(), Error> {
         .context(OPERATION)?;
     let known = history(store, &mut tx).await.context(OPERATION)?;
     if known.iter().any(|step| step.version >= LATEST) {
-        // Up to date, or newer than this build: nothing to do, or nothing it may do.
+        // The tables are up to date or newer than this build, so there is nothing to apply.
         return compatible(&known);
     }
     tx.execute(SHORT_WAITS).await.context(OPERATION)?;
@@ -114,9 +114,9 @@ pub(super) fn inbox_script(table: &Table) -> String {
     table.render(script, DEFAULT_SCHEMA)
 }
 
-/// One at a time: two that make the same table at once would fail.
+/// Takes the migration lock, because creating the same table concurrently would fail.
 pub(super) async fn migrate_inbox(store: &Postgres) -> Result<(), Error> {
-    const OPERATION: &str = "making the table of the inbox";
+    const OPERATION: &str = "creating the inbox table";
     let table = &store.outbox.settings().table;
     let mut tx = store.servers.begin(BEGIN).await.context(OPERATION)?;
     let lock = sqlx::query(LOCK)
@@ -132,7 +132,7 @@ fn create_schema(schema: &str) -> String {
     format!("CREATE SCHEMA IF NOT EXISTS \"{schema}\";\n")
 }
 
-/// The scripts for people, who may have to make the schema first.
+/// Returns the scripts for running by hand. If a schema is configured, the first script creates it.
 pub(super) fn scripts(table: &Table) -> Vec<MigrationScript> {
     let mut scripts = MIGRATIONS.rendered(table);
     if let (Some(schema), Some(first)) = (table.schema(), scripts.first_mut()) {
@@ -150,7 +150,7 @@ pub(super) async fn versions(store: &Postgres) -> Result<Vec<Version>, Error> {
 async fn history(store: &Postgres, tx: &mut PgConnection) -> Result<Vec<Version>, sqlx::Error> {
     let table = &store.outbox.settings().table;
     let name = table.render(r#""public"."outbox_history""#, DEFAULT_SCHEMA);
-    // A table in FROM makes the session hear of what others have created since it last looked.
+    // Selecting from a table refreshes the session's catalog cache, so that it sees tables created by other sessions.
     let there = sqlx::query("SELECT to_regclass($1) IS NOT NULL FROM pg_catalog.pg_class LIMIT 1")
         .persistent(false)
         .bind(name)

@@ -56,7 +56,7 @@ pub(super) struct Statements {
     testing: testing::Statements,
 }
 
-/// The schema that stands in the SQL's text.
+/// The schema name used in the SQL files.
 const DEFAULT_SCHEMA: &str = "public";
 
 impl Statements {
@@ -104,8 +104,8 @@ impl Postgres {
     }
 }
 
-/// Begins a transaction on one of the pool's connections, for an operator's call. Like a relay's statements, these find their rows
-/// by an index, whatever the statistics say. Their filters are optional, so a plan for the given values is worth its cost.
+/// Begins a transaction on a pooled connection, for an operator's call. The settings make its statements use an index regardless of
+/// the statistics, as a relay's statements do. Their filters are optional, so planning for the actual values is worth the cost.
 pub(super) async fn begin(
     servers: &Servers,
 ) -> Result<Transaction<'static, sqlx::Postgres>, sqlx::Error> {
@@ -117,13 +117,13 @@ pub(super) async fn begin(
 
 type Query = sqlx::query::Query<'static, sqlx::Postgres, PgArguments>;
 
-/// A statement of ours. Through a pooler in transaction mode it must not outlive its transaction.
+/// Builds a query. Behind a transaction pooler, its prepared statement must not outlive the transaction, so it is not cached.
 fn query(outbox: &Prepared, sql: &Arc<str>) -> Query {
     sqlx::query(AssertSqlSafe(Arc::clone(sql))).persistent(!outbox.settings().transaction_pooling)
 }
 
-/// A statement of ours on a publisher's connection, whose planner has its own settings: it is planned for the table as it
-/// is now. A plan that was made while the table was empty reads all of it.
+/// Builds a query that is planned again each time, for use on a publisher's connection, where the planner settings are the
+/// application's. A cached plan from when the table was empty would scan the whole table.
 fn planned_now(outbox: &Prepared, sql: &Arc<str>) -> Query {
     query(outbox, sql).persistent(false)
 }

@@ -19,15 +19,16 @@ use crate::{Error, error::Context as _};
 const LISTENING: &str = "listening for messages";
 const GATING: &str = "telling publishers whether to notify";
 
-/// Where to listen.
+/// Opens the listener and notify gate connections of one outbox.
 pub(super) struct Listeners {
     pub(super) servers: Arc<Servers>,
     pub(super) signals: Signals,
 }
 
 impl Listeners {
-    /// Should this side be stopped or cut off, the server itself ends the session, and so releases its
-    /// locks. A NOTIFY has to wait for the commits of all others: no shorter limit of the role's ends that.
+    /// Returns connection options that make the server end the session, and so release its locks, if this process is frozen or cut
+    /// off for `silence`. They also override the role's lock timeout, which may be too short: a NOTIFY has to wait for the commits
+    /// of all other notifying transactions.
     async fn ending(&self, silence: Duration, name: &str) -> Result<PgConnectOptions, Error> {
         let silence = silence.as_millis().max(1).to_string();
         let server = self.servers.choose().await.context(LISTENING)?;
@@ -43,13 +44,12 @@ impl Listeners {
 #[async_trait]
 impl ListenerFactory for Listeners {
     async fn open(&self, silence: Duration) -> Result<Option<Box<dyn Listener>>, Error> {
-        // A LISTEN through a pooler stays with the pooler's session: no relay receives it, and its
-        // notifications reach whoever uses that session next. A pooler refuses settings of a session, or
-        // forgets them.
+        // A LISTEN through a pooler stays with the pooler's server session, so its notifications go to whichever client uses that
+        // session next, and not to the relay. A pooler either rejects or drops session settings, so setting a marker detects it.
         let mark = Uuid::new_v4().to_string();
         let options = self.ending(silence, "outbox listener").await?;
         let options = options.options([(MARK, &mark)]);
-        // sqlx's listener takes a connection out of a pool; this one holds no other.
+        // sqlx's listener needs a pool, so give it one with a single connection.
         let pool = PgPoolOptions::new()
             .max_connections(1)
             .max_lifetime(None)
@@ -65,8 +65,7 @@ impl ListenerFactory for Listeners {
         if marked(&mut listener).await.context(LISTENING)?.as_deref() != Some(&*mark) {
             return Ok(None);
         }
-        // What is sent while it reconnects is lost. So the relay opens a new listener instead, and looks
-        // for itself after each LISTEN.
+        // Notifications sent during a reconnect are lost. So the relay opens a new listener instead, and polls after each LISTEN.
         listener.eager_reconnect(false);
         let channel = self.signals.channel();
         listener.listen(&channel).await.context(LISTENING)?;
@@ -79,7 +78,7 @@ impl ListenerFactory for Listeners {
     }
 
     async fn notify_gate(&self, silence: Duration) -> Result<Box<dyn NotifyGate>, Error> {
-        // Operators know this name from `pg_stat_activity`.
+        // Keep this name: operators look for it in `pg_stat_activity`.
         let options = self.ending(silence, "outbox lookout").await?;
         Ok(Box::new(SessionGate {
             connection: options.connect().await.context(GATING)?,
@@ -88,7 +87,7 @@ impl ListenerFactory for Listeners {
     }
 }
 
-/// A setting by which a session is recognised.
+/// The session setting that identifies a listener's session.
 const MARK: &str = "outbox.listener";
 
 async fn marked(session: &mut PgListener) -> Result<Option<String>, sqlx::Error> {
@@ -98,8 +97,8 @@ async fn marked(session: &mut PgListener) -> Result<Option<String>, sqlx::Error>
         .await
 }
 
-/// As PgBouncer does and those who follow it ("unsupported startup parameter"), and Amazon's RDS Proxy ("currently
-/// doesn't support command-line options"). Their codes differ.
+/// Whether a pooler rejected the session settings. PgBouncer and its derivatives say "unsupported startup parameter", and Amazon RDS
+/// Proxy says "currently doesn't support command-line options". Their error codes differ, so this matches the text.
 pub(super) fn refuses_settings(error: &sqlx::Error) -> bool {
     error.as_database_error().is_some_and(|error| {
         let text = error.message();
@@ -112,7 +111,7 @@ struct SessionListener {
     /// The key of the notify leader's lock.
     leader: String,
     is_leader: bool,
-    /// The listener's connection belongs to it.
+    /// Owns the listener's connection.
     _pool: PgPool,
 }
 
@@ -126,7 +125,7 @@ impl Listener for SessionListener {
                 Some(note) => match note.payload().strip_prefix("test ") {
                     None => return Ok(Notification::Published),
                     Some(test) => {
-                        // A test that is no UUID is none of ours.
+                        // Ignore a test payload that is not a UUID: no relay sent it.
                         if let Ok(test) = test.parse() {
                             return Ok(Notification::Test(test));
                         }
@@ -174,7 +173,7 @@ impl NotifyGate for SessionGate {
     }
 
     async fn enable_within(&mut self, timeout: Duration) -> Result<bool, Error> {
-        // The limit ends with this statement. `notify_all` has none: it has to wait for others' commits.
+        // The timeout applies to this statement only. `notify_all` must not get it, because it has to wait for other commits.
         let enable = format!(
             "SELECT pg_advisory_lock({}) FROM set_config('lock_timeout', '{}', true)",
             self.signals.enabled(),
@@ -183,8 +182,8 @@ impl NotifyGate for SessionGate {
         match self.run(enable).await {
             Ok(()) => Ok(true),
             Err(error) if is_retryable(&error) => {
-                // The lock may have been granted while the wait for it ended. A session keeps such a lock,
-                // and publishers would notify for as long.
+                // The lock may have been granted just as the wait timed out. The session would keep it, and publishers would keep
+                // notifying.
                 self.disable().await?;
                 Ok(false)
             }

@@ -33,7 +33,7 @@ pub(super) struct Statements {
     verify_transaction: Arc<str>,
 }
 
-/// For one row and for many, where there may be one like it and where there can't.
+/// The INSERT statements for one row and for many. The `fresh` variants are for rows that cannot conflict with an existing row.
 #[derive(Debug)]
 struct Inserting {
     one: Notifying,
@@ -57,7 +57,7 @@ impl Inserting {
     }
 }
 
-/// For programs in other languages; the page `plain_sql` says what else may be given.
+/// The example INSERT for programs in other languages. The manual's page `plain_sql` describes the optional columns.
 const PLAIN: &str = r#"INSERT INTO "public"."outbox" ("topic", "payload")
 VALUES ('orders.placed', '{"order": 42}');
 "#;
@@ -81,7 +81,7 @@ impl Statements {
     }
 }
 
-/// The statement as it is, or as the outbox is for a reader of the stream of changes.
+/// Adapts an INSERT for change data capture, where rows are written as already delivered. Returns it unchanged unless `captured`.
 fn written(sql: &str, captured: bool) -> String {
     match captured {
         true => sql.replace("'pending', NULL", "'delivered', clock_timestamp()"),
@@ -135,7 +135,7 @@ impl Inserts<'_> {
         }
     }
 
-    /// The cheaper statement for fresh rows, if they are due at once and differ only in id, key and payload.
+    /// Returns the cheaper statement for fresh rows, if all are due immediately and differ only in id, key and payload.
     fn alike(&self, rows: &[&Envelope]) -> Option<Query> {
         let first = rows.first()?;
         let is_alike = |row: &&Envelope| {
@@ -146,7 +146,7 @@ impl Inserts<'_> {
             return None;
         }
         let statements = &self.outbox.postgres().publish;
-        // An array that ends before the others goes on with NULL.
+        // `unnest` pads a shorter array with NULL, so trailing missing keys need not be sent.
         let last_key = rows.iter().rposition(|row| row.key.is_some());
         let with_keys = &rows[..last_key.map_or(0, |last| last + 1)];
         let query = match rows {

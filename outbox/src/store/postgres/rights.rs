@@ -1,4 +1,4 @@
-//! What the role of a relay may do.
+//! Checks the privileges of a relay's role.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{Error, error::Context as _};
 
-/// The tables, and what a relay does with them.
+/// The tables that every relay uses, and the privileges that it needs on them.
 const NEEDED: [(&str, &str); 4] = [
     (r#""public"."outbox""#, "SELECT, UPDATE, DELETE"),
     (r#""public"."outbox_history""#, "SELECT"),
@@ -21,7 +21,7 @@ const NEEDED: [(&str, &str); 4] = [
     (r#""public"."outbox_paused""#, "SELECT"),
 ];
 
-/// The tables of a relay, with its rights.
+/// Returns the tables and privileges that a relay needs for these uses.
 pub(super) fn needed(uses: Uses) -> impl Iterator<Item = (&'static str, &'static str)> {
     let Uses {
         purges,
@@ -49,12 +49,13 @@ pub(super) fn needed(uses: Uses) -> impl Iterator<Item = (&'static str, &'static
     NEEDED.into_iter().chain(besides)
 }
 
-/// Without it none of the tables can be named. A schema that is missing is found missing by the versions.
+/// Finds a missing USAGE privilege, without which no table in the schema can be accessed. A missing schema is reported by the table
+/// format check instead.
 const SCHEMA: &str = "
 SELECT current_user::text FROM pg_catalog.pg_namespace
 WHERE nspname = $1 AND NOT has_schema_privilege(oid, 'USAGE')";
 
-/// A table that is missing is found missing by the versions.
+/// Finds missing table privileges. A missing table is reported by the table format check instead.
 const MISSING: &str = r#"
 SELECT current_user::text, needed.table_name, needed.privilege
 FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS needed (table_name, privilege, n)
@@ -63,7 +64,7 @@ WHERE to_regclass(needed.table_name) IS NOT NULL
 ORDER BY needed.n"#;
 
 pub(super) async fn missing(store: &Postgres, uses: Uses) -> Result<Option<MissingRights>, Error> {
-    const OPERATION: &str = "checking the relay's rights";
+    const OPERATION: &str = "checking the relay's privileges";
     let table = &store.outbox.settings().table;
     let needed: Vec<_> = needed(uses)
         .map(|(name, rights)| (table.render(name, DEFAULT_SCHEMA), rights))
@@ -106,9 +107,9 @@ pub(super) async fn missing(store: &Postgres, uses: Uses) -> Result<Option<Missi
     }))
 }
 
-/// Says what a role lacks for the purge of an inbox, if there is one.
+/// If an inbox exists and the role cannot purge it, returns an error with the required GRANT statements.
 pub(super) async fn check_inbox(store: &Postgres) -> Result<(), Error> {
-    const OPERATION: &str = "checking the rights to the inbox";
+    const OPERATION: &str = "checking privileges on the inbox table";
     const THERE: &str = r#"
 SELECT current_user::text, has_table_privilege(oid, 'SELECT') AND has_table_privilege(oid, 'DELETE')
 FROM pg_catalog.pg_class WHERE oid = to_regclass('"public"."outbox_inbox"')"#;
@@ -128,26 +129,27 @@ FROM pg_catalog.pg_class WHERE oid = to_regclass('"public"."outbox_inbox"')"#;
         true => String::new(),
         false => format!("GRANT SELECT, DELETE ON {inbox} TO \"{role}\"; "),
     };
-    // One relay at a time purges.
+    // A purge also needs the privileges for the maintenance lock.
     if let Some(lacking) = missing(store, Uses::PURGES).await? {
         grants += &lacking.grants;
     }
     match grants.trim_end() {
         "" => Ok(()),
         grants => Err(Error::config(format!(
-            "a relay of the role `{role}` can't purge the inbox, which grows: {grants}"
+            "the relay's role `{role}` lacks the privileges to purge the inbox, so the inbox will keep growing; \
+             have the owner of the tables run: {grants}"
         ))),
     }
 }
 
-/// A schema that a role may not use.
+/// Describes a schema on which a role lacks the USAGE privilege.
 pub(super) struct Closed {
     pub(super) role: String,
     pub(super) missing: String,
     pub(super) grant: String,
 }
 
-/// Whether the outbox's schema is closed to this role.
+/// Checks whether the current role lacks USAGE on the outbox's schema.
 pub(super) async fn closed(store: &Postgres) -> Result<Option<Closed>, sqlx::Error> {
     let table = &store.outbox.settings().table;
     let schema = table.schema().unwrap_or(DEFAULT_SCHEMA);

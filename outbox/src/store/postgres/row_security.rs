@@ -1,4 +1,5 @@
-//! Row-level security on the outbox's tables: who is shown no rows gets no error either.
+//! Checks row-level security on the outbox's tables. A policy hides rows without an error, so a relay would silently deliver
+//! nothing.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -7,8 +8,8 @@ use sqlx::Row as _;
 use super::{super::Uses, DEFAULT_SCHEMA, Postgres, rights};
 use crate::{Error, error::Context as _};
 
-/// Of what the role may do by its rights: what no policy allows, and what one allows for some rows only. A policy
-/// counts if it is for that command or for all, and for the role, one that it is in, or everybody.
+/// Among the privileges that the role has, finds those that no policy allows, and those that policies allow for only some rows. A
+/// policy applies if it covers that command or all commands, and names the role, a role that it is a member of, or PUBLIC.
 const HIDDEN: &str = r#"
 SELECT current_user::text, needed.table_name, needed.privilege, coalesce(bool_or(policy.permissive), false) AS allowed
 FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS needed (table_name, privilege, n)
@@ -31,12 +32,12 @@ HAVING NOT coalesce(bool_or(policy.permissive AND policy.whole), false)
     OR bool_or(NOT policy.permissive AND NOT policy.whole)
 ORDER BY needed.n"#;
 
-/// Refuses tables of which this role is shown nothing; warns where it may be shown a part.
+/// Fails if no policy allows a command that the relay needs, and warns if the policies may hide some of the rows.
 pub(super) async fn check(store: &Postgres, uses: Uses) -> Result<(), Error> {
     const OPERATION: &str = "checking row-level security";
     if let Some(closed) = rights::closed(store).await.context(OPERATION)? {
         return Err(Error::config(format!(
-            "the role \"{}\" lacks {}; have its owner run: {}",
+            "the role \"{}\" lacks {}; have the owner of the schema run: {}",
             closed.role, closed.missing, closed.grant
         )));
     }
@@ -67,7 +68,7 @@ pub(super) async fn check(store: &Postgres, uses: Uses) -> Result<(), Error> {
     for (name, rights) in partly {
         tracing::warn!(
             "row-level security may hide rows of {name} from the role \"{role}\" (the policies for {} have conditions): \
-             what it hides is never delivered",
+             hidden messages are never delivered",
             rights.join(", ")
         );
     }

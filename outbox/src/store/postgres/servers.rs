@@ -1,4 +1,4 @@
-//! The servers that a URL names, and which of them is the primary. With one server nothing is asked.
+//! Finds the primary among the servers in a URL. If there is only one server, it is used without a check.
 
 use std::{
     io,
@@ -15,10 +15,10 @@ use tokio::time::{Instant, timeout_at};
 
 use super::super::{is_connection, is_down, sql::block};
 
-/// How long a server may take to say what it is.
+/// How long a server may take to report whether it is a primary.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// How long the others may take once one has said that it is a primary.
+/// How long to wait for the other servers after one has reported that it is a primary.
 const AFTER_A_PRIMARY: Duration = Duration::from_millis(250);
 
 /// A primary and its replicas, each with a pool.
@@ -30,7 +30,7 @@ pub(in crate::store) struct Servers {
 
 #[derive(Debug, Clone, Copy)]
 struct Primary {
-    /// Greater after each promotion. `None` if the server refuses to report it.
+    /// Increases with each promotion. `None` if the server refuses to report it.
     timeline: Option<i64>,
     server: usize,
 }
@@ -47,7 +47,7 @@ impl Chosen {
         self.servers.pools[self.server].connect_options()
     }
 
-    /// Fails once another server was chosen, so that a relay does not claim at one and settle at the other.
+    /// Fails if another server has been chosen since, so that a relay does not claim on one server and settle on another.
     pub(super) fn check(&self) -> Result<(), sqlx::Error> {
         match self.servers.current() == Some(self.server) {
             true => Ok(()),
@@ -57,13 +57,13 @@ impl Chosen {
 }
 
 impl Servers {
-    /// At least one.
+    /// `pools` must not be empty.
     pub(in crate::store) fn new(pools: Vec<PgPool>) -> Arc<Self> {
         let primary = Mutex::default();
         Arc::new(Self { pools, primary })
     }
 
-    /// Those of a URL such as `postgres://app@one:5432,two:5432/shop`.
+    /// Creates a pool for each host in a URL such as `postgres://app@one:5432,two:5432/shop`.
     pub(in crate::store) fn of_url(
         url: &str,
         mut pool: PgPoolOptions,
@@ -82,7 +82,7 @@ impl Servers {
         Self::new(pools.collect())
     }
 
-    /// The address by which metrics know all of them.
+    /// The first server's address, which identifies the whole group in metrics.
     pub(super) fn first(&self) -> Arc<PgConnectOptions> {
         self.pools[0].connect_options()
     }
@@ -98,7 +98,7 @@ impl Servers {
         Ok(&self.pools[self.find().await?])
     }
 
-    /// Begins a transaction by a statement that says READ WRITE, which a replica refuses.
+    /// Begins a transaction on the primary. `begin` must specify READ WRITE, so that a replica rejects it.
     pub(super) async fn begin(
         &self,
         begin: &'static str,
@@ -119,7 +119,7 @@ impl Servers {
         }
     }
 
-    /// Asks all servers at once. A primary that another one has replaced is never chosen again.
+    /// Queries all servers concurrently to find the primary. A primary that has been replaced is never chosen again.
     async fn find(&self) -> Result<usize, sqlx::Error> {
         if self.pools.len() == 1 {
             return Ok(0);
@@ -146,7 +146,7 @@ impl Servers {
             }
         }
         if refusals.len() == self.pools.len() {
-            // Such as a wrong password, for which no relay should wait.
+            // Every server returned an error that waiting will not fix, such as a wrong password.
             return Err(refusals.swap_remove(0));
         }
         let current = self.current();
@@ -155,7 +155,7 @@ impl Servers {
             .max_by_key(|found| (found.timeline, Some(found.server) == current));
         let best = best.ok_or_else(|| self.no_primary(&said))?;
         let mut primary = self.primary();
-        // Another connection may have found a later one meanwhile.
+        // Another connection may have found a newer primary in the meantime.
         let chosen = primary
             .filter(|_| !best.may_follow(*primary))
             .unwrap_or(best);
@@ -177,7 +177,7 @@ impl Servers {
             .enumerate()
             .map(|(server, said)| format!("{} ({said})", self.name(server)));
         let said = Vec::from_iter(said).join(", ");
-        io::Error::other(format!("no server takes writes: {said}")).into()
+        io::Error::other(format!("no server accepts writes: {said}")).into()
     }
 
     fn name(&self, server: usize) -> String {
@@ -192,7 +192,8 @@ impl Servers {
 }
 
 impl Primary {
-    /// The same server may begin its timelines anew, after `pg_upgrade`. Two addresses may lead to one server.
+    /// Whether this primary may replace the known one. The same server always may, because `pg_upgrade` resets its timeline. An
+    /// equal timeline is accepted, because two addresses may lead to one server.
     fn may_follow(self, known: Option<Self>) -> bool {
         let Some(known) = known else { return true };
         let timelines = self.timeline.zip(known.timeline);
@@ -200,7 +201,7 @@ impl Primary {
     }
 }
 
-/// Asks whether the server is a primary. Uses a connection of its own, since a pool keeps trying where nothing listens.
+/// Checks whether the server is a primary. Uses a dedicated connection, because a pool keeps retrying a refused connection.
 async fn as_primary(server: usize, pool: &PgPool) -> Result<Option<Primary>, sqlx::Error> {
     let mut connection = pool.connect_options().connect().await?;
     let asked = sqlx::raw_sql(block!("sql/servers.sql", timeline)).fetch_one(&mut connection);
@@ -215,7 +216,7 @@ async fn as_primary(server: usize, pool: &PgPool) -> Result<Option<Primary>, sql
             (asked.fetch_one(&mut connection).await?.try_get(0)?, None)
         }
     };
-    // It has answered.
+    // The server has already answered, so a failure to close does not matter.
     let _ = connection.close().await;
     Ok((!is_replica).then_some(Primary { timeline, server }))
 }
@@ -230,9 +231,9 @@ pub(in crate::store) fn addresses(url: &str) -> Result<Vec<PgConnectOptions>, sq
         .rfind('@')
         .map_or(start, |user| start + user + 1);
     let (before, hosts, after) = (&url[..start], &url[start..end], &url[end..]);
-    // With an `@` behind them, the hosts are a piece of a password, which errors must not name.
+    // If an `@` follows, the supposed hosts are part of a password, which must not appear in an error.
     if hosts.contains(',') && (after.contains('@') || hosts.split(',').any(str::is_empty)) {
-        return Err(sqlx::Error::Configuration("not a list of hosts".into()));
+        return Err(sqlx::Error::Configuration("the URL's list of hosts is invalid".into()));
     }
     hosts
         .split(',')
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_list_of_hosts_is_refused() {
+    fn invalid_host_lists_are_rejected() {
         for url in [
             "postgres://one,/shop",
             "postgres://app:1,sec/ret@one/shop",

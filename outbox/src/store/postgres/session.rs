@@ -1,7 +1,7 @@
-//! A connection of a relay's own.
+//! A relay's dedicated connection.
 //!
-//! Directly, a session is told once how it is to behave, and each statement is a transaction by itself: one
-//! round trip. Through a pooler no session stays the same, so that each transaction is told again.
+//! On a direct connection, the session is configured once, and each statement is its own transaction, which takes one round trip.
+//! Behind a transaction pooler, the session can change between transactions, so each transaction applies the settings again.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,10 +29,9 @@ pub(super) struct Connected {
     begin: Arc<str>,
 }
 
-/// What would be the default of a role or a database is made for interactive use, or for statements that look
-/// at many rows. Ours find few by an index: another plan is a mistake of the statistics, which lag behind a
-/// table that is empty now and full in a second; and none is worth to be planned again each time, or to be
-/// compiled.
+/// Planner settings for a relay's session. The defaults of a role or database suit interactive use, or statements that read many
+/// rows. A relay's statements find a few rows through an index. Any other plan comes from stale statistics, because the table can be
+/// empty one second and full the next. None of the statements gains from being replanned or JIT-compiled.
 const PLANS: [(&str, &str); 5] = [
     ("plan_cache_mode", "force_generic_plan"),
     ("enable_seqscan", "off"),
@@ -41,11 +40,11 @@ const PLANS: [(&str, &str); 5] = [
     ("jit", "off"),
 ];
 
-/// A relay has nothing to say for as long as nothing is published. The server does not end its sessions for that, and
-/// asks in time whether they live: by that no network forgets them.
+/// A relay's session can be idle for as long as nothing is published. These settings keep the server from ending the session, and
+/// make it send keepalives so that the network does not drop the connection.
 const IDLE: [(&str, &str); 2] = [("idle_session_timeout", "0"), ("tcp_keepalives_idle", "60")];
 
-/// By this a session shows that it was told.
+/// A marker that is read back to verify that the session's settings were applied.
 const MARK: (&str, &str) = ("outbox.session", "direct");
 
 impl Connected {
@@ -119,7 +118,8 @@ impl Connected {
         statement.fetch_all(&mut self.connection).await
     }
 
-    /// The same for many rows: each is read as it arrives, and its memory serves the next ones. They count only if this succeeds.
+    /// Like `run`, but passes each row to `read` as it arrives, so that its memory can be reused. If this returns an error, the
+    /// caller must discard the rows that it has read.
     pub(super) async fn run_for_each(
         &mut self,
         statement: Query,
@@ -131,7 +131,7 @@ impl Connected {
         self.server.check()?;
         let mut answers = self.connection.fetch_many(statement);
         let mut result = Ok(());
-        // To the end in any case: a server whose answer is not read keeps the rows locked.
+        // Read to the end even after an error, because the server keeps the rows locked until its response has been read.
         while let Some(answer) = answers.next().await {
             if let Either::Right(row) = answer? {
                 result = result.and_then(|()| read(&row));
@@ -148,7 +148,7 @@ impl Connected {
             .ok_or(sqlx::Error::RowNotFound)
     }
 
-    /// Runs statements as one transaction; all that they return.
+    /// Runs the statements in one transaction, and returns the rows of all of them.
     pub(super) async fn run_all(
         &mut self,
         mut statements: Vec<Query>,
@@ -173,7 +173,7 @@ impl Connected {
         Ok(rows)
     }
 
-    /// A transaction of more than one statement.
+    /// Begins a transaction for several statements.
     pub(super) async fn begin(&mut self) -> Result<Transaction<'_, sqlx::Postgres>, sqlx::Error> {
         self.server.check()?;
         let begin = Arc::clone(&self.begin);
@@ -198,7 +198,7 @@ impl Session for Connected {
     }
 
     async fn close(self: Box<Self>) {
-        // Whether the server still listens makes no difference any more.
+        // The connection is being discarded, so an error does not matter.
         let _ = self.connection.close().await;
     }
 

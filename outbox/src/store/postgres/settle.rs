@@ -1,4 +1,4 @@
-//! Renewal and settle.
+//! Renews leases and settles messages.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -68,7 +68,7 @@ impl Settles for Connected {
         let mut settled = sorted.delivered.0.clone();
         let rows = self.run_all(sorted.statements(&self.outbox)).await?;
         if !rows.is_empty() {
-            // `delete` names the rows that it has missed, the others those that they have settled.
+            // `delete` returns the ids that it missed. The other statements return the ids that they settled.
             let mut named = rows
                 .iter()
                 .map(|row| row.id(0))
@@ -80,11 +80,11 @@ impl Settles for Connected {
     }
 }
 
-/// A batch by verdict, as the columns of the statements' arrays.
+/// A batch grouped by verdict, with one vector for each array parameter of the statements.
 #[derive(Default)]
 struct Sorted<'a> {
     delivered: (Vec<Uuid>, Vec<Uuid>),
-    /// Of those of them that have one.
+    /// The `ctid`s of the delivered rows, where known.
     addresses: Vec<Address>,
     kept: (Vec<Uuid>, Vec<Uuid>),
     retry: (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>, Vec<i64>),
@@ -97,7 +97,7 @@ struct Sorted<'a> {
     behind: (Vec<Uuid>, Vec<Uuid>, Vec<i32>, Vec<&'a str>),
 }
 
-/// Ids, tokens, texts, delays and lines.
+/// Ids, tokens, error texts, delays, and the names of the keys' queues.
 type HeldUp<'a> = (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>, Vec<i64>, Vec<&'a str>);
 
 impl<'a> Sorted<'a> {

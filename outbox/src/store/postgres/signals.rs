@@ -7,9 +7,9 @@ use uuid::Uuid;
 pub(super) use super::super::wake::Signals;
 use super::{super::Prepared, Query};
 
-/// A statement that makes rows claimable, and the same with a notification: one NOTIFY at most, and none
-/// if it changed nothing. Where the shared lock is granted no relay waits, and none can begin to before
-/// this transaction has ended.
+/// A statement that makes rows claimable, in a silent and a notifying variant. The notifying variant sends at most one NOTIFY, and
+/// none if it changed no rows. It also sends none if it gets the shared advisory lock, which means that no relay is waiting, and
+/// that none can start to wait before this transaction ends.
 #[derive(Debug)]
 pub(super) struct Notifying {
     silent: Arc<str>,
@@ -17,7 +17,7 @@ pub(super) struct Notifying {
 }
 
 impl Notifying {
-    /// Of a statement that returns the ids of any number of rows.
+    /// For a statement that returns the ids of any number of rows.
     pub(super) fn returning_ids(silent: Arc<str>, signals: Signals) -> Self {
         Self {
             notifying: signals.notifying("id", &silent).into(),
@@ -25,8 +25,8 @@ impl Notifying {
         }
     }
 
-    /// Of a statement that writes one row at most and ends with RETURNING, whose list is evaluated for a
-    /// row that was written. It costs a publisher less than a join.
+    /// For a statement that writes at most one row and ends with RETURNING. The notification is added to the RETURNING list, which
+    /// is evaluated only if a row was written. This is cheaper for the publisher than a join.
     pub(super) fn one_row(silent: Arc<str>, signals: Signals) -> Self {
         let notifying = format!("{silent}, {}", signals.notify());
         Self {
@@ -35,8 +35,8 @@ impl Notifying {
         }
     }
 
-    /// Of an `INSERT … SELECT … ORDER BY` that writes all its rows or fails. The condition is always
-    /// true, and evaluated once, since it names no row.
+    /// For an `INSERT … SELECT … ORDER BY` that either writes all its rows or fails. The notification is part of a condition that is
+    /// always true, and is evaluated once because it refers to no row.
     pub(super) fn all_rows(silent: Arc<str>, signals: Signals) -> Self {
         let condition = format!(
             "\nWHERE COALESCE((SELECT {})::text, '') = ''\nORDER BY",
@@ -48,10 +48,10 @@ impl Notifying {
         }
     }
 
-    /// An INSERT whose rows all have the version `$3`, and that returns nothing. A clause of its own for the notification costs the
-    /// server more than the lock: so it is a condition of the version, which is the same either way.
+    /// For an INSERT that returns nothing, and whose rows all have the version `$3`. A separate clause for the notification would
+    /// cost the server more than the lock itself, so the notification is the condition of a CASE whose branches both yield `$3`.
     pub(super) fn in_version(silent: Arc<str>, signals: Signals, is_many: bool) -> Self {
-        // A subselect runs once for all rows.
+        // A subquery is evaluated once for all rows.
         let once = if is_many { "SELECT " } else { "" };
         let version = format!(
             ", $2, ({once}CASE WHEN {} IS NULL THEN $3 ELSE $3 END),",
@@ -71,7 +71,7 @@ impl Notifying {
     }
 }
 
-/// Notifies all listeners of this outbox, when its transaction commits.
+/// Builds a statement that notifies all listeners of this outbox when its transaction commits.
 pub(super) fn notify(outbox: &Prepared, payload: String) -> Query {
     let notify: Arc<str> = "SELECT pg_notify($1, $2)".into();
     super::query(outbox, &notify)
@@ -79,10 +79,10 @@ pub(super) fn notify(outbox: &Prepared, payload: String) -> Query {
         .bind(payload)
 }
 
-/// The payload by which a listener recognises its own test.
+/// The payload by which a listener recognizes its own test notification.
 pub(super) fn test_payload(test: Uuid) -> String {
     format!("test {test}")
 }
 
-/// The payload that has all relays look for messages.
+/// The payload that makes all relays poll for messages.
 pub(super) const LOOK: &str = "look";

@@ -1,4 +1,4 @@
-//! Messages for each subscriber, and the list of subscribers.
+//! Fans out messages to subscribers.
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ impl HandsOut for Connected {
         let fresh = hand_out.begins(&fresh.fetch_all(&mut *tx).await?)?;
         let fresh = ByPlace::from([(topic.to_owned(), fresh)]);
         let Some(mut messages) = give(&outbox, &mut tx, topic, &fresh).await? else {
-            // Without this they stay locked until the session is used again.
+            // Roll back explicitly. Otherwise the rows stay locked until the session is next used.
             return tx.rollback().await.map(|()| 0);
         };
         if hand_out.expired {
@@ -81,7 +81,7 @@ impl HandsOut for Connected {
     }
 }
 
-/// As [`by_text::hand_out`](super::super::by_text::hand_out) does, by arrays, which cost the server a third less.
+/// Does the same as [`by_text::hand_out`](super::super::by_text::hand_out), but binds arrays, which are cheaper for the server.
 async fn give(
     outbox: &Prepared,
     tx: &mut PgConnection,

@@ -1,5 +1,5 @@
-//! Columns as the wire carries them: what a claim reads of each row costs neither the server a conversion nor
-//! the relay a crate for dates.
+//! Reads and binds values in Postgres's wire format, so that a claim needs no conversions on the server and no date crate in the
+//! relay.
 
 use sqlx::{
     Decode, Encode, Postgres, Row as _, Type, ValueRef as _,
@@ -19,7 +19,7 @@ use super::{
     Query,
 };
 
-/// From 1970, where our times begin, to 2000, where those of the wire begin.
+/// Microseconds from the Unix epoch, which `DbTime` uses, to the Postgres epoch in 2000.
 const MICROS_TO_2000: i64 = 946_684_800_000_000;
 
 impl Columns for PgRow {
@@ -32,7 +32,7 @@ impl Columns for PgRow {
         self.try_get_unchecked(column)
     }
 
-    /// Of type `json` as well, which travels as it was written.
+    /// Also reads `json` columns, whose wire format is the original text.
     #[inline]
     fn maybe_text(&self, column: usize) -> Result<Option<String>, sqlx::Error> {
         let value = self.try_get_raw(column)?;
@@ -52,7 +52,7 @@ impl Columns for PgRow {
         self.try_get(column)
     }
 
-    /// Of type `timestamptz`.
+    /// Reads a `timestamptz` column.
     #[inline]
     fn maybe_time(&self, column: usize) -> Result<Option<DbTime>, sqlx::Error> {
         let value = self.try_get_raw(column)?;
@@ -87,13 +87,13 @@ pub(in crate::store) fn bind(outbox: &Prepared, Sql { text, values }: Sql) -> Qu
     )
 }
 
-/// The numbers of types and of their arrays, which are the same in every Postgres.
+/// The OIDs of built-in types and their array types, which are the same on every Postgres server.
 const JSON: Oid = Oid(114);
 const JSONS: Oid = Oid(199);
 const TID: Oid = Oid(27);
 const TIDS: Oid = Oid(1010);
 
-/// A text that is sent as `json`, so that the server has nothing to convert.
+/// A string that is bound as `json`, so that the server does not have to convert it.
 pub(super) struct Json<'a>(pub(super) &'a str);
 
 impl Type<Postgres> for Json<'_> {

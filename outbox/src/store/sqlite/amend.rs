@@ -1,4 +1,4 @@
-//! Changing a message that waits: by its id or by its dedup key.
+//! Cancels or reschedules a pending message, identified by its id or its dedup key.
 
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ statements!("sql/amend.sql":
     state_by_id, state_by_dedup_key,
 );
 
-/// The writing statement comes first: it takes the file's write lock, so that what is said of the
-/// state stays true until the caller's transaction ends.
+/// Runs the write first, because it takes the file's write lock. The reported state then stays true until the caller's transaction
+/// ends.
 pub(crate) async fn amend(
     outbox: &Prepared,
     connection: &mut SqliteConnection,

@@ -21,7 +21,7 @@ use crate::lifecycle::Retry;
 
 statements!("sql/claim.sql": now, probe, claim, claimed, claimed_at_once, expired, reclaim, dead_letter);
 
-/// The clock's question, for the pool's connections as well.
+/// The query that reads the database's clock.
 fn now(outbox: &Prepared) -> Query {
     super::query(&outbox.sqlite().claim.now)
 }
@@ -39,14 +39,14 @@ impl Claims for Connected {
         now.fetch_one(&mut self.connection).await?.time(0)
     }
 
-    /// Watermarks are of no use: a deleted row leaves nothing behind in SQLite's indexes.
+    /// Ignores the watermarks. They would not help, because a deleted row leaves no dead entries in SQLite's indexes.
     async fn probe(
         &mut self,
         routes: &[Route],
         _: &[Watermark],
         cutoff: Option<DbTime>,
     ) -> Result<Probe, sqlx::Error> {
-        // Read before the probe: what is committed after it must count as a change.
+        // Read this before the probe, so that any commit after the probe counts as a change.
         self.data_version = data_version(&mut self.connection).await?;
         let query = super::query(&self.outbox.sqlite().claim.probe)
             .bind(routes_json(routes))
@@ -79,7 +79,7 @@ impl Claims for Connected {
             .await?;
         let (text, found) = match all.try_get_unchecked(0) {
             Ok(text) if all.rows(1)? == claimed => (text, Vec::new()),
-            // One of them is large, or not UTF-8.
+            // At least one row is too large for the combined text, or is not valid UTF-8.
             _ => (
                 "[]",
                 of_claim(&statements.claimed).fetch_all(&mut *tx).await?,
@@ -117,11 +117,11 @@ impl Claims for Connected {
     }
 }
 
-/// Reads the text of `claimed_at_once`.
+/// Parses the JSON text that `claimed_at_once` returns.
 fn unpacked(text: &str, claimed_at: DbTime) -> Result<Vec<Claimed>, sqlx::Error> {
-    // serde's text would quote a value.
+    // Discard serde's error message, because it would quote the value.
     let damaged =
-        |_| sqlx::Error::Decode("a claimed row has a value that its column does not take".into());
+        |_| sqlx::Error::Decode("a claimed row has a value that is invalid for its column".into());
     let rows: Vec<_> = serde_json::from_str(text).map_err(damaged)?;
     let claimed = |(id, key, payload, headers, attempts, created_at, due_at)| Claimed {
         id,
@@ -165,7 +165,7 @@ impl<'a> Rows<'a> {
 
 #[async_trait]
 impl ExpiredRows for Rows<'_> {
-    /// The transaction has the whole file locked.
+    /// Needs no row locks, because the transaction has the file's write lock.
     async fn lock(&mut self) -> Result<Vec<Expired>, sqlx::Error> {
         match self.expired.take() {
             Some(expired) => Expired::read(&expired.fetch_all(&mut *self.tx).await?),

@@ -61,7 +61,7 @@ impl Lanes for Connected {
         let statements = &outbox.sqlite().lanes;
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;
-        // No lease is renewed between the two statements.
+        // One transaction, so that no lease is renewed between the two statements.
         let mut tx = self.begin().await?;
         let live = super::query(&statements.live).bind(lane.to_owned());
         let live = live.fetch_one(&mut *tx).await?.maybe_age(0)?;
@@ -98,7 +98,7 @@ impl Lanes for Connected {
         let rows = query.fetch_all(&mut *tx).await?;
         tx.commit().await?;
         let mut rows = OrderedRow::read(&rows, |_| Ok(claim.token))?;
-        // Many rows share a millisecond.
+        // Many rows can share a millisecond, so sort them in the order in which they were selected.
         let places = first.iter().enumerate();
         let places: HashMap<_, _> = places
             .map(|(n, found)| (found.id, (n, found.rowid.unwrap_or_default())))
@@ -159,7 +159,7 @@ impl Lanes for Connected {
 }
 
 impl Connected {
-    /// An operator's change, with its entry in the journal; how many rows it were.
+    /// Applies an operator's change and writes its journal entry. Returns the number of changed rows.
     async fn change(&mut self, query: Query, entry: &Entry) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();
         let write_lock = Arc::clone(&self.write_lock);
@@ -201,7 +201,7 @@ impl Connected {
     }
 }
 
-/// A row that is due, and what its order goes by.
+/// A due row, with the values that determine its order.
 pub(super) struct Next {
     due_at: DbTime,
     rowid: Option<i64>,
@@ -232,7 +232,7 @@ impl Next {
     }
 }
 
-/// The next rows of all places together.
+/// Returns the next rows across all places of the claim.
 pub(super) async fn next(
     outbox: &Prepared,
     tx: &mut SqliteConnection,
@@ -247,7 +247,7 @@ pub(super) async fn next(
     Ok(rows)
 }
 
-/// The rows that could be claimed from one place.
+/// Returns the rows that can be claimed from one lane or key's queue.
 async fn due(
     outbox: &Prepared,
     tx: &mut SqliteConnection,

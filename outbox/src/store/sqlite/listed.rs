@@ -1,4 +1,4 @@
-//! Claims by a list of ids.
+//! Claims rows by a list of ids.
 
 use std::sync::Arc;
 

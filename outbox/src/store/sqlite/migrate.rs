@@ -1,4 +1,4 @@
-//! Migrations: numbered plain SQL from `migrations/sqlite`, one transaction.
+//! Applies the numbered SQL scripts from `migrations/sqlite`, in one transaction.
 
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, SqliteConnection};
 
@@ -18,7 +18,8 @@ const MIGRATIONS: Migrations = Migrations {
     note: r#"INSERT INTO "main"."outbox_history" ("version", "min_reader") VALUES"#,
 };
 
-/// Version 3 has a guard, which looks at what the history is told.
+/// Returns the migration scripts. The script for table format 3 creates a temporary trigger that guards its history entry, so a
+/// statement that drops the trigger is appended after that entry.
 pub(super) fn scripts(table: &Table) -> Vec<MigrationScript> {
     const END: &str = "DROP TRIGGER temp.\"outbox_any_reader\";\n";
     let mut scripts = MIGRATIONS.rendered(table);
@@ -34,7 +35,7 @@ pub(super) fn inbox_script(table: &Table) -> String {
 }
 
 pub(super) async fn migrate_inbox(store: &Sqlite) -> Result<(), Error> {
-    const OPERATION: &str = "making the table of the inbox";
+    const OPERATION: &str = "creating the inbox table";
     let begin = store.pool.begin_with("BEGIN IMMEDIATE").await;
     let mut tx = begin.context(OPERATION)?;
     let script = inbox_script(&store.outbox.settings().table);
@@ -44,7 +45,7 @@ pub(super) async fn migrate_inbox(store: &Sqlite) -> Result<(), Error> {
 }
 
 pub(super) async fn migrate(store: &Sqlite) -> Result<(), Error> {
-    // While it changes the definitions of tables, the connection is of no use to others.
+    // The connection must not return to the pool while it is editing table definitions.
     let mut connection = Lent::of(&store.pool).await.context(OPERATION)?;
     let migrated = migrate_on(store, &mut connection).await;
     if migrated.is_err() {
@@ -58,14 +59,14 @@ const OPERATION: &str = "migrating the outbox's tables";
 
 async fn migrate_on(store: &Sqlite, connection: &mut SqliteConnection) -> Result<(), Error> {
     let table = &store.outbox.settings().table;
-    // SQLite has one writer: a second migrator waits here, for as long as the pool's busy timeout says.
+    // SQLite allows one writer, so a second migrator waits here for up to the pool's busy timeout.
     let mut tx = connection
         .begin_with("BEGIN IMMEDIATE")
         .await
         .context(OPERATION)?;
     let known = history(store, &mut tx).await.context(OPERATION)?;
     if known.iter().any(|step| step.version >= LATEST) {
-        // Up to date, or newer than this build: nothing to do, or nothing it may do.
+        // The tables are up to date or newer than this build, so there is nothing to apply.
         return compatible(&known);
     }
     let newest = known.iter().map(|step| step.version).max().unwrap_or(0);

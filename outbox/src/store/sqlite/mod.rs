@@ -1,11 +1,11 @@
-//! SQLite, bundled: one file, one writer at a time.
+//! Bundled SQLite: one file, with one writer at a time.
 //!
-//! Idioms that the statements in `sql/` share:
+//! The statements in `sql/` share these idioms:
 //!
-//! * `CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)` is the time: milliseconds since 1970, which
-//!   every version of SQLite can tell.
-//! * `INDEXED BY` names an index, or that of the primary key, in each statement: what the planner chooses by itself
-//!   depends on the statistics, and those were taken when the outbox was empty, as it is most of the time.
+//! * `CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)` is the current time in milliseconds since 1970, in a form
+//!   that every version of SQLite supports.
+//! * `INDEXED BY` selects an index, which may be the primary key's. The planner's own choice depends on statistics, and those are
+//!   likely to have been collected while the outbox was empty, as it usually is.
 
 mod amend;
 mod claim;
@@ -55,7 +55,7 @@ pub(super) struct Statements {
     testing: testing::Statements,
 }
 
-/// The schema that stands in the SQL's text.
+/// The schema name used in the SQL files.
 const DEFAULT_SCHEMA: &str = "main";
 
 impl Statements {
@@ -84,7 +84,7 @@ pub(super) struct Sqlite {
     write_lock: Arc<WriteLock>,
 }
 
-/// How often an idle relay asks whether the file has changed: 34 µs each.
+/// How often an idle relay checks whether the file has changed. The check is cheap.
 const WATCH_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Sqlite {
@@ -93,8 +93,8 @@ impl Sqlite {
             None | Some(DEFAULT_SCHEMA) => {}
             Some(schema) => {
                 return Err(Error::config(format!(
-                    "on SQLite the outbox can't be in the attached database `{schema}`: the relay's own \
-                     connections don't have it; give the table's name alone"
+                    "on SQLite the outbox cannot be in the attached database `{schema}`, because the relay's \
+                     connections do not attach it; use a table name without a schema"
                 )));
             }
         }
@@ -136,8 +136,8 @@ fn refuse_memory(options: &SqliteConnectOptions) -> Result<(), Error> {
         || name.contains("mode=memory")
     {
         return Err(Error::config(
-            "a relay can't serve a SQLite database in memory: its own connections would each see \
-             another one; use a file (a temporary one will do)",
+            "a relay cannot serve a SQLite database in memory, because each of its connections would \
+             see a different database; use a file, which may be temporary",
         ));
     }
     Ok(())
@@ -183,7 +183,7 @@ impl Store for Sqlite {
         migrate::versions(self).await
     }
 
-    /// A file's permissions are not its tables'.
+    /// SQLite has no table privileges.
     async fn missing_rights(&self, _uses: Uses) -> Result<Option<MissingRights>, Error> {
         Ok(None)
     }
@@ -193,11 +193,11 @@ impl Store for Sqlite {
         refuse_memory(&options)?;
         let options = SqliteConnectOptions::clone(&options)
             .create_if_missing(false)
-            // The rows of a whole claim: SQLite's thread need not wait for the relay's.
+            // Buffer a whole claim, so that SQLite's thread does not have to wait for the relay's.
             .row_buffer_size(1_024)
-            // Or each large claim makes a temporary file, for the pages that it would need to undo its statement.
+            // Otherwise each large claim creates a temporary file for its statement journal.
             .pragma("temp_store", "MEMORY")
-            // What is left is for another way; see `settle::renew`.
+            // Leave the rest of the time for a fallback; see `settle::renew`.
             .busy_timeout(limits.statement / 2);
         let connection = options.connect().await.context("connecting the relay")?;
         Ok(Box::new(Connected {
@@ -215,25 +215,25 @@ impl Store for Sqlite {
 
     fn listeners(&self, _: &ListenerAddress) -> Result<Arc<dyn ListenerFactory>, Error> {
         Err(Error::config(
-            "`.listener(..)` is for Postgres; remove it: on SQLite the relay notices commits by itself",
+            "`.listener(..)` is for Postgres only; remove it, because the relay detects commits without a listener on SQLite",
         ))
     }
 }
 
-/// A connection of a relay's own.
+/// A relay's dedicated connection.
 struct Connected {
     outbox: Prepared,
     connection: SqliteConnection,
-    /// How long a renewal waits for its turn among this relay's connections.
+    /// How long a renewal waits for the write lock that this relay's connections share.
     patience: Duration,
     write_lock: Arc<WriteLock>,
-    /// The file's version when the last probe was made.
+    /// The file's `data_version` at the last probe.
     data_version: i64,
 }
 
 impl Connected {
-    /// A writing transaction. It takes the file's write lock at once, so that it can't lose a race
-    /// halfway.
+    /// Begins a write transaction. It takes the file's write lock immediately, so that it cannot lose the lock to another writer
+    /// halfway through.
     async fn begin(&mut self) -> Result<Transaction<'_, sqlx::Sqlite>, sqlx::Error> {
         self.connection.begin_with("BEGIN IMMEDIATE").await
     }
@@ -246,7 +246,7 @@ impl Session for Connected {
     }
 
     async fn close(self: Box<Self>) {
-        // Whether the connection can still be closed makes no difference any more.
+        // The connection is being discarded, so an error does not matter.
         let _ = self.connection.close().await;
     }
 

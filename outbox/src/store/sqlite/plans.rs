@@ -1,4 +1,4 @@
-//! How SQLite runs the statements, whatever it believes of the tables.
+//! Tests that SQLite's query plans do not depend on the table statistics.
 
 use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Row as _, SqliteConnection, SqlitePoo
 use super::{DEFAULT_SCHEMA, amend, claim, listed, publish, settle};
 use crate::store::{Table, sql::find};
 
-/// Each statement's plan.
+/// Returns the query plan of each statement.
 async fn plans(file: &str, statements: &[Arc<str>]) -> BTreeMap<Arc<str>, Vec<String>> {
     // The statistics are read when a connection opens.
     let mut connection = SqliteConnection::connect(file).await.expect("connects");
@@ -29,7 +29,7 @@ async fn no_plan_depends_on_statistics() {
     let pool = SqlitePool::connect(&file).await.expect("connects");
     crate::migrate(&pool).await.expect("migrates");
     let inbox = crate::Outbox::default().migrate_inbox(&pool).await;
-    inbox.expect("makes the inbox");
+    inbox.expect("creates the inbox");
     let statements = RefCell::new(Vec::new());
     let render = |sql: &str| -> Arc<str> {
         let sql = Table::default().render(sql, DEFAULT_SCHEMA).into();
@@ -71,22 +71,22 @@ async fn no_plan_depends_on_statistics() {
     sqlx::raw_sql("ANALYZE")
         .execute(&pool)
         .await
-        .expect("makes its table");
-    // As if each index had one row, then as if the first had many and the others one, and so on.
+        .expect("creates sqlite_stat1");
+    // First pretend that every index has one row. Then give each index in turn many rows, and the others one.
     for many in 0..=indexes.len() {
         sqlx::raw_sql("DELETE FROM sqlite_stat1")
             .execute(&pool)
             .await
-            .expect("forgets");
+            .expect("clears the statistics");
         for (n, index) in indexes.iter().enumerate() {
             let rows = if n + 1 == many { "1000000" } else { "1" };
-            let columns = usize::try_from(index.get::<i64, _>(1)).expect("a few");
+            let columns = usize::try_from(index.get::<i64, _>(1)).expect("a small column count");
             sqlx::query("INSERT INTO sqlite_stat1 (tbl, idx, stat) VALUES ('outbox', ?, ?)")
                 .bind(index.get::<String, _>(0))
                 .bind(format!("{rows}{}", format!(" {rows}").repeat(columns)))
                 .execute(&pool)
                 .await
-                .expect("believes it");
+                .expect("stores the fake statistics");
         }
         let with = plans(&file, &statements).await;
         for (sql, steps) in &without {

@@ -20,14 +20,14 @@ use crate::{Error, error::Context as _};
 
 #[derive(Debug)]
 pub(super) struct Statements {
-    /// For one row and for many.
+    /// The INSERT statements for one row and for many.
     returning: [Arc<str>; 2],
-    /// The same without RETURNING, for which SQLite makes a temporary table.
+    /// The same statements without RETURNING, which makes SQLite create a temporary table.
     counting: [Arc<str>; 2],
     existing: Arc<str>,
 }
 
-/// For programs in other languages; the page `plain_sql` says what else may be given.
+/// The example INSERT for programs in other languages. The manual's page `plain_sql` describes the optional columns.
 const PLAIN: &str = r#"INSERT INTO "main"."outbox" ("topic", "payload")
 VALUES ('orders.placed', '{"order": 42}');
 "#;
@@ -51,7 +51,7 @@ impl Statements {
     }
 }
 
-/// The statement as it is, or as the outbox is for a reader of the stream of changes.
+/// Adapts an INSERT for change data capture, where rows are written as already delivered. Returns it unchanged unless `captured`.
 fn written(sql: &str, captured: bool) -> String {
     match captured {
         true => sql.replace(

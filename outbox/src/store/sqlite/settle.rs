@@ -1,4 +1,4 @@
-//! Renewal and settle.
+//! Renews leases and settles messages.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -26,8 +26,8 @@ statements!("sql/settle.sql":
 
 #[async_trait]
 impl Settles for Connected {
-    /// While another transaction holds the file for long, such as a handler's own, no lease can be moved,
-    /// and none be reclaimed either. Reading works meanwhile: it tells which of them are still this relay's.
+    /// While another transaction, such as a handler's, holds the file's write lock for a long time, no lease can be renewed, but
+    /// none can be reclaimed either. Reads still work, so this falls back to reading which leases still belong to this relay.
     async fn renew(&mut self, leases: &[LeaseId], lease: Duration) -> Result<Renewed, sqlx::Error> {
         let write_lock = Arc::clone(&self.write_lock);
         // The relay's other connections may hold the lock while they wait for the file.
@@ -72,7 +72,7 @@ impl Settles for Connected {
 }
 
 impl Connected {
-    /// Deletes the delivered rows if all of them are still this relay's; otherwise false, and it changes nothing.
+    /// Deletes the delivered rows if this relay still holds all their leases. Otherwise it changes nothing and returns false.
     async fn delete_all(&mut self, claims: &BTreeMap<Uuid, OfClaim>) -> Result<bool, sqlx::Error> {
         let outbox = self.outbox.clone();
         let mut tx = self.begin().await?;
@@ -87,7 +87,7 @@ impl Connected {
         tx.commit().await.map(|()| true)
     }
 
-    /// Those of the leases that stand in the file.
+    /// Returns the given leases that are still recorded in the file.
     async fn kept(&mut self, leases: &[LeaseId]) -> Result<Vec<LeaseId>, sqlx::Error> {
         let ids: Vec<_> = leases.iter().map(|lease| lease.message).collect();
         let query = super::query(&self.outbox.sqlite().settle.kept).bind(json!(ids).to_string());
@@ -133,7 +133,7 @@ impl Connected {
     }
 }
 
-/// What one claim of a batch comes to by verdict, as the JSON that the statements take.
+/// The settlements of one claim, grouped by verdict, as the JSON that the statements bind.
 #[derive(Default)]
 struct OfClaim {
     delivered: Vec<Value>,
@@ -142,7 +142,7 @@ struct OfClaim {
     dead: Map<String, Value>,
     postpone: Map<String, Value>,
     release: [Map<String, Value>; 2],
-    /// Those of ordered topics that leave their lane, which are few.
+    /// Messages of ordered topics that move from their lane to their key's queue. There are few of them.
     aside: Vec<(Uuid, Verdict)>,
 }
 

@@ -1,4 +1,4 @@
-//! Messages for each subscriber, and the list of subscribers.
+//! Fans out messages to subscribers.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! How ids and times stand in SQLite: as text, and as milliseconds.
+//! Reads and binds SQLite values. Ids are stored as text, and times as milliseconds.
 
 use std::{string::FromUtf8Error, time::Duration};
 
@@ -32,7 +32,7 @@ impl Columns for SqliteRow {
         Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
 
-    /// SQLite does not check the texts that it is given.
+    /// SQLite does not validate text, so a column may hold invalid UTF-8.
     fn whole_text(
         &self,
         column: usize,
@@ -60,7 +60,7 @@ impl Columns for SqliteRow {
     }
 }
 
-/// Milliseconds, rounded up: never earlier than asked for.
+/// Converts to milliseconds, rounding up so that a delay never ends early.
 pub(super) fn millis(duration: Duration) -> i64 {
     DbTime::from_micros(micros(duration)).ceil_millis()
 }

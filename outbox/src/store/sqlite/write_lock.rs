@@ -1,15 +1,14 @@
-//! Write lock for the relay's connections; renewals go first.
+//! The write lock that a relay's connections share, with priority for renewals.
 //!
-//! SQLite has one writer. Left to its busy handler, a renewal could lose against claims and settles
-//! again and again until its leases are gone; so the relay's own connections take turns, and
-//! renewals go first.
+//! SQLite allows one writer. With only its busy handler, a renewal could lose to claims and settles repeatedly until its leases
+//! expire. So the relay's connections queue for this lock, and renewals go first.
 
 use tokio::sync::{Mutex, MutexGuard, watch};
 
 #[derive(Debug)]
 pub(super) struct WriteLock {
     writer: Mutex<()>,
-    /// How many renewals wait for their turn.
+    /// The number of renewals that are waiting for the lock.
     renewals: watch::Sender<usize>,
 }
 
@@ -23,7 +22,7 @@ impl Default for WriteLock {
 }
 
 impl WriteLock {
-    /// For claims and settles: waits until no renewal wants to write.
+    /// Acquires the lock for a claim or settle, after all waiting renewals.
     pub(super) async fn acquire(&self) -> MutexGuard<'_, ()> {
         let mut renewals = self.renewals.subscribe();
         loop {
@@ -36,7 +35,7 @@ impl WriteLock {
         }
     }
 
-    /// For renewals: waits for the statement under way, and for no other connection.
+    /// Acquires the lock for a renewal. Waits for the current holder, but not for waiting claims and settles.
     pub(super) async fn acquire_priority(&self) -> MutexGuard<'_, ()> {
         let _waiting = Waiting::new(&self.renewals);
         self.writer.lock().await

@@ -8,8 +8,9 @@ WHERE o.state = 'pending' AND o.topic = CONVERT(CONVERT(? USING utf8mb4) USING a
     AND o.dedup_key = ?;
 
 -- name: reschedule_by_id
--- A row that was left unsettled is due by its lease. Whether a later assignment sees what an earlier one made depends on
--- the mode of the session, so each computes it. If the message expires, that counts from the new time.
+-- An unsettled row is due at `leased_until`, so that column moves too. Each assignment computes the due time itself, because the
+-- session's SQL mode decides whether it sees the results of earlier assignments. If the message has an expiry, it counts from the
+-- new due time.
 UPDATE `outbox` AS o FORCE INDEX (PRIMARY)
 SET o.available_at = IFNULL((UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND),
     GREATEST(UTC_TIMESTAMP(6), (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND))),
@@ -39,7 +40,7 @@ WHERE o.state = 'pending' AND o.topic = CONVERT(CONVERT(? USING utf8mb4) USING a
     AND o.dedup_key = ?;
 
 -- name: state_by_id
--- As it is now, whatever the transaction has seen before.
+-- A locking read, so that it returns the current row instead of the transaction's snapshot.
 SELECT o.state, o.topic FROM `outbox` AS o FORCE INDEX (PRIMARY) WHERE o.id = ? FOR UPDATE;
 
 -- name: state_by_dedup_key

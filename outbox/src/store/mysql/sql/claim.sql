@@ -2,8 +2,8 @@
 SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6));
 
 -- name: probe
--- Two descents of the index per route. On MySQL the order names all columns of the index: by the last one alone it sorts
--- all that waits. On MariaDB it must not: there, that reads all that waits.
+-- Needs two index descents per route. On MySQL, ORDER BY must list all columns of the index: with only the last one, MySQL sorts all
+-- pending rows. On MariaDB, it must list only the last one: with all of them, MariaDB reads all pending rows.
 SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01',
     LEAST(UTC_TIMESTAMP(6),
         IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), UTC_TIMESTAMP(6)))),
@@ -24,7 +24,7 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (
 ORDER BY route.n;
 
 -- name: due
--- What is due, locked, as it stands before the claim.
+-- Locks the due rows, and returns their values from before the claim.
 SELECT o.id, o.`key`, o.payload, o.headers, o.attempts,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at),
@@ -74,7 +74,7 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 WHERE o.token = ? AND o.state = 'processing';
 
 -- name: held
--- Rows that are locked already; which of them may be given up.
+-- Of the rows that this transaction has already locked, returns those that may be dead-lettered.
 SELECT o.id FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 WHERE o.unsettled > 0 AND o.state IN ('pending', 'processing') AND o.leased_until <= UTC_TIMESTAMP(6)

@@ -1,5 +1,5 @@
 -- name: list
--- The bound of the time alone is what the index is searched by.
+-- The separate bound on the time alone looks redundant, but it is the condition that the index scan uses.
 SELECT o.id, o.topic, o.version, o.`key`, o.attempts, o.redrives, o.errors,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', COALESCE(o.settled_at, o.created_at))
@@ -33,7 +33,7 @@ WHERE o.state = 'dead'
         ?3) > 0) LIMIT ?6) AS counted;
 
 -- name: reasons
--- Of the latest ones.
+-- Groups the most recent dead letters by topic and last error.
 SELECT latest.topic, latest.error, COUNT(*)
 FROM (
     SELECT SUBSTRING_INDEX(o.topic, '/', 1) AS topic, JSON_UNQUOTE(JSON_EXTRACT(o.errors,
@@ -55,13 +55,14 @@ GROUP BY latest.topic, latest.error
 ORDER BY 3 DESC, 1, 2;
 
 -- name: named
--- What the journal tells of a dead letter that is changed by its id. Its payload only if another one replaces that.
+-- Reads the details for the journal when a dead letter is changed by id. Returns the key and payload only if the payload is being
+-- replaced.
 SELECT o.topic, IF(?2, o.`key`, NULL), IF(?2, o.payload, NULL) FROM `outbox` AS o
 WHERE o.id = ?1 AND o.state = 'dead'
 FOR UPDATE;
 
 -- name: redrive
--- In an ordered topic it goes back to its old place. It does not expire any more.
+-- A message of an ordered topic returns to its original position. A redriven message never expires.
 UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 SET o.state = 'pending', o.attempts = 0, o.unsettled = 0, o.redrives = LEAST(o.redrives + 1, 2000000000),
@@ -75,7 +76,7 @@ WHERE o.state = 'dead' AND (?3 IS NULL OR (?3 IN (SUBSTRING_INDEX(o.topic, '/', 
     AND o.version BETWEEN ?5 AND ?4));
 
 -- name: note
--- A message may be published again under the id of one that was discarded.
+-- The id of a discarded message can be published again, so a note with this id may already exist.
 REPLACE INTO `outbox_discarded`
     (id, topic, version, `key`, attempts, redrives, errors, reason, created_at, died_at)
 SELECT o.id, SUBSTRING_INDEX(o.topic, '/', 1), o.version, o.`key`, o.attempts, o.redrives, o.errors, ?2, o.created_at,

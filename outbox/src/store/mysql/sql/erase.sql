@@ -1,5 +1,5 @@
 -- name: rows
--- A dead letter leaves the line of its key, which it would hold up without a name.
+-- A dead letter moves from its key's queue back to the lane. Otherwise it would keep blocking a key whose name has been erased.
 UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 SET o.payload = ?3, o.headers = NULL, o.dedup_key = NULL, o.errors = '[]', o.`key` = NULL,

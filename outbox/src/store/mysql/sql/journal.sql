@@ -4,7 +4,7 @@ INSERT INTO `outbox_journal`
 VALUES (?1, ?2, ?3, CURRENT_USER(), ?4, CONVERT(CONVERT(?5 USING utf8mb4) USING ascii), ?6, ?7, ?8, ?9, ?10, ?11);
 
 -- name: list
--- The parts of a change that took several transactions are one entry.
+-- A change that took several transactions is stored in parts, and listed as one entry.
 SELECT j.id, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', j.at), j.operator, j.role, j.action, j.topic, j.message, j.`key`,
     j.filter, CAST((SELECT SUM(part.count) FROM `outbox_journal` AS part WHERE part.id = j.id) AS SIGNED), j.reason,
     j.replaced

@@ -1,9 +1,9 @@
 -- name: holders
--- Who has a lane now; none if it has run out.
+-- Returns the lane's current holder, or no row if the hold has expired.
 SELECT holder FROM `outbox_duties` WHERE name = ? AND held_until > UTC_TIMESTAMP(6);
 
 -- name: take
--- The second assignment sees what the first one has made.
+-- The second assignment sees the result of the first.
 INSERT INTO `outbox_duties` (holder, held_until, name) VALUES (?, (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND), ?)
 ON DUPLICATE KEY UPDATE
     holder = IF(held_until <= UTC_TIMESTAMP(6), VALUES(holder), holder),
@@ -17,7 +17,7 @@ WHERE name = ? AND holder = ? AND held_until > UTC_TIMESTAMP(6);
 UPDATE `outbox_duties` SET held_until = UTC_TIMESTAMP(6) WHERE name = ? AND holder = ?;
 
 -- name: live
--- How long the last lease lasts. The rows are locked: none may be renewed or settled while others go back.
+-- Returns the time left on the longest lease. Locks the rows, so that none is renewed or settled while others are restored.
 SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), MAX(o.leased_until))
 FROM `outbox` AS o FORCE INDEX (phase)
 WHERE o.topic = ? AND o.version = ? AND o.phase = 'leased'
@@ -29,7 +29,8 @@ SET o.state = 'pending', o.unsettled = 0, o.token = NULL, o.leased_until = NULL
 WHERE o.topic = ? AND o.version = ? AND o.phase = 'leased' AND o.phase_at <= UTC_TIMESTAMP(6);
 
 -- name: line
--- Whether a dead letter stands in a line, how long until its first message is tried again, and whether there is one.
+-- For one key's queue, returns whether it has a dead letter, the time until its first message is retried, and whether any message is
+-- pending.
 SELECT CAST(EXISTS (SELECT 1 FROM `outbox` AS dead FORCE INDEX (phase)
         WHERE dead.topic = place.topic AND dead.version = place.version AND dead.phase = 'dead') AS SIGNED),
     (SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), o.leased_until) FROM `outbox` AS o FORCE INDEX (phase)
@@ -40,8 +41,8 @@ SELECT CAST(EXISTS (SELECT 1 FROM `outbox` AS dead FORCE INDEX (phase)
 FROM (SELECT CONVERT(CONVERT(? USING utf8mb4) USING ascii) COLLATE ascii_bin AS topic, ? AS version) AS place;
 
 -- name: held
--- Whoever takes the lane waits for the end of this transaction. With the time up to which it claims: each of its statements
--- sees more than the one before.
+-- Locks the lane's row, so that a relay that takes the lane has to wait for this transaction. Also returns the time up to which the
+-- transaction claims. It needs a fixed time, because each statement sees more rows than the previous one.
 SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) FROM `outbox_duties` AS duty
 WHERE duty.name = ? AND duty.holder = ? AND duty.held_until > UTC_TIMESTAMP(6)
 /*!80001 FOR SHARE */ /*M! LOCK IN SHARE MODE */;
@@ -51,14 +52,14 @@ SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
 WHERE o.topic = ? AND o.version = ? AND o.phase = 'dead' LIMIT 1;
 
 -- name: unread
--- When the first row was due of a version that the relay does not read. What comes after it waits.
+-- Returns the due time of the first row with a version that this relay cannot read. Rows after it have to wait.
 SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.phase_at) FROM `outbox` AS o FORCE INDEX (phase)
 WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending'
 ORDER BY /*!80001 o.topic, o.version, o.phase, */ o.phase_at LIMIT 1;
 
 -- name: due
--- A row that is locked is waited for: to skip it would let the next one of its key pass. One that is not committed yet is
--- not: what does not lock does not see it.
+-- Waits for a locked row, because skipping it would let the next message of its key overtake it. Does not wait for uncommitted rows,
+-- because the non-locking subquery does not see them.
 SELECT o.id, o.`key`, o.payload, o.headers, o.attempts,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at),
@@ -83,8 +84,8 @@ LIMIT ?
 FOR UPDATE;
 
 -- name: spread
--- No version in a lane has a tag; see `message_version.rs`.
--- Binds a JSON array of ids and lanes. In a lane a dedup key would speak of that lane alone.
+-- Binds a JSON array of `[id, lane]` pairs. Removes the version tag, because rows in a lane have none; see `message_version.rs`.
+-- Clears the dedup key, which would only be unique within one lane.
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', lane VARCHAR(255) PATH '$[1]')) AS moved
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(moved.id)
 SET o.topic = moved.lane, o.dedup_key = NULL,
@@ -104,7 +105,7 @@ UPDATE `outbox` AS o FORCE INDEX (phase) SET o.topic = ?
 WHERE o.topic = ? AND o.version = ? AND o.phase = 'dead';
 
 -- name: gather
--- Outside of a lane, the version of a sealed row has a tag; see `message_version.rs`.
+-- Adds the version tag that a sealed row needs outside a lane; see `message_version.rs`.
 UPDATE `outbox` SET topic = ?, leased_until = NULL,
     version = CASE WHEN version < 10000 AND substr(payload, 1, 17) = '{"outbox-sealed":' THEN version + 2141000000 ELSE version END
 WHERE topic = ? AND version = ? AND phase IN ('pending', 'delivered', 'dead')

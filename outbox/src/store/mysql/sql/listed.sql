@@ -1,5 +1,5 @@
 -- name: due
--- The ids alone: a value of the row that cannot be read is not asked for.
+-- Selects only the ids, so that an unreadable value in another column cannot fail the query.
 SELECT o.id FROM `outbox` AS o FORCE INDEX (phase)
 WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending'
     AND o.phase_at <= LEAST(UTC_TIMESTAMP(6),

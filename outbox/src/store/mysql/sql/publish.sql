@@ -1,6 +1,6 @@
 -- name: one
--- A delay counts from this statement; a time in the past is now. A row that is in the way stays as it is: INSERT IGNORE
--- would let pass what is wrong with a row as well.
+-- A delay counts from this statement. A due time in the past becomes the current time. The no-op update leaves a conflicting row
+-- unchanged. INSERT IGNORE would do that too, but it would also hide errors in the new row.
 INSERT INTO `outbox`
     (id, topic, version, `key`, payload, headers, available_at, dedup_key, token, state, settled_at)
 VALUES (?, ?, ?, ?, ?, ?,
@@ -10,7 +10,7 @@ VALUES (?, ?, ?, ?, ?, ?,
 ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 
 -- name: many
--- The clock stands still for a statement; its rows are a microsecond apart, so that their order is kept.
+-- The clock does not advance within a statement, so the rows get times one microsecond apart to preserve their order.
 INSERT INTO `outbox`
     (id, topic, version, `key`, payload, headers, created_at, available_at, dedup_key, token, state,
         settled_at)
@@ -40,7 +40,8 @@ VALUES (?, ?, ?, ?, ?, ?,
             'pending', NULL);
 
 -- name: one_in_transaction
--- A fresh row that is due at once, if the server knows that a transaction is open. MySQL can't tell, and writes nothing.
+-- Inserts a fresh row (new id, no dedup key) that is due immediately, but only if a transaction is open. MySQL has no
+-- `@@in_transaction`, so there it inserts nothing.
 INSERT INTO `outbox` (id, topic, version, `key`, payload, headers, state, settled_at)
 SELECT ?, ?, ?, ?, ?, ?, 'pending', NULL FROM DUAL WHERE /*M! @@in_transaction OR */ FALSE;
 
@@ -65,8 +66,8 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (
 ORDER BY message.n;
 
 -- name: written
--- How many rows were changed does not tell those that were written from those that were in the way. The token does,
--- and is taken away again.
+-- The affected-row count does not distinguish inserted rows from conflicting ones. So inserted rows carry a temporary token, which
+-- `untoken` removes.
 SELECT o.id FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 WHERE o.token = ?;
@@ -78,7 +79,7 @@ SET o.token = NULL
 WHERE o.token = ?;
 
 -- name: by_id
--- As they are now, whatever the transaction has seen before.
+-- A locking read, so that it returns the current rows instead of the transaction's snapshot.
 SELECT o.id, o.topic, o.dedup_key, o.state FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 /*!80001 FOR SHARE OF o */ /*M! LOCK IN SHARE MODE */;

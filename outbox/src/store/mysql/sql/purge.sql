@@ -1,5 +1,5 @@
 -- name: route
--- Whether a route has rows of a phase.
+-- Returns a row if the route has any rows in the given phase.
 SELECT 1 FROM `outbox` FORCE INDEX (phase)
 WHERE topic = ?1 AND version = ?2 AND phase = ?3 LIMIT 1;
 
@@ -57,7 +57,7 @@ SET holder = ?2, held_until = (UTC_TIMESTAMP(6) + INTERVAL ?3 MICROSECOND)
 WHERE name = ?1 AND (holder = ?2 OR held_until <= UTC_TIMESTAMP(6));
 
 -- name: lock_holder
--- How many rows an UPDATE has changed depends on the options of the pool: the holder tells.
+-- Reads the holder back, because the affected-row count of an UPDATE depends on the pool's connection options.
 SELECT holder FROM `outbox_duties` WHERE name = ?1;
 
 -- name: first_lock
@@ -68,7 +68,7 @@ INSERT INTO `outbox_duties` (holder, held_until, name) VALUES (?2, (UTC_TIMESTAM
 SELECT 1 FROM information_schema.tables WHERE table_schema = IFNULL(?1, DATABASE()) AND table_name = ?2;
 
 -- name: may_purge_inbox
--- Whoever has any right to a table can see it.
+-- Tests the DELETE privilege. `has_inbox` is not enough, because any privilege on a table makes it visible.
 DELETE FROM `outbox_inbox` WHERE 1 = 0;
 
 -- name: received_count

@@ -79,7 +79,7 @@ SET o.token = NULL, o.state = 'dead', o.unsettled = 0, o.leased_until = NULL, o.
 WHERE o.token = UNHEX(lease.token) AND o.state = 'processing';
 
 -- name: postpone
--- Its claim has counted an attempt. Only `settled_at` still tells a replacement that the message was tried.
+-- Undoes the attempt that the claim counted. `settled_at` is then the only sign, for `replace`, that the message has been tried.
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', token CHAR(32) PATH '$[1]',
     text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', delay BIGINT PATH '$[3]',
@@ -91,7 +91,7 @@ SET o.token = NULL, o.state = 'pending', o.attempts = IF(o.attempts > 0, o.attem
 WHERE o.token = UNHEX(lease.token) AND o.state = 'processing';
 
 -- name: release
--- A row that had been left unsettled before goes back to whoever reclaims expired leases.
+-- A row that was already unsettled before this claim gets an expired lease, so that it is reclaimed.
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', token CHAR(32) PATH '$[1]',
     text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', delay BIGINT PATH '$[3]',
@@ -102,7 +102,7 @@ SET o.token = NULL, o.state = 'pending', o.attempts = lease.attempts, o.unsettle
 WHERE o.token = UNHEX(lease.token) AND o.state = 'processing';
 
 -- name: held_up
--- Into the line of its key, at its old place. What stands first there says when it is tried again.
+-- Moves a failed message to its key's queue, keeping its position. `leased_until` of the queue's first row is the time of the retry.
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', token CHAR(32) PATH '$[1]',
     text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', delay BIGINT PATH '$[3]',
@@ -129,7 +129,7 @@ SET o.token = NULL, o.state = 'dead', o.topic = lease.line, o.unsettled = 0, o.l
 WHERE o.token = UNHEX(lease.token) AND o.state = 'processing';
 
 -- name: behind
--- As if it had not been claimed, but in the line of its key.
+-- Undoes the claim, and moves the message to its key's queue.
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', token CHAR(32) PATH '$[1]',
     text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', delay BIGINT PATH '$[3]',

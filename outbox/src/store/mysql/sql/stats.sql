@@ -1,6 +1,6 @@
 -- name: stats
--- Of one route. All by index, and no index entry is looked at once the limit is reached. Rows that are leased, or
--- were and never settled, are few: no more than what relays have in flight.
+-- Covers one route. Every count uses an index and stops at the limit. Unsettled rows, with or without a live lease, are few: at most
+-- as many as the relays have in flight.
 SELECT (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
         WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
             LIMIT ?1) AS counted),
@@ -39,9 +39,9 @@ SELECT (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
             LIMIT ?1) AS counted);
 
 -- name: failing
--- What waits for its next attempt in one route: how many, when the first of them failed first, and the latest error, which
--- follows its time in one text. No backoff is long, so that they are among the next rows of what is scheduled; the first one
--- of a held-up key waits by its lease.
+-- Summarizes the messages of one route that wait for a retry: their number, the earliest failure, and the latest error. Each error
+-- is prefixed with its time, so that MAX finds the latest. Backoffs are short, so these messages are among the next rows to become
+-- due. The first message of a blocked key has its retry time in `leased_until` instead.
 SELECT COUNT(*), MIN(CAST(JSON_UNQUOTE(JSON_EXTRACT(f.errors, CONCAT('$[', GREATEST(JSON_LENGTH(f.errors) - f.attempts, 0), '].at'))) AS SIGNED)), MAX(f.at),
     SUBSTRING(MAX(CONCAT(LPAD(f.at, 20, '0'), f.text)), 21),
     UNHEX(SUBSTRING(MAX(CONCAT(LPAD(IFNULL(f.at, 0), 20, '0'), HEX(f.id))), 21))

@@ -25,8 +25,8 @@ WHERE id = ?1;
 SELECT payload, headers FROM `outbox` WHERE id = ?1;
 
 -- name: look
--- The next rows are read by the index of their state, the latest first. Of those without the key, the last one tells how far
--- it came. Without a key, all are wanted.
+-- Reads the next page of rows from the index for their state, newest first, and returns those with the given key. The last row of
+-- the page is always returned, to show how far the scan got. If no key is given, all rows match.
 SELECT id, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', phase_at), IF(found, 1, 0), CAST(n AS SIGNED) FROM (
     SELECT id, phase_at, IFNULL(`key` = ?3, ?3 IS NULL) AS found, ROW_NUMBER() OVER (ORDER BY phase_at DESC, id DESC) AS n,
         COUNT(*) OVER () AS looked

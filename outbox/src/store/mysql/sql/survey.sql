@@ -1,10 +1,10 @@
 -- name: schemas
--- Binds the name of a table. The schemas that have such a table.
+-- Binds a table name. Returns the schemas that have a table with that name.
 SELECT CAST(table_schema AS CHAR) FROM information_schema.tables WHERE table_name = ?1 AND table_type = 'BASE TABLE';
 
 -- name: has_work
--- Binds `[[topic, version], ...]` and `[ordered topic, ...]`. One part of a UNION: its number, if a row of these routes is due or its
--- lease has expired, or if one waits in a lane or a line.
+-- Binds `[[topic, version], ...]` and `[ordered topic, ...]`. This is one branch of a UNION. It returns the branch's number if a row
+-- of these routes is due or has an expired lease, or if a row waits in a lane or a key's queue.
 SELECT 'number' FROM DUAL
 WHERE (SELECT 1 FROM JSON_TABLE(?1, '$[*]' COLUMNS (topic VARCHAR(255) PATH '$[0]', version INT PATH '$[1]')) AS route
         WHERE (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (phase)

@@ -12,7 +12,7 @@ SELECT topic, version, state, unsettled, TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAM
 FROM `outbox` WHERE id = ?1;
 
 -- name: due
--- A row that somebody has locked is left to them, as by every claim.
+-- Skips a locked row, as a relay's claim does.
 SELECT o.id, o.`key`, o.payload, o.headers, o.attempts,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at),
@@ -57,7 +57,7 @@ UPDATE `outbox` SET available_at = UTC_TIMESTAMP(6)
 WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > UTC_TIMESTAMP(6);
 
 -- name: end_held_up
--- The first one of a held-up key waits by its lease.
+-- The first message of a blocked key has its retry time in `leased_until`.
 UPDATE `outbox` SET leased_until = UTC_TIMESTAMP(6)
 WHERE state = 'pending' AND unsettled = 0 AND leased_until > UTC_TIMESTAMP(6);
 

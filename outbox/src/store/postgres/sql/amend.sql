@@ -1,6 +1,5 @@
 -- name: by_id
--- Waits for whoever has the row locked, and holds it until the caller's transaction ends: what is
--- said of its state stays true that long.
+-- Waits for any existing lock on the row, then locks it until the caller's transaction ends, so the reported state stays true.
 SELECT id, state, topic FROM "public"."outbox" WHERE id = $1 FOR UPDATE;
 
 -- name: by_dedup_key
@@ -12,7 +11,8 @@ FOR UPDATE;
 DELETE FROM "public"."outbox" WHERE id = $1 AND state = 'pending';
 
 -- name: reschedule
--- A row that was left unsettled is due by its lease. If it expires, that counts from the new time.
+-- An unsettled row is due at `leased_until`, so that column moves too. If the message has an expiry, it counts from the new due
+-- time.
 UPDATE "public"."outbox" AS o
 SET available_at = due.at, leased_until = CASE WHEN o.unsettled > 0 THEN due.at END,
     headers = CASE WHEN strpos(o.headers::text, '"outbox-expires"') > 0

@@ -2,7 +2,7 @@
 SELECT statement_timestamp();
 
 -- name: probe
--- One descent of each index per route. `LEAST` and `GREATEST` ignore what is NULL.
+-- Needs one descent of each index per route. `LEAST` and `GREATEST` ignore NULL arguments.
 WITH clock AS (SELECT LEAST(statement_timestamp(),
     timestamptz 'epoch' + $4 * interval '1 microsecond') AS now)
 SELECT clock.now, pending.at, lease.at,
@@ -30,14 +30,14 @@ LEFT JOIN LATERAL (
 ORDER BY route.n;
 
 -- name: claim
--- The array makes the LIMIT exact: as `IN (SELECT ... LIMIT n)`, the planner may run the subselect
--- once per outer row, and each run skips what the last one locked.
+-- The array makes the LIMIT exact. With `IN (SELECT ... LIMIT n)`, the planner may run the subquery once per outer row, and each run
+-- skips the rows that the previous run locked.
 --
--- `unsettled + 0` is in no index: the outer UPDATE can only go to the rows that the array names. By `unsettled = 0`
--- the planner may read all that waits, where its statistics say that nothing does.
+-- `unsettled + 0` matches no index, so the outer UPDATE can only visit the rows in the array. With `unsettled = 0`, the planner may
+-- scan all pending rows when its statistics say that there are none.
 --
--- Claims that run at once walk over each other's rows. So one that gives way needs one of the four locks of its route, $8. The first
--- halves of their keys are "outd" to "outg".
+-- Concurrent claims have to scan past each other's locked rows. To limit their number, a claim with `gives_way` must get one of its
+-- route's four advisory locks. $8 is the second half of the lock keys, and the first halves spell "outd" to "outg".
 UPDATE "public"."outbox" AS o
 SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, token = $4,
     leased_until = statement_timestamp() + $5 * interval '1 microsecond'
@@ -67,7 +67,7 @@ LIMIT $3
 FOR UPDATE SKIP LOCKED;
 
 -- name: reclaim
--- Of an array the planner makes neither a hash join nor a merge join, which may begin with all rows of the table.
+-- Comparing with an array prevents a hash join or merge join, either of which may start by reading the whole table.
 UPDATE "public"."outbox" AS o
 SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = taken.unsettled,
     token = $3,

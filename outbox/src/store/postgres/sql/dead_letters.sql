@@ -1,5 +1,5 @@
 -- name: list
--- The bound of the time alone is what the index is searched by.
+-- The separate bound on the time alone looks redundant, but it is the condition that the index scan uses.
 SELECT o.id, o.topic, o.version, o.key, o.attempts, o.redrives, o.errors::text,
     o.created_at, coalesce(o.settled_at, o.created_at)
 FROM "public"."outbox" AS o
@@ -32,7 +32,7 @@ WHERE o.state = 'dead'
         + $5 * interval '1 microsecond') LIMIT $6) AS few;
 
 -- name: reasons
--- Of the latest ones.
+-- Groups the most recent dead letters by topic and last error.
 SELECT split_part(latest.topic, '/', 1), latest.error, count(*)
 FROM (
     SELECT o.topic, o.errors->-1->>'text' AS error
@@ -52,17 +52,19 @@ GROUP BY 1, 2
 ORDER BY 3 DESC, 1, 2;
 
 -- name: named
--- What the journal tells of a dead letter that is changed by its id. Its payload only if another one replaces that.
--- Here and below, a row that is named by its id is looked up by it: `state || ''` is in no index, by which the planner
--- may read all dead letters where its statistics say that there are none.
+-- Reads the details for the journal when a dead letter is changed by id. Returns the key and payload only if the payload is being
+-- replaced.
+--
+-- Here and below, `state || ''` matches no index, which forces a lookup by id. Otherwise the planner may scan all dead letters when
+-- its statistics say that there are none.
 SELECT o.topic, CASE WHEN $2 THEN o.key END, CASE WHEN $2 THEN o.payload::text END
 FROM "public"."outbox" AS o
 WHERE o.id = $1 AND o.state || '' = 'dead'
 FOR UPDATE;
 
 -- name: redrive
--- In an ordered topic it goes back to its old place. It does not expire any more. Headers are changed as a text: `jsonb` takes
--- no \u0000.
+-- A message of an ordered topic returns to its original position. A redriven message never expires. The headers are edited as text,
+-- because `jsonb` rejects \u0000.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', attempts = 0, unsettled = 0, redrives = LEAST(o.redrives + 1, 2000000000),
     token = NULL,
@@ -77,7 +79,7 @@ WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'dead'
 RETURNING o.id;
 
 -- name: discard
--- A message may be published again under the id of one that was discarded.
+-- The id of a discarded message can be published again, so a note with this id may already exist.
 WITH discarded AS (
     DELETE FROM "public"."outbox" AS o
     WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'dead'
@@ -95,7 +97,7 @@ ON CONFLICT (id) DO UPDATE SET topic = excluded.topic, version = excluded.versio
 RETURNING noted.id;
 
 -- name: sweep
--- The next rows of a sweep. Those that somebody has locked are in other hands already.
+-- Locks the next chunk of a sweep. Locked rows are skipped, because another transaction is already dealing with them.
 SELECT o.id, coalesce(o.settled_at, o.created_at)
 FROM "public"."outbox" AS o
 WHERE o.state = 'dead'

@@ -1,6 +1,6 @@
 -- name: rows
--- `state || ''` is in no index: the rows are looked up by their ids. A dead letter leaves the line of its key, which it would
--- hold up without a name.
+-- `state || ''` matches no index, which forces a lookup by id. A dead letter moves from its key's queue back to the lane. Otherwise
+-- it would keep blocking a key whose name has been erased.
 UPDATE "public"."outbox" AS o
 SET payload = $3::json, headers = NULL, key = NULL, dedup_key = NULL, errors = '[]',
     topic = regexp_replace(o.topic, '/(..)k.*$', '/\1')
@@ -10,8 +10,8 @@ WHERE o.id = ANY($1::uuid[]) AND o.state || '' IN ('dead', 'delivered') AND o.ke
 SELECT DISTINCT topic FROM "public"."outbox" WHERE id = ANY($1::uuid[]) AND token = '00000000-0000-0000-0000-000000000000';
 
 -- name: from_lanes
--- What waits in these lanes looks like any row that waits from now on, but for what is in hand. Their rows are locked, so that nothing
--- more gets there; a claim that is under way sees by `held_until` that something has changed.
+-- Turns the given rows of these lanes into ordinary pending rows, unless they are in flight. Locking the lanes' rows in
+-- `outbox_duties` keeps more rows from being claimed. A claim that is already running detects the change through `held_until`.
 WITH lanes AS (
     UPDATE "public"."outbox_duties" SET held_until = held_until + interval '1 microsecond'
     WHERE name = ANY($2)

@@ -1,5 +1,5 @@
 -- name: take
--- In the order of names, so that two relays don't wait for each other.
+-- Locks the lanes in name order, so that two relays cannot deadlock.
 INSERT INTO "public"."outbox_duties" AS duty (name, holder, held_until)
 SELECT lane.name, $2, statement_timestamp() + $3 * interval '1 microsecond'
 FROM unnest($1::text[]) AS lane (name)
@@ -11,7 +11,8 @@ WHERE duty.holder = excluded.holder OR duty.held_until <= statement_timestamp()
 RETURNING duty.name;
 
 -- name: keep
--- $4 has the tokens of those lanes that are in order. Where somebody else has put one in order since, it was lost.
+-- $4 holds the tokens of the lanes that this relay has restored. If a token differs, someone else has restored that lane in the
+-- meantime, and this relay has lost it.
 UPDATE "public"."outbox_duties" AS duty
 SET held_until = statement_timestamp() + $3 * interval '1 microsecond'
 FROM unnest($1::text[], $4::uuid[]) AS kept (name, token)
@@ -25,12 +26,15 @@ WHERE duty.name = ANY($1::text[]) AND duty.holder = $2
 RETURNING duty.name;
 
 -- name: restore
--- Of a lane and its lines: `07`, `07k...`, and nothing from `07l` on. How long the last lease lasts, and how many rows went
--- back. All are locked first: none may be renewed or settled while others go back. By the ids they are locked in the order
--- in which a settle does it; `unsettled + 0` is in no index.
+-- Makes the unsettled rows of a lane and of its keys' queues pending again. For lane `07`, that covers `07` and `07k...`, and
+-- nothing from `07l` on. Returns the time left on the longest lease, and the number of restored rows.
 --
--- Rows without a token of their own were in hand if the lane's row lists them. Its lease is theirs, but for who held the lane by
--- $3 and has nothing in hand any more. From now on they look like any that wait: an outcome that comes late finds none of them.
+-- All rows are locked first, so that none is renewed or settled while others are restored. Looking them up by id locks them in the
+-- same order as a settle does. `unsettled + 0` matches no index, which forces that lookup.
+--
+-- A row with the nil token was in flight if the lane's row lists it in `in_hand`. The lane's lease applies to such rows, unless the
+-- caller itself held the lane with token $3 and has nothing in flight. Restored rows are ordinary pending rows, so a late settle
+-- matches none of them.
 WITH duty AS MATERIALIZED (
     SELECT in_hand, CASE WHEN token = $3 THEN NULL ELSE leased_until END AS leased_until
     FROM "public"."outbox_duties" WHERE name = $1
@@ -64,7 +68,7 @@ SELECT (extract(epoch FROM (SELECT until FROM live) - statement_timestamp()) * 1
     (SELECT count(*) FROM restored);
 
 -- name: lines
--- Finds each lane and line by one descent of an index.
+-- Finds each lane and each key's queue with one index descent.
 WITH RECURSIVE waiting AS (
     (SELECT o.topic COLLATE "C" AS topic FROM "public"."outbox" AS o
         WHERE o.state = 'pending' AND o.unsettled = 0
@@ -95,14 +99,15 @@ SELECT line.topic, (line.topic IN (SELECT topic FROM dead))::int,
 FROM (SELECT topic FROM waiting UNION SELECT topic FROM dead) AS line;
 
 -- name: held
--- Begins the statements that take the next rows, up to `lock`. $1 are the lanes, $3 the places in them or in their lines, and $6 from
--- where on each is read. What comes after a version that the relay does not read waits.
+-- The common start of the statements that take the next rows, which are assembled from the blocks down to `lock`. $1 lists the
+-- lanes, $3 the places to read (each a lane or a key's queue), and $6 the watermark of each place. Rows wait if they come after a
+-- row with a version that this relay cannot read.
 --
--- Most rows of a lane are `processing` from their publish on, with the token of nobody and their place in `leased_until`. So they
--- need not be written once more to be claimed: which of them are in hand tells the lane's row, and $11.
+-- Most rows of a lane are inserted as `processing`, with the nil token and with their position in `leased_until`. A claim therefore
+-- does not have to update them. Instead, the lane's row in `outbox_duties` and $11 list the rows that are in flight.
 --
--- Who changes rows in a lane without its holder moves `held_until`. These statements may still see them as they were, and
--- then find nothing.
+-- A transaction that changes a lane's rows without holding the lane also changes `held_until`. These statements may still see the
+-- old rows in their snapshot. In that case `seen` and `duty` differ, and they return nothing.
 WITH held AS MATERIALIZED (
     SELECT asked.lane, asked.place, asked.most, asked.place <> asked.lane AS is_line,
         timestamptz 'epoch' + asked.watermark * interval '1 microsecond' AS watermark,
@@ -132,8 +137,8 @@ WITH held AS MATERIALIZED (
 );
 
 -- name: unwritten
--- Of one version, and of lanes alone, what has not been written since its publish. Most claims find nothing else. A lane with other
--- rows that are due is left to `next`. $16 is what is in hand from the watermarks on.
+-- The fast path, which is enough for most claims: selects rows of one version that have not been updated since they were published,
+-- from lanes only. A lane that has other due rows is left to `next`. $16 lists the in-flight rows at or after the watermarks.
 , first AS MATERIALIZED (
     SELECT places.lane, row.*
     FROM places, LATERAL (
@@ -153,7 +158,7 @@ WITH held AS MATERIALIZED (
 );
 
 -- name: next
--- What was published first, from whichever place: such rows stand in the same pages.
+-- The general path: selects the earliest published rows across all places, because those rows share table pages.
 , due AS MATERIALIZED (
     SELECT places.lane, places.place, row.*
     FROM places, LATERAL (
@@ -188,7 +193,8 @@ WITH held AS MATERIALIZED (
 );
 
 -- name: in_hand
--- Notes the rows in hand of the lanes that give some: those of before, which are $11 from $12 to $13, and the new ones.
+-- Records the in-flight rows of each lane that the claim takes rows from: the new rows, plus those already in flight, which are the
+-- slice of $11 from $12 to $13.
 , in_hand AS (
     UPDATE "public"."outbox_duties" AS duty
     SET in_hand = hand.ids || (
@@ -201,7 +207,7 @@ WITH held AS MATERIALIZED (
 );
 
 -- name: read
--- What all rows have in common comes once, in a row without an id.
+-- Values that are the same for all rows are returned once, in an extra row with a NULL id.
 SELECT id, key, payload, headers, LEAST(attempts + 1, 2000000000), created_at, leased_until, row, failed, NULL::bigint
 FROM first
 UNION ALL
@@ -210,7 +216,8 @@ SELECT NULL, NULL, NULL, NULL, NULL, NULL, statement_timestamp(), NULL,
 WHERE EXISTS (SELECT FROM first);
 
 -- name: claim
--- A row that was written is waited for if it is locked: to skip it would let the next one of its key pass.
+-- Rows that were updated after their publish are claimed with an UPDATE. It waits for a locked row, because skipping the row would
+-- let the next message of its key overtake it.
 , written AS (
     UPDATE "public"."outbox" AS o
     SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, token = $15,
@@ -228,14 +235,14 @@ FROM "public"."outbox" AS o
 WHERE o.ctid = ANY(ARRAY(SELECT row FROM first WHERE NOT is_written));
 
 -- name: lock
--- Whoever had them locked may have moved them.
+-- Checks the topic again, because a transaction that had the rows locked may have moved them.
 SELECT o.id, o.key FROM "public"."outbox" AS o
 WHERE o.id = ANY(ARRAY(SELECT id FROM first)) AND o.topic || '' = ANY($3)
     AND (o.state || '' = 'pending' AND o.unsettled + 0 = 0 OR o.token = '00000000-0000-0000-0000-000000000000')
 FOR UPDATE;
 
 -- name: settled
--- What relays that know of no lanes have left in the topic itself.
+-- Makes rows with expired leases pending again, where older relays that do not support lanes left them under the plain topic.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', unsettled = 0, token = NULL, leased_until = NULL
 WHERE o.topic = $1 COLLATE "C" AND o.unsettled > 0 AND o.state IN ('pending', 'processing')
@@ -251,9 +258,9 @@ LIMIT $2
 FOR UPDATE;
 
 -- name: spread
--- No version in a lane has a tag; see `message_version.rs`.
--- In a lane a dedup key would speak of that lane alone. These rows keep their old places, which lie before what others have read.
--- So they wait there as rows that have been written.
+-- Removes the version tag, because rows in a lane have none; see `message_version.rs`. Clears the dedup key, which would only be
+-- unique within one lane. The rows keep their original positions, which may be before the lane's watermark, so they are stored as
+-- ordinary pending rows.
 UPDATE "public"."outbox" AS o SET topic = moved.topic, dedup_key = NULL,
     version = CASE WHEN o.version BETWEEN 2140010000 AND 2141169999 THEN o.version % 10000 ELSE o.version END
 FROM unnest($1::uuid[], $2::text[]) AS moved (id, topic)
@@ -282,7 +289,7 @@ WHERE o.id = ANY(ARRAY(
 RETURNING o.id;
 
 -- name: gather
--- Outside of a lane, the version of a sealed row has a tag; see `message_version.rs`.
+-- Adds the version tag that a sealed row needs outside a lane; see `message_version.rs`.
 UPDATE "public"."outbox" AS o
 SET topic = $1, state = CASE WHEN o.token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE o.state END,
     version = CASE WHEN o.version < 10000 AND substr(o.payload::text, 1, 17) = '{"outbox-sealed":' THEN o.version + 2141000000 ELSE o.version END,

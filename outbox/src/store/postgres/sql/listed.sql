@@ -1,5 +1,5 @@
 -- name: due
--- The ids alone: a value of the row that can't be read is not asked for.
+-- Selects only the ids, so that an unreadable value in another column cannot fail the query.
 SELECT id FROM "public"."outbox"
 WHERE topic = $1 COLLATE "C" AND version = $2 AND state = 'pending' AND unsettled = 0
     AND available_at <= LEAST(statement_timestamp(), timestamptz 'epoch' + $4 * interval '1 microsecond')
@@ -14,7 +14,7 @@ ORDER BY leased_until, id
 LIMIT $3;
 
 -- name: claim
--- `unsettled + 0` is in no partial index: the rows are looked up by their ids.
+-- `unsettled + 0` matches no partial index, which forces a lookup by id.
 UPDATE "public"."outbox" AS o
 SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, token = $2,
     leased_until = statement_timestamp() + $3 * interval '1 microsecond'

@@ -1,5 +1,5 @@
 -- name: one
--- A delay counts from this statement, not from the start of the transaction; a time in the past is now.
+-- A delay counts from this statement, not from the start of the transaction. A due time in the past becomes the current time.
 INSERT INTO "public"."outbox"
     (id, topic, version, key, payload, headers, available_at, dedup_key, state, settled_at)
 VALUES ($1, $2, $3, $4, $5::json, $6::json,
@@ -42,19 +42,21 @@ FROM unnest($1::uuid[], $2::text[], $3::int[], $4::text[], $5::text[], $6::text[
 ORDER BY n;
 
 -- name: one_now
--- What most publishes are: a fresh row that is due at once.
+-- The most common publish: one fresh row (new id, no dedup key) that is due immediately.
 INSERT INTO "public"."outbox" (id, topic, version, key, payload, headers, available_at, state, settled_at)
 VALUES ($1, $2, $3, $4, $5::json, $6::json, clock_timestamp(), 'pending', NULL);
 
 -- name: many_alike
--- Fresh rows of one topic and version that are due at once and have the same headers: three arrays in place of nine.
--- The default of `available_at` would be read after a captured row's `settled_at`. In a FROM, `unnest` would copy each array first.
+-- Inserts fresh rows that share their topic, version and headers and are due immediately, which takes three arrays instead of nine.
+-- `available_at` is set explicitly, because its default would be evaluated after a captured row's `settled_at`. `unnest` is in the
+-- select list, because in a FROM clause it would copy each array first.
 INSERT INTO "public"."outbox" (id, topic, version, key, payload, headers, available_at, state, settled_at)
 SELECT id, $2, $3, key, payload, $6::json, clock_timestamp(), 'pending', NULL
 FROM (SELECT unnest($1::uuid[]), unnest($4::text[]), unnest($5::json[])) AS row (id, key, payload);
 
 -- name: existing
--- The LIMIT makes the planner look up key by key. What waits in a lane is `processing` there.
+-- The LIMIT makes the planner look up each key separately. A row that waits in a lane is stored as `processing`, and reported as
+-- `pending`.
 SELECT id, topic, dedup_key, CASE WHEN token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE state END
 FROM "public"."outbox" WHERE id = ANY($1::uuid[])
 UNION ALL
@@ -66,5 +68,5 @@ FROM unnest($2::text[], $3::text[]) AS taken (topic, dedup_key), LATERAL (
 ) AS o;
 
 -- name: verify_transaction
--- Refused outside of a transaction, and takes no more than the INSERT takes itself.
+-- Fails outside a transaction, and takes the same lock that the INSERT takes anyway.
 LOCK TABLE "public"."outbox" IN ROW EXCLUSIVE MODE;

@@ -1,5 +1,5 @@
 -- name: delivered_routes
--- Finds each route by one descent of the index.
+-- Finds each route with one index descent.
 WITH RECURSIVE route AS (
     (SELECT topic COLLATE "C" AS topic, version FROM "public"."outbox" WHERE state = 'delivered'
         ORDER BY topic COLLATE "C", version LIMIT 1)
@@ -18,8 +18,8 @@ SELECT count(*) FROM (SELECT FROM "public"."outbox" AS o
             LIMIT $4) AS few;
 
 -- name: delivered_purge
--- The outer WHERE repeats all of it: a row that was redriven while this waited is not what it was. It has the state in
--- an expression that is in no index, so that the planner goes to the rows that the array names.
+-- The outer WHERE repeats every condition, because a row may have been redriven while this statement waited. It compares the state
+-- through an expression that matches no index, so that the planner visits only the rows in the array.
 DELETE FROM "public"."outbox" AS o
 WHERE o.id = ANY(ARRAY(
         SELECT o.id FROM "public"."outbox" AS o
@@ -66,7 +66,8 @@ SELECT count(*) FROM (SELECT FROM "public"."outbox_discarded" AS o
     WHERE o.discarded_at <= timestamptz 'epoch' + $1 * interval '1 microsecond' LIMIT $2) AS few;
 
 -- name: notes_purge
--- Here and below no row is locked first: that would take a right to UPDATE, which a relay has not.
+-- This purge and those below do not lock rows first. That would need the UPDATE privilege, which a relay does not have on these
+-- tables.
 DELETE FROM "public"."outbox_discarded" AS o
 WHERE o.id = ANY(ARRAY(
         SELECT o.id FROM "public"."outbox_discarded" AS o
@@ -76,7 +77,7 @@ WHERE o.id = ANY(ARRAY(
     AND o.discarded_at <= timestamptz 'epoch' + $1 * interval '1 microsecond';
 
 -- name: acquire_lock
--- One statement, so that of two relays one has it.
+-- A single statement, so that only one of two competing relays gets the lock.
 INSERT INTO "public"."outbox_duties" AS duty (name, holder, held_until)
 VALUES ($1, $2, statement_timestamp() + $3 * interval '1 microsecond')
 ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, held_until = excluded.held_until
@@ -84,7 +85,8 @@ WHERE duty.holder = excluded.holder OR duty.held_until <= statement_timestamp()
 RETURNING duty.name;
 
 -- name: has_inbox
--- Whether there is one, and this role may purge it. A table in FROM makes the session hear of what others have created.
+-- Returns a row if the inbox exists and this role may purge it. Selecting from a table refreshes the session's catalog cache, so
+-- that it sees tables created by other sessions.
 SELECT 1 FROM pg_catalog.pg_class
 WHERE oid = to_regclass('"public"."outbox_inbox"') AND has_table_privilege(oid, 'SELECT')
     AND has_table_privilege(oid, 'DELETE');

@@ -1,8 +1,8 @@
 -- name: renew
--- A row that somebody has locked is skipped and reported as such: its lease may still be ours.
+-- A locked row is skipped and reported as locked, because its lease may still belong to this relay.
 --
--- Both subselects look up the ids by the primary key, which has them in order. `IS TRUE` keeps the planner from
--- turning the pairs into a join: for the order of a join it may read the whole table.
+-- Both subqueries look up the ids in the primary key, which returns them in order. `IS TRUE` keeps the planner from turning the pair
+-- comparison into a join, which may read the whole table to get its rows in order.
 WITH held AS MATERIALIZED (
     SELECT o.id, o.token FROM "public"."outbox" AS o
     WHERE o.id = ANY($1::uuid[]) AND o.state = 'processing'
@@ -22,8 +22,8 @@ WITH held AS MATERIALIZED (
 SELECT held.id, held.token, held.id IN (SELECT id FROM moved) FROM held;
 
 -- name: renew_lanes
--- Of rows that were not written for their claim: their lanes have the lease. Once somebody has put a lane in order, its token
--- is another one.
+-- Renews rows that were claimed without an update, whose lease is stored in their lane's row. A lane is left out if someone has
+-- restored it concurrently, which changes its token.
 WITH held AS MATERIALIZED (
     SELECT o.id, o.topic FROM "public"."outbox" AS o
     WHERE o.id = ANY($1::uuid[]) AND o.token = '00000000-0000-0000-0000-000000000000' AND o.state = 'processing'
@@ -39,11 +39,11 @@ WITH held AS MATERIALIZED (
 SELECT held.id FROM held WHERE held.topic IN (SELECT name FROM lanes);
 
 -- name: delete
--- $1 and $2 are the ids and tokens of the leases. Most rows stand where their claims have left them, $3. The others are looked up:
--- their leases were renewed, or the table was written anew. `IS TRUE` keeps the planner from turning the pairs into a join, for
--- which it may compare each with each.
+-- $1 and $2 are the ids and tokens of the leases. Most rows are still at the `ctid` that their claim returned, given in $3. The
+-- others are looked up by id: they moved because their lease was renewed or the table was rewritten. `IS TRUE` keeps the planner
+-- from turning the pair comparison into a join, which may compare every row with every pair.
 --
--- Returns the ids that it has not deleted, which hardly ever happens.
+-- Returns the ids that were not deleted. There are rarely any.
 WITH there AS (
     DELETE FROM "public"."outbox" AS o
     WHERE o.ctid = ANY($3::tid[]) AND o.state = 'processing'
@@ -61,7 +61,7 @@ WITH there AS (
 SELECT id FROM elsewhere WHERE id NOT IN (SELECT id FROM moved);
 
 -- name: keep
--- $3 is the token if all have the same one, as the rows of one claim do: then no pair is compared.
+-- If all rows have the same token, as the rows of one claim do, $3 is that token and the pair comparison is skipped.
 UPDATE "public"."outbox" AS o
 SET state = 'delivered', attempts = LEAST(o.attempts + (o.token = '00000000-0000-0000-0000-000000000000')::int, 2000000000),
     unsettled = 0, token = NULL, leased_until = NULL, settled_at = statement_timestamp()
@@ -71,8 +71,8 @@ WHERE o.id = ANY($1::uuid[])
 RETURNING o.id;
 
 -- name: retry
--- Each row has values of its own here. Of an array of one id the planner makes neither a hash join nor a merge join,
--- which may begin with all rows of the table.
+-- Each row gets its own values, so this needs a join. Comparing with a one-element array prevents a hash join or merge join, either
+-- of which may start by reading the whole table.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', unsettled = 0, token = NULL, leased_until = NULL,
     available_at = statement_timestamp() + settled.delay * interval '1 microsecond',
@@ -94,7 +94,7 @@ WHERE o.id = ANY(ARRAY[settled.id]) AND o.token = settled.token AND o.state = 'p
 RETURNING o.id;
 
 -- name: postpone
--- Its claim has counted an attempt. Only `settled_at` still tells a replacement that the message was tried.
+-- Undoes the attempt that the claim counted. `settled_at` is then the only sign, for `replace`, that the message has been tried.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', attempts = GREATEST(o.attempts - 1, 0), unsettled = 0, token = NULL, leased_until = NULL,
     settled_at = statement_timestamp(),
@@ -104,7 +104,7 @@ WHERE o.id = ANY(ARRAY[settled.id]) AND o.token = settled.token AND o.state = 'p
 RETURNING o.id;
 
 -- name: release
--- A row that had been left unsettled before goes back to whoever reclaims expired leases.
+-- A row that was already unsettled before this claim gets an expired lease, so that it is reclaimed.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', attempts = settled.attempts, unsettled = settled.unsettled, token = NULL,
     leased_until = CASE WHEN settled.unsettled > 0 THEN statement_timestamp() END
@@ -113,7 +113,7 @@ WHERE o.id = ANY(ARRAY[settled.id]) AND o.token = settled.token AND o.state = 'p
 RETURNING o.id;
 
 -- name: put_back
--- Rows that were not written for their claim: their lanes forget them.
+-- Releases rows that were claimed without an update, by removing them from their lanes' `in_hand` lists.
 WITH back AS MATERIALIZED (
     SELECT o.id AS message, o.topic FROM "public"."outbox" AS o
     WHERE o.id = ANY($1::uuid[]) AND o.token = '00000000-0000-0000-0000-000000000000' AND o.state = 'processing'
@@ -130,7 +130,7 @@ WITH back AS MATERIALIZED (
 SELECT message FROM back;
 
 -- name: held_up
--- Into the line of its key, at its old place. What stands first there says when it is tried again.
+-- Moves a failed message to its key's queue, keeping its position. `leased_until` of the queue's first row is the time of the retry.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', topic = settled.line,
     attempts = LEAST(o.attempts + (o.token = '00000000-0000-0000-0000-000000000000')::int, 2000000000),
@@ -159,7 +159,7 @@ WHERE o.id = ANY(ARRAY[settled.id]) AND o.token = settled.token AND o.state = 'p
 RETURNING o.id;
 
 -- name: behind
--- As if it had not been claimed, but in the line of its key.
+-- Undoes the claim, and moves the message to its key's queue.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', topic = settled.line, attempts = settled.attempts, unsettled = 0, token = NULL,
     leased_until = NULL

@@ -1,6 +1,6 @@
 -- name: stats
--- All by index, and no index entry is looked at once the limit is reached. Rows that are leased, or
--- were and never settled, are few: no more than what relays have in flight.
+-- Every count uses an index and stops at the limit. Unsettled rows, with or without a live lease, are few: at most as many as the
+-- relays have in flight.
 WITH route AS (
     SELECT topic, version FROM (
 WITH RECURSIVE route AS (
@@ -93,9 +93,9 @@ SELECT route.topic, route.version,
 FROM route;
 
 -- name: in_lanes
--- What waits in a lane looks like what is in hand: the lane's row tells. So this says of lanes how many wait, since when the first
--- of them does, and how many have done so for a minute, ten minutes and an hour; how many are in hand, and of these with a lease that
--- has expired.
+-- Waiting and in-flight rows of a lane look the same, and only the lane's row in `outbox_duties` distinguishes them. Returns, per
+-- lane: the number of waiting rows; the age of the oldest; the numbers that have waited for a minute, ten minutes and an hour; the
+-- number in flight; and the number in flight with an expired lease.
 SELECT (SELECT count(*) FROM (SELECT FROM "public"."outbox" AS o
         WHERE o.topic = lane.topic COLLATE "C" AND o.version = lane.version AND o.unsettled > 0
             LIMIT $3 + hand.rows) AS few) - hand.rows,
@@ -128,10 +128,9 @@ FROM unnest($1::text[], $2::int[]) WITH ORDINALITY AS lane (topic, version, n), 
 ORDER BY lane.n;
 
 -- name: failing
--- What waits for its next attempt, per route: how many, when the first of them failed first since it was published or
--- redriven, and the latest error. No
--- backoff is long, so that they are among the next rows of what is scheduled; the first one of a held-up key waits by its
--- lease. Errors that were written by hand may be of any form.
+-- Summarizes the messages that wait for a retry, per route: their number, the earliest failure since a publish or redrive, and the
+-- latest error. Backoffs are short, so these messages are among the next rows to become due. The first message of a blocked key has
+-- its retry time in `leased_until` instead. The JSON types are checked because manually written errors can have any shape.
 WITH RECURSIVE route AS (
     (SELECT topic COLLATE "C" AS topic, version FROM "public"."outbox"
         WHERE state = 'pending' AND unsettled = 0 ORDER BY topic COLLATE "C", version LIMIT 1)

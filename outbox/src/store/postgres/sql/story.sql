@@ -11,7 +11,7 @@ FROM "public"."outbox" AS o
 WHERE o.topic = $1 COLLATE "C" AND o.dedup_key = $2 COLLATE "C";
 
 -- name: lane
--- What waits in a lane looks like what is in hand: the lane's row tells.
+-- Waiting and in-flight rows of a lane look the same, and only the lane's row in `outbox_duties` distinguishes them.
 SELECT ($2::uuid = ANY(in_hand))::int::bigint, leased_until, token FROM "public"."outbox_duties" WHERE name = $1;
 
 -- name: discarded
@@ -24,8 +24,8 @@ WHERE o.id = $1;
 SELECT o.payload::text, o.headers::text FROM "public"."outbox" AS o WHERE o.id = $1;
 
 -- name: pending
--- The next rows are read by the index of their state, the latest first. Of those without the key, the last one tells how far
--- it came. Without a key, all are wanted.
+-- Reads the next page of rows from the index for their state, newest first, and returns those with the given key. The last row of
+-- the page is always returned, to show how far the scan got. If no key is given, all rows match.
 SELECT id, at, found::int::bigint, n FROM (
     SELECT id, at, coalesce(key = $3, $3::text IS NULL) AS found, row_number() OVER (ORDER BY at DESC, id DESC) AS n,
         count(*) OVER () AS looked
@@ -56,7 +56,7 @@ WHERE found OR n = looked
 ORDER BY n;
 
 -- name: in_lane
--- What waits in a lane, without what is in hand.
+-- Searches the waiting rows of a lane, excluding those in flight.
 SELECT id, at, found::int::bigint, n FROM (
     SELECT id, at, coalesce(key = $3, $3::text IS NULL) AS found, row_number() OVER (ORDER BY at DESC, id DESC) AS n,
         count(*) OVER () AS looked

@@ -8,7 +8,8 @@ LIMIT $3
 FOR UPDATE SKIP LOCKED;
 
 -- name: copy
--- Binds places, and for each the message and the id of its copy there. Headers are changed as a text: `jsonb` takes no \u0000.
+-- Binds three parallel arrays: the target place, the id of the message, and the id of its copy. The headers are edited as text,
+-- because `jsonb` rejects \u0000.
 INSERT INTO "public"."outbox" (id, topic, version, key, payload, headers, available_at, created_at, dedup_key)
 SELECT asked.copy, asked.place, o.version, o.key, o.payload, (CASE
         WHEN o.headers IS NULL OR o.headers::text ~ '^\s*\{\s*\}' THEN '{"outbox-message-id":"' || o.id || '"}'
@@ -20,7 +21,7 @@ FROM unnest($1::text[], $2::uuid[], $3::uuid[]) AS asked (place, id, copy), LATE
 ON CONFLICT DO NOTHING;
 
 -- name: move_to
--- The messages themselves become those of another one, who has none of their dedup keys.
+-- Moves the original rows to a subscriber, which must not already have any of their dedup keys.
 UPDATE "public"."outbox" AS o SET topic = $1, state = 'pending', unsettled = 0, token = NULL, leased_until = NULL
 WHERE o.id = ANY(ARRAY(SELECT unnest($2::uuid[])))
     AND (o.state || '' = 'pending' AND o.unsettled + 0 = 0 OR o.token = '00000000-0000-0000-0000-000000000000')

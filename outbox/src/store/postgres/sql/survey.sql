@@ -1,11 +1,12 @@
 -- name: schemas
--- Binds the name of a table. The schemas that have such a table.
+-- Binds a table name. Returns the schemas that have a table with that name.
 SELECT n.nspname::text FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 WHERE c.relname = $1::text::name AND c.relkind IN ('r', 'p');
 
 -- name: has_work
--- Binds `[[topic, version], ...]` and `[ordered topic, ...]`. One part of a UNION: its number, if a row of these routes is due or its
--- lease has expired, or if one waits in a lane or a line. An outbox in which nothing waits costs two descents of an index.
+-- Binds `[[topic, version], ...]` and `[ordered topic, ...]`. This is one branch of a UNION. It returns the branch's number if a row
+-- of these routes is due or has an expired lease, or if a row waits in a lane or a key's queue. An outbox with nothing waiting costs
+-- two index descents.
 SELECT 'number'::text
 WHERE CASE WHEN coalesce(
     (SELECT 1 FROM "public"."outbox" WHERE state = 'pending' AND unsettled = 0 ORDER BY topic COLLATE "C" LIMIT 1),

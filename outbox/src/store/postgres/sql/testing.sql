@@ -8,7 +8,7 @@ WHERE (topic = $1 COLLATE "C" OR starts_with(topic, $1 || '/'))
 ORDER BY created_at, id;
 
 -- name: look
--- What waits in a lane looks leased.
+-- A row that waits in a lane is stored as if it were leased, so it is reported as pending here.
 SELECT topic, version, CASE WHEN waits THEN 'pending' ELSE state END, CASE WHEN waits THEN 0 ELSE unsettled END,
     (extract(epoch FROM available_at - statement_timestamp()) * 1000000)::bigint,
     (extract(epoch FROM CASE WHEN waits THEN NULL ELSE leased_until END - statement_timestamp()) * 1000000)::bigint,
@@ -17,7 +17,7 @@ FROM (SELECT *, token = '00000000-0000-0000-0000-000000000000' AS waits FROM "pu
 WHERE id = $1;
 
 -- name: claim
--- A row that somebody has locked is left to them, as by every claim.
+-- Skips a locked row, as a relay's claim does.
 UPDATE "public"."outbox" AS o
 SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, token = $2,
     leased_until = statement_timestamp() + $3 * interval '1 microsecond'
@@ -38,7 +38,7 @@ SET token = $2, leased_until = statement_timestamp() + interval '1 millisecond'
 WHERE id = $1 AND unsettled + 0 > 0 AND state = 'processing';
 
 -- name: advance_messages
--- Locks the rows in the order in which settles lock theirs.
+-- Locks the rows in the same order as a settle does.
 WITH locked AS MATERIALIZED (SELECT id AS locked_id FROM "public"."outbox" ORDER BY id FOR UPDATE)
 UPDATE "public"."outbox"
 SET available_at = CASE WHEN available_at IS NOT NULL
@@ -69,7 +69,7 @@ UPDATE "public"."outbox" SET available_at = statement_timestamp()
 WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > statement_timestamp();
 
 -- name: end_held_up
--- The first one of a held-up key waits by its lease.
+-- The first message of a blocked key has its retry time in `leased_until`.
 UPDATE "public"."outbox" SET leased_until = statement_timestamp()
 WHERE state = 'pending' AND unsettled = 0 AND leased_until > statement_timestamp();
 

@@ -1,5 +1,5 @@
 -- name: cancel_by_id
--- Of an id, ?2 is NULL.
+-- ?2 is NULL when the message is identified by id.
 DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE instr(topic, '/') = 0 AND instr(topic, '@') = 0 AND state = 'pending' AND id = ifnull(?1, ?2);
 
@@ -8,7 +8,8 @@ DELETE FROM "main"."outbox" INDEXED BY "outbox_dedup"
 WHERE state = 'pending' AND topic = ?1 AND dedup_key = ?2;
 
 -- name: reschedule_by_id
--- A row that was left unsettled is due by its lease. If it expires, that counts from the new time.
+-- An unsettled row is due at `leased_until`, so that column moves too. If the message has an expiry, it counts from the new due
+-- time.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET available_at = ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3,
     max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?4)),

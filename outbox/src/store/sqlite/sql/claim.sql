@@ -2,7 +2,7 @@
 SELECT CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: probe
--- One descent of each index per route. In milliseconds.
+-- Needs one descent of each index per route. Times are in milliseconds.
 SELECT min(clock.now, ifnull(?2, clock.now)),
     (SELECT available_at FROM "main"."outbox" AS o INDEXED BY "outbox_claim"
      WHERE o.topic = route.value->>0 AND o.version = route.value->>1 AND o.state = 'pending'
@@ -33,7 +33,8 @@ FROM "main"."outbox" INDEXED BY "outbox_lease"
 WHERE topic = ?1 AND version = ?2 AND unsettled > 0 AND token = ?3 AND leased_until = ?4;
 
 -- name: claimed_at_once
--- The small ones of them as one text. Rows pass from SQLite's thread to the relay's value by value, which costs as much as their claim.
+-- Returns the small claimed rows as one JSON text. Otherwise each value passes separately from SQLite's thread to the relay's, which
+-- costs as much as the claim itself.
 SELECT json_group_array(json_array(id, key, payload, headers, attempts, created_at, available_at)), count(*)
 FROM "main"."outbox" INDEXED BY "outbox_lease"
 WHERE topic = ?1 AND version = ?2 AND unsettled > 0 AND token = ?3 AND leased_until = ?4
@@ -48,7 +49,7 @@ ORDER BY leased_until, id
 LIMIT ?3;
 
 -- name: reclaim
--- Binds a JSON object of what `unsettled` becomes, by id.
+-- Binds a JSON object that maps each id to its new `unsettled` value.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET state = 'processing', attempts = min(attempts + 1, 2000000000),
     unsettled = min(json_extract(?1, '$."' || id || '"'), 2000000000), token = ?2,

@@ -1,5 +1,5 @@
 -- name: list
--- The bound of the time alone is what the index is searched by.
+-- The separate bound on the time alone looks redundant, but it is the condition that the index scan uses.
 SELECT o.id, o.topic, o.version, o.key, o.attempts, o.redrives, o.errors, o.created_at,
     ifnull(o.settled_at, o.created_at)
 FROM "main"."outbox" AS o INDEXED BY "outbox_dead"
@@ -15,7 +15,7 @@ ORDER BY ifnull(o.settled_at, o.created_at) DESC, o.id DESC
 LIMIT ?8;
 
 -- name: count
--- A negative LIMIT is none.
+-- A negative LIMIT means no limit.
 SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_dead"
 WHERE o.state = 'dead'
     AND (?1 IS NULL OR o.topic = ?1 OR instr(o.topic, ?1 || '/') = 1
@@ -25,7 +25,7 @@ WHERE o.state = 'dead'
     AND (?5 IS NULL OR ifnull(o.settled_at, o.created_at) >= ?5) LIMIT ifnull(?6, -1));
 
 -- name: reasons
--- Of the latest ones.
+-- Groups the most recent dead letters by topic and last error.
 SELECT substr(topic, 1, instr(topic || '/', '/') - 1) AS plain, error, count(*)
 FROM (
     SELECT o.topic, json_extract(o.errors, '$[#-1].text') AS error
@@ -42,12 +42,13 @@ GROUP BY plain, error
 ORDER BY 3 DESC, 1, 2;
 
 -- name: named
--- What the journal tells of a dead letter that is changed by its id. Its payload only if another one replaces that.
+-- Reads the details for the journal when a dead letter is changed by id. Returns the key and payload only if the payload is being
+-- replaced.
 SELECT o.topic, iif(?2, o.key, NULL), iif(?2, o.payload, NULL) FROM "main"."outbox" AS o
 WHERE o.id = ?1 AND o.state = 'dead';
 
 -- name: redrive
--- In an ordered topic it goes back to its old place. It does not expire any more.
+-- A message of an ordered topic returns to its original position. A redriven message never expires.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET state = 'pending', attempts = 0, unsettled = 0, redrives = min(redrives + 1, 2000000000), token = NULL,
     payload = ifnull(?2, payload), version = ifnull(?4, version),
@@ -58,7 +59,7 @@ WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'dead'
     AND (?3 IS NULL OR ((topic = ?3 OR instr(topic, ?3 || '/') = 1 OR instr(topic, ?3 || '@') = 1) AND version BETWEEN ?5 AND ?4));
 
 -- name: note
--- A message may be published again under the id of one that was discarded.
+-- The id of a discarded message can be published again, so a note with this id may already exist.
 INSERT INTO "main"."outbox_discarded"
     (id, topic, version, key, attempts, redrives, errors, reason, created_at, died_at)
 SELECT o.id, substr(o.topic, 1, instr(o.topic || '/', '/') - 1), o.version, o.key, o.attempts, o.redrives,

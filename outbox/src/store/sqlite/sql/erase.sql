@@ -1,5 +1,5 @@
 -- name: rows
--- A dead letter leaves the line of its key, which it would hold up without a name.
+-- A dead letter moves from its key's queue back to the lane. Otherwise it would keep blocking a key whose name has been erased.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET payload = ?3, headers = NULL, key = NULL, dedup_key = NULL, errors = '[]',
     topic = iif(instr(topic, '/') > 0, substr(topic, 1, instr(topic, '/') + 2), topic)

@@ -4,7 +4,7 @@ INSERT INTO "main"."outbox_journal"
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11);
 
 -- name: list
--- The parts of a change that took several transactions are one entry.
+-- A change that took several transactions is stored in parts, and listed as one entry.
 SELECT j.id, j.at, j.operator, j.role, j.action, j.topic, j.message, j.key, j.filter,
     (SELECT sum(part.count) FROM "main"."outbox_journal" AS part WHERE part.id = j.id), j.reason, j.replaced
 FROM "main"."outbox_journal" AS j

@@ -1,5 +1,5 @@
 -- name: take
--- Binds a JSON array of names. Others are not waited for: the transaction has the whole file.
+-- Binds a JSON array of lane names. This cannot wait for another relay, because the transaction already has the file's write lock.
 INSERT INTO "main"."outbox_duties" AS duty (name, holder, held_until)
 SELECT lane.value, ?2, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
 FROM json_each(?1) AS lane WHERE true
@@ -21,7 +21,8 @@ SET held_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGE
 WHERE name IN (SELECT value FROM json_each(?1)) AND holder = ?2;
 
 -- name: live
--- How long the last lease lasts in a lane and its lines: `07`, `07k...`, and nothing from `07l` on.
+-- Returns the time left on the longest lease in a lane and its keys' queues. For lane `07`, that covers `07` and `07k...`, and
+-- nothing from `07l` on.
 SELECT max(leased_until) - CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 FROM "main"."outbox" INDEXED BY "outbox_lease"
 WHERE topic >= ?1 AND topic < ?1 || 'l' AND unsettled > 0 AND state = 'processing';
@@ -33,7 +34,7 @@ WHERE topic >= ?1 AND topic < ?1 || 'l' AND unsettled > 0 AND state IN ('pending
     AND leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: lines
--- Finds each lane and line by one descent of an index.
+-- Finds each lane and each key's queue with one index descent.
 WITH RECURSIVE waiting (topic) AS (
     SELECT min(topic) FROM "main"."outbox" INDEXED BY "outbox_claim"
     WHERE state = 'pending' AND unsettled = 0 AND topic >= ?1 || '/' AND topic < ?1 || '0'
@@ -62,7 +63,7 @@ SELECT 1 FROM "main"."outbox_duties"
 WHERE name = ?1 AND holder = ?2 AND held_until > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: unread
--- When the first row was due of a version that the relay does not read. What comes after it waits.
+-- Returns the due time of the first row with a version that this relay cannot read. Rows after it have to wait.
 SELECT available_at FROM "main"."outbox" INDEXED BY "outbox_claim"
 WHERE topic = ?1 AND state = 'pending' AND unsettled = 0 AND version > ?3
 UNION ALL
@@ -74,7 +75,7 @@ ORDER BY 1 LIMIT 1;
 SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_dead_route" WHERE topic = ?1 AND state = 'dead' LIMIT 1;
 
 -- name: due
--- Many rows share a millisecond: a row gets a greater rowid than all that are there.
+-- Many rows can share a millisecond, so the rowid breaks ties: a new row gets a higher rowid than all existing rows.
 SELECT id, available_at, rowid, leased_until > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), key
 FROM "main"."outbox" INDEXED BY "outbox_claim"
 WHERE topic = ?1 AND version = ?2 AND state = 'pending' AND unsettled = 0
@@ -94,7 +95,7 @@ RETURNING id, key, payload, headers, attempts, created_at, available_at,
     ifnull(json_extract(errors, '$[#-1].attempt'), 0);
 
 -- name: settled
--- What relays that know of no lanes have left in the topic itself.
+-- Makes rows with expired leases pending again, where older relays that do not support lanes left them under the plain topic.
 UPDATE "main"."outbox" INDEXED BY "outbox_lease"
 SET state = 'pending', unsettled = 0, token = NULL, leased_until = NULL
 WHERE topic = ?1 AND unsettled > 0 AND state IN ('pending', 'processing')
@@ -108,8 +109,8 @@ ORDER BY version, available_at, id
 LIMIT ?2;
 
 -- name: spread
--- No version in a lane has a tag; see `message_version.rs`.
--- Binds a JSON object of lanes by id. In a lane a dedup key would speak of that lane alone.
+-- Binds a JSON object that maps ids to lanes. Removes the version tag, because rows in a lane have none; see `message_version.rs`.
+-- Clears the dedup key, which would only be unique within one lane.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET topic = json_extract(?1, '$."' || id || '"'), dedup_key = NULL,
     version = CASE WHEN version BETWEEN 2140010000 AND 2141169999 THEN version % 10000 ELSE version END
@@ -129,7 +130,7 @@ WHERE o.id = ifnull(
 UPDATE "main"."outbox" INDEXED BY "outbox_dead_route" SET topic = ?2 WHERE topic = ?1 AND state = 'dead';
 
 -- name: gather
--- Outside of a lane, the version of a sealed row has a tag; see `message_version.rs`.
+-- Adds the version tag that a sealed row needs outside a lane; see `message_version.rs`.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET topic = ?1, leased_until = NULL,
     version = CASE WHEN version < 10000 AND substr(payload, 1, 17) = '{"outbox-sealed":' THEN version + 2141000000 ELSE version END
 WHERE id IN (

@@ -1,5 +1,5 @@
 -- name: due
--- The ids alone: a value of the row that can't be read is not asked for.
+-- Selects only the ids, so that an unreadable value in another column cannot fail the query.
 SELECT id FROM "main"."outbox" INDEXED BY "outbox_claim"
 WHERE topic = ?1 AND version = ?2 AND state = 'pending' AND unsettled = 0
     AND available_at <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER),

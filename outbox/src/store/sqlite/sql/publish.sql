@@ -1,5 +1,5 @@
 -- name: one
--- A delay counts from this statement; a time in the past is now.
+-- A delay counts from this statement. A due time in the past becomes the current time.
 INSERT INTO "main"."outbox"
     (id, topic, version, key, payload, headers, available_at, dedup_key, state, settled_at)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6,
@@ -23,7 +23,7 @@ ON CONFLICT DO NOTHING
 RETURNING id;
 
 -- name: existing
--- A CROSS JOIN begins with the keys.
+-- CROSS JOIN makes SQLite use the list of keys as the outer loop.
 SELECT id, topic, dedup_key, state FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (SELECT value FROM json_each(?1))
 UNION ALL

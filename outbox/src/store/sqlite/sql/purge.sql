@@ -1,6 +1,6 @@
 -- name: delivered_routes
--- Finds each route by two descents of the index that has these rows: a comparison of the pair would read every row of its
--- topic. Each step keeps where it is, since a join could begin at its other end.
+-- Finds each route with two descents of the partial index, because comparing the pair (topic, version) would read every row of the
+-- topic. Each step stores its rowid instead of using a join, which the planner could start from the wrong side.
 WITH RECURSIVE step (at) AS (
     SELECT (SELECT rowid FROM "main"."outbox" INDEXED BY "outbox_delivered" WHERE state = 'delivered'
         ORDER BY topic, version LIMIT 1)

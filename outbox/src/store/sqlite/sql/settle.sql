@@ -1,5 +1,5 @@
 -- name: renew
--- The rows of one claim, as a JSON array of ids: to compare each row with a token of its own takes twice as long.
+-- Renews the rows of one claim, given as a JSON array of ids. Comparing each row with its own token would be slower.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
 WHERE id IN (SELECT value FROM json_each(?1)) AND token = ?2 AND state = 'processing'
@@ -15,7 +15,7 @@ WHERE id IN (SELECT value FROM json_each(?1)) AND token = ?2 AND state = 'proces
 RETURNING id;
 
 -- name: delete_all
--- The same without RETURNING, whose rows pass one by one from SQLite's thread to the relay's.
+-- Like `delete`, but without RETURNING, whose rows pass one at a time from SQLite's thread to the relay's.
 DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (SELECT value FROM json_each(?1)) AND token = ?2 AND state = 'processing';
 
@@ -27,7 +27,7 @@ WHERE id IN (SELECT value FROM json_each(?1)) AND token = ?2 AND state = 'proces
 RETURNING id;
 
 -- name: retry
--- Binds the texts and the delays by id.
+-- Binds two JSON objects keyed by id: the error texts and the delays.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET token = NULL, state = 'pending', unsettled = 0, leased_until = NULL,
     available_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
@@ -40,7 +40,7 @@ WHERE id IN (SELECT key FROM json_each(?1)) AND token = ?2 AND state = 'processi
 RETURNING id;
 
 -- name: dead
--- Binds the texts by id.
+-- Binds a JSON object of error texts, keyed by id.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET token = NULL, state = 'dead', unsettled = 0, leased_until = NULL,
     settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), errors = json_insert(
@@ -52,7 +52,8 @@ WHERE id IN (SELECT key FROM json_each(?1)) AND token = ?2 AND state = 'processi
 RETURNING id;
 
 -- name: postpone
--- Binds the delays by id. Its claim has counted an attempt. Only `settled_at` still tells a replacement that the message was tried.
+-- Binds a JSON object of delays, keyed by id. Undoes the attempt that the claim counted. `settled_at` is then the only sign, for
+-- `replace`, that the message has been tried.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET token = NULL, state = 'pending', attempts = max(attempts - 1, 0), unsettled = 0, leased_until = NULL,
     settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER),
@@ -62,8 +63,8 @@ WHERE id IN (SELECT key FROM json_each(?1)) AND token = ?2 AND state = 'processi
 RETURNING id;
 
 -- name: release
--- Binds `attempts` and `unsettled` by id. A row that had been left unsettled before goes back to whoever reclaims
--- expired leases.
+-- Binds two JSON objects keyed by id: `attempts` and `unsettled`. A row that was already unsettled before this claim gets an expired
+-- lease, so that it is reclaimed.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET token = NULL, state = 'pending', attempts = json_extract(?1, '$."' || id || '"'),
     unsettled = json_extract(?3, '$."' || id || '"'),
@@ -73,7 +74,7 @@ WHERE id IN (SELECT key FROM json_each(?1)) AND token = ?2 AND state = 'processi
 RETURNING id;
 
 -- name: held_up
--- Into the line of its key, at its old place. What stands first there says when it is tried again.
+-- Moves a failed message to its key's queue, keeping its position. `leased_until` of the queue's first row is the time of the retry.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET topic = ?4, state = 'pending', unsettled = 0, token = NULL,
     leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?5, errors = json_insert(
@@ -96,7 +97,7 @@ WHERE id = ?1 AND token = ?2 AND state = 'processing'
 RETURNING id;
 
 -- name: behind
--- As if it had not been claimed, but in the line of its key.
+-- Undoes the claim, and moves the message to its key's queue.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET topic = ?4, state = 'pending', attempts = ?3, unsettled = 0, token = NULL, leased_until = NULL
 WHERE id = ?1 AND token = ?2 AND state = 'processing'

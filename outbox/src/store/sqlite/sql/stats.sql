@@ -1,6 +1,6 @@
 -- name: stats
--- All by index, and no index entry is looked at once the limit is reached. Rows that are leased, or
--- were and never settled, are few: no more than what relays have in flight.
+-- Every count uses an index and stops at the limit. Unsettled rows, with or without a live lease, are few: at most as many as the
+-- relays have in flight.
 WITH route AS (
     SELECT topic, version FROM (
 WITH RECURSIVE step (at) AS (
@@ -125,9 +125,9 @@ SELECT route.topic, route.version,
 FROM route;
 
 -- name: failing
--- What waits for its next attempt, per route: how many, when the first of them failed first, and the latest error, which
--- follows its time in one text. No backoff is long, so that they are among the next rows of what is scheduled; the first one
--- of a held-up key waits by its lease. CROSS JOIN keeps the order: the routes first.
+-- Summarizes the messages that wait for a retry, per route: their number, the earliest failure, and the latest error. Each error is
+-- prefixed with its time, so that `max` finds the latest. Backoffs are short, so these messages are among the next rows to become
+-- due. The first message of a blocked key has its retry time in `leased_until` instead. CROSS JOIN makes the routes the outer loop.
 SELECT route.topic, route.version, count(*), min(CAST(json_extract(o.errors, '$[' || max(json_array_length(o.errors) - o.attempts, 0) || '].at') AS INTEGER)),
     max(CAST(json_extract(o.errors, '$[#-1].at') AS INTEGER)),
     substr(max(printf('%020d', json_extract(o.errors, '$[#-1].at')) || json_extract(o.errors, '$[#-1].text')), 21),

@@ -19,8 +19,8 @@ WHERE id = ?1;
 SELECT payload, headers FROM "main"."outbox" WHERE id = ?1;
 
 -- name: pending
--- The next rows are read by the index of their state, the latest first. Of those without the key, the last one tells how far
--- it came. Without a key, all are wanted.
+-- Reads the next page of rows from the index for their state, newest first, and returns those with the given key. The last row of
+-- the page is always returned, to show how far the scan got. If no key is given, all rows match.
 SELECT id, at, found, n FROM (
     SELECT id, at, ifnull(key = ?3, ?3 IS NULL) AS found, row_number() OVER (ORDER BY at DESC, id DESC) AS n,
         count(*) OVER () AS looked

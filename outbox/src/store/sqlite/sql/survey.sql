@@ -1,10 +1,10 @@
 -- name: schemas
--- Binds the name of a table. The schemas that have such a table.
+-- Binds a table name. Returns the schemas that have a table with that name.
 SELECT 'main' FROM sqlite_master WHERE type = 'table' AND name = ?1;
 
 -- name: has_work
--- Binds `[[topic, version], ...]` and `[ordered topic, ...]`. One part of a UNION: its number, if a row of these routes is due or its
--- lease has expired, or if one waits in a lane or a line.
+-- Binds `[[topic, version], ...]` and `[ordered topic, ...]`. This is one branch of a UNION. It returns the branch's number if a row
+-- of these routes is due or has an expired lease, or if a row waits in a lane or a key's queue.
 SELECT 'number'
 WHERE EXISTS (SELECT 1 FROM json_each(?1) AS route
         WHERE EXISTS (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_claim"

@@ -1,6 +1,5 @@
 -- name: waiting
--- A row gets a greater rowid than all that are there: the order of publishing, where many rows share a
--- millisecond.
+-- Many rows can share a millisecond, so the rowid gives the publish order: a new row gets a higher rowid than all existing rows.
 SELECT id, key, payload, headers, dedup_key, (available_at - created_at) * 1000
 FROM "main"."outbox"
 WHERE (topic = ?1 OR instr(topic, ?1 || '/') = 1)
@@ -55,7 +54,7 @@ WHERE state = 'pending' AND unsettled = 0 AND attempts > 0
     AND available_at > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: end_held_up
--- The first one of a held-up key waits by its lease.
+-- The first message of a blocked key has its retry time in `leased_until`.
 UPDATE "main"."outbox" SET leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 WHERE state = 'pending' AND unsettled = 0 AND leased_until > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
