@@ -1,4 +1,4 @@
-//! Amendments: changing a message that waits, inside the caller's transaction.
+//! Amendments: cancelling or rescheduling a pending message, inside the caller's transaction.
 
 use uuid::Uuid;
 
@@ -6,14 +6,14 @@ use super::{Due, Entry, Executor, On, Prepared};
 use crate::error::Context as _;
 use crate::{Error, MessageState, subscriber::is_place};
 
-/// A message that is to be changed.
+/// Identifies the message to change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Target {
     Id(Uuid),
     DedupKey { topic: String, key: String },
 }
 
-/// How a message that waits is to be changed.
+/// The change to make to a pending message.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Amendment {
     Cancel,
@@ -28,24 +28,24 @@ impl Amendment {
         }
     }
 
-    /// A message that stands for one of several subscribers can't be cancelled: the others may have had theirs.
+    /// A message can't be cancelled after its fan-out, because other subscribers may already have handled their copies.
     pub(super) fn comes_too_late(self, place: &str) -> bool {
         matches!(self, Self::Cancel) && is_place(place)
     }
 }
 
-/// What became of it.
+/// The result of an amendment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Amended {
     Done,
-    /// It does not wait; `None` if there is no such message.
+    /// The message is not pending. The state is `None` if the message does not exist.
     Not(Option<MessageState>),
-    /// It has its place in the order of its key, and stays there.
+    /// The message belongs to an ordered topic, and must keep its position among the messages of its key.
     Ordered,
 }
 
-/// Changes a message that waits, inside the transaction that is open on the connection. What a person does in their own name
-/// has an entry in the journal.
+/// Changes a pending message, inside the connection's open transaction. `entry` is the journal entry for a change that is made under
+/// an operator name.
 pub(crate) async fn amend(
     outbox: &Prepared,
     mut on: On<'_>,
@@ -64,7 +64,8 @@ pub(crate) async fn amend(
         On::Sqlite(connection) => super::sqlite::amend(outbox, connection, target, amendment).await,
         On::Driver(_) if entry.is_some() => {
             return Err(Error::config(
-                "a change in a person's name is journaled, which takes a transaction of sqlx 0.9; use an outbox without a name",
+                "a change made under an operator name must be journaled, which requires a sqlx 0.9 transaction; use one, or use an \
+                 outbox without `operated_by`",
             ));
         }
         On::Driver(foreign) => Ok(super::by_text::amend(outbox, foreign, target, amendment).await?),

@@ -1,4 +1,4 @@
-//! Claims: which rows are due, and taking them for one relay.
+//! Claims: finding due rows, and leasing them to one relay.
 
 use std::time::Duration;
 
@@ -8,17 +8,16 @@ use uuid::Uuid;
 use super::{Address, DbTime, MessageVersion, row::Columns};
 use crate::lifecycle::Retry;
 
-/// What a relay asks on the connection by which it claims.
+/// The operations of the connection on which a relay claims.
 #[async_trait]
 pub(crate) trait Claims {
-    /// The database's clock.
+    /// Reads the database's clock.
     async fn now(&mut self) -> Result<DbTime, sqlx::Error>;
 
-    /// Tells in one statement which routes have rows to claim, and when the next row is due.
+    /// Finds out, in one statement, which routes have rows to claim and when the next row is due.
     ///
-    /// `cutoff` replaces the database's clock as the time up to which rows count as due. Rows before a
-    /// route's watermark need not be looked at, nor leases that have not ended where a row is due or
-    /// there is a cutoff.
+    /// `cutoff` replaces the database's clock as the time up to which rows count as due. An implementation may ignore rows before a
+    /// route's watermark. It may also ignore unexpired leases if a row is due or a cutoff is given.
     async fn probe(
         &mut self,
         routes: &[Route],
@@ -29,8 +28,8 @@ pub(crate) trait Claims {
     /// Claims at most `limit` pending rows of the route, in the order they are due.
     async fn claim(&mut self, claim: &Claim) -> Result<Vec<Claimed>, sqlx::Error>;
 
-    /// Claims rows whose lease expired, by what [`Retry::reclaim`] says of each: some run, at most one
-    /// runs alone (if `alone` allows it), some are dead-lettered.
+    /// Claims rows whose lease has expired. [`Retry::reclaim`] decides for each row whether it runs normally, gets an isolated run, or
+    /// is dead-lettered. At most one row gets an isolated run, and only if `alone` is true.
     async fn reclaim(
         &mut self,
         claim: &Claim,
@@ -46,13 +45,13 @@ pub(crate) struct Route {
     pub(crate) version: MessageVersion,
 }
 
-/// What a relay asks of a claim.
+/// The parameters of a claim.
 #[derive(Debug, Clone)]
 pub(crate) struct Claim {
     pub(crate) route: Route,
     /// At least 1.
     pub(crate) limit: u32,
-    /// Drawn at random for this call, so that it never repeats for a row.
+    /// The fencing token. It is chosen at random for each call, so that no row gets the same token twice.
     pub(crate) token: Uuid,
     pub(crate) lease: Duration,
     /// See [`Claims::probe`].
@@ -63,41 +62,41 @@ pub(crate) struct Claim {
     pub(crate) watermark: Watermark,
     /// See [`Claims::probe`].
     pub(crate) cutoff: Option<DbTime>,
-    /// It may come back empty while several other relays claim from the route.
+    /// Whether the claim may return nothing while several other relays are claiming from the route.
     pub(crate) gives_way: bool,
 }
 
-/// Where the index scans of a route begin; `None` is the very beginning.
+/// Where the index scans of a route start. `None` means the start of the index.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Watermark {
-    /// Among pending rows, by the time from which they are due.
+    /// The due time from which pending rows are scanned.
     pub(crate) due: Option<DbTime>,
-    /// Among leased rows, by the end of the lease.
+    /// The lease deadline from which leased rows are scanned.
     pub(crate) lease: Option<DbTime>,
 }
 
-/// What an idle relay learns from one statement; routes by their position in the question.
+/// The result of a probe. Routes are identified by their index in the list that was probed.
 #[derive(Debug, Default)]
 pub(crate) struct Probe {
     /// The time up to which rows counted as due.
     pub(crate) now: DbTime,
-    /// Routes with pending rows that are due, and since when the first of them is.
+    /// Routes that have due rows, each with the due time of its earliest row.
     pub(crate) due: Vec<(usize, DbTime)>,
-    /// Routes with leased rows, and when the first of these leases ends.
+    /// Routes that have leased rows, each with its earliest lease deadline.
     pub(crate) leased: Vec<(usize, DbTime)>,
-    /// Routes of paused topics; nothing is said about their rows.
+    /// Routes of paused topics. They are left out of `due`, `leased` and `next`.
     pub(crate) paused: Vec<usize>,
-    /// Routes whose handlers have to wait for what they need, and for how long.
+    /// Routes whose handlers are unavailable until a known time, each with the remaining wait.
     pub(crate) waits: Vec<(usize, Duration)>,
-    /// What there would be to say: when the first pending row is due, and when the first lease ends.
+    /// The earliest due time and lease deadline of each paused route, kept for `despite_pauses`.
     withheld: Vec<(usize, Option<DbTime>, Option<DbTime>)>,
     /// How long until the next row is due or the next lease expires.
     pub(crate) next: Option<Duration>,
 }
 
 impl Probe {
-    /// Reads one row per route: the time, when the first pending row is due, when the first lease ends,
-    /// whether the topic is paused, and until when its handlers wait for what they need.
+    /// Reads one row per route. Its columns are the current time, the earliest due time, the earliest lease deadline, whether the
+    /// topic is paused, and the time until which its handlers are unavailable.
     pub(super) fn read(
         rows: &[impl Columns],
         paused: impl Fn(usize) -> Result<bool, sqlx::Error>,
@@ -119,20 +118,20 @@ impl Probe {
         Ok(probe)
     }
 
-    /// Whether this route has pending rows that are due. Not for lanes, whose probes leave the order of their routes.
+    /// Whether this route has due rows. Do not use it for lanes, because `wait_in_lanes` leaves `due` unsorted.
     pub(crate) fn is_due(&self, route: usize) -> bool {
         self.due
             .binary_search_by_key(&route, |(due, _)| *due)
             .is_ok()
     }
 
-    /// For how long the handlers of this route wait for what they need.
+    /// How much longer the handlers of this route are unavailable.
     pub(crate) fn waits_for(&self, route: usize) -> Option<Duration> {
         let mut waits = self.waits.iter().filter(|(waits, _)| *waits == route);
         waits.next().map(|(_, left)| *left)
     }
 
-    /// The same as if no topic were paused.
+    /// Returns the probe as it would be if no topic were paused.
     pub(crate) fn despite_pauses(mut self) -> Self {
         self.paused.clear();
         for (route, pending, lease) in std::mem::take(&mut self.withheld) {
@@ -159,7 +158,7 @@ impl Probe {
         self.next = [self.next, away].into_iter().flatten().min();
     }
 
-    /// Leaves out the due routes whose first row has not been due for as long as it waits for others.
+    /// Removes the due routes whose earliest row is still lingering, that is, waiting for more rows to fill a batch.
     pub(crate) fn linger(&mut self, lingers: impl Fn(usize) -> Duration) {
         let mut later = Vec::new();
         self.due.retain(|(route, due_at)| {
@@ -170,8 +169,8 @@ impl Probe {
         later.into_iter().for_each(|at| self.expect(Some(at)));
     }
 
-    /// Rows of the routes from this one on wait in lanes, where `leased_until` is the place of those that need no other claim
-    /// than the lane's.
+    /// Treats the routes at index `from` and later as lanes. A row in a lane can be stored as leased while it waits, with its due time
+    /// in `leased_until`, so a deadline in the past makes the route due.
     pub(crate) fn wait_in_lanes(&mut self, from: usize) {
         let waiting = self.leased.iter().copied();
         let waiting = waiting.filter(|(route, at)| *route >= from && *at <= self.now);
@@ -188,31 +187,31 @@ impl Probe {
     }
 }
 
-/// A row that a claim has made this relay's own.
+/// A row that this relay has claimed.
 #[derive(Debug)]
 pub(crate) struct Claimed {
     pub(crate) id: Uuid,
     pub(crate) key: Option<String>,
     pub(crate) payload: String,
     pub(crate) headers: Option<String>,
-    /// This claim included.
+    /// The number of attempts, including this claim.
     pub(crate) attempts: u32,
-    /// As the row had it before this claim: a release restores it.
+    /// The row's `unsettled` before this claim. A release restores it.
     pub(crate) unsettled_before: u32,
     pub(crate) created_at: DbTime,
-    /// A text of it is not UTF-8, which SQLite lets through; then key, payload and headers are empty.
+    /// Whether a text column is not valid UTF-8, which SQLite allows. The affected key, payload or headers are then empty.
     pub(crate) unreadable: bool,
-    /// Since when it is due. The claim order goes by it.
+    /// When the row became due. Rows are claimed in this order.
     pub(crate) due_at: DbTime,
     /// The time of the claim.
     pub(crate) claimed_at: DbTime,
-    /// Where the claim has left it, if the database tells.
+    /// The row's physical address after the claim, if the database reports one.
     pub(crate) address: Option<Address>,
 }
 
 impl Claimed {
-    /// Reads claimed rows into claim order, since RETURNING has an order of its own: id, key, payload,
-    /// headers, attempts, when the message was created and was due, and the time.
+    /// Reads claimed rows and sorts them into claim order, which RETURNING does not preserve. The columns are id, key, payload,
+    /// headers, attempts, creation time, due time and the current time.
     pub(super) fn read(rows: &[impl Columns]) -> Result<Vec<Self>, sqlx::Error> {
         let mut claimed = Vec::with_capacity(rows.len());
         for row in rows {
@@ -222,12 +221,12 @@ impl Claimed {
         Ok(claimed)
     }
 
-    /// Where it stands in claim order.
+    /// The sort key for claim order.
     pub(super) fn place(&self) -> (DbTime, Uuid) {
         (self.due_at, self.id)
     }
 
-    /// Reads all of those columns but the time.
+    /// Reads the same columns as `read`, except for the current time.
     pub(super) fn of(row: &impl Columns, claimed_at: DbTime) -> Result<Self, sqlx::Error> {
         let (key, payload, headers) = (row.whole_text(1)?, row.whole_text(2)?, row.whole_text(3)?);
         let unreadable = key.is_err() || payload.is_err() || headers.is_err();
@@ -247,15 +246,15 @@ impl Claimed {
     }
 }
 
-/// What became of expired rows.
+/// The result of a reclaim.
 #[derive(Debug, Default)]
 pub(crate) struct Reclaimed {
     pub(crate) rows: Vec<Claimed>,
-    /// The one row in `rows` has to run alone.
+    /// Whether `rows` holds a single row that needs an isolated run.
     pub(crate) alone: bool,
     /// Rows that were dead-lettered, each with the reason.
     pub(crate) dead: Vec<(Uuid, String)>,
-    /// A row has to run alone and could not, since this relay holds others.
+    /// Whether a row needs an isolated run but was not claimed, because this relay holds other rows.
     pub(crate) waiting: bool,
 }
 

@@ -1,32 +1,32 @@
-//! How deeply nested a payload each database stores: how many lists and objects may stand in each other. Measured on each.
+//! How deeply each database allows the arrays and objects of a payload to be nested. The limits were measured on each database.
 
 use super::{Dialect, Foreign, On, Prepared, by_text::flavor, pool::Database};
 use crate::Error;
 
-/// The depth of a payload.
+/// The nesting depth of a payload.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Depth {
-    /// How many lists and objects stand in each other.
+    /// The number of levels of nested arrays and objects.
     pub(crate) levels: usize,
-    /// Whether a relay can read it.
+    /// Whether a relay can parse the payload.
     pub(crate) is_readable: bool,
 }
 
 /// A database's name, and its limit.
 pub(crate) type DepthLimit = (&'static str, usize);
 
-/// By `max_stack_depth`: 14,540 levels at its default of 2 MB. A server may be set to less.
+/// Postgres is limited by `max_stack_depth`: 14,540 levels at the default of 2 MB. This is lower, because a server may have less.
 const POSTGRES: DepthLimit = ("Postgres", 5_000);
 
-/// As the bundled SQLite is compiled.
+/// The limit that the bundled SQLite is compiled with.
 const SQLITE: DepthLimit = ("SQLite", 1_000);
 
 const MYSQL: DepthLimit = ("MySQL", 100);
 
-/// What is deeper is no JSON to it.
+/// MariaDB treats anything deeper as invalid JSON.
 const MARIADB: DepthLimit = ("MariaDB", 31);
 
-/// The limit of the connection's database, if a payload of this depth is beyond it.
+/// Returns the limit of the connection's database, if `depth` exceeds it.
 pub(crate) async fn exceeded(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -51,13 +51,13 @@ async fn of_driver(
     match on.dialect {
         Dialect::Postgres => Ok(beyond(POSTGRES, depth)),
         Dialect::Sqlite => Ok(beyond(SQLITE, depth)),
-        // The server is asked which it is for what the smaller limit refuses.
+        // Only ask whether the server is MySQL or MariaDB if the payload exceeds the smaller of their limits.
         Dialect::Mysql if depth <= MARIADB.1 => Ok(None),
         Dialect::Mysql => Ok(of_flavor(&flavor(outbox, on).await?, depth)),
     }
 }
 
-/// The limit of the server that calls itself this.
+/// Returns the limit of the server named `flavor`, if `depth` exceeds it.
 fn of_flavor(flavor: &str, depth: usize) -> Option<DepthLimit> {
     let limit = [MYSQL, MARIADB]
         .into_iter()
@@ -70,7 +70,7 @@ fn beyond(limit: DepthLimit, depth: usize) -> Option<DepthLimit> {
 }
 
 impl Database {
-    /// As [`exceeded`], for the pool's database.
+    /// Like [`exceeded`], for the pool's database.
     pub(super) async fn exceeded(&self, depth: usize) -> Result<Option<DepthLimit>, Error> {
         #[cfg(not(any(feature = "mysql", feature = "postgres", feature = "sqlite")))]
         let _ = depth;
@@ -85,7 +85,7 @@ impl Database {
     }
 }
 
-/// Which server that is only the server tells. It is asked for what the smaller limit refuses.
+/// Telling MySQL from MariaDB takes a query, which is only sent if the payload exceeds the smaller of their limits.
 #[cfg(feature = "mysql")]
 async fn mysql<'c>(
     server: impl sqlx::Executor<'c, Database = sqlx::MySql>,
@@ -93,7 +93,7 @@ async fn mysql<'c>(
 ) -> Result<Option<DepthLimit>, Error> {
     use crate::error::Context as _;
 
-    // MariaDB 12.2 and later take any depth.
+    // MariaDB 12.2 and later accept any depth.
     const WHICH: &str = "
 SELECT CASE WHEN VERSION() NOT LIKE '%MariaDB%' THEN 'MySQL'
     WHEN JSON_VALID(CONCAT(REPEAT('[', 32), REPEAT(']', 32))) THEN 'any' ELSE 'MariaDB' END";
@@ -103,6 +103,6 @@ SELECT CASE WHEN VERSION() NOT LIKE '%MariaDB%' THEN 'MySQL'
     let which: String = sqlx::query_scalar(WHICH)
         .fetch_one(server)
         .await
-        .context("asking how deeply a payload may be nested")?;
+        .context("checking the server's limit on JSON nesting")?;
     Ok(of_flavor(&which, depth))
 }

@@ -1,8 +1,8 @@
-//! Connections of drivers that outbox does not know by name: each statement takes one text, and returns one text a row.
+//! The interface to drivers other than sqlx 0.9. Each statement takes one text parameter, and returns one text value per row.
 
 use std::{error::Error as StdError, fmt, future::Future, pin::Pin};
 
-/// Whose SQL a [`Driver`] speaks.
+/// The SQL dialect of the database behind a [`Driver`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Dialect {
@@ -14,19 +14,25 @@ pub enum Dialect {
     Sqlite,
 }
 
-/// The rows of a [`Driver`]'s answer.
+/// The future that [`Driver::run`] returns. It resolves to one text value per row.
 pub type Answering<'a> =
     Pin<Box<dyn Future<Output = Result<Vec<String>, DriverError>> + Send + 'a>>;
 
-/// A connection of any driver, on which a transaction is open. `Via` is as for [`Enlist`](crate::Enlist).
+/// A connection with an open transaction. Implement this trait to use the outbox with a driver that has no built-in support.
+///
+/// `Via` has the same purpose as in [`Enlist`](crate::Enlist).
 pub trait Driver<Via = ()>: Send {
-    /// Runs one statement in that transaction. With a parameter, that text is bound to the statement's only placeholder, and
-    /// the answer is the one column of its rows: a text, by the name `answer`. (What changes rows on MySQL has no rows.) Without
-    /// one, the statement is sent as plain text, since some can't be prepared, and answers nothing.
+    /// Runs one statement in the open transaction.
+    ///
+    /// If `parameter` is given, bind it to the statement's only placeholder. The result has a single text column, named `answer`:
+    /// return its value for each row. On MySQL, statements that change data return no rows.
+    ///
+    /// If `parameter` is `None`, send the statement as plain text, because some statements can't be prepared. Such a statement returns
+    /// no rows.
     fn run<'a>(&'a mut self, sql: &'a str, parameter: Option<&'a str>) -> Answering<'a>;
 }
 
-/// What a driver says went wrong.
+/// An error reported by a [`Driver`].
 #[derive(Debug, thiserror::Error)]
 #[error("{source}")]
 pub struct DriverError {
@@ -35,8 +41,10 @@ pub struct DriverError {
 }
 
 impl DriverError {
-    /// An error, with the code that the database sent, if it did: the SQLSTATE, MySQL's number or SQLite's. It tells whether
-    /// to try again.
+    /// Wraps a driver's error.
+    ///
+    /// Pass the database's error code as `code` if there is one: the SQLSTATE, MySQL's error number or SQLite's result code. The
+    /// outbox uses the code to classify the error, for example as retryable.
     pub fn new(
         code: Option<impl Into<String>>,
         source: impl Into<Box<dyn StdError + Send + Sync>>,
@@ -52,14 +60,14 @@ impl DriverError {
     }
 }
 
-/// Such a connection, and its dialect.
+/// Another driver's connection, with its dialect.
 pub(crate) struct Foreign<'t> {
     pub(crate) dialect: Dialect,
     pub(crate) driver: Open<'t>,
 }
 
-/// By reference, and in no box: what a transaction has enlisted has nothing to drop, so that the transaction can be committed
-/// beside it.
+/// Holds references instead of boxes, so that an enlisted transaction has no destructor. The caller can then commit the transaction
+/// while this value is still in scope.
 pub(crate) enum Open<'t> {
     Any(&'t mut dyn Driver),
     #[cfg(all(feature = "diesel-async-0_10", feature = "diesel-2-mariadb"))]

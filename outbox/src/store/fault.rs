@@ -5,18 +5,18 @@ use sqlx::Error as Driver;
 use super::{Dialect, DriverError};
 use crate::{Error, error::Kind};
 
-/// What a relay makes of a failed operation.
+/// The class of a failed operation, which decides how a relay reacts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// The connection is gone or can't be trusted: make a new one.
+    /// The connection is lost or can't be trusted: open a new one.
     Connection,
     /// The whole database is busy: try again later.
     Busy,
     /// Another transaction holds a row, or the statement lost a race for one: try with fewer rows.
     Locked,
-    /// A part of a file can't be read or written: that of one row, or all.
+    /// Part of a file can't be read or written. This may affect one row or all rows.
     Storage,
-    /// The statement itself was refused, for one of its rows or for all.
+    /// The database rejected the statement, because of one row or for all rows.
     Refused,
 }
 
@@ -27,7 +27,7 @@ pub(crate) fn fault(error: &Error) -> Fault {
     };
     let code = match (Code::of(source), source) {
         (Some(code), _) => code,
-        // A value that is not what its column should hold.
+        // A column holds a value of an unexpected type or form.
         (None, Driver::ColumnDecode { .. } | Driver::Decode(_)) => return Fault::Refused,
         (None, _) => return Fault::Connection,
     };
@@ -37,19 +37,19 @@ pub(crate) fn fault(error: &Error) -> Fault {
         }
         _ if is_replica(source) => Fault::Connection,
         _ if code.is_storage() => Fault::Storage,
-        // SQLite has one writer, which holds all rows.
+        // SQLite has a single writer, which locks all rows.
         Code::Sqlite(_) if is_retryable(source) => Fault::Busy,
         _ if is_retryable(source) || code.is_cancelled() => Fault::Locked,
         _ => Fault::Refused,
     }
 }
 
-/// What the database says is wrong.
+/// The database's error code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Code {
-    /// SQLite's, which may look like a SQLSTATE.
+    /// SQLite's result code, which can be mistaken for a SQLSTATE.
     Sqlite(u32),
-    /// The server's number: hardly anything has a SQLSTATE of its own there.
+    /// MySQL's error number. Few of its errors have a specific SQLSTATE.
     Mysql(u16),
     State(String),
 }
@@ -69,17 +69,17 @@ impl Code {
             .try_downcast_ref::<sqlx::sqlite::SqliteError>()
             .is_some()
         {
-            // The low byte is the kind.
+            // The low byte is the primary result code.
             return code.parse().ok().map(|code: u32| Self::Sqlite(code & 0xff));
         }
         Some(Self::State(code))
     }
 
-    /// What another driver has handed on.
+    /// Parses the code that another driver has reported.
     fn given(dialect: Dialect, error: &DriverError) -> Option<Self> {
         let code = error.code()?;
         Some(match dialect {
-            // The low byte is the kind.
+            // The low byte is the primary result code.
             Dialect::Sqlite => Self::Sqlite(code.parse::<u32>().ok()? & 0xff),
             Dialect::Mysql => match code.parse() {
                 Ok(number) if code.len() < 5 => Self::Mysql(number),
@@ -98,14 +98,14 @@ impl Code {
         }
     }
 
-    /// The server, not the statement, is in trouble: out of resources, or demoted to a standby. Damaged data and internal
-    /// errors are not among it: they may be those of one row, or of a trigger.
+    /// The problem is with the server, not the statement: it is out of resources, or was demoted to a standby. Data corruption and
+    /// internal errors do not count, because a single row or a trigger can cause them.
     fn is_server_fault(&self) -> bool {
         match self {
             // Read-only, full.
             Self::Sqlite(code) => matches!(code, 8 | 13),
-            // Disk full, out of memory (twice), table full, read-only (twice, and a transaction), and a member of a group
-            // that may not commit now (twice).
+            // Disk full, out of memory (two codes), table full, read-only server (two codes), read-only transaction, and a replication
+            // group member that can't commit at the moment (two codes).
             Self::Mysql(code) => {
                 matches!(
                     code,
@@ -125,21 +125,21 @@ impl Code {
         }
     }
 
-    /// The statement was cancelled, by our own limit or by an administrator's hand.
+    /// The statement was cancelled, by our own timeout or by an administrator.
     fn is_cancelled(&self) -> bool {
         match self {
             Self::Sqlite(_) => false,
-            // By hand, and by the limit of MariaDB's or MySQL's.
+            // Killed by an administrator, MariaDB's statement timeout, and MySQL's statement timeout.
             Self::Mysql(code) => matches!(code, 1317 | 1969 | 3024),
             Self::State(code) => code == "57014",
         }
     }
 
-    /// The server is starting or stopping, or has no room for one more connection; or a proxy can't reach it.
+    /// The server is starting or stopping, has reached its connection limit, or can't be reached by a proxy.
     fn is_down(&self) -> bool {
         match self {
             Self::Sqlite(_) => false,
-            // 1047 is a node that has no part in its cluster yet.
+            // 1047 comes from a node that has not joined its cluster yet.
             Self::Mysql(code) => {
                 matches!(code, 1040 | 1047 | 1053 | 1203 | 1226) || of_a_proxy(*code)
             }
@@ -147,19 +147,18 @@ impl Code {
         }
     }
 
-    /// What a server says of a connection that it ends or does not let in, and of what it could not read from it or
-    /// write to it.
+    /// The server closed or rejected the connection, or failed to read from it or write to it.
     fn is_connection(&self) -> bool {
         match self {
             // CANTOPEN and NOTADB.
             Self::Sqlite(code) => matches!(code, 14 | 26),
-            // A login that is refused meets a session, too, where a proxy logs in anew behind it.
+            // A login error can also occur in an established session, when a proxy reconnects to the server behind it.
             Self::Mysql(code) => matches!(
                 code,
                 1042 | 1043 | 1045 | 1080 | 1129 | 1130 | 1152
                     ..=1161 | 1184 | 1820 | 1862 | 1927 | 3118 | 3169 | 4031 | 4151
             ),
-            // 25P03 and 25P04 are the limits of a transaction, which end its session.
+            // 25P03 and 25P04 are transaction timeouts, which end the session.
             Self::State(code) => ["08", "28", "57P", "25P03", "25P04"]
                 .iter()
                 .any(|class| code.starts_with(class)),
@@ -167,8 +166,8 @@ impl Code {
     }
 }
 
-/// What no server says itself. A proxy hands on the numbers that its own driver has for a lost connection, or has some of
-/// its own: ProxySQL from 9001 (but 9003 is a command that it does not know), Amazon's from 9501.
+/// Error numbers that only a proxy sends. A proxy either passes on its own driver's numbers for a lost connection, or has its own
+/// range: ProxySQL's starts at 9001 (9003 is excluded, because it means an unknown command), and Amazon's starts at 9501.
 fn of_a_proxy(code: u16) -> bool {
     matches!(code, 2000..=2999 | 9001 | 9002 | 9004..=9999)
 }
@@ -176,7 +175,7 @@ fn of_a_proxy(code: u16) -> bool {
 /// How a transaction lost a race for a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LostRace {
-    /// It was chosen to end a deadlock.
+    /// The transaction was chosen as a deadlock victim.
     Deadlock,
     /// Another transaction has the lock.
     Lock,
@@ -186,7 +185,7 @@ impl LostRace {
     pub(super) fn of(error: &Driver) -> Option<Self> {
         match Code::of(error)? {
             Code::Mysql(1213 | 1020) => Some(Self::Deadlock),
-            // The wait was too long, or NOWAIT.
+            // A lock wait timeout, or a lock that NOWAIT could not get.
             Code::Mysql(1205 | 3572) => Some(Self::Lock),
             _ => None,
         }
@@ -198,18 +197,18 @@ pub(super) fn is_denied(error: &Driver) -> bool {
     matches!(Code::of(error), Some(Code::Mysql(1142)))
 }
 
-/// A unique key is taken, on MySQL.
+/// Whether the error is a unique key violation on MySQL.
 pub(super) fn is_duplicate(error: &Driver) -> bool {
     matches!(Code::of(error), Some(Code::Mysql(1062)))
 }
 
-/// Serialization failure, deadlock, lock not to be had, a table that was altered under a snapshot, a group that refused the
-/// commit, SQLite busy or locked.
+/// Whether the transaction may succeed if it is run again. This covers serialization failures, deadlocks, unavailable locks, a table
+/// that was altered after the transaction's snapshot, and SQLite's busy and locked errors.
 pub(crate) fn is_retryable(error: &Driver) -> bool {
     Code::of(error).is_some_and(|code| code.is_retryable())
 }
 
-/// [`is_retryable`], [`is_missing_table`] and [`is_connection`] of another driver's error.
+/// The results of [`is_retryable`], [`is_missing_table`] and [`is_connection`] for another driver's error.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Foreseen {
     pub(crate) is_retryable: bool,
@@ -235,7 +234,7 @@ impl Foreseen {
     }
 }
 
-/// The table, its schema or one of its columns is not there.
+/// The table, its schema or one of its columns does not exist.
 pub(crate) fn is_missing_table(error: &Driver) -> bool {
     match (Code::of(error), error) {
         (Some(Code::Sqlite(_)), Driver::Database(error)) => {
@@ -250,8 +249,7 @@ pub(crate) fn is_missing_table(error: &Driver) -> bool {
     }
 }
 
-/// A prepared statement is there already, or is not there: what a session looks like that several
-/// clients take turns on.
+/// A prepared statement already exists, or does not exist. Both are symptoms of a session that several clients share through a pooler.
 pub(crate) fn is_stale_statement(error: &Driver) -> bool {
     match Code::of(error) {
         Some(Code::State(code)) => matches!(&*code, "42P05" | "26000"),
@@ -259,7 +257,7 @@ pub(crate) fn is_stale_statement(error: &Driver) -> bool {
     }
 }
 
-/// The table is not there, this role may not write to it, or nobody may.
+/// The table does not exist, this role may not write to it, or the database is read-only.
 #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
 pub(super) fn is_closed(error: &Driver) -> bool {
     let refuses = match Code::of(error) {
@@ -271,9 +269,8 @@ pub(super) fn is_closed(error: &Driver) -> bool {
     refuses || is_missing_table(error)
 }
 
-/// The session does not have a statement as the server wants it: the table has changed since it was prepared, or the session
-/// is another one behind the same address. Or the server had ended the session before it was asked. In each case nothing
-/// was done.
+/// Whether the statement failed because the session is out of date: the table changed after the statement was prepared, a different
+/// session now answers at the same address, or the server had already ended the session. In each case the statement had no effect.
 pub(crate) fn is_outdated(error: &Error) -> bool {
     matches!(error.kind(), Kind::Database { source, .. } if of_an_outdated_session(source))
 }
@@ -300,7 +297,7 @@ pub(crate) fn is_connection(error: &Driver) -> bool {
     }
 }
 
-/// The server does not answer, is starting or stopping, or has no room for one more connection.
+/// The server does not answer, is starting or stopping, or has reached its connection limit.
 pub(crate) fn is_down(error: &Driver) -> bool {
     match error {
         Driver::Io(_) | Driver::PoolTimedOut => true,
@@ -308,19 +305,19 @@ pub(crate) fn is_down(error: &Driver) -> bool {
     }
 }
 
-/// The server takes no writes now, as a replica before its promotion.
+/// The server currently accepts no writes, like a replica before its promotion.
 pub(crate) fn is_replica(error: &Driver) -> bool {
     match Code::of(error) {
         Some(Code::Sqlite(_)) | None => false,
         Some(Code::Mysql(code)) => matches!(code, 1290 | 1836),
-        // The second one is the answer to `BEGIN READ WRITE`.
+        // A replica answers `BEGIN READ WRITE` with the second code.
         Some(Code::State(code)) => {
             code == "25006" || (code == "0A000" && raised_by(error, "call_bool_check_hook"))
         }
     }
 }
 
-/// The session has ended with this error, or was not let in, whatever the code is.
+/// The error ended the session or prevented it from starting, regardless of its code.
 fn is_fatal(error: &Driver) -> bool {
     #[cfg(feature = "mysql")]
     if let (Some(Code::Mysql(_)), Driver::Database(error)) = (Code::of(error), error) {
@@ -335,7 +332,7 @@ fn is_fatal(error: &Driver) -> bool {
     false
 }
 
-/// The server's own function that raised the error: its name is not translated.
+/// Whether this routine of the Postgres server raised the error. Unlike the message, the routine's name is never translated.
 fn raised_by(error: &Driver, routine: &str) -> bool {
     #[cfg(feature = "postgres")]
     if let Some(error) = postgres(error) {
@@ -350,7 +347,7 @@ fn postgres(error: &Driver) -> Option<&sqlx::postgres::PgDatabaseError> {
     error.as_database_error()?.try_downcast_ref()
 }
 
-/// The server names the function, such as a trigger of the user's, in which the error arose.
+/// Whether the error arose inside a database function, such as a user's trigger.
 fn in_a_function(error: &dyn sqlx::error::DatabaseError) -> bool {
     #[cfg(feature = "postgres")]
     if let Some(error) = error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>() {
@@ -360,7 +357,7 @@ fn in_a_function(error: &dyn sqlx::error::DatabaseError) -> bool {
     false
 }
 
-/// An attempt to write to a SQLite file that may only be read.
+/// An attempt to write to a read-only SQLite file.
 pub(crate) fn is_read_only(error: &Driver) -> bool {
     matches!(Code::of(error), Some(Code::Sqlite(8)))
 }

@@ -1,8 +1,8 @@
-//! Lanes of ordered topics: which relay holds one, and what it does there that it does nowhere else. See
-//! [`lane`](crate::lane) for their names.
+//! The lanes of ordered topics: which relay holds each lane, and the operations that only apply to lanes. See [`lane`](crate::lane)
+//! for their names. In identifiers, a *line* is the queue of a blocked key.
 //!
-//! Only its holder claims from a lane and from the lines beside it, by statements that lock the lane's row in the table of
-//! duties: whoever takes the lane waits for a claim that is under way, and later ones find the row changed.
+//! Only the holder of a lane claims from it and from the queues of its keys. Those claims lock the lane's row in `outbox_duties`. A
+//! relay that takes the lane therefore waits for a running claim, and later claims of the previous holder find the row changed.
 
 use std::{
     ops::{Range, RangeInclusive},
@@ -15,10 +15,10 @@ use uuid::Uuid;
 use super::{Claimed, DbTime, Entry, row::Columns};
 use crate::lane::LaneKey;
 
-/// What a relay asks on the connection by which it claims from lanes.
+/// The operations of the connection on which a relay claims from lanes.
 #[async_trait]
 pub(crate) trait Lanes {
-    /// Takes those of these lanes that no other relay holds, for `hold` from now.
+    /// Takes each of these lanes that no other relay holds, for `hold` from now. Returns the lanes that were taken.
     async fn take_lanes(
         &mut self,
         relay: Uuid,
@@ -26,8 +26,8 @@ pub(crate) trait Lanes {
         hold: Duration,
     ) -> Result<Vec<String>, sqlx::Error>;
 
-    /// Holds these lanes for `hold` from now. One that is not returned has run out: whoever takes it again has to begin
-    /// anew, since another relay may have had it.
+    /// Renews these lanes for `hold` from now, and returns those that were renewed. Any other lane has expired. A relay that takes it
+    /// again must start from scratch, because another relay may have held it in between.
     async fn keep_lanes(
         &mut self,
         relay: Uuid,
@@ -35,31 +35,30 @@ pub(crate) trait Lanes {
         hold: Duration,
     ) -> Result<Vec<String>, sqlx::Error>;
 
-    /// Leaves these lanes to others.
+    /// Releases these lanes, so that other relays can take them.
     async fn leave_lanes(&mut self, relay: Uuid, lanes: &[String]) -> Result<(), sqlx::Error>;
 
-    /// Puts what earlier claims have left in a lane, and in its lines, back to its place: all of it at once, and nothing
-    /// as long as one of those leases lasts.
+    /// Restores a lane: returns the rows that earlier claims left in the lane and in its keys' queues to their positions in the order.
+    /// All rows are restored at once, and none is restored while any of their leases is still valid.
     async fn restore_lane(&mut self, lane: &str, by: Restorer) -> Result<Restored, sqlx::Error>;
 
-    /// The lines of a topic in which something waits or is dead.
+    /// Lists the queues of a topic's blocked keys that hold a pending message or a dead letter.
     async fn lines(&mut self, topic: &str) -> Result<Vec<Line>, sqlx::Error>;
 
-    /// Claims due rows in their order, whatever their versions. It waits for one that somebody has locked. From no place it
-    /// gets what comes after a row of a version that the relay does not read, after one whose retry is not due yet, or
-    /// after a dead one in a line.
+    /// Claims due rows in order, across versions, and waits for a row that is locked. Within each lane or queue, the claim stops at a
+    /// row whose version the relay does not read, at a row whose retry is not due yet, and at a dead letter in a queue.
     async fn claim_in_order(
         &mut self,
         claim: &OrderedClaim,
     ) -> Result<Vec<OrderedRow>, sqlx::Error>;
 
-    /// Moves due rows from the topic itself, where plain SQL and older publishers write, into their lanes; how many.
+    /// Moves due rows into their lanes from the topic itself, where plain SQL and older publishers write. Returns the number of rows.
     async fn spread(&mut self, topic: &'static str, limit: u32) -> Result<u64, sqlx::Error>;
 
-    /// What stands first in a line: its dead letter, or else what waits for its next attempt.
+    /// Returns the first message in a key's queue: its dead letter if it has one, otherwise the message that waits for a retry.
     async fn first_in_line(&mut self, line: &str) -> Result<Option<FirstInLine>, sqlx::Error>;
 
-    /// Moves the dead letters of a line into its lane, where they hold up nothing; how many.
+    /// Moves the dead letters in a key's queue to its lane, where they block nothing. Returns the number of rows.
     async fn pass_over(
         &mut self,
         line: &str,
@@ -67,11 +66,11 @@ pub(crate) trait Lanes {
         entry: &Entry,
     ) -> Result<u64, sqlx::Error>;
 
-    /// Moves rows of lanes and lines back to the topic itself, but for those that are processing; how many.
+    /// Moves rows from lanes and queues back to the topic itself, except for rows in flight. Returns the number of rows.
     async fn gather(&mut self, topic: &str, limit: u32, entry: &Entry) -> Result<u64, sqlx::Error>;
 }
 
-/// What holds up a key.
+/// The message that blocks a key.
 #[derive(Debug)]
 pub(crate) struct FirstInLine {
     pub(crate) id: Uuid,
@@ -79,15 +78,15 @@ pub(crate) struct FirstInLine {
     pub(crate) is_dead: bool,
     /// Its failures, as JSON.
     pub(crate) errors: String,
-    /// How many messages wait in the line, itself included; no more than [`COUNTED`] are counted.
+    /// The number of messages that wait in the key's queue, including this one. Counting stops at [`COUNTED`].
     pub(crate) waiting: u64,
 }
 
-/// How many messages of a line are counted.
+/// Upper limit on the messages that are counted in a key's queue.
 pub(crate) const COUNTED: u32 = 10_000;
 
 impl FirstInLine {
-    /// Reads id, key, whether it is dead, its errors, and how many wait.
+    /// Reads the id, the key, whether the message is dead, its errors, and the number of waiting messages.
     pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
         Ok(Self {
             id: row.id(0)?,
@@ -99,44 +98,45 @@ impl FirstInLine {
     }
 }
 
-/// Which transactions a statement could see the rows of.
+/// Describes which transactions' rows a statement could see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Snapshot {
-    /// When it began.
+    /// When the statement began.
     pub(crate) at: DbTime,
-    /// All before this one had ended.
+    /// All transactions with a lower id had ended.
     pub(crate) oldest: i64,
-    /// Its own. Those after it got their numbers after it began, which is not true of those from a snapshot's `xmax` on.
+    /// The statement's own transaction id. Higher ids were assigned after the statement began, which is not true of all ids from a
+    /// snapshot's `xmax` upward.
     pub(crate) own: i64,
 }
 
-/// A lane that a relay wants to keep.
+/// A lane that a relay wants to renew.
 #[derive(Debug)]
 pub(crate) struct KeptLane {
     pub(crate) name: String,
-    /// The token by which it was put in order; `None` as long as it is not.
+    /// The token with which the lane was restored, or `None` until it has been restored.
     #[cfg_attr(
         not(feature = "postgres"),
-        expect(dead_code, reason = "elsewhere each claim writes its rows")
+        expect(dead_code, reason = "only Postgres claims without writing rows")
     )]
     pub(crate) token: Option<Uuid>,
 }
 
-/// Who puts a lane in order.
+/// Identifies the caller that restores a lane.
 #[derive(Debug, Clone, Copy)]
 #[cfg_attr(
     not(feature = "postgres"),
-    expect(dead_code, reason = "elsewhere each claim writes its rows")
+    expect(dead_code, reason = "only Postgres claims without writing rows")
 )]
 pub(crate) struct Restorer {
-    /// Drawn at random. Claims by an earlier one find nothing from now on.
+    /// A random token. Once the lane is restored, claims with an earlier token find nothing.
     pub(crate) token: Uuid,
-    /// By this one it has held the lane before, and has nothing in hand any more.
+    /// The token with which the caller held the lane earlier. None of the rows claimed under it is still in flight.
     pub(crate) before: Option<Uuid>,
 }
 
 impl Restorer {
-    /// One who takes no lane.
+    /// A caller that restores a lane without holding it.
     pub(crate) fn passing() -> Self {
         Self {
             token: Uuid::new_v4(),
@@ -145,28 +145,28 @@ impl Restorer {
     }
 }
 
-/// What became of a lane that was taken.
+/// The result of restoring a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Restored {
-    /// So many rows went back to their places.
+    /// The number of rows that were returned to their positions.
     Rows(u64),
-    /// Somebody may still be at work there, for this long.
+    /// Another relay may still be handling rows of the lane, for this long.
     Wait(Duration),
 }
 
-/// A key that is held up.
+/// The queue of a blocked key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Line {
     pub(crate) key: LaneKey,
-    /// A dead letter holds it up until a person decides.
+    /// Whether a dead letter blocks the key, in which case it stays blocked until an operator acts.
     pub(crate) is_dead: bool,
-    /// How long until its first message is tried again.
+    /// The time until the first message in the queue is retried.
     pub(crate) wait: Duration,
 }
 
 #[cfg(any(feature = "postgres", feature = "sqlite"))]
 impl Line {
-    /// Reads the name, whether it has a dead letter, and the wait. `None` for a lane.
+    /// Reads the name, whether the queue has a dead letter, and the wait. Returns `None` if the name is that of a lane.
     pub(super) fn read(row: &impl Columns) -> Result<Option<Self>, sqlx::Error> {
         let key = LaneKey::of_line(&row.text(0)?);
         key.map(|key| {
@@ -180,26 +180,26 @@ impl Line {
     }
 }
 
-/// What a relay asks of a claim in lanes that it holds.
+/// The parameters of a claim from lanes that the relay holds.
 #[derive(Debug)]
 pub(crate) struct OrderedClaim {
     pub(crate) relay: Uuid,
     pub(crate) places: Vec<Place>,
-    /// At least 1. From all places together, what was published first.
+    /// Upper limit on the rows from all `places` together, at least 1. The rows that were published first are taken.
     pub(crate) limit: u32,
-    /// Those that the relay reads.
+    /// The versions that the relay reads.
     pub(crate) versions: RangeInclusive<i32>,
-    /// Drawn at random for this call, so that it never repeats for a row.
+    /// The fencing token. It is chosen at random for each call, so that no row gets the same token twice.
     pub(crate) token: Uuid,
-    /// By which the lanes were put in order.
+    /// The token with which the lanes were restored.
     #[cfg_attr(
         not(feature = "postgres"),
-        expect(dead_code, reason = "elsewhere each claim writes its rows")
+        expect(dead_code, reason = "only Postgres claims without writing rows")
     )]
     pub(crate) held_by: Uuid,
     #[cfg_attr(
         not(feature = "postgres"),
-        expect(dead_code, reason = "elsewhere each claim writes its rows")
+        expect(dead_code, reason = "only Postgres claims without writing rows")
     )]
     pub(crate) hand: Hand,
     pub(crate) lease: Duration,
@@ -207,23 +207,25 @@ pub(crate) struct OrderedClaim {
     pub(crate) cutoff: Option<DbTime>,
 }
 
-/// What a relay has in hand of the lanes that it claims from.
+/// The rows that a relay has in flight in the lanes that it claims from.
 #[derive(Debug, Default)]
 #[cfg_attr(
     not(feature = "postgres"),
-    expect(dead_code, reason = "elsewhere each claim writes its rows")
+    expect(dead_code, reason = "only Postgres claims without writing rows")
 )]
 pub(crate) struct Hand {
-    /// Lane by lane.
+    /// Their ids, grouped by lane.
     pub(crate) rows: Vec<Uuid>,
-    /// Which of them belong to the lane of each place; to one of the places, if a lane has several.
+    /// For each of the claim's `places`, the range of `rows` that belongs to its lane. If a lane has several entries in `places`, only
+    /// one of them gets the range.
     pub(crate) of_places: Vec<Range<usize>>,
-    /// Those that stand at the watermarks of their lanes, or after them.
+    /// The ids of the rows at or after their lane's watermark.
     pub(crate) from_watermarks: Vec<Uuid>,
 }
 
 impl OrderedClaim {
-    /// Whether it looks for messages of one version that have waited in their lanes since they were published, all that it finds.
+    /// Whether the claim reads a single version, only from lanes whose rows are unchanged since they were published, and has room for
+    /// every row that it finds.
     #[cfg(feature = "postgres")]
     pub(super) fn is_simple(&self) -> bool {
         let all = self.places.iter().map(|place| place.limit).sum::<u32>();
@@ -234,21 +236,21 @@ impl OrderedClaim {
     }
 }
 
-/// Where a claim takes rows from.
+/// A lane, or a key's queue, from which a claim takes rows.
 #[derive(Debug)]
 pub(crate) struct Place {
-    /// In it wait rows that were claimed or moved since they were published.
+    /// Whether it holds waiting rows that were claimed or moved after they were published.
     #[cfg_attr(
         not(feature = "postgres"),
-        expect(dead_code, reason = "elsewhere each claim writes its rows")
+        expect(dead_code, reason = "only Postgres claims without writing rows")
     )]
     pub(crate) was_written: bool,
-    /// Nothing else waits before this place.
+    /// Where the scan starts. Apart from the rows of `was_written`, no row waits before this time.
     pub(crate) watermark: Option<DbTime>,
     /// The number of the lane.
     pub(crate) number: usize,
     pub(crate) lane: String,
-    /// The lane itself, or one of its lines.
+    /// The name of the lane itself, or of the queue of one of its keys.
     pub(crate) name: String,
     /// At least 1.
     pub(crate) limit: u32,
@@ -264,20 +266,20 @@ impl Place {
 #[derive(Debug)]
 pub(crate) struct OrderedRow {
     pub(crate) version: u32,
-    /// The last attempt that is known to have failed; 0 if there was none.
+    /// The last attempt that is known to have failed, or 0 if there is none.
     pub(crate) failed: u32,
-    /// Tells its place among rows that were due at the same time, where the id does not.
+    /// Orders rows with the same due time, on databases where the id does not.
     pub(crate) place: i64,
-    /// By which its outcome is recorded.
+    /// The fencing token with which the row is settled.
     pub(crate) token: Uuid,
-    /// What the claim could see, if it has read its lanes from their watermarks on.
+    /// The claim's snapshot, if it scanned its lanes from their watermarks.
     pub(crate) snapshot: Option<Snapshot>,
     pub(crate) row: Claimed,
 }
 
 impl OrderedRow {
-    /// Reads rows as [`Claimed::read`] does, with the version and the last failed attempt after its columns. `token` tells that
-    /// of each.
+    /// Reads the columns of [`Claimed::read`], followed by the version and the last failed attempt. `token` returns the fencing token
+    /// of the row at an index.
     pub(super) fn read(
         rows: &[impl Columns],
         token: impl Fn(usize) -> Result<Uuid, sqlx::Error>,
@@ -297,7 +299,7 @@ impl OrderedRow {
         Ok(rows)
     }
 
-    /// How many of its claims have ended without a word, since it failed last.
+    /// The number of claims since the last failure that ended without an outcome.
     pub(crate) fn crashes(&self) -> u32 {
         self.row.attempts.saturating_sub(1 + self.failed)
     }

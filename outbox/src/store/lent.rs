@@ -1,13 +1,13 @@
-//! Connections of the application's pool, lent for one call of the library's.
+//! Connections that the library borrows from the application's pool for one call.
 
 use std::ops::{Deref, DerefMut};
 
 use sqlx::{Database, Pool, pool::PoolConnection};
 
-/// A connection that closes unless the call comes to its end.
+/// A pooled connection that is closed on drop, unless the call completes.
 ///
-/// The application may drop a call's future wherever it waits. What was sent by then may leave a transaction open, a
-/// setting changed or an answer unread, and the application's next statement would meet it.
+/// The application may drop a call's future at any await point. That can leave a transaction open, a setting changed or a response
+/// unread, which would affect the application's next statement on the connection.
 pub(super) struct Lent<DB: Database> {
     connection: PoolConnection<DB>,
     over: bool,
@@ -22,7 +22,7 @@ impl<DB: Database> Lent<DB> {
         })
     }
 
-    /// Gives it back to the pool: nothing is under way on it.
+    /// Returns the connection to the pool. Call this only when no operation is in progress on it.
     pub(super) fn back(mut self) {
         self.over = true;
     }

@@ -1,4 +1,4 @@
-//! Claims by a list of ids, for when the database refuses a claim and names no row.
+//! Claims by a list of ids, used when the database rejects a claim without naming the row that caused the error.
 
 use async_trait::async_trait;
 use uuid::Uuid;
@@ -6,15 +6,15 @@ use uuid::Uuid;
 use super::{Claim, Reclaimed};
 use crate::lifecycle::Retry;
 
-/// What a relay asks to find the row that is to blame.
+/// The operations with which a relay finds the row that makes a claim fail.
 #[async_trait]
 pub(crate) trait ListedClaims {
-    /// The ids of the rows that a claim would get, or a reclaim of `expired` ones, in that order and
-    /// from the very beginning. Reads nothing else that stands in them.
+    /// Returns the ids of the rows that a claim would take, or that a reclaim would take if `expired` is true. The ids are in claim
+    /// order, and watermarks are ignored. No other column is read.
     async fn list(&mut self, claim: &Claim, expired: bool) -> Result<Vec<Uuid>, sqlx::Error>;
 
-    /// Claims these rows, which are all due or all expired, as a claim or a reclaim would. `claim` says
-    /// neither which ones nor how many.
+    /// Claims or reclaims these rows, which must be either all due or all expired. The rows are chosen by `ids` alone, not by the
+    /// route or the limit of `claim`.
     async fn claim_listed(
         &mut self,
         claim: &Claim,

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-/// The address of the database for a relay's listener: a URL, or sqlx's `PgConnectOptions`, such as
-/// those of `pool.connect_options()`.
+/// The address of the database at which a relay listens for notifications.
+///
+/// You can create one from a URL or from sqlx's `PgConnectOptions`, such as those that `pool.connect_options()` returns.
 #[derive(Clone)]
 #[cfg_attr(
     not(feature = "postgres"),
@@ -70,7 +71,7 @@ impl ListenerAddress {
             Address::Url(url) => {
                 let none = || {
                     crate::Error::config(
-                        "the listener's address is not a URL of Postgres; give `postgres://user@host/database`, \
+                        "the listener's address is not a Postgres URL; pass a URL such as `postgres://user@host/database`, \
                          or `PgConnectOptions`",
                     )
                 };

@@ -1,8 +1,9 @@
-//! The column `version`: the version of a message, and a tag for rows that only some relays may claim.
+//! The `version` column: the version of a message, plus a version tag for rows that only some relays may claim.
 //!
-//! A tagged version reads `214 S TT VVVV`: sealed or not, the tenant's share, the message's version. Every index that claims use begins
-//! with topic and version, so a tag makes a route of its own without a new column or index. Dedup keys, pauses and filters go by the
-//! topic, and stay as they are. Released relays claim no version that they don't know.
+//! A tagged version has the digits `214 S TT VVVV`, where `S` says whether the payload is sealed (encrypted), `TT` is the tenant's
+//! share, and `VVVV` is the message's version. Every index that claims use begins with topic and version, so a tag creates a separate
+//! route without a new column or index. Dedup keys, pauses and filters use only the topic, and are not affected. Older relays leave
+//! tagged rows alone, because they only claim versions that they know.
 
 use crate::{
     Error,
@@ -13,13 +14,13 @@ const TAGGED: i32 = 2_140_000_000;
 const SEALED: i32 = 1_000_000;
 const SHARE: i32 = 10_000;
 
-/// Tenants are spread over shares as keys are over lanes.
+/// Tenants are hashed to shares in the same way as keys are hashed to lanes.
 const SHARES: i32 = LANES as i32;
 
-/// What a row's version says beside the version of its message.
+/// The version tag: the tenant's share, and whether the payload is sealed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Tag {
-    /// From 1 up; 0 without a tenant.
+    /// Shares are numbered from 1. A message without a tenant has 0.
     share: i32,
     pub(crate) is_sealed: bool,
 }
@@ -40,7 +41,7 @@ impl Tag {
         }
     }
 
-    /// All that the rows of a topic may have, the empty one first.
+    /// All tags that the rows of a topic can have, starting with the empty tag.
     pub(crate) fn all(has_tenants: bool, has_seal: bool) -> Vec<Self> {
         let shares = 0..=if has_tenants { SHARES } else { 0 };
         let tags =
@@ -53,19 +54,19 @@ impl Tag {
     }
 }
 
-/// The version of a message, as its column holds it.
+/// The version of a message as it is stored in the `version` column, including any tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 pub(crate) struct MessageVersion(i32);
 
 impl MessageVersion {
     /// # Errors
     ///
-    /// [`Error::is_config`] for a version that no column can hold.
+    /// [`Error::is_config`] if the version does not fit the column.
     pub(crate) fn new(topic: &str, version: u32) -> Result<Self, Error> {
         let column = i32::try_from(version);
         column.map(Self).map_err(|_| {
             Error::config(format!(
-                "version {version} of topic `{topic}` is too large; give at most {}",
+                "version {version} of topic `{topic}` is too large; the maximum is {}",
                 i32::MAX
             ))
         })
@@ -79,18 +80,18 @@ impl MessageVersion {
         self.0
     }
 
-    /// A version from [`new`](Self::new), with this tag.
+    /// Adds a tag to a version that was created by [`new`](Self::new).
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for a version that leaves no room for one.
+    /// [`Error::is_config`] if the version is too large to leave room for a tag.
     pub(crate) fn tagged(self, topic: &str, tag: Tag) -> Result<Self, Error> {
         if tag == Tag::default() {
             return Ok(self);
         }
         if self.0 >= SHARE {
             return Err(Error::config(format!(
-                "version {} of topic `{topic}` is too large for a message that is sealed or has a tenant; give at most {}",
+                "version {} of topic `{topic}` is too large for a message that is sealed or has a tenant; the maximum is {}",
                 self.0,
                 SHARE - 1
             )));
@@ -100,7 +101,7 @@ impl MessageVersion {
     }
 
     pub(crate) fn tag(self) -> Tag {
-        // Statements that take a tag away have the same range.
+        // The SQL statements that remove a tag use the same range.
         match self.0 {
             2_140_010_000..=2_141_169_999 => Tag {
                 share: self.0 % SEALED / SHARE,
@@ -110,7 +111,7 @@ impl MessageVersion {
         }
     }
 
-    /// As messages count their versions; zero for a number that no message can have.
+    /// The message's version without the tag. Returns zero if the column is negative.
     pub(crate) fn number(self) -> u32 {
         let number = match self.tag() == Tag::default() {
             true => self.0,
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_has_its_share_for_ever() {
+    fn the_share_of_a_tenant_never_changes() {
         let version = MessageVersion(2).tagged("a", Tag::of(Some("42")).sealed());
         assert_eq!(version.expect("fits").column(), 2_141_050_002);
     }

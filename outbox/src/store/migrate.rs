@@ -1,4 +1,4 @@
-//! Which versions of the tables there are, and which of them this build can work with.
+//! Table formats: the migrations between them, and which formats this build supports.
 
 pub(crate) use outbox_migrations::LATEST;
 use outbox_migrations::{Migration, Scripts};
@@ -6,38 +6,38 @@ use outbox_migrations::{Migration, Scripts};
 use super::Table;
 use crate::Error;
 
-/// One step of the tables' history.
+/// One entry of the tables' migration history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Version {
     pub(crate) version: i32,
-    /// The oldest build that can work with it, as the newest version that build knows.
+    /// A build can use this format if it supports format `min_reader` or later.
     pub(crate) min_reader: i32,
 }
 
-/// What migrates a database from one version to the next; made by
+/// The SQL that upgrades the outbox's tables from one table format to the next. Returned by
 /// [`Outbox::migration_scripts`](crate::Outbox::migration_scripts).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MigrationScript {
-    /// The version that the tables are at afterwards.
+    /// The table format after the script has run.
     pub version: u32,
-    /// The oldest build that can work with them, as the newest version which that build knows.
+    /// The oldest table format whose builds can still use the migrated tables.
     pub min_reader: u32,
-    /// Plain SQL, to be run in one transaction. It writes the history as well.
+    /// Plain SQL, to be run in one transaction. It also records the migration in the history table.
     pub sql: String,
 }
 
 /// The migrations of one database.
 pub(super) struct Migrations {
-    /// Puts the table's names into the SQL's text.
+    /// Substitutes the outbox's table names into the SQL.
     pub(super) render: fn(&Table, &str) -> String,
     pub(super) scripts: Scripts,
-    /// Notes that a step was taken; ends before its numbers.
+    /// The statement that records a migration in the history table, up to its list of values.
     pub(super) note: &'static str,
 }
 
 impl Migrations {
-    /// The scripts of all versions for this table, oldest first.
+    /// Returns the scripts of all table formats for this table, oldest first.
     pub(super) fn rendered(&self, table: &Table) -> Vec<MigrationScript> {
         let scripts = self.scripts.migrations.iter().map(|migration| {
             let Migration {
@@ -63,7 +63,7 @@ impl Migrations {
     }
 }
 
-/// Whether this build can work with tables of this history.
+/// Checks that this build can use tables with this migration history.
 pub(crate) fn compatible(history: &[Version]) -> Result<(), Error> {
     let Some(newest) = history.iter().max_by_key(|step| step.version) else {
         return Err(Error::schema(
@@ -72,14 +72,14 @@ pub(crate) fn compatible(history: &[Version]) -> Result<(), Error> {
     };
     if newest.version < LATEST {
         return Err(Error::schema(format!(
-            "the outbox's tables are at version {}, this build needs version {LATEST}; run `outbox::migrate(&pool)`",
+            "the outbox's tables have format {}, but this build needs format {LATEST}; run `outbox::migrate(&pool)`",
             newest.version
         )));
     }
     if newest.min_reader > LATEST {
         return Err(Error::schema(format!(
-            "the outbox's tables are at version {}, which builds that know at least version {} can use; \
-             this build knows version {LATEST}: update the `outbox` crate",
+            "the outbox's tables have format {}, which needs a build that supports format {} or later, \
+             but this build supports format {LATEST}; update the `outbox` crate",
             newest.version, newest.min_reader
         )));
     }

@@ -1,4 +1,4 @@
-//! The seam between the library and the databases. All SQL is below this folder.
+//! The boundary between the library and the databases. All SQL is in this folder.
 //!
 //! The operations on a message's hot path have a contract here, and an implementation of the same name in each database's folder:
 //!
@@ -12,10 +12,12 @@
 //!
 //! All other operations are written once, in [`admin`]. In both cases, the statements are in each database's `sql/` folder.
 //!
-//! [`Store`] is one outbox in one database; [`Session`] is one connection that a relay owns. They
-//! assume neither RETURNING, nor arrays, nor one statement per step: what a step needs, it does
-//! inside one transaction of its own. The rule under all of it: every statement that changes a row
-//! repeats the state, and the token where there is one, that it relies on in its outer WHERE.
+//! [`Store`] is one outbox in one database, and [`Session`] is one connection that a relay owns. Neither assumes that the database has
+//! RETURNING or arrays, or that an operation is a single statement. An operation that needs several statements runs them in its own
+//! transaction.
+//!
+//! One rule applies throughout: a statement that changes a row repeats, in its outer WHERE, the state that it relies on, and the
+//! fencing token if there is one.
 
 mod admin;
 mod amend;
@@ -125,85 +127,84 @@ pub use self::{
 };
 use crate::{Error, lane::LANES};
 
-/// One outbox in one database, reached through the application's pool.
+/// One outbox in one database, accessed through the application's pool.
 #[async_trait]
 pub(crate) trait Store: Send + Sync {
-    /// What an operator may ask of it.
+    /// The operations for operators.
     fn admin(&self) -> &Admin;
 
-    /// Where the table is: server, database and table, without a password.
+    /// The table's location: server, database and table name, without a password.
     fn place(&self) -> String;
 
-    /// Brings the tables up to date; waits for other migrators, within bounds.
+    /// Migrates the tables to the latest format. Waits a limited time for a concurrent migration.
     async fn migrate(&self) -> Result<(), Error>;
 
-    /// What [`migrate`](Self::migrate) runs, oldest first.
+    /// The scripts that [`migrate`](Self::migrate) runs, oldest first.
     fn migration_scripts(&self) -> Vec<MigrationScript>;
 
-    /// Makes the table of the inbox, if it is not there.
+    /// Creates the inbox table if it does not exist.
     async fn migrate_inbox(&self) -> Result<(), Error>;
 
-    /// Refuses a role that may not purge the inbox, if there is one.
+    /// Fails if there is an inbox that this role may not purge.
     async fn check_inbox(&self) -> Result<(), Error> {
         Ok(())
     }
 
-    /// What [`migrate_inbox`](Self::migrate_inbox) runs.
+    /// The script that [`migrate_inbox`](Self::migrate_inbox) runs.
     fn inbox_script(&self) -> String;
 
-    /// The statements by which a program in any language publishes a message.
+    /// The statements with which a program in any language can publish a message.
     fn plain_sql(&self) -> String;
 
-    /// The migrations in place, oldest first; empty without the history table.
+    /// Lists the applied migrations, oldest first. The list is empty if the history table does not exist.
     async fn versions(&self) -> Result<Vec<Version>, Error>;
 
-    /// The rights that a relay needs and its role lacks, as `DELETE on "public"."outbox"`, and the statement
-    /// that grants them.
+    /// Returns the privileges that a relay needs and its role lacks, with the statements that grant them.
     async fn missing_rights(&self, uses: Uses) -> Result<Option<MissingRights>, Error>;
 
-    /// Refuses tables whose rows the database hides from this role.
+    /// Fails if row-level security hides rows of the tables from this role.
     async fn check_row_security(&self, _uses: Uses) -> Result<(), Error> {
         Ok(())
     }
 
-    /// Opens a connection of the relay's own, from the pool's options.
+    /// Opens a dedicated connection for the relay, with the pool's connect options.
     async fn open(&self, limits: Limits) -> Result<Box<dyn Session>, Error>;
 
-    /// Where relays hear of commits before they poll.
+    /// Creates the factory for listeners, through which relays learn of commits before their next poll.
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] for an address that is none, or where there is nothing to listen to.
+    /// [`Error::is_config`] if the address is invalid, or if the database has no notifications.
     fn listeners(&self, address: &ListenerAddress) -> Result<Arc<dyn ListenerFactory>, Error>;
 
-    /// How often an idle relay may ask [`Session::changed`], where that is cheaper than a probe.
+    /// How often an idle relay may call [`Session::changed`], on databases where that is cheaper than a probe.
     fn watch_interval(&self) -> Option<Duration>;
 
-    /// From how many lanes a claim takes its rows. Rows that were published one after the other stand side by side, whatever
-    /// their lanes.
+    /// The number of lanes from which one claim takes rows. The default is all lanes, because rows that were published consecutively
+    /// are stored next to each other, regardless of their lanes.
     fn lanes_at_once(&self) -> usize {
         LANES
     }
 
-    /// What tells of each publish to this outbox in this process, before its commit; only where nothing tells of
-    /// commits.
+    /// A channel that signals each publish to this outbox in this process, before the commit. Only databases without notifications
+    /// provide it.
     fn published(&self) -> Option<watch::Receiver<()>> {
         None
     }
 }
 
-/// What a relay does beside delivering, by rights that not every relay needs.
+/// The optional activities of a relay that need additional privileges.
 #[derive(Debug, Clone, Copy, Default)]
 #[cfg_attr(
     not(any(feature = "mysql", feature = "postgres")),
-    expect(dead_code, reason = "SQLite has no rights")
+    expect(dead_code, reason = "SQLite has no privileges")
 )]
 pub(crate) struct Uses {
-    /// It purges, or takes turns with others.
+    /// The relay purges, or otherwise takes locks that relays share.
     pub(crate) purges: bool,
-    /// It gives messages to subscribers.
+    /// The relay fans messages out to subscribers.
     pub(crate) subscribes: bool,
-    /// It publishes recurring messages.
+    /// The relay publishes recurring messages.
     pub(crate) publishes: bool,
 }
 
@@ -215,17 +216,17 @@ impl Uses {
     };
 }
 
-/// What a role may not do.
+/// The privileges that a role lacks.
 #[derive(Debug)]
 pub(crate) struct MissingRights {
     pub(crate) role: String,
-    /// Such as `DELETE on "public"."outbox"`.
+    /// Each entry has the form `DELETE on "public"."outbox"`.
     pub(crate) missing: Vec<String>,
-    /// The statements that grant all that a relay needs.
+    /// The statements that grant every privilege that a relay needs.
     pub(crate) grants: String,
 }
 
-/// Reaches an outbox through a pool.
+/// Creates the store for an outbox in the pool's database.
 pub(crate) fn reach(outbox: &Prepared, pool: &dyn DatabasePool) -> Result<Arc<dyn Store>, Error> {
     pool.handle().reach(outbox)
 }

@@ -9,11 +9,12 @@ use super::postgres::Servers;
 use super::{DepthLimit, Dialect, Prepared, Store};
 use crate::Error;
 
-/// A connection pool of a supported database: `sqlx::PgPool` (feature `postgres`),
-/// `sqlx::SqlitePool` (feature `sqlite`) or `sqlx::MySqlPool` (feature `mysql`, for MariaDB as
-/// well). Sealed.
+/// A connection pool of a supported database: `sqlx::PgPool` (feature `postgres`), `sqlx::SqlitePool` (feature `sqlite`) or
+/// `sqlx::MySqlPool` (feature `mysql`, which also covers MariaDB).
+///
+/// This trait is sealed: you cannot implement it outside this crate.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is not the pool of a database that `outbox` works on",
+    message = "`{Self}` is not a database pool that `outbox` supports",
     label = "expected a `sqlx::PgPool`, a `sqlx::SqlitePool` or a `sqlx::MySqlPool`"
 )]
 pub trait DatabasePool: Send + Sync {
@@ -36,15 +37,15 @@ pub(super) enum Database {
     Sqlite(sqlx::SqlitePool),
 }
 
-/// A database whose feature is on, so that an outbox accepts its pools.
+/// A database whose feature is enabled, so that an outbox accepts its pools.
 ///
-/// The impl for sqlx's `Pool` is generic over it. So only a pool of another database gets an error
-/// that mentions features.
+/// The impl of `DatabasePool` for sqlx's `Pool` is generic over this trait. As a result, the compile error mentions features only for
+/// a pool of a database whose feature is disabled.
 #[doc(hidden)]
 #[diagnostic::on_unimplemented(
-    message = "`outbox` is not switched on for the database `{Self}`",
+    message = "the `outbox` feature for the database `{Self}` is not enabled",
     label = "a pool of `{Self}`",
-    note = "outbox works on `sqlx::MySql`, `sqlx::Postgres` and `sqlx::Sqlite`, each by a feature of its own: \
+    note = "outbox supports `sqlx::MySql`, `sqlx::Postgres` and `sqlx::Sqlite`, each with its own feature: \
             `outbox = {{ version = \"..\", features = [\"postgres\"] }}`, `\"sqlite\"` or `\"mysql\"`"
 )]
 pub trait PooledDatabase: sqlx::Database {
@@ -113,10 +114,10 @@ impl Handle {
     }
 }
 
-/// Statistics and purges by hand take one connection each; relays have their own.
+/// The size of the pool that `connect` creates. Statistics and manual purges take one connection each, and relays open their own.
 const POOL: u32 = 4;
 
-/// A database by its URL, for programs that have no pool of sqlx's; made by [`connect`].
+/// A database identified by its URL, for programs that have no sqlx pool. Returned by [`connect`].
 #[derive(Debug, Clone)]
 pub struct DatabaseUrl(Handle);
 
@@ -127,12 +128,14 @@ impl DatabasePool for DatabaseUrl {
     }
 }
 
-/// Reaches the database of this URL: what [`migrate`](crate::migrate), [`Relay::builder`](crate::Relay::builder) and an
-/// operator's calls take in place of a pool, so that a program with another driver needs no sqlx of its own. It connects when
-/// it is used first, and has to be called within a runtime of tokio's.
+/// Creates a handle to the database at this URL.
 ///
-/// A URL of Postgres may name a primary and its replicas, as `postgres://app@one:5432,two:5432/shop`. Calls go to the one that takes
-/// writes; see [Failover and clusters](crate::docs::failover).
+/// You can pass the handle instead of a pool to [`migrate`](crate::migrate), [`Relay::builder`](crate::Relay::builder) and the
+/// operator methods, so a program that uses another driver does not need to depend on sqlx. Call this function inside a Tokio runtime.
+/// The handle connects when it is first used.
+///
+/// A Postgres URL can list a primary and its replicas, as in `postgres://app@one:5432,two:5432/shop`. Calls go to the server that
+/// accepts writes. See [Failover and clusters](crate::docs::failover).
 ///
 /// ```no_run
 /// # async fn example(router: &'static outbox::Router) -> Result<(), outbox::Error> {
@@ -145,12 +148,12 @@ impl DatabasePool for DatabaseUrl {
 ///
 /// # Errors
 ///
-/// [`Error::is_config`] for a URL that can't be read, and for one of a database whose feature is off.
+/// [`Error::is_config`] if the URL is invalid, or if the feature for its database is not enabled.
 pub fn connect(url: &str) -> Result<DatabaseUrl, Error> {
     pool_of(url, true)
 }
 
-/// The same with one connection, which is closed after each use.
+/// Like [`connect`], but with a single connection that is closed after each use.
 pub(crate) fn connect_briefly(url: &str) -> Result<DatabaseUrl, Error> {
     pool_of(url, false)
 }
@@ -189,12 +192,12 @@ fn pool_of(url: &str, keeps_connections: bool) -> Result<DatabaseUrl, Error> {
         "sqlite" => return off(scheme, "sqlite"),
         _ => Err(sqlx::Error::Configuration("".into())),
     };
-    // What the driver says may quote the password.
+    // The driver's error is dropped, because it may quote the password.
     let handle = database.map(Handle);
     handle.map(DatabaseUrl).map_err(|_| {
         Error::config(
-            "not the URL of a database: give `postgres://user:password@host/database`, `mysql://...` or `sqlite://file`; \
-             in a user or a password, write what is no letter or digit as %XX",
+            "invalid database URL: expected `postgres://user:password@host/database`, `mysql://...` or `sqlite://file`; \
+             in the user name and password, percent-encode (%XX) every character that is not a letter or digit",
         )
     })
 }
@@ -202,6 +205,6 @@ fn pool_of(url: &str, keeps_connections: bool) -> Result<DatabaseUrl, Error> {
 #[cfg(not(all(feature = "mysql", feature = "postgres", feature = "sqlite")))]
 fn off(scheme: &str, feature: &str) -> Result<DatabaseUrl, Error> {
     Err(Error::config(format!(
-        "`outbox` is not switched on for a URL that begins with `{scheme}:`; give it the feature `{feature}`"
+        "this build does not support `{scheme}:` URLs; enable the `{feature}` feature of `outbox`"
     )))
 }

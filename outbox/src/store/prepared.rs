@@ -1,4 +1,4 @@
-//! One outbox as its stores see it: the settings, and the SQL rendered by them.
+//! An outbox's settings, and the SQL that is rendered from them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use super::{Table, by_text};
 use crate::seal::Sealer;
 
-/// How an outbox is used; [`OutboxBuilder`](crate::OutboxBuilder) says what each setting means.
+/// The settings of an outbox. [`OutboxBuilder`](crate::OutboxBuilder) documents each of them.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) table: Table,
@@ -16,10 +16,10 @@ pub(crate) struct Settings {
     pub(crate) publish_timeout: Duration,
     pub(crate) transaction_pooling: bool,
     pub(crate) wake: bool,
-    /// None is what the database does by default.
+    /// `None` uses the default for the database.
     pub(crate) strict: Option<bool>,
     pub(crate) captured: bool,
-    /// Whose tables they have to be; relays ask the process's environment if none is given.
+    /// The environment that the tables must belong to. If it is `None`, relays read it from the process's environment variables.
     pub(crate) environment: Option<String>,
     pub(crate) seal: Option<Sealer>,
 }
@@ -41,7 +41,7 @@ impl Default for Settings {
     }
 }
 
-/// An outbox that is ready to be used in any database. Cheap to clone; holds no connection.
+/// An outbox that is ready for use in any database. It is cheap to clone, and holds no connection.
 #[derive(Debug, Clone)]
 pub(crate) struct Prepared(Arc<Inner>);
 
@@ -55,7 +55,7 @@ struct Inner {
     postgres: super::postgres::Statements,
     #[cfg(feature = "sqlite")]
     sqlite: super::sqlite::Statements,
-    /// Told of each publish in this process, where nothing else tells of it.
+    /// Signals each publish in this process, for databases without notifications.
     published: watch::Sender<()>,
 }
 

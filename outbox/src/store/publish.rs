@@ -1,5 +1,4 @@
-//! Publishing: writing envelopes in chunks inside the caller's transaction, and finding out which of
-//! them were there already.
+//! Publishing: writes envelopes in chunks inside the caller's transaction, and finds out which of them are duplicates.
 
 use std::{
     borrow::Cow,
@@ -22,7 +21,7 @@ pub(crate) enum On<'t> {
     Postgres(&'t mut sqlx::PgConnection),
     #[cfg(feature = "sqlite")]
     Sqlite(&'t mut sqlx::SqliteConnection),
-    /// Any other driver's.
+    /// A connection of a driver other than sqlx 0.9.
     Driver(Foreign<'t>),
 }
 
@@ -40,27 +39,27 @@ impl On<'_> {
     }
 }
 
-/// A checked, serialized message: what the INSERT takes.
+/// A validated and serialized message, ready for the INSERT.
 #[derive(Debug)]
 pub(crate) struct Envelope {
     pub(crate) id: Uuid,
     pub(crate) topic: &'static str,
-    /// Where it stands in the table: the topic, or a lane of an ordered one.
+    /// The value of the `topic` column: the topic itself, or a lane of an ordered topic.
     pub(crate) place: Cow<'static, str>,
     pub(crate) version: MessageVersion,
     pub(crate) key: Option<String>,
     pub(crate) payload: String,
     pub(crate) depth: Depth,
-    /// A JSON object of strings, if there are any.
+    /// A JSON object with string values, or `None` if there are no headers.
     pub(crate) headers: Option<String>,
     pub(crate) due: Due,
     pub(crate) dedup_key: Option<String>,
-    /// There can be no other row like it: its id was made just now, and it has no dedup key.
+    /// Whether the message cannot be a duplicate, because its id was just generated and it has no dedup key.
     pub(crate) fresh: bool,
 }
 
 impl Envelope {
-    /// How long its texts are together.
+    /// The total length of the payload, key, headers and dedup key.
     pub(super) fn bytes(&self) -> usize {
         let texts = [&self.key, &self.headers, &self.dedup_key];
         let others = texts.into_iter().flatten().map(String::len);
@@ -71,14 +70,14 @@ impl Envelope {
 /// When a message may be delivered. The database's clock decides what "now" is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// This long after the INSERT; zero means at once.
+    /// This long after the INSERT. Zero means immediately.
     In(Duration),
-    /// At this time; one in the past means at once.
+    /// At this time. A time in the past means immediately.
     At(SystemTime),
 }
 
 impl Due {
-    /// Microseconds: after the INSERT, or since 1970.
+    /// Returns either the delay after the INSERT or the time since 1970, in microseconds.
     pub(super) fn micros(self) -> (Option<i64>, Option<i64>) {
         match self {
             Self::In(delay) => (Some(micros(delay)), None),
@@ -86,7 +85,7 @@ impl Due {
         }
     }
 
-    /// The same in milliseconds, rounded up: never earlier than asked for.
+    /// Like `micros`, in milliseconds. Rounds up, so that the message is never due earlier than requested.
     pub(super) fn millis(self) -> (Option<i64>, Option<i64>) {
         let (delay, at) = self.micros();
         let millis = |micros| super::DbTime::from_micros(micros).ceil_millis();
@@ -94,10 +93,11 @@ impl Due {
     }
 }
 
-/// An INSERT of Postgres for rows in lanes, which nobody writes once more to claim them. See `sql/lanes.sql`.
+/// Rewrites a Postgres INSERT for rows in lanes. They are inserted as `processing`, so that a claim does not have to update them. See
+/// `sql/lanes.sql`.
 pub(super) fn in_lanes(insert: &str) -> String {
     const LAST: &str = "state, settled_at)";
-    // A message gets its place after its transaction has its number: relays rely on that.
+    // Relays rely on the transaction having its id before the message's due time is read from the clock.
     const NUMBERED: &str =
         "COALESCE(CASE WHEN pg_current_xact_id() IS NOT NULL THEN clock_timestamp() END";
     let insert = insert.replace("COALESCE(clock_timestamp()", NUMBERED);
@@ -113,23 +113,23 @@ pub(super) fn in_lanes(insert: &str) -> String {
     )
 }
 
-/// Whether all of these rows stand in lanes.
+/// Whether all of these rows are inserted as waiting rows of lanes.
 pub(super) fn wait_in_lanes(outbox: &Prepared, chunk: &[&Envelope]) -> bool {
     !outbox.settings().captured && chunk.iter().all(|row| lane::is_in_order(&row.place))
 }
 
-/// What became of a published message.
+/// The result of publishing a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Published {
-    /// The id given, or a new UUIDv7. On a [`Fate::Duplicate`] it was not written: the message that is
-    /// there has the id in that variant.
+    /// The id that you supplied, or a new UUIDv7. For a [`Fate::Duplicate`], no row was written with this id, and the variant holds
+    /// the id of the existing message.
     pub id: Uuid,
     /// Whether a row was written.
     pub fate: Fate,
 }
 
 impl Published {
-    /// Whether nothing was written, since the message was there already.
+    /// Returns true if nothing was written because the message already exists.
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -152,18 +152,18 @@ impl Published {
 /// Whether publishing wrote a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {
-    /// A row was written; it becomes a message when the transaction commits.
+    /// A row was written. The message can be delivered once the transaction commits.
     New,
-    /// A message with this id, or with this topic and dedup key, is already there; nothing was written.
+    /// Nothing was written, because a message with the same id, or with the same topic and dedup key, already exists.
     Duplicate {
-        /// The id of the message that is there.
+        /// The id of the existing message.
         id: Uuid,
-        /// What state it is in.
+        /// The state of the existing message.
         state: MessageState,
     },
 }
 
-/// Writes envelopes inside the transaction that is open on the connection; results in their order.
+/// Writes envelopes inside the connection's open transaction. The results are in the order of the envelopes.
 pub(crate) async fn insert(
     outbox: &Prepared,
     on: On<'_>,
@@ -180,27 +180,27 @@ pub(crate) async fn insert(
     }
 }
 
-/// The database's part of it.
+/// The database-specific part of publishing.
 #[async_trait]
 pub(super) trait Writer: Send {
-    /// How many bytes of texts one statement may take, where all together have so many.
+    /// Upper limit on the bytes of text in one statement. `_all` is the total size of the envelopes.
     async fn chunk_bytes(&mut self, _all: usize) -> Result<usize, Error> {
         Ok(CHUNK_BYTES)
     }
 
-    /// One INSERT that skips rows whose id or dedup key is taken; returns the ids that were written.
+    /// Runs one INSERT that skips rows whose id or dedup key is taken. Returns the ids that were written.
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error>;
 
-    /// One INSERT of rows that can have no like; returns how many were written.
+    /// Runs one INSERT of rows that cannot be duplicates. Returns the number of rows written.
     async fn insert_fresh(&mut self, chunk: &[&Envelope]) -> Result<usize, Error> {
         Ok(self.insert(chunk).await?.len())
     }
 
-    /// The rows that have the ids or the dedup keys of these envelopes.
+    /// Returns the rows that have the id or the dedup key of one of these envelopes.
     async fn existing(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error>;
 }
 
-/// A row that was there already.
+/// An existing row that conflicts with a new message.
 #[derive(Debug)]
 pub(super) struct Existing {
     pub(super) id: Uuid,
@@ -224,14 +224,14 @@ impl Existing {
     }
 }
 
-/// One statement takes at most this many rows, and about this many bytes of texts.
+/// One statement takes at most this many rows, and about `CHUNK_BYTES` of text.
 const CHUNK_ROWS: usize = 1_000;
 pub(super) const CHUNK_BYTES: usize = 8 * 1024 * 1024;
 
-/// How often a row that was in the way, and gone when looked for, is tried again.
+/// Upper limit on consecutive rounds in which an INSERT skips a row, but no conflicting row is found afterwards.
 const ROUNDS: usize = 5;
 
-/// Writes envelopes in chunks; results in their order.
+/// Writes envelopes in chunks. The results are in the order of the envelopes.
 pub(super) async fn write(
     writer: &mut dyn Writer,
     envelopes: &[Envelope],
@@ -246,7 +246,7 @@ pub(super) async fn write(
             bytes += envelope.bytes();
             bytes <= most
         });
-        // A payload that is larger than a chunk goes alone.
+        // A message that is larger than a chunk is sent on its own.
         let (chunk, later) = rest.split_at(fits.count().max(1));
         match chunk.iter().all(|envelope| envelope.fresh) {
             true => insert_fresh(writer, chunk, &mut published).await?,
@@ -257,7 +257,7 @@ pub(super) async fn write(
     Ok(published)
 }
 
-/// Looking for duplicates costs the database a quarter of an INSERT, and here are none.
+/// Inserts rows that cannot be duplicates, without the check for duplicates, which takes a significant part of an INSERT's time.
 async fn insert_fresh(
     writer: &mut dyn Writer,
     chunk: &[Envelope],
@@ -286,7 +286,7 @@ async fn insert_chunk(
     let mut open: Vec<usize> = (0..chunk.len()).collect();
     let mut fruitless = 0;
     while !open.is_empty() {
-        // An id that stands twice in one chunk is tried once at a time.
+        // If an id occurs twice in a chunk, each round inserts only its first remaining occurrence.
         let mut ids = HashSet::new();
         let first: Vec<usize> = open
             .iter()
@@ -304,7 +304,7 @@ async fn insert_chunk(
         }
         open.retain(|n| !fates.contains_key(n));
         resolve(writer, chunk, &mut open, &mut fates).await?;
-        // A row that was in the way may be gone when it is looked for; not again and again.
+        // A conflicting row may be deleted before the lookup finds it. Try again, but only a limited number of times.
         fruitless = if open.len() < before {
             0
         } else {
@@ -321,7 +321,7 @@ async fn insert_chunk(
     Ok(())
 }
 
-/// Finds the rows that stood in the way of `open`, and takes those that were found off it.
+/// Looks up the rows that conflict with the envelopes in `open`, and removes each envelope whose conflict was found from `open`.
 async fn resolve(
     writer: &mut dyn Writer,
     chunk: &[Envelope],

@@ -9,13 +9,13 @@ use crate::lifecycle::{Reclaim, Retry};
 /// A database's statements for expired rows, inside one transaction.
 #[async_trait]
 pub(super) trait ExpiredRows: Send {
-    /// Locks expired rows, in the order their leases expired.
+    /// Locks expired rows, in the order in which their leases expired.
     async fn lock(&mut self) -> Result<Vec<Expired>, sqlx::Error>;
 
-    /// Claims these rows; `unsettled_before` is left at zero.
+    /// Claims these rows. Leaves `unsettled_before` at zero.
     async fn run(&mut self, runs: &[Run]) -> Result<Vec<Claimed>, sqlx::Error>;
 
-    /// Dead-letters those of these rows whose lease is still over; which ones.
+    /// Dead-letters each of these rows whose lease is still expired, and returns their ids.
     async fn dead_letter(&mut self, ids: Vec<Uuid>, reason: &str)
     -> Result<Vec<Uuid>, sqlx::Error>;
 }
@@ -51,7 +51,7 @@ pub(super) struct Run {
     pub(super) unsettled: u32,
 }
 
-/// Does with expired rows what [`Retry::reclaim`] says.
+/// Claims or dead-letters expired rows, as [`Retry::reclaim`] decides.
 pub(super) async fn reclaim(
     rows: &mut dyn ExpiredRows,
     retry: &Retry,
@@ -83,7 +83,7 @@ struct Plan {
     run: Vec<Run>,
     alone: bool,
     waiting: bool,
-    /// By the reason to record.
+    /// The rows to dead-letter, grouped by the reason to record.
     dead: Vec<(String, Vec<Uuid>)>,
 }
 
@@ -100,7 +100,7 @@ impl Plan {
                 Reclaim::Run => plan.run.push(run(row.unsettled + 1)),
                 Reclaim::Dead => plan.dead_letter(row),
                 Reclaim::Alone if alone && !plan.alone => {
-                    // No other row in this round: the others' leases have expired, so they can wait.
+                    // Claim no other row in this round. The other rows stay expired, so a later reclaim finds them.
                     plan.alone = true;
                     plan.run = vec![run(retry.unsettled_alone(row.unsettled))];
                 }

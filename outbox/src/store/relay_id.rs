@@ -1,14 +1,14 @@
-//! The id of a run of a relay. It carries the relay's name, since the register has no column for one.
+//! The id of one run of a relay. It includes a checksum of the relay's name, because the table of relays has no column for a name.
 
 use uuid::Uuid;
 
 use super::LiveRelay;
 use crate::fnv::hash_32;
 
-/// Where the name's checksum stands.
+/// The bytes of the id that hold the checksum.
 const NAME: std::ops::Range<usize> = 12..16;
 
-/// A new id. That of a relay with a name is a UUID of version 8, whose last four bytes are a checksum of the name.
+/// Creates the id of a run. For a named relay, the id is a version 8 UUID whose last four bytes are a checksum of the name.
 pub(crate) fn of_run(name: Option<&str>) -> Uuid {
     let id = Uuid::now_v7();
     let Some(name) = name else { return id };
@@ -18,7 +18,7 @@ pub(crate) fn of_run(name: Option<&str>) -> Uuid {
     Uuid::from_bytes(bytes)
 }
 
-/// A new fencing token. It carries a checksum of the relay that drew it, so that an operator can tell who has a message.
+/// Creates a fencing token. It includes a checksum of the relay's id, so that an operator can see which relay holds a message.
 pub(crate) fn token(relay: Uuid) -> Uuid {
     let mut bytes = Uuid::new_v4().into_bytes();
     bytes[6] = 0x80 | bytes[6] & 0x0f;
@@ -26,7 +26,7 @@ pub(crate) fn token(relay: Uuid) -> Uuid {
     Uuid::from_bytes(bytes)
 }
 
-/// Whether this relay drew the token.
+/// Whether this relay created the token.
 pub(crate) fn drew(relay: Uuid, token: Uuid) -> bool {
     token.get_version_num() == 8 && token.as_bytes()[NAME] == drawer(relay)
 }
@@ -36,7 +36,7 @@ fn drawer(relay: Uuid) -> [u8; 4] {
 }
 
 impl LiveRelay {
-    /// Whether it has this [name](crate::RelayBuilder::name).
+    /// Returns true if the relay has this [name](crate::RelayBuilder::name).
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -51,7 +51,7 @@ impl LiveRelay {
     }
 }
 
-/// Relays built by other compilers have to come to the same.
+/// The checksum must be stable across compiler versions, because other builds compare it.
 fn checksum(name: &str) -> [u8; 4] {
     hash_32(name).to_be_bytes()
 }

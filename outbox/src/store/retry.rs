@@ -13,13 +13,13 @@ pub(super) struct Attempts {
     deadlocks: u32,
 }
 
-/// How many deadlocks in a row are bad luck.
+/// The operation fails after this many consecutive deadlocks.
 const MAX_DEADLOCKS: u32 = 10;
 
 const PAUSE: Duration = Duration::from_millis(5);
 
 impl Attempts {
-    /// `patience` is for rows that another transaction has locked.
+    /// `patience` is how long to keep retrying while another transaction has the rows locked.
     pub(super) fn new(patience: Duration) -> Self {
         Self {
             began: Instant::now(),
@@ -28,7 +28,7 @@ impl Attempts {
         }
     }
 
-    /// Whether to run an operation again that has ended like this.
+    /// Whether to retry an operation that failed with this error. Sleeps briefly before it returns true.
     pub(super) async fn again(&mut self, operation: &'static str, error: &sqlx::Error) -> bool {
         let again = match LostRace::of(error) {
             None => false,
@@ -46,7 +46,7 @@ impl Attempts {
     }
 }
 
-/// Runs an operation until it ends otherwise than by a lost race, or there is no point in it:
+/// Runs an operation, and retries it after a deadlock or a lock timeout, within the limits of `Attempts`:
 /// `retry!(patience, "settle", settle(session, batch))`.
 macro_rules! retry {
     ($patience:expr, $name:literal, $operation:expr) => {{

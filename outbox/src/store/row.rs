@@ -12,10 +12,10 @@ pub(super) trait Columns {
 
     fn maybe_id(&self, column: usize) -> Result<Option<Uuid>, sqlx::Error>;
 
-    /// A text; what is not UTF-8 in it is shown as U+FFFD.
+    /// Reads text, and replaces invalid UTF-8 with U+FFFD.
     fn maybe_text(&self, column: usize) -> Result<Option<String>, sqlx::Error>;
 
-    /// A text that has to be whole: SQLite, and the binary columns of MySQL, don't check theirs.
+    /// Reads text, and reports invalid UTF-8. SQLite and MySQL's binary columns do not validate their contents.
     fn whole_text(
         &self,
         column: usize,
@@ -23,10 +23,10 @@ pub(super) trait Columns {
         self.maybe_text(column).map(Ok)
     }
 
-    /// A counter or a version: `INTEGER`, of 32 bits where the database has such.
+    /// Reads a counter or a version: an `INTEGER`, which has 32 bits on databases that distinguish sizes.
     fn int(&self, column: usize) -> Result<i32, sqlx::Error>;
 
-    /// A result of arithmetics or of `count(*)`: 64 bits.
+    /// Reads a 64-bit integer, such as the result of arithmetic or of `count(*)`.
     fn maybe_big(&self, column: usize) -> Result<Option<i64>, sqlx::Error>;
 
     fn maybe_time(&self, column: usize) -> Result<Option<DbTime>, sqlx::Error>;
@@ -43,17 +43,17 @@ pub(super) trait Columns {
             })
     }
 
-    /// How often something happened.
+    /// Reads a counter, such as `attempts`.
     fn count(&self, column: usize) -> Result<u32, sqlx::Error> {
         Ok(u32::try_from(self.int(column)?).unwrap_or(0))
     }
 
-    /// How many rows there are.
+    /// Reads a number of rows.
     fn rows(&self, column: usize) -> Result<u64, sqlx::Error> {
         Ok(self.maybe_big(column)?.unwrap_or(0).unsigned_abs())
     }
 
-    /// How long something lasts, in the unit in which this database counts.
+    /// Reads a duration, which is given in this database's unit of time.
     fn maybe_age(&self, column: usize) -> Result<Option<Duration>, sqlx::Error> {
         let micros = self.maybe_big(column)?;
         Ok(micros.map(|micros| Duration::from_micros(micros.max(0).unsigned_abs())))
@@ -95,7 +95,7 @@ impl Columns for Row {
     }
 }
 
-/// A number of rows as a database takes it.
+/// Converts a number of rows to the type that a statement takes.
 #[cfg(any(feature = "postgres", feature = "sqlite"))]
 pub(super) fn limit(rows: u64) -> i64 {
     i64::try_from(rows).unwrap_or(i64::MAX)
@@ -105,13 +105,13 @@ pub(super) fn limit(rows: u64) -> i64 {
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 pub(super) const MAX_COUNT: i32 = 2_000_000_000;
 
-/// A count as the integer that the columns are.
+/// Converts a count to the integer type of the columns, capped at `MAX_COUNT`.
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 pub(super) fn stored(count: u32) -> i32 {
     i32::try_from(count).map_or(MAX_COUNT, |count| count.min(MAX_COUNT))
 }
 
-/// The routes as statements take them: `[["topic", version], ...]`.
+/// Encodes routes as a statement parameter: `[["topic", version], ...]`.
 pub(super) fn routes_json(routes: &[super::Route]) -> String {
     let routes: Vec<_> = routes
         .iter()

@@ -12,10 +12,10 @@ use super::{Access, Claims, Executor, HandsOut, Lanes, ListedClaims, Settles};
 pub(crate) trait Session:
     Claims + Lanes + ListedClaims + Settles + HandsOut + Send + Sync
 {
-    /// Asks whether the server still answers. No statement.
+    /// Checks that the server still answers, without running a statement.
     async fn ping(&mut self) -> Result<(), sqlx::Error>;
 
-    /// Ends the connection in an orderly way.
+    /// Closes the connection gracefully.
     async fn close(self: Box<Self>);
 
     /// Lends the connection to an operation of [`admin`](super::admin).
@@ -26,23 +26,23 @@ pub(crate) trait Session:
         Duration::ZERO
     }
 
-    /// Whether anything was committed since the last probe; only where the store has a watch interval.
+    /// Whether anything was committed since the last probe. Only stores with a watch interval implement this.
     async fn changed(&mut self) -> Result<bool, sqlx::Error> {
         Ok(false)
     }
 
-    /// Notifies every listener of this outbox; only where there are
-    /// [listeners](super::ListenerFactory).
+    /// Sends a test notification to every listener of this outbox. Only stores with [listeners](super::ListenerFactory) implement
+    /// this.
     async fn test_listeners(&mut self, _test: Uuid) -> Result<(), sqlx::Error> {
         Ok(())
     }
 }
 
-/// How long the database may take for an operation of a relay's connection.
+/// Timeouts for the operations on a relay's connection.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) statement: Duration,
-    /// For the lock of a row, where others can be locked one by one.
+    /// How long to wait for a row lock, on databases that lock individual rows.
     #[cfg_attr(
         not(any(feature = "mysql", feature = "postgres")),
         expect(dead_code, reason = "SQLite locks the whole file")

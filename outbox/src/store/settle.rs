@@ -1,4 +1,4 @@
-//! Renewals and settles: what happens to a row while it is leased, and when its claim ends.
+//! Renewing the lease of a claimed row, and settling the row when its claim ends.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -11,19 +11,19 @@ use uuid::Uuid;
 
 use crate::lane::LaneKey;
 
-/// What a relay asks for the rows that it holds.
+/// The operations on the rows that a relay has in flight.
 #[async_trait]
 pub(crate) trait Settles {
     /// Moves the deadline of these leases to `lease` from now.
     async fn renew(&mut self, leases: &[LeaseId], lease: Duration) -> Result<Renewed, sqlx::Error>;
 
-    /// Settles a batch, in which no row stands twice; each row only if it is still processing under its
-    /// token. Returns the ids that were settled; the leases of the others are lost.
+    /// Settles a batch, in which no row may occur twice. A row is only settled if it is still `processing` under its token. Returns
+    /// the ids that were settled. The leases of the other rows are lost.
     async fn settle(&mut self, batch: &[Settlement]) -> Result<Vec<Uuid>, sqlx::Error>;
 }
 
-/// One claim on a message. A relay may reclaim a row that it still holds under an older token; those
-/// are two leases, and the older one is over.
+/// Identifies one claim of a message. If a relay reclaims a row that it still holds under an older token, there are two leases, and
+/// the older one has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct LeaseId {
     pub(crate) message: Uuid,
@@ -31,47 +31,47 @@ pub(crate) struct LeaseId {
     pub(crate) token: Uuid,
 }
 
-/// Where the table has a row until somebody writes it or moves it.
+/// The physical address of a row (`ctid` on Postgres). It is valid until the row is updated or moved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Address(pub(super) [u8; 6]);
 
-/// What became of the leases of one renewal; those in no list are lost.
+/// The result of a renewal. A lease that is in none of the lists is lost.
 #[derive(Debug, Default)]
 pub(crate) struct Renewed {
     pub(crate) moved: Vec<LeaseId>,
     /// Still held, but another transaction has the row locked.
     pub(crate) locked: Vec<LeaseId>,
-    /// Not moved, since another connection has the whole database locked; which keeps all others from
-    /// taking them, too.
+    /// Not extended, because another connection has the whole database locked. That lock also keeps other relays from reclaiming the
+    /// rows.
     pub(crate) kept: Vec<LeaseId>,
 }
 
-/// The end of one claim.
+/// The outcome of one claim.
 #[derive(Debug, Clone)]
 pub(crate) struct Settlement {
     pub(crate) lease: LeaseId,
-    /// Where its relay has it among the rows in flight.
+    /// The row's index among its relay's in-flight rows.
     pub(crate) index: usize,
-    /// Where its claim has left it.
+    /// The row's physical address after the claim.
     #[cfg_attr(
         not(feature = "postgres"),
-        expect(dead_code, reason = "elsewhere rows are found by their ids")
+        expect(dead_code, reason = "other databases find rows by id")
     )]
     pub(crate) address: Option<Address>,
     pub(crate) topic: &'static str,
-    /// Of an ordered topic.
+    /// The key, if the topic is ordered.
     pub(crate) key: Option<LaneKey>,
     pub(crate) verdict: Verdict,
-    /// The message was too late for an attempt, which says nothing about its handler.
+    /// Whether the message expired before the attempt, in which case the outcome says nothing about its handler.
     pub(crate) has_expired: bool,
-    /// How often the database has refused it.
+    /// How many times the database has rejected this settlement.
     pub(crate) refusals: u32,
-    /// The answer to an earlier try was lost: what is not found may have been settled by that.
+    /// Whether the response to an earlier try was lost. If the row is not found, that try may have settled it.
     pub(crate) is_resent: bool,
     pub(crate) told: Option<Told>,
 }
 
-/// Who waits to hear whether the transaction of a message's own handler has settled it before.
+/// Reports to a waiting task whether the handler's own transaction had already settled the message.
 #[derive(Debug, Clone)]
 pub(crate) struct Told(Arc<Mutex<Option<oneshot::Sender<bool>>>>);
 
@@ -82,16 +82,16 @@ impl Told {
 
     pub(crate) fn tell(&self, committed: bool) {
         let told = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
-        // Who asked may have been stopped.
+        // The waiting task may have been stopped.
         let _ = told.map(|told| told.send(committed));
     }
 }
 
-/// The error of a failed attempt. Its end may be meant for the table only.
+/// The error of a failed attempt. It can end with text that is stored in the table but must not be logged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FailureText {
     stored: String,
-    /// How many of its bytes may be logged.
+    /// The length in bytes of the prefix that may be logged.
     logged: usize,
 }
 
@@ -121,31 +121,31 @@ impl From<String> for FailureText {
     }
 }
 
-/// What a settle does with a row.
+/// How a settle changes a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Handled, or expired and of no use any more: the row is deleted.
+    /// The message was handled, or has expired and is not needed any more. The row is deleted.
     Delivered,
-    /// Handled: the row is kept as delivered.
+    /// The message was handled. The row is kept in the `delivered` state.
     Kept,
-    /// Failed: pending again after a delay.
+    /// The attempt failed. The row is pending again, and due after the delay.
     Retry { delay: Duration, text: FailureText },
-    /// Failed for good.
+    /// The message failed permanently, and is dead-lettered.
     Dead { text: FailureText },
-    /// What its handler needs is unavailable: pending again after a delay, as if this attempt had not been. The reason is
-    /// not stored.
+    /// The handler is unavailable. The row is pending again and due after the delay, and the attempt is not counted. The reason is not
+    /// stored.
     Postpone { delay: Duration, why: String },
-    /// Never started: as if it had not been claimed.
+    /// The attempt never started. The row is restored to its state before the claim.
     Release { attempts: u32, unsettled: u32 },
-    /// Of an ordered topic, failed: it waits in its key's line, first, and all of its key behind it.
+    /// A message of an ordered topic failed. It becomes the first message in its key's queue, and blocks the key.
     HeldUp {
         line: String,
         delay: Duration,
         text: FailureText,
     },
-    /// Of an ordered topic, failed for good: in the line of its key it holds up that key until a person decides, and in
-    /// its lane, where dead letters are passed, it holds up nothing.
+    /// A message of an ordered topic failed permanently. If `line` names its key's queue, it blocks the key until an operator acts. If
+    /// `line` names its lane, because dead letters are skipped, it blocks nothing.
     DeadInLine { line: String, text: FailureText },
-    /// Of an ordered topic, never started: its key is held up.
+    /// A message of an ordered topic never started, because its key is blocked. It moves to the key's queue.
     Behind { line: String, attempts: u32 },
 }

@@ -1,14 +1,14 @@
-//! Statements in `.sql` files: whole ones, each under its name, that can be read, compared between
-//! databases and pasted into a client.
+//! Loads named statements from `.sql` files. Each statement is complete, so that you can read it, compare it between databases, and
+//! paste it into a client.
 //!
-//! A block begins with `-- name: claim`. Comment lines after that give reasons; the statement goes
-//! up to the `;` at the end of a line.
+//! A block begins with a line such as `-- name: claim`. Any comment lines that follow explain the statement, which ends at the first
+//! `;` at the end of a line.
 
 /// Declares `Statements`, with a field for each of these blocks of a file.
 #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
 macro_rules! statements {
     ($file:literal: $($name:ident),+ $(,)?) => {
-        /// The statements of this verb, with the names of one outbox's tables.
+        /// The statements of this file, rendered with the names of one outbox's tables.
         #[derive(Debug)]
         pub(super) struct Statements {
             $(pub(super) $name: std::sync::Arc<str>,)+
@@ -47,7 +47,7 @@ macro_rules! block_of {
 }
 pub(super) use block_of;
 
-/// The statement under this name, without its comments and its `;`.
+/// Returns the statement with this name, without its leading comments and its `;`.
 pub(super) fn find(file: &'static str, name: &str) -> &'static str {
     let Some((_, mut block)) = file.split_once(&format!("-- name: {name}\n")) else {
         panic!("the file has no block of this name: {name}")

@@ -1,4 +1,4 @@
-//! Subscribers: each has the messages of a topic for itself, as rows of its own.
+//! Fan-out: each subscriber gets its own row for every message of a topic.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -8,11 +8,11 @@ use uuid::Uuid;
 use super::{Claims, OrderedClaim, Probe, Route, Watermark, row::Columns};
 use crate::lane::{LaneKey, lane};
 
-/// What a relay does for all subscribers of a topic.
+/// The fan-out operations, which a relay performs for all subscribers of a topic.
 #[async_trait]
 pub(crate) trait HandsOut: Claims {
-    /// Looks for messages that subscribers have not got yet, as [`probe`](Claims::probe) does. What pauses their topics is for
-    /// relays that know of no subscribers.
+    /// Like [`probe`](Claims::probe), but finds messages that have not been fanned out yet. Pauses are ignored, because a pause on
+    /// such a topic is the fan-out guard, which is only meant for older relays.
     async fn probe_published(
         &mut self,
         routes: &[Route],
@@ -22,35 +22,35 @@ pub(crate) trait HandsOut: Claims {
         Ok(probe.despite_pauses())
     }
 
-    /// Hands the next due messages of a route to each of its subscribers; how many messages it were. All of them have
-    /// theirs, or nothing has changed.
+    /// Fans out the next due messages of a route, and returns their number. Either every subscriber gets its copies, or nothing
+    /// changes.
     async fn hand_out(&mut self, hand_out: &mut HandOut) -> Result<u64, sqlx::Error>;
 
-    /// Does the same with the next rows of lanes that this relay holds, or of lines, in their order. Those of keys that are
-    /// held up go behind them, into their lines. How many of both it were.
+    /// Fans out the next rows of lanes that this relay holds, or of their keys' queues, in order. Rows of blocked keys are moved to
+    /// their keys' queues instead. Returns the total number of rows of both kinds.
     async fn hand_out_in_order(&mut self, hand_out: &HandOutInOrder) -> Result<u64, sqlx::Error>;
 }
 
-/// What is handed out of an ordered topic.
+/// The parameters of a fan-out of an ordered topic.
 #[derive(Debug)]
 pub(crate) struct HandOutInOrder {
     pub(crate) topic: &'static str,
-    /// Which rows come next; nothing is leased.
+    /// Selects the next rows. They are not leased.
     pub(crate) next: OrderedClaim,
     pub(crate) held_up: HashSet<LaneKey>,
 }
 
-/// The next rows of an ordered topic, in their order.
+/// The next rows of an ordered topic, in order.
 #[derive(Debug, Default)]
 pub(super) struct InOrder {
-    /// What is handed out, by lanes.
+    /// The rows to fan out, by lane.
     pub(super) fresh: ByPlace,
-    /// What waits, by lines.
+    /// The rows of blocked keys, by queue.
     pub(super) held_up: BTreeMap<String, Vec<Uuid>>,
 }
 
 impl InOrder {
-    /// Of the ids and keys of these rows.
+    /// Groups rows, given as ids and keys, by lane or by queue.
     pub(super) fn of(
         HandOutInOrder { topic, held_up, .. }: &HandOutInOrder,
         rows: impl IntoIterator<Item = (Uuid, Option<String>)>,
@@ -61,7 +61,7 @@ impl InOrder {
             if held_up.contains(&key) {
                 next.held_up.entry(key.line(topic)).or_default().push(id);
             } else {
-                // Without a dedup key, as all messages in an order.
+                // Messages of ordered topics have no dedup key.
                 let lane = next.fresh.entry(lane(topic, key.lane()));
                 lane.or_default().push((id, false));
             }
@@ -70,32 +70,33 @@ impl InOrder {
     }
 }
 
-/// What is handed out.
+/// The parameters of a fan-out.
 #[derive(Debug)]
 pub(crate) struct HandOut {
     pub(crate) route: Route,
     #[cfg_attr(
         not(any(feature = "mysql", feature = "postgres")),
-        expect(dead_code, reason = "SQLite has no use for it")
+        expect(dead_code, reason = "SQLite has no use for watermarks")
     )]
     pub(crate) watermark: Watermark,
     pub(crate) limit: u32,
-    /// Relays that know of no subscribers may have left some, which are freed for the next time; these count as well.
+    /// Whether to also free rows that older relays claimed and never settled. The next fan-out picks them up, but they count toward
+    /// the result of this one.
     pub(crate) expired: bool,
-    /// Messages that are left where they are.
+    /// Messages to skip.
     pub(crate) except: Vec<Uuid>,
-    /// Those that it has begun with; where it fails, one of them may be to blame.
+    /// Set to the messages that the fan-out started on. If it fails, one of them may be the cause.
     pub(crate) found: Vec<Uuid>,
 }
 
 impl HandOut {
-    /// How many messages to ask the table for.
+    /// The number of rows to select, including room for those that are skipped.
     pub(super) fn asked(&self) -> u32 {
         let except = u32::try_from(self.except.len()).unwrap_or(u32::MAX);
         self.limit.saturating_add(except)
     }
 
-    /// Of the messages that were found, those to begin with.
+    /// Picks the messages to fan out from the selected rows, and records them in `found`.
     pub(super) fn begins(&mut self, rows: &[impl Columns]) -> Result<Vec<Fresh>, sqlx::Error> {
         let fresh = rows.iter().map(|row| Ok((row.id(0)?, row.rows(1)? > 0)));
         let mut fresh: Vec<_> = fresh.collect::<Result<_, sqlx::Error>>()?;
@@ -106,8 +107,8 @@ impl HandOut {
     }
 }
 
-/// A message that is locked, and whether it has a dedup key.
+/// The id of a locked message, and whether the message has a dedup key.
 pub(super) type Fresh = (Uuid, bool);
 
-/// Such messages, by the topic or the lane that they were published to.
+/// Locked messages, by the topic or lane that they were published to.
 pub(super) type ByPlace = BTreeMap<String, Vec<Fresh>>;

@@ -1,19 +1,19 @@
-//! The table's name: checked once, quoted everywhere.
+//! The name of the outbox table. It is validated once, and quoted wherever it is used.
 
 use crate::Error;
 
-/// SQLite itself names the index of a primary key, by its table.
+/// SQLite names the index of a primary key itself, with this prefix followed by the table's name.
 const AUTOMATIC_INDEX: &str = "sqlite_autoindex_";
 
-/// Where an outbox lives.
+/// The schema and the name of an outbox table.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Table {
-    /// None is the database's default schema.
+    /// `None` means the database's default schema.
     schema: Option<String>,
     name: String,
 }
 
-/// Postgres cuts identifiers after 63 bytes; the longest name derived from the table's adds 13.
+/// Postgres truncates identifiers to 63 bytes, and the longest name that is derived from the table's name adds 13.
 const LONGEST_NAME: usize = 50;
 const LONGEST_SCHEMA: usize = 63;
 
@@ -47,15 +47,15 @@ impl Table {
         self.schema.as_deref()
     }
 
-    /// The table's own name.
+    /// The table's name, without the schema.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
-    /// Puts the names into SQL written for the default ones: of the quoted names, the default schema
-    /// becomes this one's, and the prefix `outbox` the table's name.
+    /// Rewrites SQL that was written for the default names. Within double quotes, the default schema is replaced by this table's
+    /// schema, and the prefix `outbox` by this table's name.
     ///
-    /// One pass, so that no name is taken for another; [`parse`](Self::parse) lets no quote through.
+    /// The text is scanned only once, so a substituted name is never replaced again. [`parse`](Self::parse) rejects names with quotes.
     pub(crate) fn render(&self, sql: &str, default_schema: &str) -> String {
         let schema = self.schema.as_deref().unwrap_or(default_schema);
         let mut rendered = String::with_capacity(sql.len() + 64);
@@ -73,7 +73,7 @@ impl Table {
             };
             match part.strip_prefix("outbox") {
                 _ if quoted && part == default_schema => rendered.push_str(schema),
-                // `outbox-message-id` is a header's, and has the same name everywhere.
+                // A name such as `outbox-message-id` is a header, and does not depend on the table.
                 Some(rest) if quoted && !rest.starts_with('-') => {
                     rendered.push_str(&self.name);
                     rendered.push_str(rest);
@@ -84,7 +84,8 @@ impl Table {
         rendered
     }
 
-    /// The same for SQL whose names stand in backticks, without a schema. All that begin with `outbox` are tables'.
+    /// Like `render`, for SQL that quotes names with backticks and has no schema. Every quoted name that begins with `outbox` is
+    /// treated as a table.
     pub(crate) fn render_in_backticks(&self, sql: &str) -> String {
         let mut rendered = String::with_capacity(sql.len() + 64);
         for (n, part) in sql.split('`').enumerate() {
@@ -126,6 +127,6 @@ fn identifier(text: &str, what: &str, name: &str, longest: usize) -> Result<(), 
         return Ok(());
     };
     Err(Error::config(format!(
-        "`{text}` is not a table name: {reason}; give `table` or `schema.table`"
+        "`{text}` is not a table name: {reason}; use `table` or `schema.table`"
     )))
 }

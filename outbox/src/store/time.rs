@@ -2,10 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
-/// A time as databases tell it, to the microsecond.
+/// A time on the database's clock, with microsecond precision.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DbTime {
-    /// Since 1970.
+    /// Microseconds since 1970.
     micros: i64,
 }
 
@@ -14,7 +14,7 @@ impl DbTime {
         Self { micros }
     }
 
-    /// Of SQLite, which stores milliseconds.
+    /// Converts a time from SQLite, which stores milliseconds.
     #[cfg(feature = "sqlite")]
     pub(super) const fn from_millis(millis: i64) -> Self {
         Self::from_micros(millis.saturating_mul(1_000))
@@ -24,18 +24,18 @@ impl DbTime {
         self.micros
     }
 
-    /// The last whole millisecond before it, or at it.
+    /// Milliseconds since 1970, rounded down.
     #[cfg(feature = "sqlite")]
     pub(super) const fn floor_millis(self) -> i64 {
         self.micros.div_euclid(1_000)
     }
 
-    /// The first whole millisecond after it, or at it.
+    /// Milliseconds since 1970, rounded up.
     pub(super) const fn ceil_millis(self) -> i64 {
         -(-self.micros).div_euclid(1_000)
     }
 
-    /// How long ago `earlier` was; zero if it lies ahead.
+    /// The time elapsed since `earlier`, or zero if `earlier` is later than `self`.
     pub(crate) fn since(self, earlier: Self) -> Duration {
         let micros = self.micros.saturating_sub(earlier.micros);
         Duration::from_micros(u64::try_from(micros).unwrap_or(0))
@@ -49,8 +49,8 @@ impl DbTime {
         Self::from_micros(self.micros.saturating_add(micros(duration)))
     }
 
-    /// The time that lies this far back. No row is older than 1970, and a time far beyond is none to
-    /// a database.
+    /// The time `age` before this one, clamped to just before 1970. No row is older than that, and databases reject times that are too
+    /// far in the past.
     pub(crate) fn ago(self, age: Duration) -> Self {
         Self::from_micros(self.minus(age).micros.max(-1))
     }
@@ -69,7 +69,7 @@ impl From<SystemTime> for DbTime {
     }
 }
 
-/// A duration as SQL takes it.
+/// Converts a duration to microseconds, for a statement parameter.
 pub(crate) fn micros(duration: Duration) -> i64 {
     i64::try_from(duration.as_micros()).unwrap_or(i64::MAX)
 }

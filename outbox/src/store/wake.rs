@@ -6,8 +6,8 @@ use crate::fnv::hash_32;
 
 const DEFAULT_SCHEMA: &str = "public";
 
-/// The channel and the locks of one outbox. Two tables whose hashes clash notify each other's relays,
-/// which then find nothing.
+/// The channel and the advisory locks of one outbox. If the hashes of two tables collide, their publishers also notify each other's
+/// relays, which then find nothing to claim.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Signals {
     hash: u32,
@@ -31,8 +31,8 @@ impl Signals {
         format!("outbox_{:08x}", self.hash)
     }
 
-    /// The lock that turns notifications on: the notify leader holds it alone while a relay waits, and
-    /// transactions that published without notifying share it.
+    /// The lock that turns notifications on. The notify leader holds it exclusively while a relay is waiting. Transactions that
+    /// published without notifying hold it in shared mode.
     pub(crate) fn enabled(self) -> String {
         format!("{ENABLED}, {}", self.hash.cast_signed())
     }
@@ -43,13 +43,13 @@ impl Signals {
         format!("{LEADER}, {}", self.hash.cast_signed())
     }
 
-    /// The second half of the keys by which claims from a route take turns; see `sql/claim.sql`.
+    /// The second half of the lock keys with which relays coordinate their claims from a route. See `sql/claim.sql`.
     #[cfg(feature = "postgres")]
     pub(crate) fn claiming(self, route: super::Route) -> i32 {
         (self.hash ^ hash_32(route.topic)).cast_signed() ^ route.version.column()
     }
 
-    /// An expression that notifies once the transaction commits, if a relay waits.
+    /// An expression that sends a notification when the transaction commits, if a relay is waiting.
     pub(crate) fn notify(self) -> String {
         let (channel, enabled) = (self.channel(), self.enabled());
         format!(
@@ -57,8 +57,8 @@ impl Signals {
         )
     }
 
-    /// A statement that makes rows claimable and returns this column, with a notification: one at most, and none if it
-    /// changed nothing, since the join evaluates `notified` for a row only.
+    /// Adds a notification to `silent`, a statement that makes rows claimable and returns `column`. At most one notification is sent.
+    /// None is sent if no row changed, because the join only evaluates `notified` when there is a row.
     pub(crate) fn notifying(self, column: &str, silent: &str) -> String {
         format!(
             "WITH changed AS ({silent}), notified AS (SELECT {}) \
@@ -67,11 +67,11 @@ impl Signals {
         )
     }
 
-    /// The same as a statement, for a transaction that has published by plain SQL.
+    /// The `notify` expression as a statement, for a transaction that publishes with plain SQL.
     #[cfg(feature = "postgres")]
     pub(crate) fn plain_sql(self) -> String {
         format!(
-            "-- In the same transaction: wakes relays that listen. Without it the message waits for their next poll.\n\
+            "-- Run this in the same transaction to notify listening relays. Without it, the message waits for their next poll.\n\
              SELECT {};\n",
             self.notify()
         )

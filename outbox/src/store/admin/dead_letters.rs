@@ -1,4 +1,4 @@
-//! Dead letters: listed, redriven, discarded.
+//! Lists, redrives and discards dead letters.
 
 use std::{
     collections::BTreeMap,
@@ -160,16 +160,16 @@ pub(super) fn after(statement: Statement, cursor: Option<Cursor>) -> Statement {
         .bind(cursor.map(|cursor| cursor.id))
 }
 
-/// Which dead letters.
+/// Selects dead letters.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Filter {
     pub(crate) topic: Option<String>,
     pub(crate) key: Option<String>,
     /// Part of the last error's text.
     pub(crate) error: Option<String>,
-    /// They were dead-lettered at this time or before it.
+    /// Only messages dead-lettered at or before this time.
     pub(crate) until: Option<DbTime>,
-    /// They were dead-lettered at this time or after it.
+    /// Only messages dead-lettered at or after this time.
     pub(crate) since: Option<DbTime>,
 }
 
@@ -185,7 +185,7 @@ impl Filter {
     }
 }
 
-/// Where a page begins, or a sweep goes on: after this entry.
+/// A position in a list. The next page or chunk starts after this entry.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cursor {
     pub(crate) at: DbTime,
@@ -205,16 +205,16 @@ impl Cursor {
     }
 }
 
-/// A page of a list whose latest entries come first.
+/// A page of a list that is sorted newest first.
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) filter: Filter,
-    /// The last entry of the page before.
+    /// The last entry of the previous page.
     pub(crate) after: Option<Cursor>,
     pub(crate) limit: u32,
 }
 
-/// What is done with dead letters.
+/// The change to make to dead letters.
 #[derive(Debug)]
 pub(crate) enum Action {
     Redrive,
@@ -222,7 +222,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// Changes those of these rows that are dead letters, and returns their number.
+    /// Applies the action to each of these rows that is a dead letter, and returns the number of changed rows.
     async fn apply(
         &self,
         tx: &mut Executor<'_>,
@@ -261,23 +261,23 @@ pub(crate) struct Chunk {
     pub(crate) limit: u64,
 }
 
-/// What became of a chunk.
+/// The result of one chunk of a sweep.
 #[derive(Debug)]
 pub(crate) struct ChunkResult {
     pub(crate) changed: u64,
-    /// Where the next chunk begins; `None` after the last row.
+    /// Where the next chunk starts, or `None` if no rows are left.
     pub(crate) next: Option<Cursor>,
 }
 
-/// What takes the place of a payload.
+/// A replacement for a dead letter's payload.
 #[derive(Debug)]
 pub(crate) struct Corrected {
     pub(crate) payload: String,
-    /// The message that the payload is, where that is known.
+    /// The message type of the payload, if it is known.
     pub(crate) made: Option<PayloadType>,
 }
 
-/// The message that a payload is; it takes the place of one of its own version or an earlier one.
+/// The message type of a corrected payload. It can replace a payload of any version from `oldest` to `version`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PayloadType {
     pub(crate) topic: &'static str,
@@ -286,7 +286,7 @@ pub(crate) struct PayloadType {
 }
 
 impl PayloadType {
-    /// The same for a row with this tag, which it keeps.
+    /// Adds the row's version tag to both versions, so that the row keeps its tag.
     pub(crate) fn tagged(self, tag: Tag) -> Result<Self, Error> {
         Ok(Self {
             version: self.version.tagged(self.topic, tag)?,
@@ -296,27 +296,27 @@ impl PayloadType {
     }
 }
 
-/// A message that was given up.
+/// A dead letter: a message that is not retried any further unless you redrive it.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct DeadLetter {
     /// The message's id.
     pub id: Uuid,
-    /// Its topic.
+    /// The message's topic.
     pub topic: String,
-    /// The version of its payload.
+    /// The version of the payload.
     pub version: u32,
-    /// Its key.
+    /// The message's key, if it has one.
     pub key: Option<String>,
-    /// How often it was claimed since it was published or last redriven.
+    /// The number of attempts since the message was published or last redriven.
     pub attempts: u32,
-    /// How often it was redriven.
+    /// The number of times that the message was redriven.
     pub redrives: u32,
-    /// Its last ten failures, oldest first; the last one says why it is dead.
+    /// The last ten failures, oldest first. The final entry says why the message was dead-lettered.
     pub errors: Vec<Failure>,
-    /// When it was published.
+    /// When the message was published.
     pub created_at: SystemTime,
-    /// When it was given up.
+    /// When the message was dead-lettered.
     pub died_at: SystemTime,
 }
 
@@ -337,15 +337,15 @@ impl DeadLetter {
     }
 }
 
-/// Why messages of a topic are dead, and how many; made by [`DeadLetters::reasons`](crate::DeadLetters::reasons).
+/// A group of dead letters with the same topic and last error. Returned by [`DeadLetters::reasons`](crate::DeadLetters::reasons).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadReason {
     /// The topic.
     pub topic: String,
-    /// The last error of each of them.
+    /// The last error of each dead letter in the group.
     pub error: Option<String>,
-    /// How many there are.
+    /// The number of dead letters in the group.
     pub count: u64,
 }
 
@@ -364,17 +364,16 @@ impl DeadReason {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Failure {
-    /// Which attempt failed; the first is 1.
+    /// The number of the attempt that failed, starting at 1.
     pub attempt: u32,
-    /// When, by the database's clock.
+    /// When the attempt failed, by the database's clock.
     pub at: SystemTime,
-    /// What the handler, or the relay, said.
+    /// The error that the handler or the relay reported.
     pub text: String,
 }
 
 impl Failure {
-    /// Reads the `errors` column; what is not in our form was written by another program and is left
-    /// out.
+    /// Parses the `errors` column. Entries in any other format were written by another program, and are skipped.
     pub(crate) fn read_all(json: &str) -> Vec<Self> {
         #[derive(Deserialize)]
         struct Stored {
@@ -395,19 +394,19 @@ impl Failure {
     }
 }
 
-/// A dead letter with its contents; made by [`DeadLetters::inspect`](crate::DeadLetters::inspect).
+/// A dead letter with its payload and headers. Returned by [`DeadLetters::inspect`](crate::DeadLetters::inspect).
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Inspected {
-    /// The message.
+    /// The dead letter.
     pub letter: DeadLetter,
-    /// Its payload, as it stands in the table.
+    /// The payload, as it is stored in the table.
     pub payload: String,
-    /// Its headers.
+    /// The message's headers.
     pub headers: BTreeMap<String, String>,
 }
 
-/// Payloads and the values of headers stand in no log.
+/// Omits the payload and the header values, so that they do not end up in logs.
 impl fmt::Debug for Inspected {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Inspected")
@@ -418,16 +417,16 @@ impl fmt::Debug for Inspected {
     }
 }
 
-/// A dead letter that an operator decided not to deliver; made by
+/// The record of a dead letter that an operator discarded. Returned by
 /// [`DeadLetters::discarded`](crate::DeadLetters::discarded).
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Discarded {
-    /// The message, as it was then.
+    /// The dead letter as it was when it was discarded.
     pub letter: DeadLetter,
-    /// Why it was discarded.
+    /// The reason that the operator gave.
     pub reason: String,
-    /// When.
+    /// When the dead letter was discarded.
     pub discarded_at: SystemTime,
 }
 

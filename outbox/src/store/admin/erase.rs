@@ -10,12 +10,12 @@ use crate::store::{Dialect, Entry, row::Columns as _};
 
 const SQL: &File = sql_file!("erase");
 
-/// Replaces an erased payload. It is valid JSON but no message, so a handler never receives it.
+/// Replaces an erased payload. It is valid JSON but not a valid message, so a handler never receives it.
 const PAYLOAD: &str = "null";
 
 /// Every change writes a journal entry, and returns the number of changed rows.
 impl Admin {
-    /// Erases the contents, keys and errors of those of these rows that are dead or delivered and have the key.
+    /// Erases the contents, key and errors of each of these rows that is dead or delivered and has the key.
     pub(crate) async fn erase(
         &self,
         ids: &[Uuid],
@@ -26,7 +26,7 @@ impl Admin {
         self.erase_with(rows, entry).await
     }
 
-    /// Discards those of these rows that are waiting and have the key. Their records keep no contents, key or errors.
+    /// Discards each of these rows that is waiting and has the key. Their records keep no contents, key or errors.
     pub(crate) async fn erase_waiting(
         &self,
         ids: &[Uuid],

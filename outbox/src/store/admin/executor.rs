@@ -10,7 +10,7 @@ use super::statement::{Sql, Statement};
 use crate::store::lent::Lent;
 use crate::store::{Dialect, On, Prepared, row::Row};
 
-/// What an operation needs from its connection. A database may give more, such as a transaction for a read.
+/// What an operation needs from its connection. A database may provide more, such as a transaction for a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
     /// The statements only read.
@@ -115,7 +115,7 @@ impl<'c> Executor<'c> {
             #[cfg(feature = "sqlite")]
             On::Sqlite(connection) => run!(connection, crate::store::sqlite::bind(sql)),
             On::Driver(_) => Err(sqlx::Error::Configuration(
-                format!("`{}` needs a connection of sqlx", sql.text).into(),
+                format!("`{}` requires a sqlx 0.9 connection", sql.text).into(),
             )),
         }
     }
@@ -123,7 +123,7 @@ impl<'c> Executor<'c> {
     /// Commits if the operation succeeded, and rolls back otherwise.
     pub(super) async fn end<T>(self, result: Result<T, sqlx::Error>) -> Result<T, sqlx::Error> {
         let ended = self.finish(result.is_ok()).await;
-        // The operation's own error says more than that of the rollback.
+        // The operation's own error is more informative than an error of the rollback.
         let done = result?;
         ended.map(|()| done)
     }

@@ -1,4 +1,4 @@
-//! The journal: what operators did, and who it was.
+//! The journal: an audit log of operators' actions.
 
 use std::{fmt, time::SystemTime};
 
@@ -88,11 +88,11 @@ impl Executor<'_> {
     }
 }
 
-/// What is written of a change, in its own transaction.
+/// A journal entry. It is written in the same transaction as the change that it describes.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
     pub(crate) id: Uuid,
-    /// Which of the change's transactions this is.
+    /// The index of the transaction, for a change that takes several.
     pub(crate) part: i32,
     pub(crate) signature: Signature,
     pub(crate) action: &'static str,
@@ -105,7 +105,7 @@ pub(crate) struct Entry {
     pub(crate) replaced: Option<String>,
 }
 
-/// Who changes something, and why.
+/// The operator who makes a change, and the reason for it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Signature {
     pub(crate) operator: Option<String>,
@@ -129,18 +129,18 @@ impl Entry {
         }
     }
 
-    /// Whether the change is not made if it can't be journaled. Programs that give no name may have a role of before, which
-    /// can't write the journal.
+    /// Whether the change must fail if the entry cannot be written. The entry is optional without an operator name, because such a
+    /// program may use a role that predates the journal and has no privileges on it.
     pub(super) fn is_required(&self) -> bool {
         self.signature.operator.is_some()
     }
 
-    /// The next transaction of the same change.
+    /// Advances to the next transaction of the same change.
     pub(crate) fn next(&mut self) {
         self.part += 1;
     }
 
-    /// Names the dead letter that is changed, from its row: topic; and key and payload, if another one replaces that.
+    /// Fills in the dead letter that is changed. The row has its topic, and also its key and payload if the payload is being replaced.
     pub(super) fn names(self, id: Uuid, row: &impl Columns) -> Result<Self, sqlx::Error> {
         Ok(Self {
             topic: Some(topic_of(&row.text(0)?).to_owned()),
@@ -159,44 +159,44 @@ impl Entry {
     }
 }
 
-/// Which entries.
+/// Selects a page of journal entries.
 #[derive(Debug, Default)]
 pub(crate) struct JournalPage {
     pub(crate) topic: Option<String>,
     pub(crate) message: Option<Uuid>,
-    /// The last entry of the page before.
+    /// The last entry of the previous page.
     pub(crate) before: Option<Uuid>,
     pub(crate) limit: u32,
 }
 
-/// Something that an operator did; made by [`Journal::list`](crate::Journal::list).
+/// The record of one operator action. Returned by [`Journal::list`](crate::Journal::list).
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JournalEntry {
-    /// The change.
+    /// The id of the entry.
     pub id: Uuid,
-    /// When it began, by the database's clock.
+    /// When the action began, by the database's clock.
     pub at: SystemTime,
-    /// The name that the person gave; see [`Outbox::operated_by`](crate::Outbox::operated_by).
+    /// The operator's name, if one was set with [`Outbox::operated_by`](crate::Outbox::operated_by).
     pub operator: Option<String>,
-    /// The role that they had in the database.
+    /// The database role that performed the action.
     pub role: Option<String>,
-    /// What was done: `redrive`, `correct` (a redrive with another payload), `discard`, `pause`, `resume`, `purge`, `cancel`,
-    /// `reschedule`, `pass-over`, `unorder`, `erase`, or `look` (at a payload).
+    /// The action: `redrive`, `correct` (a redrive with a replaced payload), `discard`, `pause`, `resume`, `purge`, `cancel`,
+    /// `reschedule`, `pass-over`, `unorder`, `erase`, `replay`, `unsubscribe`, `adopt`, or `look` (viewing a payload).
     pub action: String,
-    /// The topic, if it was one.
+    /// The topic, if the action applied to a single topic.
     pub topic: Option<String>,
-    /// The message, if it was one.
+    /// The message's id, if the action applied to a single message.
     pub message: Option<Uuid>,
-    /// The key of that message, or of those that were chosen.
+    /// The key of that message, or the key by which messages were selected.
     pub key: Option<String>,
-    /// What else they were chosen by, as JSON.
+    /// Any other criteria by which messages were selected, as JSON.
     pub filter: Option<String>,
-    /// How many messages it were.
+    /// The number of affected messages.
     pub count: u64,
-    /// Why, as the person said.
+    /// The reason that the operator gave.
     pub reason: Option<String>,
-    /// The payload that was there before.
+    /// The previous payload, if the action replaced it.
     pub replaced: Option<String>,
 }
 
@@ -220,7 +220,7 @@ impl JournalEntry {
     }
 }
 
-/// Payloads stand in no log.
+/// Omits the replaced payload, so that it does not end up in logs.
 impl fmt::Debug for JournalEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("JournalEntry")

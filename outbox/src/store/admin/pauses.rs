@@ -1,6 +1,7 @@
-//! Topics from which no relay claims: one by one, or all of them.
+//! Pauses, which stop relays from claiming from one topic or from all topics.
 //!
-//! Relays of version 0.1 know pauses by topic alone. So while all are paused, each topic has a row of its own as well.
+//! Relays of format 2 only understand pauses of a single topic. While all topics are paused, each topic therefore also has its own
+//! row.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,19 +13,21 @@ use crate::{
     subscriber::FENCE,
 };
 
-/// In the place of a topic: all of them are paused. No topic has it in its name.
+/// The `topic` of the row that pauses all topics. No real topic can contain this character.
 pub(crate) const ALL: &str = "*";
 
-/// Why a topic is paused that only waits with all others. For ever, since its pause is ended by it.
+/// The reason of a topic's pause that exists only because all topics are paused. This text must never change, because resuming all
+/// topics finds these rows by it.
 pub(in crate::store) const WITH_ALL: &str = "all topics are paused until `outbox resume --all`";
 
-/// Behind the topic: its handlers wait, for what they need. The row's time is the end of that. No topic has a slash.
+/// The suffix of `topic` in a row that says until when the topic's handlers are unavailable. That time is stored in `paused_at`. No
+/// real topic can contain a slash.
 const UNTIL: &str = "/until";
 
-/// In the place of a topic: whose tables these are, in the place of a reason. Relays of another environment leave them alone.
+/// The `topic` of the row whose `reason` names the tables' environment. Relays of another environment do not deliver from them.
 pub(crate) const ENVIRONMENT: &str = "/environment";
 
-/// The row of such a wait.
+/// Returns the `topic` of the row that says until when this topic's handlers are unavailable.
 pub(in crate::store) fn wait_of(topic: &str) -> String {
     format!("{topic}{UNTIL}")
 }
@@ -71,26 +74,26 @@ impl Admin {
     }
 }
 
-/// A change of what is paused.
+/// A change to the pauses.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Pausing<'a> {
-    /// Has no relay claim from this topic. One that is paused already stays as it is.
+    /// Stops relays from claiming from this topic. An existing pause of the topic is left unchanged.
     Pause {
         topic: &'a str,
         reason: Option<&'a str>,
     },
-    /// Ends the pause of this topic. It may still wait with all others.
+    /// Ends the pause of this topic. The topic stays paused while all topics are paused.
     Resume { topic: &'a str },
-    /// Has the handlers of this topic wait no longer for what they need.
+    /// Ends the wait of this topic's unavailable handlers.
     EndWait { topic: &'a str },
-    /// Makes these the tables of an environment.
+    /// Assigns the tables to an environment.
     Adopt { environment: &'a str },
-    /// Has no relay claim from any topic. Relays of version 0.1 leave these alone.
+    /// Stops relays from claiming from any topic. Relays of format 2 only stop claiming from the listed `topics`.
     PauseAll {
         topics: &'a [String],
         reason: Option<&'a str>,
     },
-    /// Ends that. What a person has paused by its name stays paused.
+    /// Ends the pause of all topics. Topics that an operator paused individually stay paused.
     ResumeAll,
 }
 
@@ -100,19 +103,19 @@ impl Pausing<'_> {
     }
 }
 
-/// Whether this topic is paused for the sake of its subscribers.
+/// Whether this topic has a fan-out guard, which means that it has subscribers.
 pub(crate) fn has_subscribers(paused: &[Paused], topic: &str) -> bool {
     let mut of_topic = paused.iter().filter(|paused| paused.topic == topic);
     of_topic.any(Paused::is_fence)
 }
 
-/// The environment that the tables belong to, if they have been told.
+/// Returns the environment that the tables belong to, if one is set.
 pub(crate) fn environment(paused: &[Paused]) -> Option<&str> {
     let mut named = paused.iter().filter(|paused| paused.topic == ENVIRONMENT);
     named.next()?.reason.as_deref()
 }
 
-/// Why a topic waits: by its own pause, or by that of all.
+/// Returns the operator's pause that applies to a topic: its own, or otherwise the pause of all topics.
 pub(crate) fn pause_of<'p>(paused: &'p [Paused], topic: &str) -> Option<&'p Paused> {
     let named = |name: &str| {
         let mut by_person = paused.iter().filter(|paused| paused.is_by_person());
@@ -121,36 +124,36 @@ pub(crate) fn pause_of<'p>(paused: &'p [Paused], topic: &str) -> Option<&'p Paus
     named(topic).or_else(|| named(ALL))
 }
 
-/// Whether the library writes this reason itself, and knows the pause by it.
+/// Whether this reason marks one of the library's internal pauses.
 pub(crate) fn is_own_reason(reason: &str) -> bool {
     [FENCE, WITH_ALL].contains(&reason)
 }
 
-/// A topic from which no relay claims.
+/// A paused topic, from which no relay claims messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Paused {
-    /// The topic; `*` for [all of them](crate::Outbox::pause_all).
+    /// The topic, or `*` if [all topics](crate::Outbox::pause_all) are paused.
     pub topic: String,
-    /// Why it was paused, if the operator said so.
+    /// The reason for the pause, if the operator gave one.
     pub reason: Option<String>,
-    /// Since when, by the database's clock.
+    /// When the topic was paused, by the database's clock.
     pub paused_at: SystemTime,
 }
 
 impl Paused {
-    /// Whether it is for relays that know of no subscribers: no person has paused the topic.
+    /// Whether this is a fan-out guard, which keeps older relays off the topic, and not an operator's pause.
     pub(crate) fn is_fence(&self) -> bool {
         self.reason.as_deref() == Some(FENCE)
     }
 
-    /// Whether a person has paused just this.
+    /// Whether an operator created this pause directly, as opposed to the library creating the row for its own use.
     pub(crate) fn is_by_person(&self) -> bool {
         let is_topic = self.topic != ENVIRONMENT && !self.topic.ends_with(UNTIL);
         is_topic && !self.reason.as_deref().is_some_and(is_own_reason)
     }
 
-    /// What the handlers of a topic wait for, if this says so, until some time after `now`.
+    /// Returns the outage that this row describes, if it describes one that lasts beyond `now`.
     pub(crate) fn unavailable(&self, now: SystemTime) -> Option<Unavailable> {
         let topic = self.topic.strip_suffix(UNTIL)?;
         let told: Value = serde_json::from_str(self.reason.as_deref()?).ok()?;
@@ -171,7 +174,7 @@ impl Paused {
     }
 }
 
-/// What stands in the row of a wait, in the place of a reason.
+/// Encodes an outage as the JSON that is stored in the `reason` column of its row.
 pub(in crate::store) fn told(unavailable: &Unavailable) -> String {
     let since = unavailable.since.duration_since(SystemTime::UNIX_EPOCH);
     json!({

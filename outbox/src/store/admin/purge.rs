@@ -1,4 +1,4 @@
-//! Purges: deleting what settled long ago, in chunks, by one relay at a time.
+//! Purges, which delete old settled rows in chunks. Only one relay purges at a time.
 
 use std::time::Duration;
 
@@ -173,14 +173,14 @@ async fn delete(
         .await
 }
 
-/// States that only a purge, or an operator, ends.
+/// The final states, which a row only leaves through a purge or an operator's action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Settled {
     Delivered,
     Dead,
 }
 
-/// What a purge deletes: what settled at a time or before it.
+/// The rows that a purge deletes: those of `kind` that were settled at or before `until`.
 #[derive(Debug)]
 pub(crate) struct PurgeTarget {
     pub(crate) kind: PurgeKind,
@@ -204,11 +204,11 @@ pub(crate) enum PurgeKind {
         topic: String,
         version: MessageVersion,
     },
-    /// The notes on what was discarded.
+    /// The records of discarded messages.
     Notes,
-    /// What the consumers of an inbox have handled.
+    /// The inbox's records of handled messages.
     Received,
-    /// What operators did.
+    /// Journal entries.
     Journal,
 }
 

@@ -1,4 +1,4 @@
-//! The register: which relays live, what they serve, and what they lack.
+//! The register of relays: which relays are alive, which routes they serve, and which of their handlers are unavailable.
 
 use std::time::{Duration, SystemTime};
 
@@ -62,9 +62,10 @@ impl dyn Session + '_ {
     }
 }
 
-/// What a relay serves, and which topics lack what their handlers need, as the register stores it:
-/// `[["topic", version], ...]`. That form is known to released builds. So a lack is written as one more entry: behind the
-/// topic and [`LACKS`] stands why, and in the place of a version since when, in seconds since 1970.
+/// Encodes a relay's routes and outages as the register stores them: `[["topic", version], ...]`.
+///
+/// Older builds parse this format, so each outage is written as one more entry. Its first element is the topic, followed by [`LACKS`]
+/// and the reason. Its second element is the start of the outage, in seconds since 1970.
 pub(crate) fn served(routes: &[Route], lacks: &[Unavailable]) -> String {
     let routes = routes
         .iter()
@@ -80,23 +81,23 @@ pub(crate) fn served(routes: &[Route], lacks: &[Unavailable]) -> String {
     Value::from_iter(routes.chain(lacks)).to_string()
 }
 
-/// No lane and no line has it in its name.
+/// Marks an entry as an outage. The name of a lane or of a key's queue never contains this text.
 const LACKS: &str = "/lacks ";
 
-/// A topic whose messages wait, since its handler or sink lacks what it needs: a mail server, a broker.
+/// A topic whose messages wait because a dependency of its handler or sink, such as a mail server or a broker, is unavailable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Unavailable {
     /// The topic.
     pub topic: String,
-    /// What the handler, or the sink, said last.
+    /// The latest reason that the handler or sink reported.
     pub why: String,
-    /// Since when, by the relay's clock, to the second.
+    /// When the outage began, by the relay's clock, truncated to whole seconds.
     pub since: SystemTime,
-    /// Until when no relay calls the handler, by the database's clock; see
+    /// The time until which no relay calls the handler, by the database's clock. See
     /// [`HandlerError::until`](crate::HandlerError::until).
     pub until: Option<SystemTime>,
-    /// The handler that said so.
+    /// The name of the handler that reported the outage.
     pub handler: Option<String>,
 }
 
@@ -118,33 +119,33 @@ impl Unavailable {
     }
 }
 
-/// A relay that has not been seen for this long is not counted as alive: three heartbeats.
+/// A relay counts as alive for this long after its last heartbeat, which is three heartbeat intervals.
 pub(crate) const ALIVE: Duration = Duration::from_secs(30);
 
-/// A relay that was seen lately.
+/// A relay that has recently sent a heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LiveRelay {
-    /// Which run of a relay it is: a new one at each start.
+    /// Identifies this run of the relay. A relay gets a new id each time it starts.
     pub id: Uuid,
-    /// The topics and versions that it serves.
+    /// The topics and versions that the relay serves.
     pub routes: Vec<(String, u32)>,
-    /// When it started, by the database's clock.
+    /// When the relay started, by the database's clock.
     pub started_at: SystemTime,
-    /// How long ago it was seen: relays tell every 10 s that they live.
+    /// The time since the relay's last heartbeat. Relays send a heartbeat every 10 seconds.
     pub seen: Duration,
-    /// Topics that it serves and can't deliver now, since something that their handlers need is unavailable.
+    /// The topics that the relay serves but currently can't deliver, because their handlers are unavailable.
     pub unavailable: Vec<Unavailable>,
-    /// The topics whose messages it can deliver in the order of their keys.
+    /// The topics that the relay delivers in order.
     pub(crate) ordered: Vec<String>,
-    /// Its routes with their tags.
+    /// The relay's routes, including their version tags.
     pub(crate) claims: Vec<(String, MessageVersion)>,
 }
 
 impl LiveRelay {
-    /// Reads id, routes, when it started, and how long ago it was seen.
+    /// Reads the id, the routes, the start time, and the time since the last heartbeat.
     pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
-        // What is not in our form was written by another program.
+        // A value in any other format was written by another program, and is ignored.
         let routes: Vec<(String, u32)> = serde_json::from_str(&row.text(1)?).unwrap_or_default();
         let lacks = routes.iter();
         let lacks = lacks.filter_map(|(entry, since)| Unavailable::read(entry, *since));

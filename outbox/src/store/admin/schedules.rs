@@ -1,7 +1,7 @@
-//! How far each schedule is, and how it moves on.
+//! Reads and advances the progress of schedules.
 //!
-//! It stands among the duties of relays: `held_until` says until when all ticks are dealt with, and nobody holds it. Relays that know of no schedules leave
-//! such rows alone, as they ask for duties by their names.
+//! Each schedule has a row in `outbox_duties`, which no relay holds. All ticks up to its `held_until` have been processed. Older
+//! relays leave these rows alone, because they look up rows of that table by name.
 
 use std::collections::HashMap;
 
@@ -34,18 +34,18 @@ impl dyn Session + '_ {
     async fn try_tick(&mut self, next: &NextTick<'_>) -> Result<Ticked, sqlx::Error> {
         let mut tx = self.executor(Access::Transaction).await?;
         match by_text::tick(&tx.outbox.clone(), tx.on(), next).await {
-            // The messages were refused, or another relay was first.
+            // The messages were rejected, or another relay advanced the schedule first.
             Ok(ticked @ (Ok(false) | Err(_))) => tx.finish(false).await.map(|()| ticked),
             ticked => tx.end(ticked).await,
         }
     }
 }
 
-/// What the database knows of schedules.
+/// The stored progress of schedules.
 #[derive(Debug)]
 pub(crate) struct LastTicks {
     pub(crate) now: DbTime,
-    /// The time in each row of any schedule, by the row's name. A row that was asked for and is missing is created with `now`.
+    /// The time in every schedule's row, by the row's name. A requested row that is missing is created with `now`.
     pub(crate) last: HashMap<String, DbTime>,
 }
 
@@ -53,11 +53,12 @@ pub(crate) struct LastTicks {
 #[derive(Debug)]
 pub(crate) struct NextTick<'a> {
     pub(crate) schedule: &'a str,
-    /// How far the schedule is, as this relay knows it.
+    /// The schedule's progress, as this relay last read it.
     pub(crate) from: DbTime,
     pub(crate) to: DbTime,
     pub(crate) messages: &'a [Envelope],
 }
 
-/// Whether the messages were published. They were not if another relay has made a step since, or if they are refused.
+/// Whether the messages were published. It is `Ok(false)` if another relay advanced the schedule first, and an error if the messages
+/// were rejected.
 pub(crate) type Ticked = Result<bool, Error>;

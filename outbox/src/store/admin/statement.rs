@@ -14,7 +14,7 @@ pub(super) struct File {
     pub(super) sqlite: &'static str,
 }
 
-/// Includes the files of this name, for the databases whose features are on.
+/// Includes the files of this name, for the databases whose features are enabled.
 macro_rules! sql_file {
     ($name:literal) => {
         &$crate::store::admin::statement::File {

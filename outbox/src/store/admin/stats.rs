@@ -1,4 +1,4 @@
-//! Statistics: how many rows there are of each route and state, and which relays live.
+//! Statistics: the number of rows of each route in each state, and the relays that are alive.
 
 use std::time::Duration;
 
@@ -114,18 +114,18 @@ async fn count_in_lanes(
     Ok(())
 }
 
-/// Rows of one route that failed and will be tried again.
+/// Summarizes the rows of one route that have failed and will be retried.
 #[derive(Debug, Clone)]
 pub(crate) struct FailingCount {
     pub(crate) topic: String,
     pub(crate) version: MessageVersion,
     pub(crate) count: u64,
-    /// When the first of them failed first.
+    /// The time of the earliest failure among these rows.
     pub(crate) since: Option<DbTime>,
-    /// When the latest error was.
+    /// The time of the latest failure.
     pub(crate) last: Option<DbTime>,
     pub(crate) error: Option<String>,
-    /// The message of that error.
+    /// The id of the message with the latest failure.
     pub(crate) id: Option<Uuid>,
 }
 
@@ -152,7 +152,7 @@ impl FailingCount {
         })
     }
 
-    /// Adds the rows of another lane, line or tag of the same topic and version.
+    /// Adds the rows of another lane, key queue or version tag of the same topic and version.
     pub(crate) fn add(&mut self, other: Self) {
         self.count += other.count;
         self.since = match (self.since, other.since) {
@@ -165,34 +165,34 @@ impl FailingCount {
     }
 }
 
-/// What there is of one route.
+/// The row counts of one route.
 #[derive(Debug)]
 pub(crate) struct RouteCount {
     pub(crate) topic: String,
-    /// Where these stand: the topic itself, a lane or a line.
+    /// The value of the `topic` column: the topic itself, a lane, or a key's queue.
     pub(crate) place: String,
     pub(crate) version: MessageVersion,
-    /// Pending, and not before its time.
+    /// Pending rows that are due.
     pub(crate) due: u64,
-    /// Of those due, the ones that have been so for a minute, ten minutes and an hour.
+    /// How many of the due rows have been due for at least a minute, ten minutes and an hour.
     pub(crate) due_for: [u64; 3],
     pub(crate) scheduled: u64,
     pub(crate) processing: u64,
-    /// Of those processing, the ones whose lease has expired.
+    /// How many of the `processing` rows have an expired lease.
     pub(crate) expired: u64,
     pub(crate) delivered: u64,
     pub(crate) dead: u64,
     /// How long the oldest due row has been due.
     pub(crate) oldest_due: Option<Duration>,
-    /// Keys of an ordered topic that wait for a message that failed.
+    /// The number of blocked keys.
     pub(crate) held_up: u64,
-    /// Some stand in a lane or a line.
+    /// Whether any of the rows are in a lane or in a key's queue.
     pub(crate) is_ordered: bool,
     pub(crate) has_tenants: bool,
 }
 
 impl RouteCount {
-    /// Adds the rows of another lane, line or tag of the same topic and version.
+    /// Adds the rows of another lane, key queue or version tag of the same topic and version.
     pub(crate) fn add(&mut self, other: &Self) {
         self.due += other.due;
         for (due, other) in self.due_for.iter_mut().zip(other.due_for) {
@@ -209,8 +209,9 @@ impl RouteCount {
         self.has_tenants |= other.has_tenants;
     }
 
-    /// Reads what a lane of Postgres tells of its rows, which all look as if they were leased: how many wait, since when, and how
-    /// many have done so for a minute, ten minutes and an hour; how many are in hand, and how many of these leases have expired.
+    /// Corrects the counts of a lane on Postgres, where waiting rows are stored as if they were leased. The columns are the number of
+    /// waiting rows; the age of the oldest; how many have waited for a minute, ten minutes and an hour; the number of rows in flight;
+    /// and how many of those have an expired lease.
     pub(super) fn wait_in_lane(&mut self, row: &impl Columns) -> Result<(), sqlx::Error> {
         self.due += row.rows(0)?;
         self.oldest_due = self.oldest_due.max(row.maybe_age(1)?);
@@ -221,9 +222,9 @@ impl RouteCount {
         Ok(())
     }
 
-    /// Reads the counts, which begin in the column `first`: due, due and once leased, scheduled,
-    /// processing, expired, delivered, dead; the age of the oldest due row, and the same of those once leased; then what has
-    /// been due for a minute, ten minutes and an hour.
+    /// Reads the counts, starting at the column `first`: due, due and previously leased, scheduled, processing, expired, delivered,
+    /// and dead. They are followed by the age of the oldest row in each of the first two groups, and then by the number of rows that
+    /// have been due for a minute, ten minutes and an hour.
     pub(super) fn read(
         row: &impl Columns,
         first: usize,

@@ -1,4 +1,4 @@
-//! One message in whatever state: what its row tells, and how it is found by its key.
+//! Reads a single message in any state for its message history, and finds messages by key.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -63,7 +63,7 @@ impl Admin {
             Phase::Delivered => "delivered",
         };
         let name = match (self.database.dialect(), look.phase) {
-            // One index covers all phases there.
+            // On MySQL, one index covers all phases.
             (Dialect::Mysql, _) => "look",
             (Dialect::Postgres, Phase::Waiting) if is_lane(look.place) => "in_lane",
             (Dialect::Postgres, Phase::Leased) if is_lane(look.place) => "in_hand",
@@ -82,11 +82,11 @@ impl Admin {
     }
 }
 
-/// The columns of a row that tell its story.
+/// The columns of a row from which the message history is built.
 #[derive(Debug)]
 pub(crate) struct MessageRow {
     pub(crate) id: Uuid,
-    /// The topic, or a lane or a line of it.
+    /// The value of the `topic` column: the topic itself, a lane, or a key's queue.
     pub(crate) place: String,
     pub(crate) version: MessageVersion,
     pub(crate) key: Option<String>,
@@ -116,7 +116,7 @@ impl MessageRow {
             dedup_key: dedup_key.unwrap_or_else(|error| {
                 Some(String::from_utf8_lossy(error.as_bytes()).into_owned())
             }),
-            // The table takes no other.
+            // The table allows no other states.
             state: MessageState::parse(&row.text(5)?).unwrap_or(MessageState::Pending),
             attempts: row.count(6)?,
             redrives: row.count(7)?,
@@ -132,8 +132,8 @@ impl MessageRow {
 }
 
 impl MessageRow {
-    /// Reads what its lane tells of a row on Postgres that was not written since it was published: whether it is in hand, under
-    /// which lease, and whose.
+    /// Derives the state of a row on Postgres that is unchanged since it was published to a lane. The lane's own row says whether the
+    /// message is in flight, and if so, has its lease deadline and token.
     pub(super) fn tell_by_lane(&mut self, lane: Option<&impl Columns>) -> Result<(), sqlx::Error> {
         (self.state, self.leased_until, self.token) = (MessageState::Pending, None, None);
         if let Some(lane) = lane
@@ -146,7 +146,7 @@ impl MessageRow {
         Ok(())
     }
 
-    /// The dead letter, if it is one.
+    /// Converts the row to a dead letter, if it is one.
     pub(crate) fn into_letter(self) -> Option<DeadLetter> {
         let died_at = self.settled_at.unwrap_or(self.created_at);
         (self.state == MessageState::Dead).then(|| DeadLetter {
@@ -163,15 +163,15 @@ impl MessageRow {
     }
 }
 
-/// What a message says; made by [`Outbox::contents`](crate::Outbox::contents).
+/// The payload and headers of a message. Returned by [`Outbox::contents`](crate::Outbox::contents).
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Contents {
-    /// Its payload, as it stands in the table.
+    /// The payload, as it is stored in the table.
     pub payload: String,
-    /// Its headers.
+    /// The message's headers.
     pub headers: BTreeMap<String, String>,
-    /// The name of the key, if the payload is [sealed](crate::docs::sealing).
+    /// The name of the encryption key, if the payload is [sealed](crate::docs::sealing) (encrypted).
     pub sealed_with: Option<String>,
 }
 
@@ -189,7 +189,7 @@ impl Contents {
     }
 }
 
-/// Payloads and the values of headers stand in no log.
+/// Omits the payload and the header values, so that they do not end up in logs.
 impl fmt::Debug for Contents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Contents")
@@ -199,7 +199,7 @@ impl fmt::Debug for Contents {
     }
 }
 
-/// Where rows stand in the indexes.
+/// The groups into which the indexes divide rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
     Leased,
@@ -208,32 +208,32 @@ pub(crate) enum Phase {
     Delivered,
 }
 
-/// A look for the messages of a key: no index has it, so that rows are read one after the other.
+/// One step of a search for the messages of a key. The key is not indexed, so the search scans rows in sequence.
 #[derive(Debug)]
 pub(crate) struct Look<'a> {
-    /// The topic, or a lane or a line of it.
+    /// The value of the `topic` column: the topic itself, a lane, or a key's queue.
     pub(crate) place: &'a str,
     pub(crate) version: MessageVersion,
     pub(crate) phase: Phase,
-    /// All, if it is `None`.
+    /// `None` matches every row.
     pub(crate) key: Option<&'a str>,
-    /// The last row of the look before.
+    /// The last row of the previous step.
     pub(crate) after: Option<Cursor>,
     pub(crate) limit: u32,
 }
 
-/// What came of it.
+/// The result of one step of a search.
 #[derive(Debug, Default)]
 pub(crate) struct Looked {
     pub(crate) found: Vec<Uuid>,
-    /// How many rows were read.
+    /// The number of rows that were scanned.
     pub(crate) rows: u64,
-    /// The last of them.
+    /// The last row that was scanned.
     pub(crate) last: Option<Cursor>,
 }
 
 impl Looked {
-    /// Reads the rows that have the key, and the last one: id, time, whether it has the key, and its number.
+    /// Reads the matching rows and the last scanned row. The columns are id, time, whether the key matches, and the row number.
     pub(super) fn read(rows: &[impl Columns]) -> Result<Self, sqlx::Error> {
         let mut looked = Self::default();
         for row in rows {

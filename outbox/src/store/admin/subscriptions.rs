@@ -10,7 +10,7 @@ use crate::store::{DbTime, Entry, by_text, row::Columns};
 
 const SQL: &File = sql_file!("subscribers");
 
-/// An entry of the list.
+/// An entry in the list of subscribers.
 #[derive(Debug)]
 pub(crate) struct Subscribed {
     pub(crate) topic: String,
@@ -35,7 +35,7 @@ impl Admin {
         rows.iter().map(Subscribed::read).collect()
     }
 
-    /// Returns those of these rows that were published in a period, each with the id under which its message was published.
+    /// Selects the rows among `ids` that were published in a period. Returns each row's id, with the id of the original message.
     pub(crate) async fn published_as(
         &self,
         ids: &[Uuid],
@@ -62,31 +62,32 @@ impl Admin {
     }
 }
 
-/// A change of who subscribes to what, or of what a subscriber has.
+/// A change to a topic's subscribers, or to a subscriber's messages.
 #[derive(Debug)]
 pub(crate) enum Subscribing<'a> {
-    /// The first one to join a topic brings in the handler without a name, which may have been there before. Not so if all
-    /// have names.
+    /// Adds a subscriber. A topic's first subscriber also adds the unnamed handler, which may have been serving the topic until then,
+    /// unless `all_have_names` is true.
     Join {
         topic: &'a str,
         name: &'a str,
         all_have_names: bool,
     },
-    /// This one leaves; all, if there is no name. With the last one the topic is as it was before.
+    /// Removes a subscriber, or all subscribers if `name` is `None`. When the last one is removed, the topic returns to normal
+    /// delivery.
     Leave {
         topic: &'a str,
         name: Option<&'a str>,
-        /// The handler without a name stays, even alone: relays may have some of its messages in hand, which come before what is
-        /// published next.
+        /// Keeps the unnamed handler subscribed even if it is the only one left. Relays may have some of its messages in flight, and
+        /// those must be handled before newly published ones.
         in_order: bool,
     },
-    /// Gives a subscriber these rows, each with the id that the message was published by.
+    /// Copies rows to a subscriber. Each pair holds a row's id and the id of the original message.
     Copy {
         messages: &'a [(Uuid, Uuid)],
         to: &'a str,
     },
-    /// Moves messages to a topic, or to the place of a subscriber.
+    /// Moves messages to a topic or to a subscriber.
     Move { ids: &'a [Uuid], to: &'a str },
-    /// Deletes messages that wait.
+    /// Deletes waiting messages.
     Drop { ids: &'a [Uuid] },
 }

@@ -1,4 +1,4 @@
-//! Surveys: which outboxes a database has, and which of many have work, each by one statement.
+//! Surveys: finds a database's outboxes, and which of them have work. Each of these takes one statement.
 
 use serde_json::json;
 
@@ -51,7 +51,7 @@ impl dyn Session + '_ {
     }
 }
 
-/// The rows that are work for a relay, as the statements take them.
+/// The routes and ordered topics that a relay serves, encoded as statement parameters.
 #[derive(Debug)]
 pub(crate) struct Wanted {
     routes: String,

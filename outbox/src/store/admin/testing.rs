@@ -1,4 +1,4 @@
-//! What only the test kit asks of a database.
+//! The database operations that only the test kit uses.
 
 use std::time::Duration;
 
@@ -97,18 +97,18 @@ impl Admin {
     }
 }
 
-/// How a row stands.
+/// The state of a row.
 #[derive(Debug)]
 pub(crate) struct Standing {
     pub(crate) topic: String,
     pub(crate) version: MessageVersion,
     pub(crate) state: MessageState,
     pub(crate) unsettled: u32,
-    /// How far away its due time is, in microseconds; zero or less is now.
+    /// The time until the row is due, in microseconds. Zero or less means that it is due.
     pub(crate) due_in: i64,
-    /// The same of its lease's deadline.
+    /// The time until the lease expires, in microseconds.
     pub(crate) leased_for: Option<i64>,
-    /// The column.
+    /// The raw `errors` column.
     pub(crate) errors: String,
 }
 
@@ -127,7 +127,7 @@ impl Standing {
     }
 }
 
-/// A message that has been published and not been delivered yet.
+/// A message that has been published but not yet delivered.
 #[derive(Debug)]
 pub(crate) struct Waiting {
     pub(crate) id: Uuid,
@@ -135,9 +135,9 @@ pub(crate) struct Waiting {
     pub(crate) payload: String,
     pub(crate) headers: Option<String>,
     pub(crate) dedup_key: Option<String>,
-    /// For how long after its publish it is not due, in microseconds.
+    /// The time from publishing until the message is due, in microseconds.
     pub(crate) delay: i64,
-    /// A text of it is not UTF-8, which SQLite lets through.
+    /// Whether a text column is not valid UTF-8, which SQLite allows.
     pub(crate) unreadable: bool,
 }
 
@@ -161,8 +161,8 @@ impl Waiting {
     }
 }
 
-/// The messages of this topic and version that the transaction sees as pending or processing, in the
-/// order of their publishing.
+/// Returns the messages of this topic and version that the transaction sees as pending or processing, in the order in which they were
+/// published.
 pub(crate) async fn waiting(
     outbox: &Prepared,
     on: On<'_>,

@@ -1,4 +1,4 @@
-//! Changing a message that waits: it is found and locked first, so that what is said of its state stays true.
+//! Changes a pending message. The row is locked first, so that the reported state stays true until the transaction ends.
 
 use serde_json::json;
 use uuid::Uuid;

@@ -1,4 +1,4 @@
-//! What the consumers of an inbox have handled: inserted first, in the consumer's own transaction.
+//! The inbox's records of handled messages. A record is inserted before the message is handled, in the consumer's own transaction.
 
 use serde_json::json;
 use uuid::Uuid;
@@ -9,20 +9,20 @@ use super::{
 };
 use crate::Error;
 
-/// A row that was there already.
+/// The existing record of a message that was already handled.
 #[derive(Debug)]
 pub(crate) struct Handled {
     pub(crate) fingerprint: Option<String>,
     pub(crate) result: Option<String>,
 }
 
-/// The operation that an error of an inbox names.
-pub(crate) const ASKING_THE_INBOX: &str = "asking the inbox";
+/// The name of the operation in the inbox's errors.
+pub(crate) const ASKING_THE_INBOX: &str = "querying the inbox";
 
-/// So often no purge comes in between.
+/// Upper limit on tries to record a message. A purge does not interfere this many times in a row.
 const ATTEMPTS: u32 = 3;
 
-/// Returns those of the spellings that have a row, in no particular order.
+/// Returns the spellings that have a row, in no particular order.
 pub(crate) async fn stored_spellings(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -44,7 +44,7 @@ pub(crate) async fn stored_spellings(
     Ok(stored)
 }
 
-/// Notes that the consumer handles this message; what is there if it has done so before.
+/// Records that the consumer is handling this message. Returns the existing record if the consumer has already handled it.
 pub(crate) async fn receive(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -54,7 +54,7 @@ pub(crate) async fn receive(
 ) -> Result<Option<Handled>, Error> {
     let (statements, token) = (outbox.by_text(), Uuid::new_v4());
     let asked = json!([consumer, message, fingerprint, token.simple().to_string()]).to_string();
-    // What was in the way may be purged before it is read.
+    // A conflicting row may be purged before it is read.
     for _ in 0..ATTEMPTS {
         if ask(on, &statements.receive, &asked).await?.is_some() {
             return Ok(None);
@@ -68,7 +68,7 @@ pub(crate) async fn receive(
         }
     }
     Err(Error::config(
-        "the inbox has not written a message's row, though none is there; look for a trigger on its table that skips it",
+        "the message was not recorded in the inbox, although it has no row there; check whether a trigger on the inbox table skips it",
     ))
 }
 
@@ -107,7 +107,7 @@ pub(crate) async fn roll_back_request(on: &mut On<'_>) -> Result<(), Error> {
     .await
 }
 
-/// Whether nobody handles the message at the moment, where that can be told without waiting.
+/// Whether no other transaction is handling the message. Returns true on databases that can't tell without waiting.
 pub(crate) async fn is_free(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -119,7 +119,7 @@ pub(crate) async fn is_free(
     Ok(free.as_deref() == Some("true"))
 }
 
-/// Keeps what the consumer has answered; false if it has not received the message.
+/// Stores the consumer's result. Returns false if the consumer has not received the message.
 pub(crate) async fn keep_result(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -136,7 +136,7 @@ pub(crate) async fn keep_result(
     })
 }
 
-/// Moves a key on to this position; false if it is there already, or beyond.
+/// Advances a key to this position. Returns false if the key is already at or beyond it.
 pub(crate) async fn advance(
     outbox: &Prepared,
     on: &mut On<'_>,

@@ -1,7 +1,8 @@
-//! Statements for every driver: one text in, one text a row out, so that a driver has to do one thing only.
+//! Statements that work with every driver. Each takes one text parameter and returns one text value per row, so that a driver has to
+//! implement only one method.
 //!
-//! Publishers with a transaction of sqlx's have statements of their own, which take arrays and cost less. What handlers and
-//! consumers do in their transactions goes this way on every driver.
+//! Publishing in a sqlx 0.9 transaction uses separate, faster statements that take arrays. The operations that handlers and consumers
+//! run in their own transactions use this module with every driver.
 
 mod amend;
 mod inbox;
@@ -49,7 +50,7 @@ use crate::{
     error::{Context as _, Kind},
 };
 
-/// One statement in the words of each database.
+/// One statement, in the dialect of each database.
 #[derive(Debug)]
 pub(crate) struct Worded {
     mysql: Arc<str>,
@@ -70,7 +71,7 @@ impl Worded {
         }
     }
 
-    /// A message that is written for a reader of the stream of changes is there and delivered at once.
+    /// Makes an INSERT write its rows as already delivered, for an outbox that is read by change data capture.
     fn captured(self) -> Self {
         let delivered = |sql: &Arc<str>, now: &str| -> Arc<str> {
             sql.replace("'pending', NULL", &format!("'delivered', {now}"))
@@ -86,7 +87,7 @@ impl Worded {
         }
     }
 
-    /// Wakes relays that listen, once the transaction commits: on Postgres, where one can.
+    /// Makes the statement notify listening relays when the transaction commits. Only Postgres supports this.
     fn waking(mut self, settings: &Settings) -> Self {
         if settings.wake {
             let signals = Signals::of(&settings.table);
@@ -104,10 +105,10 @@ impl Worded {
     }
 }
 
-/// Declares `Statements`, with a field for each of these blocks, which all files have, and for those that only MySQL's has.
+/// Declares `Statements`, with a field for each block. The blocks after `mysql:` exist only in MySQL's file, the others in all files.
 macro_rules! statements {
     ($($(#[$when:meta])* $name:ident),+; mysql: $($(#[$own_when:meta])* $own:ident),+ $(,)?) => {
-        /// The statements for every driver, with the names of one outbox's tables.
+        /// The statements for every driver, rendered with the names of one outbox's tables.
         #[derive(Debug)]
         pub(crate) struct Statements {
             $($(#[$when])* pub(crate) $name: Worded,)+
@@ -148,7 +149,7 @@ impl Statements {
         }
         self.insert = self.insert.waking(settings);
         self.reschedule = self.reschedule.waking(settings);
-        // A relay may have passed over the row while it was locked.
+        // A relay may have skipped the row while it was locked.
         self.replace = self.replace.waking(settings);
         self.copy = self.copy.waking(settings);
         self.move_to = self.move_to.waking(settings);
@@ -169,7 +170,7 @@ impl On<'_> {
         }
     }
 
-    /// An id as a parameter has it.
+    /// Formats an id for a statement's parameter.
     fn id(&self, id: Uuid) -> String {
         id_of(self.dialect(), id)
     }
@@ -194,7 +195,7 @@ impl On<'_> {
         }
     }
 
-    /// Runs a statement in the transaction that is open here; its rows. `doing` says in an error what for.
+    /// Runs a statement in the open transaction, and returns its rows. `doing` names the operation in errors.
     async fn ask(
         &mut self,
         doing: &'static str,
@@ -208,9 +209,10 @@ impl On<'_> {
         }
     }
 
-    /// The same on a connection of sqlx's.
+    /// Like `ask`, but only for a sqlx 0.9 connection.
     async fn texts(&mut self, sql: &Arc<str>, parameter: &str) -> Result<Vec<String>, sqlx::Error> {
-        // A plan that was made while the table was empty reads all of it. And a pooler may hand on the session.
+        // The statement is not cached, because a plan made while the table was empty would scan the whole table, and because a pooler
+        // may pass the session on to another client.
         #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
         macro_rules! texts {
             ($connection:expr) => {
@@ -231,7 +233,7 @@ impl On<'_> {
             Self::Driver(_) => {
                 let _ = (sql, parameter);
                 Err(sqlx::Error::Configuration(
-                    "a driver that is not sqlx's".into(),
+                    "this operation requires a sqlx 0.9 connection".into(),
                 ))
             }
         }
@@ -256,12 +258,12 @@ impl Foreign<'_> {
         })
     }
 
-    /// An id as a parameter has it.
+    /// Formats an id for a statement's parameter.
     fn id(&self, id: Uuid) -> String {
         id_of(self.dialect, id)
     }
 
-    /// The delay and the time as a parameter has them, in the unit in which the database counts.
+    /// Returns the delay or the due time for a statement's parameter, in the database's unit of time.
     fn due(&self, due: Due) -> (Option<i64>, Option<i64>) {
         match self.dialect {
             Dialect::Mysql | Dialect::Postgres => due.micros(),
@@ -277,20 +279,20 @@ fn id_of(dialect: Dialect, id: Uuid) -> String {
     }
 }
 
-/// Which server of MySQL's kind it is, and how it takes JSON.
+/// Asks whether the server is MySQL, MariaDB, or a MariaDB that accepts JSON of any depth.
 pub(super) async fn flavor(outbox: &Prepared, on: &mut Foreign<'_>) -> Result<String, Error> {
-    const DOING: &str = "asking how deeply a payload may be nested";
+    const DOING: &str = "checking the server's limit on JSON nesting";
     let flavor = on.ask(DOING, &outbox.by_text().flavor, Some("")).await?;
     flavor.into_iter().next().ok_or_else(unreadable)
 }
 
-/// Reads an answer of our own statement.
+/// Parses a row that one of these statements returned.
 fn read<T: serde::de::DeserializeOwned>(answer: &str) -> Result<T, Error> {
     serde_json::from_str(answer).map_err(|_| unreadable())
 }
 
 fn unreadable() -> Error {
     Error::config(
-        "the driver's answer is not the text that the statement returns: see `outbox::Driver`",
+        "the driver returned an unexpected result; it must return the text of each row's `answer` column, see `outbox::Driver`",
     )
 }

@@ -1,4 +1,4 @@
-//! Pauses: of one topic, and of all of them.
+//! Pauses and resumes one topic or all topics.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use super::super::{
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pause {
-    /// The topic waits with all others.
+    /// The topic is paused only because all topics are.
     WithAll,
-    /// By a person, or for the sake of its subscribers.
+    /// The topic was paused by an operator, or has a fan-out guard.
     ByItself,
 }
 
-/// Makes one change in the transaction that is open here; false if there was nothing to change.
+/// Makes one change in the open transaction. Returns false if there was nothing to change.
 pub(crate) async fn change_pauses(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -35,13 +35,13 @@ pub(crate) async fn change_pauses(
             pause(outbox, on, topic, reason).await
         }
         Pausing::Resume { topic } => {
-            // All who lock both begin with this one.
+            // Every transaction that locks both rows locks the one for all topics first, to avoid deadlocks.
             pause_of(outbox, on, ALL).await?;
             if pause_of(outbox, on, topic).await? != Some(Pause::ByItself) {
                 return Ok(false);
             }
             end(outbox, on, topic).await?;
-            // Whoever has paused all meanwhile took this pause for one that stays.
+            // If all topics were paused while this topic had its own pause, it got no `WITH_ALL` row, so it needs one now.
             if pause_of(outbox, on, ALL).await?.is_some() {
                 pause(outbox, on, topic, Some(WITH_ALL)).await?;
             }
@@ -62,7 +62,7 @@ pub(crate) async fn change_pauses(
                 return Ok(false);
             }
             for topic in topics {
-                // Another operator may just be ending the pause that is found here.
+                // Loop, because another operator may be ending this topic's pause at the same time.
                 while pause_of(outbox, on, topic).await?.is_none() {
                     pause(outbox, on, topic, Some(WITH_ALL)).await?;
                 }
@@ -81,7 +81,7 @@ pub(crate) async fn change_pauses(
     }
 }
 
-/// Has all relays wait for so long until they call the handlers of a topic, and no shorter than before.
+/// Keeps all relays from calling the handlers of a topic for `left`. Never shortens an existing wait.
 pub(crate) async fn wait(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -97,7 +97,7 @@ pub(crate) async fn wait(
     on.texts(sql, &asked.to_string()).await.map(drop)
 }
 
-/// False if it was paused already.
+/// Pauses a topic. Returns false if it was already paused.
 async fn pause(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -115,7 +115,7 @@ async fn pause(
     }
 }
 
-/// Tells of a pause, and locks it until the end of this transaction.
+/// Reads a topic's pause, and locks it until the transaction ends.
 pub(super) async fn pause_of(
     outbox: &Prepared,
     on: &mut On<'_>,

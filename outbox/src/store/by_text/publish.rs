@@ -30,7 +30,8 @@ pub(crate) async fn insert(
     Ok(published)
 }
 
-/// DDL ends a transaction of MySQL's, and no driver notices. A savepoint is gone there with the statement that made it.
+/// On MySQL, DDL ends a transaction without the driver noticing. Outside a transaction, a savepoint ends with the statement that
+/// created it, so releasing it fails.
 async fn verify_transaction(on: &mut Foreign<'_>) -> Result<(), Error> {
     const DOING: &str = "asking for the open transaction";
     on.ask(DOING, "SAVEPOINT outbox_in_transaction", None)
@@ -47,14 +48,14 @@ struct Inserts<'a, 't> {
     on: Foreign<'t>,
 }
 
-/// Below this no server's `max_allowed_packet` is worth a question.
+/// Statements below this size are sent without checking the server's `max_allowed_packet`.
 pub(super) const SMALL: usize = 64 * 1024;
 
-/// What a statement has beside the texts of its rows.
+/// The allowance, in bytes, for the parts of a statement other than its rows.
 pub(super) const OVERHEAD: usize = 4 * 1024;
 
 impl Inserts<'_, '_> {
-    /// How many bytes a server of MySQL's kind takes in one packet. What is larger it does not refuse: it ends the connection.
+    /// Reads MySQL's `max_allowed_packet`. The server answers a larger packet by closing the connection.
     async fn packet(&mut self) -> Result<usize, Error> {
         let packet = &self.outbox.by_text().packet;
         let bytes = self
@@ -65,7 +66,7 @@ impl Inserts<'_, '_> {
         bytes.ok_or_else(unreadable)
     }
 
-    /// The rows as the INSERT takes them.
+    /// Encodes the rows as the INSERT's parameter.
     fn rows(&self, chunk: &[&Envelope], token: Uuid) -> String {
         let rows = chunk.iter().map(|row| {
             let (delay, at) = self.on.due(row.due);
@@ -85,7 +86,7 @@ impl Inserts<'_, '_> {
         Value::from_iter(rows).to_string()
     }
 
-    /// Looks for rows that stand in the way of these.
+    /// Finds the existing rows that conflict with these envelopes.
     async fn found(&mut self, sql: &str, rows: &[&Envelope]) -> Result<Vec<Existing>, Error> {
         if rows.is_empty() {
             return Ok(Vec::new());
@@ -111,7 +112,7 @@ impl Writer for Inserts<'_, '_> {
         if self.on.dialect != Dialect::Mysql || all < SMALL {
             return Ok(CHUNK_BYTES);
         }
-        // Quotes take two bytes when they are written as JSON inside of JSON, control characters six.
+        // In JSON that is nested in a JSON string, a quote takes two bytes and a control character takes six.
         Ok((self.packet().await? / 8).clamp(1, CHUNK_BYTES))
     }
 
@@ -140,7 +141,7 @@ impl Writer for Inserts<'_, '_> {
         if self.on.dialect != Dialect::Mysql {
             return Ok(written);
         }
-        // It does not return what it has written: the rows carry a token, which is taken away again.
+        // MySQL has no RETURNING. The new rows are found by a temporary token, which is then removed.
         let carry = |ids: &mut dyn Iterator<Item = Uuid>| {
             let rows = ids.map(|id| json!([id.simple().to_string(), token.simple().to_string()]));
             Value::from_iter(rows).to_string()

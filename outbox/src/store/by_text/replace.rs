@@ -1,4 +1,4 @@
-//! The statements of a replacement, in the publisher's transaction.
+//! The statements that replace a message, in the publisher's transaction.
 
 use std::time::Duration;
 
@@ -14,16 +14,16 @@ use crate::{Error, error::Kind};
 
 const REPLACING: &str = "replacing a message";
 
-/// The message that has the dedup key of a new one.
+/// The existing message with the same dedup key as a new one.
 #[derive(Debug)]
 pub(crate) struct Predecessor {
     pub(crate) id: Uuid,
-    /// No handler and no broker can have seen it.
+    /// Whether the message was never attempted, so that no handler or broker can have seen it.
     pub(crate) is_untried: bool,
     pub(crate) headers: Option<String>,
-    /// From its publish to its due time.
+    /// The time from when the message was published until it is due.
     pub(crate) delay: Duration,
-    /// From its due time to now; zero if it is not due yet.
+    /// How long the message has been due, or zero if it is not due yet.
     pub(crate) overdue: Duration,
 }
 
@@ -59,7 +59,7 @@ pub(crate) async fn replace(
     let (statements, dialect) = (outbox.by_text(), on.dialect());
     let asked = json!([on.id(id), new.version, new.key, new.payload, new.headers]).to_string();
     if dialect == Dialect::Mysql && asked.len() >= SMALL {
-        // The server would end the connection.
+        // The server would close the connection if the packet were too large.
         let limit = on.ask(REPLACING, &statements.packet, "").await?.pop();
         let limit = read(&limit.ok_or_else(unreadable)?)?;
         let (topic, bytes) = (new.topic, asked.len());
@@ -72,14 +72,14 @@ pub(crate) async fn replace(
         }
     }
     let changed = on.ask(REPLACING, statements.replace.of(dialect), &asked);
-    // MySQL returns no rows, and none of its triggers can skip one.
+    // MySQL returns no rows, and its triggers cannot skip a row.
     match changed.await?.is_empty() && dialect != Dialect::Mysql {
         true => Err(Error::new(Kind::Skipped)),
         false => Ok(()),
     }
 }
 
-/// Takes the dedup key from a locked message, and leaves the rest of it as it is.
+/// Clears the dedup key of a locked message, and changes nothing else.
 pub(crate) async fn free_dedup_key(
     outbox: &Prepared,
     on: &mut On<'_>,

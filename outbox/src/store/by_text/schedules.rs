@@ -1,4 +1,4 @@
-//! Schedules: how far they are, and their next ticks.
+//! Reads and advances the progress of schedules.
 
 use std::collections::HashMap;
 
@@ -9,7 +9,7 @@ use super::{
     read,
 };
 
-/// Tells how far these schedules are, in the transaction that is open here.
+/// Reads how far these schedules have advanced, in the open transaction.
 pub(crate) async fn last_ticks(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -40,7 +40,7 @@ pub(crate) async fn last_ticks(
     Ok(ticks)
 }
 
-/// Makes a step, unless another relay has made one.
+/// Advances a schedule and publishes its messages, unless another relay has advanced it first.
 pub(crate) async fn tick(
     outbox: &Prepared,
     mut on: On<'_>,
@@ -65,7 +65,7 @@ pub(crate) async fn tick(
     }
     match insert(outbox, on, tick.messages).await {
         Ok(_) => Ok(Ok(true)),
-        // What the database says tells whether to try again.
+        // Return a database error as the outer error, so that the caller can decide whether to retry.
         Err(error) => error.into_driver().map_or_else(|error| Ok(Err(error)), Err),
     }
 }

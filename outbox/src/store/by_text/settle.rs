@@ -1,11 +1,11 @@
-//! Settling a message in the transaction of its own handler.
+//! Settles a message in its handler's own transaction.
 
 use serde_json::json;
 
 use super::super::{Dialect, LeaseId, On, Prepared};
 use crate::Error;
 
-/// Whether it has found the message under this token; `keep` says whether the row stays.
+/// Returns whether the message was found under this lease. If `keep` is true, the row is marked as delivered instead of deleted.
 pub(crate) async fn settle(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -13,7 +13,7 @@ pub(crate) async fn settle(
     keep: bool,
 ) -> Result<bool, Error> {
     const DOING: &str =
-        "settling the message in its handler's transaction, which is best done first there";
+        "settling the message in its handler's transaction (call `settle_in` before any other statement)";
     let (statements, dialect) = (outbox.by_text(), on.dialect());
     let asked = json!([on.id(lease.message), on.id(lease.token)]).to_string();
     let is_mysql = dialect == Dialect::Mysql;

@@ -1,4 +1,4 @@
-//! Handing messages to each subscriber, and the list of subscribers.
+//! Fans messages out to subscribers, and maintains the list of subscribers.
 
 use serde_json::json;
 use uuid::Uuid;
@@ -17,8 +17,8 @@ use super::{
 use crate::lane::topic_of;
 use crate::subscriber::{FENCE, place};
 
-/// Makes these messages those of the first subscriber, and gives each of the others a copy. `None` if nobody subscribes: then
-/// they wait. They stand in a topic, or in one of its lanes.
+/// Moves these messages to the first subscriber, and gives each other subscriber a copy. `from` is the topic or lane that they are in.
+/// Returns `None`, and leaves the messages waiting, if the topic has no subscribers.
 #[cfg(any(feature = "mysql", feature = "sqlite"))]
 pub(crate) async fn hand_out(
     outbox: &Prepared,
@@ -54,7 +54,7 @@ pub(crate) async fn hand_out(
     Ok(Some(messages.len() as u64))
 }
 
-/// Does the same with the next rows of an ordered topic; how many it were, with those that wait.
+/// Fans out the next rows of an ordered topic. Returns their number, including those that were moved to a blocked key's queue.
 #[cfg(any(feature = "mysql", feature = "sqlite"))]
 pub(crate) async fn hand_out_in_order(
     outbox: &Prepared,
@@ -73,8 +73,8 @@ pub(crate) async fn hand_out_in_order(
     Ok(messages)
 }
 
-/// Takes the dedup keys from those of these messages that `replace` has published. A subscriber that still has an earlier message
-/// of the key would otherwise not get the newer one.
+/// Clears the dedup keys of the messages that were published with `replace`. Otherwise, a subscriber that still has an earlier message
+/// with the same dedup key would not get the newer one.
 pub(crate) async fn end_replacing(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -88,7 +88,7 @@ pub(crate) async fn end_replacing(
     Ok(())
 }
 
-/// Of these messages, deletes those whose dedup key a subscriber still has.
+/// Deletes each of these messages whose dedup key the subscriber `to` still has.
 pub(crate) async fn drop_repeated(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -98,7 +98,7 @@ pub(crate) async fn drop_repeated(
     ask_for(on, &outbox.by_text().drop_repeated, to, ids).await
 }
 
-/// Makes these messages those of another place.
+/// Moves these messages by setting their `topic` column to `to`.
 pub(crate) async fn move_to(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -118,7 +118,7 @@ async fn ask_for(
     ask(on, sql, &json!([place, ids])).await.map(drop)
 }
 
-/// Of these rows, those that were published in a time, each with the id that the message had then.
+/// Selects the rows among `ids` that were published in a period. Returns each row's id, with the id of the original message.
 pub(crate) async fn published_as(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -141,14 +141,14 @@ pub(crate) async fn published_as(
     rows.collect()
 }
 
-/// An id for a copy, which stands beside that of the message: both begin with the time.
+/// Creates the id of a copy. It begins with the same timestamp as the message's id, so that the two sort next to each other.
 pub(crate) fn copy_of(id: Uuid) -> Uuid {
     let mut bytes = *Uuid::new_v4().as_bytes();
     bytes[..8].copy_from_slice(&id.as_bytes()[..8]);
     Uuid::from_bytes(bytes)
 }
 
-/// Makes one change in the transaction that is open here; how many entries of the list or messages it were.
+/// Makes one change in the open transaction, and returns the number of subscribers or messages that it affected.
 pub(crate) async fn change_subscribers(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -172,7 +172,7 @@ pub(crate) async fn change_subscribers(
             ask(on, &statements.unsubscribe, &json!([topic, name])).await?;
             let mut after = subscribers_of(outbox, on, topic).await?;
             if after == [""] && !in_order {
-                // Without others, the handler without a name needs no place of its own.
+                // If the unnamed handler is the only one, it needs no subscription.
                 ask(on, &statements.unsubscribe, &json!([topic, ""])).await?;
                 after.clear();
             }
@@ -201,7 +201,8 @@ pub(crate) async fn change_subscribers(
     }
 }
 
-/// Of these messages, on MySQL those that no relay has in hand: there, a change does not tell which it has made.
+/// On MySQL, filters out the messages that are in flight, because a statement there does not return the rows that it changed. On the
+/// other databases, returns all ids.
 async fn idle(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -217,7 +218,7 @@ async fn idle(
     }
 }
 
-/// How many rows were changed.
+/// Returns the number of changed rows.
 fn changed(on: &On<'_>, asked: &[String], answers: &[String]) -> u64 {
     let rows = match on.dialect() {
         Dialect::Mysql => asked.len(),
@@ -226,8 +227,8 @@ fn changed(on: &On<'_>, asked: &[String], answers: &[String]) -> u64 {
     rows as u64
 }
 
-/// Ends the pauses of those who are gone; with the last one, that of the topic. If a person has paused what the handler without
-/// a name had, the topic stays paused for them.
+/// Ends the pauses of the subscribers that have left, and the topic's fan-out guard if none remains. If an operator had paused the
+/// unnamed handler, that pause moves to the topic.
 async fn end_pauses(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -271,14 +272,14 @@ async fn join(
     let statements = outbox.by_text();
     let is_listed = |names: &[String]| names.iter().any(|listed| listed == name);
     let listed = subscribers_of(outbox, on, topic).await?;
-    // Without others, the handler without a name needs no place of its own.
+    // If the unnamed handler is the only one, it needs no subscription.
     if is_listed(&listed) || (name.is_empty() && listed.is_empty()) {
         return Ok(0);
     }
     let fence = json!([topic, FENCE]);
     ask(on, &statements.pause, &fence).await?;
     let reason = ask(on, &statements.lock_pause, &json!([topic])).await?;
-    // Whoever has joined meanwhile has committed.
+    // The lock is held, so any subscriber that joined concurrently has committed and is visible.
     let listed = subscribers_of(outbox, on, topic).await?;
     if is_listed(&listed) {
         return Ok(0);
@@ -291,7 +292,7 @@ async fn join(
     ask(on, &statements.subscribe, &json!(rows)).await?;
     let reason = reason.first().and_then(|row| self::reason(row));
     if reason.as_deref() != Some(FENCE) {
-        // A person has paused the topic, or all: that pause goes on for each subscriber.
+        // An operator has paused the topic, or all topics. Carry that pause over to each new subscriber.
         for name in &new {
             let paused = json!([place(topic, name), reason]);
             ask(on, &statements.pause, &paused).await?;
@@ -301,7 +302,8 @@ async fn join(
     Ok(new.len() as u64)
 }
 
-/// Who gets the messages of a topic. Asked after they were found: who has subscribed before one of them was published gets it.
+/// Lists the subscribers of a topic. Call this after selecting the messages, so that every subscriber that joined before a message was
+/// published gets that message.
 pub(crate) async fn subscribers_of(
     outbox: &Prepared,
     on: &mut On<'_>,

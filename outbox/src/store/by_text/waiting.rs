@@ -1,4 +1,4 @@
-//! What a transaction has published, for the test kit.
+//! Reads the messages that a transaction has published, for the test kit.
 
 use serde_json::json;
 

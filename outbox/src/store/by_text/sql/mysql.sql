@@ -1,6 +1,6 @@
 -- name: insert
--- Binds `[[id, topic, version, key, payload, headers, delay, at, dedup_key, token], ...]`. The clock stands still for a
--- statement; its rows are a microsecond apart, so that their order is kept.
+-- Binds `[[id, topic, version, key, payload, headers, delay, at, dedup_key, token], ...]`. The clock does not advance during a
+-- statement, so the rows are spaced one microsecond apart to keep their order.
 INSERT INTO `outbox`
     (id, topic, version, `key`, payload, headers, created_at, available_at, dedup_key, token, state,
         settled_at)
@@ -22,7 +22,7 @@ ORDER BY message.n
 ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 
 -- name: written
--- Binds `[[id, token], ...]`. The token tells rows that were written from those that were in the way.
+-- Binds `[[id, token], ...]`. The token distinguishes the inserted rows from existing rows that conflicted with them.
 SELECT LOWER(HEX(o.id)) AS answer
 FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', token CHAR(32) PATH '$[1]')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
@@ -36,8 +36,8 @@ SET o.token = NULL
 WHERE o.token = UNHEX(listed.token);
 
 -- name: existing
--- Binds `[[id, topic, dedup_key], ...]`. As they are now, whatever the transaction has seen before. At REPEATABLE READ, to look
--- for what is not there locks the place where it would be: a row whose key is taken is not looked for by its id.
+-- Binds `[[id, topic, dedup_key], ...]`. The locking read returns the current rows, regardless of the transaction's snapshot. At
+-- REPEATABLE READ, looking up a missing row takes a gap lock, so a message whose dedup key is taken is not also looked up by its id.
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.topic, CONVERT(o.dedup_key USING utf8mb4), o.state) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', topic VARCHAR(255) PATH '$[1]',
     dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]')) AS asked
@@ -55,7 +55,7 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
 /*!80001 FOR SHARE OF o */ /*M! LOCK IN SHARE MODE */;
 
 -- name: find_by_id
--- Binds `[id]`. As it is now, whatever the transaction has seen before.
+-- Binds `[id]`. The locking read returns the current row, regardless of the transaction's snapshot.
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.topic) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
@@ -78,8 +78,9 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
 WHERE o.state = 'pending';
 
 -- name: reschedule
--- Binds `[id, delay, at]`. A row that was left unsettled is due by its lease. Whether a later assignment sees what an earlier
--- one made depends on the mode of the session, so each computes it. If the message expires, that counts from the new time.
+-- Binds `[id, delay, at]`. A row that was left unsettled becomes due by `leased_until`, so that column moves too. The session's SQL
+-- mode decides whether an assignment sees the result of an earlier one, so each assignment computes the time itself. If the message
+-- has an expiry, it counts from the new due time.
 UPDATE JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', delay BIGINT PATH '$[1]', at BIGINT PATH '$[2]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
 SET o.available_at = IFNULL((UTC_TIMESTAMP(6) + INTERVAL asked.delay MICROSECOND),
@@ -94,8 +95,8 @@ SET o.available_at = IFNULL((UTC_TIMESTAMP(6) + INTERVAL asked.delay MICROSECOND
 WHERE o.state = 'pending';
 
 -- name: predecessor
--- Binds `[topic, dedup_key]`, and locks the row. `[id, 1 if it was never tried, headers, due, now]`, the times in microseconds
--- since its publish.
+-- Binds `[topic, dedup_key]`, and locks the row. Returns `[id, 1 if it was never attempted, headers, due, now]`. Both times are in
+-- microseconds since the message was published.
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)),
     IF(o.state = 'pending' AND o.attempts = 0 AND o.unsettled = 0 AND o.redrives = 0 AND o.settled_at IS NULL, 1, 0),
     CAST(o.headers AS CHAR), TIMESTAMPDIFF(MICROSECOND, o.created_at, o.available_at),
@@ -141,17 +142,17 @@ WHERE SUBSTRING_INDEX(o.topic, '/', 1) = asked.topic
 ORDER BY o.created_at, o.id;
 
 -- name: packet
--- How many bytes the server takes in one packet. Binds a text that says nothing.
+-- Returns the largest packet that the server accepts, in bytes. The parameter is unused.
 SELECT CAST(@@max_allowed_packet AS CHAR) AS answer FROM (SELECT ? AS nothing) AS asked;
 
 -- name: flavor
--- MariaDB 12.2 and later take any depth. Binds a text that says nothing.
+-- MariaDB 12.2 and later accept JSON of any depth. The parameter is unused.
 SELECT CASE WHEN VERSION() NOT LIKE '%MariaDB%' THEN 'MySQL'
     WHEN JSON_VALID(CONCAT(REPEAT('[', 32), REPEAT(']', 32))) THEN 'any' ELSE 'MariaDB' END AS answer
 FROM (SELECT ? AS nothing) AS asked;
 
 -- name: leased
--- Binds `[id, token]`. Locks the row; what comes next does not say whether it has found one.
+-- Binds `[id, token]`. Locks the row first, because the statement that settles it does not report whether it found the row.
 SELECT LOWER(HEX(o.id)) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', token CHAR(32) PATH '$[1]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
@@ -183,7 +184,7 @@ STRAIGHT_JOIN `outbox_inbox` AS i FORCE INDEX (PRIMARY)
     AND i.message = CAST(asked.m_message AS BINARY);
 
 -- name: receive
--- Binds `[consumer, message, fingerprint, token]`. Waits for whoever is at the same message.
+-- Binds `[consumer, message, fingerprint, token]`. Waits for any other transaction that is handling the same message.
 INSERT INTO `outbox_inbox` (consumer, message, fingerprint, token)
 SELECT asked.m_consumer, CAST(asked.m_message AS BINARY), asked.m_fingerprint, UNHEX(asked.m_token)
 FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
@@ -192,7 +193,8 @@ FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
 ON DUPLICATE KEY UPDATE `outbox_inbox`.consumer = `outbox_inbox`.consumer;
 
 -- name: received
--- Binds the same. `[mine, fingerprint, result]`, as it is now, whatever the transaction has seen before.
+-- Binds the same as `receive`. Returns `[1 if the token matches, fingerprint, result]` from the current row, regardless of the
+-- transaction's snapshot.
 SELECT CAST(JSON_ARRAY(IF(i.token = UNHEX(asked.m_token), 1, 0), i.fingerprint, i.result) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
     m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', m_token CHAR(32) PATH '$[3]')) AS asked
@@ -212,8 +214,8 @@ STRAIGHT_JOIN `outbox_inbox` AS i FORCE INDEX (PRIMARY)
 SET i.result = asked.m_result;
 
 -- name: advance
--- Binds `[consumer, message, position, token]`. The token is written where this position is beyond the one that is there; whether
--- a later assignment sees what an earlier one made depends on the mode of the session, so the position comes last.
+-- Binds `[consumer, message, position, token]`. The token is written only if this position is beyond the stored one. The session's SQL
+-- mode decides whether an assignment sees the result of an earlier one, so the position is assigned last.
 INSERT INTO `outbox_inbox` (consumer, message, position, token)
 SELECT asked.m_consumer, CAST(asked.m_message AS BINARY), asked.m_position, UNHEX(asked.m_token)
 FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
@@ -225,11 +227,11 @@ ON DUPLICATE KEY UPDATE
     `outbox_inbox`.position = GREATEST(`outbox_inbox`.position, VALUES(position));
 
 -- name: is_free
--- To look for it without waiting would lock the place where it would be, in which others write.
+-- Always true. A check that does not wait would take a gap lock, and block other consumers' inserts.
 SELECT 'true' AS answer FROM (SELECT ? AS nothing) AS asked;
 
 -- name: subscribers
--- Binds `[topic]`. Nobody joins or leaves until the end of this transaction.
+-- Binds `[topic]`. No subscriber can join or leave until this transaction ends.
 SELECT CAST(s.name AS CHAR) AS answer FROM JSON_TABLE(?, '$' COLUMNS (topic VARCHAR(255) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox_subscribers` AS s
     ON s.topic = CONVERT(CONVERT(asked.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
@@ -244,7 +246,7 @@ SELECT asked.m_topic, asked.m_reason FROM JSON_TABLE(?, '$' COLUMNS (m_topic VAR
 ON DUPLICATE KEY UPDATE `outbox_paused`.reason = `outbox_paused`.reason;
 
 -- name: lock_pause
--- Binds `[topic]`. Whoever else joins or leaves waits for this transaction.
+-- Binds `[topic]`. Other transactions that add or remove a subscriber wait for this one.
 SELECT CAST(JSON_ARRAY(p.reason) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (topic VARCHAR(255) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox_paused` AS p
@@ -271,13 +273,13 @@ DELETE p FROM JSON_TABLE(?, '$' COLUMNS (reason LONGTEXT /*M! CHARACTER SET utf8
 STRAIGHT_JOIN `outbox_paused` AS p ON p.reason = asked.reason;
 
 -- name: pause_first
--- Binds `[topic, reason]`. Fails if the topic is paused.
+-- Binds `[topic, reason]`. Fails if the topic is already paused.
 INSERT INTO `outbox_paused` (topic, reason)
 SELECT asked.m_topic, asked.m_reason FROM JSON_TABLE(?, '$' COLUMNS (m_topic VARCHAR(255) PATH '$[0]',
     m_reason LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]')) AS asked;
 
 -- name: wait
--- Binds `[topic/until, reason, microseconds]`. The reason is set before the time by which it is chosen.
+-- Binds `[topic/until, reason, microseconds]`. The reason is assigned first, because its condition needs the old `paused_at`.
 INSERT INTO `outbox_paused` (topic, reason, paused_at)
 SELECT asked.m_topic, asked.m_reason, UTC_TIMESTAMP(6) + INTERVAL asked.m_left MICROSECOND
 FROM JSON_TABLE(?, '$' COLUMNS (m_topic VARCHAR(255) PATH '$[0]',
@@ -296,14 +298,14 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (m_topic VARCHAR(255) PATH '$[0]', m_name VARC
 ON DUPLICATE KEY UPDATE `outbox_subscribers`.since = `outbox_subscribers`.since;
 
 -- name: unsubscribe
--- Binds `[topic, name]`; all of them, if the name is null.
+-- Binds `[topic, name]`. A null name removes all subscribers of the topic.
 DELETE s FROM JSON_TABLE(?, '$' COLUMNS (topic VARCHAR(255) PATH '$[0]', name VARCHAR(255) PATH '$[1]')) AS asked
 STRAIGHT_JOIN `outbox_subscribers` AS s
     ON s.topic = CONVERT(CONVERT(asked.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
 WHERE asked.name IS NULL OR s.name = CONVERT(CONVERT(asked.name USING utf8mb4) USING ascii) COLLATE ascii_bin;
 
 -- name: copy
--- Binds `[[id, id of the copy, place, id as a text, 1 if it keeps the dedup key], ...]`.
+-- Binds `[[id, id of the copy, topic of the copy, message id as text, 1 to keep the dedup key], ...]`.
 INSERT INTO `outbox` (id, topic, version, `key`, payload, headers, available_at, created_at, dedup_key)
 SELECT UNHEX(asked.m_copy), asked.m_place, o.version, o.`key`, o.payload,
     JSON_SET(IFNULL(o.headers, '{}'), '$."outbox-message-id"', asked.m_message), o.available_at, o.created_at,
@@ -315,7 +317,7 @@ ORDER BY asked.n
 ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 
 -- name: drop_repeated
--- Binds `[place, [id, ...]]`. Who still has the last message of a dedup key does not get it again.
+-- Binds `[subscriber's topic, [id, ...]]`. A subscriber that still has a message with the same dedup key does not get another one.
 DELETE o FROM JSON_TABLE(?, '$' COLUMNS (place VARCHAR(255) PATH '$[0]',
     NESTED PATH '$[1][*]' COLUMNS (id CHAR(32) PATH '$'))) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
@@ -323,7 +325,7 @@ STRAIGHT_JOIN `outbox` AS last FORCE INDEX (dedup)
     ON last.topic = CONVERT(CONVERT(asked.place USING utf8mb4) USING ascii) COLLATE ascii_bin AND last.dedup_key = o.dedup_key;
 
 -- name: move_to
--- Binds `[place, [id, ...]]`. A dedup key that is taken there stays behind.
+-- Binds `[new topic, [id, ...]]`. A row loses its dedup key if the key is already taken in the new topic.
 UPDATE JSON_TABLE(?, '$' COLUMNS (place VARCHAR(255) PATH '$[0]',
     NESTED PATH '$[1][*]' COLUMNS (id CHAR(32) PATH '$'))) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
@@ -339,8 +341,8 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
 WHERE o.state = 'pending' OR (o.state = 'processing' AND o.leased_until <= UTC_TIMESTAMP(6));
 
 -- name: published_as
--- Binds `[since, [id, ...], until]`, in microseconds since 1970; until may be null. Of what was published in that time, each
--- row with the id that the message had.
+-- Binds `[since, [id, ...], until]`, in microseconds since 1970, where `until` may be null. For each row that was published in that
+-- period, returns its id and the id of the original message.
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)),
     IFNULL(JSON_UNQUOTE(JSON_EXTRACT(o.headers, '$."outbox-message-id"')), LOWER(HEX(o.id)))) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (since BIGINT PATH '$[0]', until BIGINT PATH '$[2]',
@@ -350,15 +352,15 @@ WHERE o.created_at BETWEEN TIMESTAMP'1970-01-01 00:00:00' + INTERVAL asked.since
     AND IFNULL(TIMESTAMP'1970-01-01 00:00:00' + INTERVAL asked.until MICROSECOND, '9999-12-31');
 
 -- name: idle
--- Binds `[id, ...]`. Which of them no relay has in hand. What changes them does not tell.
+-- Binds `[id, ...]`. Locks and returns the rows that are not in flight, because the statements that change them return no rows.
 SELECT LOWER(HEX(o.id)) AS answer FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
 WHERE o.state <> 'processing' OR o.leased_until <= UTC_TIMESTAMP(6)
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 
 -- name: last_ticks
--- Binds `[schedule, ...]`. Each with the time until which its ticks are dealt with, if it has begun, and the time now, in
--- microseconds since 1970. The rows of all other schedules follow.
+-- Binds `[schedule, ...]`. Returns each name, the time up to which its ticks are processed (null for a new schedule), and the current
+-- time, in microseconds since 1970. The rows of all stored schedules follow.
 SELECT CAST(JSON_ARRAY(asked.name, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', duty.held_until),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$[*]' COLUMNS (name VARCHAR(255) PATH '$')) AS asked
@@ -377,8 +379,8 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (m_name VARCHAR(255) PATH '$')) AS asked
 ON DUPLICATE KEY UPDATE `outbox_duties`.held_until = `outbox_duties`.held_until;
 
 -- name: lock_tick
--- Binds `[schedule, from, to]`. Answers if no other relay has made a step since, and none makes one until the end of
--- this transaction; what comes next does not say whether it has found the row.
+-- Binds `[schedule, from, to]`. Returns a row if no other relay has advanced the schedule, and locks it until this transaction ends.
+-- This is needed because `tick` does not report whether it found the row.
 SELECT CAST(duty.name AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (name VARCHAR(255) PATH '$[0]', last BIGINT PATH '$[1]')) AS asked
 STRAIGHT_JOIN `outbox_duties` AS duty

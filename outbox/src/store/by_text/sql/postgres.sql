@@ -1,6 +1,6 @@
 -- name: insert
--- Binds `[[id, topic, version, key, payload, headers, delay, at, dedup_key], ...]`. A delay counts from this statement; a
--- time in the past is now.
+-- Binds `[[id, topic, version, key, payload, headers, delay, at, dedup_key], ...]`. A delay counts from this statement. A time in the
+-- past is replaced by the current time.
 INSERT INTO "public"."outbox"
     (id, topic, version, key, payload, headers, available_at, dedup_key, state, settled_at)
 SELECT (row->>0)::uuid, row->>1, (row->>2)::int, row->>3, (row->>4)::json, (row->>5)::json,
@@ -11,8 +11,8 @@ FROM jsonb_array_elements($1::text::jsonb) WITH ORDINALITY AS message (row, n)
 ORDER BY n ON CONFLICT DO NOTHING RETURNING id::text AS answer;
 
 -- name: existing
--- Binds `[[id, topic, dedup_key], ...]`. The LIMIT makes the planner look up row by row. What waits in a lane is `processing`
--- there.
+-- Binds `[[id, topic, dedup_key], ...]`. The LIMIT makes the planner look up one row at a time. A row that waits in a lane is stored
+-- as `processing` with the nil token, and is reported as `pending`.
 SELECT json_build_array(o.id, o.topic, o.dedup_key, o.state)::text AS answer
 FROM jsonb_array_elements($1::text::jsonb) AS message (row), LATERAL (
     SELECT id, topic, dedup_key, CASE WHEN token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE state END AS state
@@ -27,8 +27,8 @@ FROM jsonb_array_elements($1::text::jsonb) AS message (row), LATERAL (
 ) AS o;
 
 -- name: find_by_id
--- Binds `[id]`. Waits for whoever has the row locked, and holds it until the caller's transaction ends: what is said of its
--- state stays true that long.
+-- Binds `[id]`. Waits if the row is locked, and then holds the lock, so that the reported state stays true until the caller's
+-- transaction ends.
 SELECT json_build_array(id, state, topic)::text AS answer FROM "public"."outbox"
 WHERE id = ($1::text::json->>0)::uuid
 FOR UPDATE;
@@ -45,7 +45,8 @@ DELETE FROM "public"."outbox" WHERE id = ($1::text::json->>0)::uuid AND state = 
 RETURNING id::text AS answer;
 
 -- name: reschedule
--- Binds `[id, delay, at]`. A row that was left unsettled is due by its lease. If it expires, that counts from the new time.
+-- Binds `[id, delay, at]`. A row that was left unsettled becomes due by `leased_until`, so that column moves too. If the message has
+-- an expiry, it counts from the new due time.
 UPDATE "public"."outbox" AS o
 SET available_at = due.at, leased_until = CASE WHEN o.unsettled > 0 THEN due.at END,
     headers = CASE WHEN strpos(o.headers::text, '"outbox-expires"') > 0
@@ -58,8 +59,8 @@ WHERE o.id = due.id AND o.state = 'pending'
 RETURNING o.id::text AS answer;
 
 -- name: predecessor
--- Binds `[topic, dedup_key]`, and locks the row. `[id, 1 if it was never tried, headers, due, now]`, the times in microseconds
--- since its publish.
+-- Binds `[topic, dedup_key]`, and locks the row. Returns `[id, 1 if it was never attempted, headers, due, now]`. Both times are in
+-- microseconds since the message was published.
 SELECT json_build_array(id,
     (state = 'pending' AND attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL)::int, headers::text,
     (extract(epoch FROM available_at - created_at) * 1000000)::bigint,
@@ -120,13 +121,13 @@ SELECT found.message AS answer FROM json_array_elements_text($1::text::json->1) 
         WHERE i.consumer = ($1::text::json->>0) COLLATE "C" AND i.message = asked.message COLLATE "C" LIMIT 1) AS found;
 
 -- name: receive
--- Binds `[consumer, message, fingerprint, token]`. Waits for whoever is at the same message.
+-- Binds `[consumer, message, fingerprint, token]`. Waits for any other transaction that is handling the same message.
 INSERT INTO "public"."outbox_inbox" (consumer, message, fingerprint)
 SELECT row->>0, row->>1, row->>2 FROM (SELECT $1::text::json AS row) AS asked
 ON CONFLICT DO NOTHING RETURNING 'first' AS answer;
 
 -- name: received
--- Binds the same. `[mine, fingerprint, result]`.
+-- Binds the same as `receive`. Returns `[0, fingerprint, result]`. Only MySQL uses the first element.
 SELECT json_build_array(0, i.fingerprint, i.result)::text AS answer FROM "public"."outbox_inbox" AS i
 WHERE i.consumer = ($1::text::json->>0) COLLATE "C" AND i.message = ($1::text::json->>1) COLLATE "C";
 
@@ -137,7 +138,7 @@ WHERE i.consumer = ($1::text::json->>0) COLLATE "C" AND i.message = ($1::text::j
 RETURNING 'kept' AS answer;
 
 -- name: advance
--- Binds `[consumer, message, position, token]`. Answers if this position is beyond the one that is there.
+-- Binds `[consumer, message, position, token]`. Returns a row if this position is beyond the stored one.
 INSERT INTO "public"."outbox_inbox" AS i (consumer, message, position)
 SELECT row->>0, row->>1, row->>2 FROM (SELECT $1::text::json AS row) AS asked
 ON CONFLICT (consumer, message) DO UPDATE SET position = excluded.position, handled_at = clock_timestamp()
@@ -145,11 +146,11 @@ WHERE i.position < excluded.position
 RETURNING 'newer' AS answer;
 
 -- name: is_free
--- Binds `[consumer, message]`. Until the end of this transaction nobody else can say so.
+-- Binds `[consumer, message]`. If this returns true, it returns false in every other transaction until this one ends.
 SELECT pg_try_advisory_xact_lock(hashtext($1::text::json->>0), hashtext($1::text::json->>1))::text AS answer;
 
 -- name: subscribers
--- Binds `[topic]`. Nobody joins or leaves until the end of this transaction.
+-- Binds `[topic]`. No subscriber can join or leave until this transaction ends.
 SELECT name AS answer FROM "public"."outbox_subscribers"
 WHERE topic = ($1::text::json->>0) COLLATE "C" ORDER BY topic, name FOR SHARE;
 
@@ -159,7 +160,7 @@ INSERT INTO "public"."outbox_paused" (topic, reason)
 SELECT $1::text::json->>0, $1::text::json->>1 ON CONFLICT DO NOTHING RETURNING topic AS answer;
 
 -- name: lock_pause
--- Binds `[topic]`. Whoever else joins or leaves waits for this transaction.
+-- Binds `[topic]`. Other transactions that add or remove a subscriber wait for this one.
 SELECT json_build_array(reason)::text AS answer FROM "public"."outbox_paused"
 WHERE topic = ($1::text::json->>0) COLLATE "C" FOR UPDATE;
 
@@ -191,13 +192,14 @@ SELECT row->>0, row->>1 FROM json_array_elements($1::text::json) AS asked (row)
 ON CONFLICT DO NOTHING RETURNING name AS answer;
 
 -- name: unsubscribe
--- Binds `[topic, name]`; all of them, if the name is null.
+-- Binds `[topic, name]`. A null name removes all subscribers of the topic.
 DELETE FROM "public"."outbox_subscribers"
 WHERE topic = ($1::text::json->>0) COLLATE "C" AND name = coalesce($1::text::json->>1, name) COLLATE "C"
 RETURNING name AS answer;
 
 -- name: copy
--- Binds `[[id, id of the copy, place, id, 1 if it keeps the dedup key], ...]`. Headers are changed as a text: `jsonb` takes no \u0000.
+-- Binds `[[id, id of the copy, topic of the copy, message id, 1 to keep the dedup key], ...]`. The headers are edited as text, because
+-- `jsonb` rejects \u0000.
 INSERT INTO "public"."outbox" (id, topic, version, key, payload, headers, available_at, created_at, dedup_key)
 SELECT (row->>1)::uuid, row->>2, o.version, o.key, o.payload, (CASE
         WHEN o.headers IS NULL OR o.headers::text ~ '^\s*\{\s*\}' THEN '{"outbox-message-id":"' || (row->>3) || '"}'
@@ -210,7 +212,7 @@ ORDER BY n
 ON CONFLICT DO NOTHING RETURNING id::text AS answer;
 
 -- name: drop_repeated
--- Binds `[place, [id, ...]]`. Who still has the last message of a dedup key does not get it again.
+-- Binds `[subscriber's topic, [id, ...]]`. A subscriber that still has a message with the same dedup key does not get another one.
 DELETE FROM "public"."outbox" AS o
 WHERE o.id = ANY(ARRAY(SELECT value::uuid FROM json_array_elements_text($1::text::json->1)))
     AND (SELECT last.id FROM "public"."outbox" AS last WHERE last.topic = (SELECT $1::text::json->>0) COLLATE "C"
@@ -218,7 +220,7 @@ WHERE o.id = ANY(ARRAY(SELECT value::uuid FROM json_array_elements_text($1::text
 RETURNING o.id::text AS answer;
 
 -- name: move_to
--- Binds `[place, [id, ...]]`. A dedup key that is taken there stays behind.
+-- Binds `[new topic, [id, ...]]`. A row loses its dedup key if the key is already taken in the new topic.
 UPDATE "public"."outbox" AS o SET topic = (SELECT $1::text::json->>0), dedup_key = CASE
     WHEN o.dedup_key IS NULL OR (SELECT last.id FROM "public"."outbox" AS last WHERE last.topic = (SELECT $1::text::json->>0) COLLATE "C"
         AND last.dedup_key = o.dedup_key COLLATE "C" LIMIT 1) IS NOT NULL THEN NULL ELSE o.dedup_key END,
@@ -238,8 +240,8 @@ WHERE o.id = ANY(ARRAY(SELECT value::uuid FROM json_array_elements_text($1::text
 RETURNING o.id::text AS answer;
 
 -- name: published_as
--- Binds `[since, [id, ...], until]`, in microseconds since 1970; until may be null. Of what was published in that time, each
--- row with the id that the message had.
+-- Binds `[since, [id, ...], until]`, in microseconds since 1970, where `until` may be null. For each row that was published in that
+-- period, returns its id and the id of the original message.
 SELECT json_build_array(o.id, coalesce(o.headers->>'outbox-message-id', o.id::text))::text AS answer
 FROM "public"."outbox" AS o
 WHERE o.id = ANY(ARRAY(SELECT value::uuid FROM json_array_elements_text($1::text::json->1)))
@@ -247,8 +249,8 @@ WHERE o.id = ANY(ARRAY(SELECT value::uuid FROM json_array_elements_text($1::text
     AND o.created_at <= coalesce(timestamptz 'epoch' + (SELECT ($1::text::json->>2)::bigint) * interval '1 microsecond', 'infinity');
 
 -- name: last_ticks
--- Binds `[schedule, ...]`. Each with the time until which its ticks are dealt with, if it has begun, and the time now, in
--- microseconds since 1970. The rows of all other schedules follow.
+-- Binds `[schedule, ...]`. Returns each name, the time up to which its ticks are processed (null for a new schedule), and the current
+-- time, in microseconds since 1970. The rows of all stored schedules follow.
 SELECT json_build_array(asked.name, (extract(epoch FROM duty.held_until) * 1000000)::bigint,
     (extract(epoch FROM statement_timestamp()) * 1000000)::bigint)::text AS answer
 FROM json_array_elements_text($1::text::json) AS asked (name)
@@ -266,7 +268,7 @@ FROM json_array_elements_text($1::text::json) AS asked (name)
 ON CONFLICT DO NOTHING RETURNING name AS answer;
 
 -- name: tick
--- Binds `[schedule, from, to]`. Answers if no other relay has made a step since.
+-- Binds `[schedule, from, to]`. Returns a row if no other relay has advanced the schedule in the meantime.
 UPDATE "public"."outbox_duties"
 SET held_until = timestamptz 'epoch' + ($1::text::json->>2)::bigint * interval '1 microsecond'
 WHERE name = $1::text::json->>0

@@ -14,7 +14,7 @@ ON CONFLICT DO NOTHING
 RETURNING id AS answer;
 
 -- name: existing
--- Binds `[[id, topic, dedup_key], ...]`. A CROSS JOIN begins with what is asked for.
+-- Binds `[[id, topic, dedup_key], ...]`. The CROSS JOIN makes the planner start with the requested rows.
 SELECT json_array(o.id, o.topic, o.dedup_key, o.state) AS answer
 FROM json_each(?1) AS message
 CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = message.value->>0
@@ -25,7 +25,7 @@ CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_dedup"
     ON o.topic = message.value->>1 AND o.dedup_key = message.value->>2;
 
 -- name: find_by_id
--- Binds `[id]`. As a write it takes the file's write lock: what is said of the state stays true until the caller's
+-- Binds `[id]`. This is an UPDATE so that it takes the file's write lock. The reported state then stays true until the caller's
 -- transaction ends.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET attempts = attempts WHERE id = ?1->>0
 RETURNING json_array(id, state, topic) AS answer;
@@ -41,7 +41,8 @@ DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" WHERE id = ?1
 RETURNING id AS answer;
 
 -- name: reschedule
--- Binds `[id, delay, at]`. A row that was left unsettled is due by its lease. If it expires, that counts from the new time.
+-- Binds `[id, delay, at]`. A row that was left unsettled becomes due by `leased_until`, so that column moves too. If the message has
+-- an expiry, it counts from the new due time.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET available_at = ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + (?1->>1),
     max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?1->>2)),
@@ -57,8 +58,8 @@ WHERE id = ?1->>0 AND state = 'pending'
 RETURNING id AS answer;
 
 -- name: predecessor
--- Binds `[topic, dedup_key]`; the INSERT before it has taken the file's write lock. `[id, 1 if it was never tried, headers, due,
--- now]`, the times in microseconds since its publish.
+-- Binds `[topic, dedup_key]`. The preceding INSERT has taken the file's write lock. Returns
+-- `[id, 1 if it was never attempted, headers, due, now]`. Both times are in microseconds since the message was published.
 SELECT json_array(id, state = 'pending' AND attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL, headers,
     (available_at - created_at) * 1000,
     (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - created_at) * 1000) AS answer
@@ -83,7 +84,7 @@ WHERE id IN (SELECT value FROM json_each(?1)) AND instr(headers, '"outbox-replac
 RETURNING id AS answer;
 
 -- name: waiting
--- Binds `[topic, version]`. A row gets a greater rowid than all that are there: the order of publishing.
+-- Binds `[topic, version]`. A new row gets a higher rowid than all existing rows, so rowids are in publishing order.
 SELECT json_array(id, key, payload, headers, dedup_key, (available_at - created_at) * 1000) AS answer
 FROM "main"."outbox"
 WHERE (topic = ?1->>0 OR instr(topic, (?1->>0) || '/') = 1)
@@ -118,7 +119,7 @@ INSERT INTO "main"."outbox_inbox" (consumer, message, fingerprint) VALUES (?1->>
 ON CONFLICT DO NOTHING RETURNING 'first' AS answer;
 
 -- name: received
--- Binds the same. `[mine, fingerprint, result]`.
+-- Binds the same as `receive`. Returns `[0, fingerprint, result]`. Only MySQL uses the first element.
 SELECT json_array(0, fingerprint, result) AS answer FROM "main"."outbox_inbox"
 WHERE consumer = ?1->>0 AND message = ?1->>1;
 
@@ -128,14 +129,14 @@ UPDATE "main"."outbox_inbox" SET result = ?1->>2 WHERE consumer = ?1->>0 AND mes
 RETURNING 'kept' AS answer;
 
 -- name: advance
--- Binds `[consumer, message, position, token]`. Answers if this position is beyond the one that is there.
+-- Binds `[consumer, message, position, token]`. Returns a row if this position is beyond the stored one.
 INSERT INTO "main"."outbox_inbox" (consumer, message, position) VALUES (?1->>0, ?1->>1, ?1->>2)
 ON CONFLICT (consumer, message) DO UPDATE SET position = excluded.position, handled_at = excluded.handled_at
 WHERE position < excluded.position
 RETURNING 'newer' AS answer;
 
 -- name: is_free
--- There is one writer.
+-- Always true, because SQLite has a single writer.
 SELECT 'true' AS answer WHERE ?1 IS NOT NULL;
 
 -- name: subscribers
@@ -176,11 +177,11 @@ INSERT INTO "main"."outbox_subscribers" (topic, name) SELECT value->>0, value->>
 ON CONFLICT DO NOTHING RETURNING name AS answer;
 
 -- name: unsubscribe
--- Binds `[topic, name]`; all of them, if the name is null.
+-- Binds `[topic, name]`. A null name removes all subscribers of the topic.
 DELETE FROM "main"."outbox_subscribers" WHERE topic = ?1->>0 AND name = ifnull(?1->>1, name) RETURNING name AS answer;
 
 -- name: copy
--- Binds `[[id, id of the copy, place, id, 1 if it keeps the dedup key], ...]`.
+-- Binds `[[id, id of the copy, topic of the copy, message id, 1 to keep the dedup key], ...]`.
 INSERT INTO "main"."outbox" (id, topic, version, key, payload, headers, available_at, created_at, dedup_key)
 SELECT asked.value->>1, asked.value->>2, o.version, o.key, o.payload,
     json_set(ifnull(o.headers, '{}'), '$."outbox-message-id"', asked.value->>3), o.available_at, o.created_at,
@@ -192,7 +193,7 @@ ORDER BY asked.key
 ON CONFLICT DO NOTHING RETURNING id AS answer;
 
 -- name: drop_repeated
--- Binds `[place, [id, ...]]`. Who still has the last message of a dedup key does not get it again.
+-- Binds `[subscriber's topic, [id, ...]]`. A subscriber that still has a message with the same dedup key does not get another one.
 DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (SELECT value FROM json_each(?1->1)) AND EXISTS (
         SELECT 1 FROM "main"."outbox" AS last INDEXED BY "outbox_dedup"
@@ -200,7 +201,7 @@ WHERE id IN (SELECT value FROM json_each(?1->1)) AND EXISTS (
 RETURNING id AS answer;
 
 -- name: move_to
--- Binds `[place, [id, ...]]`. A dedup key that is taken there stays behind.
+-- Binds `[new topic, [id, ...]]`. A row loses its dedup key if the key is already taken in the new topic.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET topic = ?1->>0, dedup_key = CASE WHEN EXISTS (
         SELECT 1 FROM "main"."outbox" AS last INDEXED BY "outbox_dedup"
         WHERE last.topic = ?1->>0 AND last.dedup_key = "main"."outbox".dedup_key) THEN NULL ELSE dedup_key END
@@ -216,15 +217,15 @@ WHERE id IN (SELECT value FROM json_each(?1)) AND (state = 'pending' OR (state =
 RETURNING id AS answer;
 
 -- name: published_as
--- Binds `[since, [id, ...], until]`, in milliseconds since 1970; until may be null. Of what was published in that time, each
--- row with the id that the message had.
+-- Binds `[since, [id, ...], until]`, in milliseconds since 1970, where `until` may be null. For each row that was published in that
+-- period, returns its id and the id of the original message.
 SELECT json_array(id, ifnull(json_extract(headers, '$."outbox-message-id"'), id)) AS answer
 FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (SELECT value FROM json_each(?1->1)) AND created_at BETWEEN ?1->>0 AND ifnull(?1->>2, 9e18);
 
 -- name: last_ticks
--- Binds `[schedule, ...]`. Each with the time until which its ticks are dealt with, if it has begun, and the time now, in
--- milliseconds since 1970. The rows of all other schedules follow.
+-- Binds `[schedule, ...]`. Returns each name, the time up to which its ticks are processed (null for a new schedule), and the current
+-- time, in milliseconds since 1970. The rows of all stored schedules follow.
 SELECT json_array(asked.value, duty.held_until,
     CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)) AS answer
 FROM json_each(?1) AS asked
@@ -242,5 +243,5 @@ FROM json_each(?1) WHERE true
 ON CONFLICT DO NOTHING RETURNING name AS answer;
 
 -- name: tick
--- Binds `[schedule, from, to]`. Answers if no other relay has made a step since.
+-- Binds `[schedule, from, to]`. Returns a row if no other relay has advanced the schedule in the meantime.
 UPDATE "main"."outbox_duties" SET held_until = ?1->>2 WHERE name = ?1->>0 AND held_until = ?1->>1 RETURNING name AS answer;
