@@ -411,7 +411,7 @@ async fn read_first(
         }
         let refused = delivery.settle_in(&mut tx).await.expect_err("is refused");
         assert!(refused.is_retryable(), "{refused}");
-        assert!(refused.to_string().contains("best done first"), "{refused}");
+        assert!(refused.to_string().contains("before any other statement"), "{refused}");
         return Err(refused.into());
     }
     tx.commit().await;

@@ -338,7 +338,7 @@ async fn a_relay_that_may_not_purge_is_told_of_its_rights(db: Db) {
     // What it says is all that is missing.
     let (_, grants) = refused
         .to_string()
-        .split_once("grows: ")
+        .split_once("run: ")
         .map(|(why, grants)| (why.to_owned(), grants.to_owned()))
         .expect("grants");
     assert!(grants.contains("outbox_inbox") && grants.contains("outbox_duties"));

@@ -298,7 +298,7 @@ async fn what_can_not_be_sealed_is_refused(db: Db) {
     let cases: [(&dyn Publish, _, _); 4] = [
         (&task, Keys::named("").outbox(&db), "give the key a name"),
         (&task, Keys::named("a\0").outbox(&db), "give the key a name"),
-        (&Dated, Keys::named("2026").outbox(&db), "give at most 9999"),
+        (&Dated, Keys::named("2026").outbox(&db), "the maximum is 9999"),
         (&fields, db.outbox(), "a name reserved for outbox"),
     ];
     let mut tx = db.begin().await;

@@ -463,7 +463,7 @@ async fn databases_are_found_while_it_runs(db: Db) {
         Outboxes::table("outbox").in_database("mistyped", "sqlit://x"),
     ]));
     all_delivered(&shard).await;
-    troubled(&relay, "database `mistyped` fails: not the URL").await;
+    troubled(&relay, "database `mistyped` fails: invalid database URL").await;
     troubled(&relay, "no name").await;
 
     answer(Err("the directory is down"));
@@ -500,7 +500,7 @@ async fn a_wrong_list_is_refused(db: Db) {
     for (list, says) in [
         (vec![], "is empty"),
         (tables(&["a b"]), "a b"),
-        (vec![elsewhere], "\"eu\": not the URL"),
+        (vec![elsewhere], "\"eu\": invalid database URL"),
     ] {
         let error =
             try_relay!(db, TASKS, Recorder::succeeding(); outboxes(list.clone())).expect_err(says);

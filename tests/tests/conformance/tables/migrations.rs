@@ -145,7 +145,7 @@ async fn newer_tables_are_refused_once_they_forbid_it(db: Db) {
     assert!(error.is_schema_mismatch(), "{error}");
     let text = error.to_string();
     assert!(
-        text.contains("98") && text.contains("97") && text.contains("knows version 6"),
+        text.contains("98") && text.contains("97") && text.contains("supports format 6"),
         "the versions are named: {text}"
     );
 
