@@ -258,7 +258,6 @@ pub(crate) fn is_stale_statement(error: &Driver) -> bool {
 }
 
 /// The table does not exist, this role may not write to it, or the database is read-only.
-#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
 pub(super) fn is_closed(error: &Driver) -> bool {
     let refuses = match Code::of(error) {
         Some(Code::Sqlite(code)) => code == 8,

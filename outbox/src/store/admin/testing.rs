@@ -49,7 +49,9 @@ impl Admin {
             On::Sqlite(tx) => {
                 crate::store::sqlite::take_one(&self.outbox, tx, claim, retry, id).await
             }
-            On::Driver(_) => unreachable!("a pool has only connections of sqlx"),
+            On::Driver(_) => Err(sqlx::Error::Configuration(
+                "a pool has only connections of sqlx".into(),
+            )),
         };
         tx.end(taken).await
     }
@@ -163,6 +165,13 @@ impl Waiting {
 
 /// Returns the messages of this topic and version that the transaction sees as pending or processing, in the order in which they were
 /// published.
+#[cfg_attr(
+    not(any(feature = "mysql", feature = "postgres", feature = "sqlite")),
+    expect(
+        irrefutable_let_patterns,
+        reason = "without a database feature, there are only other drivers"
+    )
+)]
 pub(crate) async fn waiting(
     outbox: &Prepared,
     on: On<'_>,

@@ -12,8 +12,7 @@ pub(crate) async fn settle(
     lease: LeaseId,
     keep: bool,
 ) -> Result<bool, Error> {
-    const DOING: &str =
-        "settling the message in its handler's transaction (call `settle_in` before any other statement)";
+    const DOING: &str = "settling the message in its handler's transaction (call `settle_in` before any other statement)";
     let (statements, dialect) = (outbox.by_text(), on.dialect());
     let asked = json!([on.id(lease.message), on.id(lease.token)]).to_string();
     let is_mysql = dialect == Dialect::Mysql;

@@ -233,7 +233,9 @@ pub(in crate::store) fn addresses(url: &str) -> Result<Vec<PgConnectOptions>, sq
     let (before, hosts, after) = (&url[..start], &url[start..end], &url[end..]);
     // If an `@` follows, the supposed hosts are part of a password, which must not appear in an error.
     if hosts.contains(',') && (after.contains('@') || hosts.split(',').any(str::is_empty)) {
-        return Err(sqlx::Error::Configuration("the URL's list of hosts is invalid".into()));
+        return Err(sqlx::Error::Configuration(
+            "the URL's list of hosts is invalid".into(),
+        ));
     }
     hosts
         .split(',')

@@ -112,7 +112,8 @@ pub(super) async fn from_pool(
     pool: &SqlitePool,
     access: Access,
 ) -> Result<Connection<'static>, sqlx::Error> {
-    if access == Access::Read {
+    // `BEGIN IMMEDIATE` would fail on a read-only connection, where an optional journal entry must be skipped instead.
+    if access != Access::Transaction {
         return pool.acquire().await.map(Connection::SqlitePool);
     }
     let tx = pool.begin_with("BEGIN IMMEDIATE").await?;

@@ -8,6 +8,7 @@ use outbox_tests::{
     recorder::{TASK, Task},
     wait::secs,
 };
+use sqlx::{SqlitePool, sqlite::SqliteConnectOptions};
 use uuid::Uuid;
 
 use crate::support::{insert, row};
@@ -22,7 +23,7 @@ on_every_database! {
         the_journal_has_a_retention_of_its_own,
     ],
     // A pooler has one role.
-    direct: [an_operator_needs_insert_and_no_more]
+    direct: [journaling_needs_only_the_insert_privilege]
 }
 
 async fn dead(db: &Db, name: &str) -> Uuid {
@@ -225,7 +226,7 @@ async fn the_journal_has_a_retention_of_its_own(db: Db) {
     assert_eq!(actions(&db).await, ["purge", "resume"]);
 }
 
-async fn an_operator_needs_insert_and_no_more(db: Db) {
+async fn journaling_needs_only_the_insert_privilege(db: Db) {
     let id = dead(&db, "one").await;
     let role = format!("operator_{}", Uuid::new_v4().simple());
     db.execute(&format!(
@@ -245,4 +246,17 @@ async fn an_operator_needs_insert_and_no_more(db: Db) {
     assert_eq!(journal(&db).await[0].role.as_deref(), Some(&*role));
     db.execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
         .await;
+}
+
+#[tokio::test]
+async fn a_payload_can_be_viewed_on_a_sqlite_pool_that_only_reads() {
+    let db = Db::sqlite().await;
+    let id = dead(&db, "task").await;
+    let options: SqliteConnectOptions = db.url().parse().expect("a URL");
+    let reader = SqlitePool::connect_lazy_with(options.pragma("query_only", "ON"));
+    let contents = db.outbox().contents(&reader, id).await.expect("reads");
+    assert!(contents.expect("the message").payload.contains("task"));
+    assert!(actions(&db).await.is_empty());
+    reader.close().await;
+    db.remove().await;
 }
