@@ -122,7 +122,10 @@ fn brings_only(features: &[&str]) {
     fs::write(folder.join("src/lib.rs"), "").expect("a file");
     fs::copy(root().join("Cargo.lock"), folder.join("Cargo.lock")).expect("a file");
 
-    let tree = cargo(&folder, &["tree", "--prefix=none", "--edges=normal,build"]);
+    let tree = cargo(
+        &folder,
+        &["tree", "--offline", "--prefix=none", "--edges=normal,build"],
+    );
     let packages = tree.lines().filter_map(|line| line.split(' ').next());
     let packages: Vec<_> = packages.collect();
     assert!(packages.contains(&"sqlx-core"), "{packages:?}");
@@ -153,7 +156,7 @@ fn the_consumer_has_each_feature_of_the_library() {
 }
 
 #[test]
-fn no_feature_brings_another_driver() {
+fn no_feature_pulls_in_another_driver() {
     for feature in features("outbox") {
         brings_only(&[&feature]);
     }

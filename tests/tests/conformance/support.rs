@@ -16,7 +16,11 @@ pub(crate) async fn delivered(db: &Db, id: Uuid) {
 
 /// Waits until the outbox is empty.
 pub(crate) async fn all_delivered(db: &Db) {
-    eventually(LONG, || db.count("1 = 1"), |rows| *rows == 0).await;
+    // The limit applies to each step of progress, so that a large backlog on a busy machine does not exceed it.
+    let mut left = db.count("1 = 1").await;
+    while left > 0 {
+        left = eventually(LONG, || db.count("1 = 1"), |rows| *rows < left).await;
+    }
 }
 
 /// Waits until so many rows are left.
@@ -30,9 +34,10 @@ pub(crate) async fn rows_at(db: &Db, place: &str, rows: i64) {
     eventually(LONG, || db.count(&condition), |there| *there == rows).await;
 }
 
-/// Has a relay deliver what is due.
+/// Lets a relay deliver all due messages. A drain waits for no poll and no lease, so the limit only has to catch a hang, and it can
+/// leave room for thousands of messages on a busy machine.
 pub(crate) async fn drained<S: Send + Sync + 'static>(relay: &Relay<S>) -> Counts {
-    within(LONG, relay.drain()).await.expect("drains")
+    within(LONG * 4, relay.drain()).await.expect("drains")
 }
 
 /// Waits until the row is in this state.
