@@ -116,7 +116,9 @@ async fn main() -> anyhow::Result<()> {
     tx.rollback().await?;
     print_tables(&pool).await?;
 
-    println!("3. A message with a quantity of 0 can't be published: validation runs before any SQL.");
+    println!(
+        "3. A message with a quantity of 0 can't be published: validation runs before any SQL."
+    );
     let mut tx = pool.begin_with("BEGIN IMMEDIATE").await?;
     let refused = OrderPlaced {
         order_id: 5,

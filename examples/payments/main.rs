@@ -40,7 +40,9 @@ async fn main() -> anyhow::Result<()> {
     match std::env::args().nth(1).as_deref() {
         None => tell(&url).await,
         Some("relay") => receipts::serve(&url).await,
-        Some(other) => anyhow::bail!("unknown argument `{other}`; run the example without arguments"),
+        Some(other) => {
+            anyhow::bail!("unknown argument `{other}`; run the example without arguments")
+        }
     }
 }
 

@@ -63,7 +63,10 @@ pub(crate) async fn serve(url: &str) -> anyhow::Result<()> {
         .await?;
     // A service would wait for a signal: `tokio::signal::ctrl_c()`.
     let counts = relay.run_until(input_closed()).await?;
-    println!("   this relay delivered {} messages and stopped", counts.delivered);
+    println!(
+        "   this relay delivered {} messages and stopped",
+        counts.delivered
+    );
     Ok(())
 }
 

@@ -114,6 +114,8 @@ pub(crate) fn answer(question: &str) -> Result<(), Failure> {
     io::stdin().lock().read_line(&mut answer)?;
     match answer.trim() {
         "y" | "Y" | "yes" => Ok(()),
-        _ => Err(Failure::Usage("not confirmed; nothing was changed".to_owned())),
+        _ => Err(Failure::Usage(
+            "not confirmed; nothing was changed".to_owned(),
+        )),
     }
 }

@@ -137,7 +137,9 @@ impl Database {
             Err(_) => format!("no answer within {PATIENCE:?}"),
         };
         let hint = match self.pool {
-            Pool::Mysql(_) | Pool::Postgres(_) | Pool::Replicated(..) => "check that the server is running",
+            Pool::Mysql(_) | Pool::Postgres(_) | Pool::Replicated(..) => {
+                "check that the server is running"
+            }
             Pool::Sqlite(_) => {
                 "check the path; to create a new file, append `?mode=rwc` to the URL and run `outbox migrate`"
             }

@@ -34,7 +34,9 @@ fn main() -> ExitCode {
     };
     let ran = match runtime.enable_all().build() {
         Ok(runtime) => runtime.block_on(commands::run(args)),
-        Err(error) => Err(Failure::Failed(format!("cannot start the async runtime: {error}"))),
+        Err(error) => Err(Failure::Failed(format!(
+            "cannot start the async runtime: {error}"
+        ))),
     };
     match ran {
         Ok(()) => ExitCode::SUCCESS,

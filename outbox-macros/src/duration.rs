@@ -25,9 +25,7 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
         .ok()
         .and_then(|number: u64| number.checked_mul(*nanos));
     match nanos {
-        Some(0) => Err(format!(
-            "the duration `{text}` is zero; use at least `1ns`"
-        )),
+        Some(0) => Err(format!("the duration `{text}` is zero; use at least `1ns`")),
         Some(nanos) => Ok(Duration::from_nanos(nanos)),
         None if number.is_empty() => Err(format!(
             "the duration `{text}` has no number; write one such as `30{unit}`"
@@ -75,7 +73,9 @@ pub(crate) fn parse_rate(text: &str) -> Result<(u32, Duration), String> {
             "the rate `{text}` would never start a message; use at least `1/{unit}`, or pause the topic"
         )),
         Some(starts) => Ok((starts, Duration::from_secs(per))),
-        None => Err(format!("`{number}` is not a valid number for a rate; {RATE}")),
+        None => Err(format!(
+            "`{number}` is not a valid number for a rate; {RATE}"
+        )),
     }
 }
 

@@ -50,11 +50,7 @@ impl From<outbox::Error> for Failure {
         if error.is_invalid() || error.is_too_large() || error.is_config() {
             return Self::bad(text);
         }
-        Self::new(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            "Database error",
-            text,
-        )
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "Database error", text)
     }
 }
 

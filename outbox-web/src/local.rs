@@ -137,8 +137,7 @@ async fn guard(State(door): State<Arc<Door>>, request: Request, next: Next) -> R
     }
     let query = Fields::read(request.uri().query().unwrap_or_default().as_bytes());
     if request.uri().path() != "/" || !is_same(query.text("secret"), &door.secret) {
-        let text =
-            "Open the full URL that the command printed. It contains the secret that gives access to this page.\n";
+        let text = "Open the full URL that the command printed. It contains the secret that gives access to this page.\n";
         return with_headers((StatusCode::FORBIDDEN, text).into_response());
     }
     // Refresh instead of redirecting: a browser that arrives from another site would follow a redirect without sending the new

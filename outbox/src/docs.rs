@@ -132,4 +132,6 @@ pub mod testing {}
 
 // These pages are sections of `drivers`.
 #[doc(hidden)]
-pub use self::{drivers as diesel, drivers as rusqlite, drivers as sea_orm, drivers as tokio_postgres};
+pub use self::{
+    drivers as diesel, drivers as rusqlite, drivers as sea_orm, drivers as tokio_postgres,
+};

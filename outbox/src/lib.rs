@@ -103,7 +103,9 @@ pub use self::{
 /// Batches, transactions and other types for handlers. The most common ones, such as [`Delivery`], are in the crate root.
 pub mod handle {
     pub use crate::{
-        handler::{Batch, Committed, Decision, DeliveryTransaction, FromDelivery, Item, TestDelivery},
+        handler::{
+            Batch, Committed, Decision, DeliveryTransaction, FromDelivery, Item, TestDelivery,
+        },
         origin::Origin,
     };
 }
@@ -123,16 +125,25 @@ pub use self::{
     inbox::{Earlier, Freshness, Inbox, MessageId, Received, Request, Requested},
     lifecycle::MessageState,
     operator::{
-        Bulk, Cancellation, DeadLetters, Erase, Erased, Found, HeldUpKey, Journal, MessageRef, Purge, Rescheduling, RouteStats, Standing, Stats, StatsQuery, Story, Subscriber,
+        Bulk, Cancellation, DeadLetters, Erase, Erased, Found, HeldUpKey, Journal, MessageRef,
+        Purge, Rescheduling, RouteStats, Standing, Stats, StatsQuery, Story, Subscriber,
     },
     origin::Origin,
-    publish::{Enlist, EnlistBlocking, Enlisted, EnlistedBlocking, Publication, Publishing, Replacement, Sqlx, blocking},
-    relay::{Counts, Died, Failing, HasState, Health, NeedsState, Outboxes, RelayBuilder, RelayHandle, StateOf, Trouble},
+    publish::{
+        Enlist, EnlistBlocking, Enlisted, EnlistedBlocking, Publication, Publishing, Replacement,
+        Sqlx, blocking,
+    },
+    relay::{
+        Counts, Died, Failing, HasState, Health, NeedsState, Outboxes, RelayBuilder, RelayHandle,
+        StateOf, Trouble,
+    },
     retention::Retention,
     router::forwards::Forwards,
     seal::{Seal, SealError, Sealed},
     sink::{Outgoing, Sink},
     store::{
-        Answering, Contents, DeadLetter, DeadReason, Dialect, Discarded, Driver, DriverError, Failure, Fate, Inspected, JournalEntry, ListenerAddress, LiveRelay, MigrationScript, Paused, Unavailable,
+        Answering, Contents, DeadLetter, DeadReason, Dialect, Discarded, Driver, DriverError,
+        Failure, Fate, Inspected, JournalEntry, ListenerAddress, LiveRelay, MigrationScript,
+        Paused, Unavailable,
     },
 };

@@ -125,29 +125,40 @@ pub(crate) fn describe() {
         use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
         describe_counter!("outbox_published_total", "messages written by a publish");
         describe_counter!("outbox_delivered_total", "messages handled and settled");
-        describe_counter!("outbox_retried_total", "failed attempts that will be retried");
+        describe_counter!(
+            "outbox_retried_total",
+            "failed attempts that will be retried"
+        );
         let unavailable = "handler calls that reported an unavailable dependency";
         describe_counter!("outbox_unavailable_total", unavailable);
         describe_counter!("outbox_dead_total", "messages dead-lettered");
         let expired = "messages deleted unhandled because they expired";
         describe_counter!("outbox_expired_total", expired);
-        describe_counter!("outbox_lease_lost_total", "deliveries that lost their lease");
+        describe_counter!(
+            "outbox_lease_lost_total",
+            "deliveries that lost their lease"
+        );
         #[cfg(feature = "schedule")]
         {
             let missed = "ticks for which no recurring message was published";
             describe_counter!("outbox_missed_ticks_total", missed);
         }
         describe_counter!("outbox_panics_total", "handlers that panicked");
-        describe_counter!("outbox_store_errors_total", "failed database operations of relays");
+        describe_counter!(
+            "outbox_store_errors_total",
+            "failed database operations of relays"
+        );
         describe_counter!(
             "outbox_store_repeats_total",
             "database operations retried after a deadlock or a lock timeout"
         );
-        describe_counter!("outbox_listener_reconnects_total", "reconnections of notification listeners");
+        describe_counter!(
+            "outbox_listener_reconnects_total",
+            "reconnections of notification listeners"
+        );
         describe_gauge!("outbox_in_flight", "handlers currently running");
         describe_gauge!("outbox_messages", "rows at the last `Outbox::stats`");
-        let held_up =
-            "keys of ordered topics that are blocked by a failed message, at the last `Outbox::stats`";
+        let held_up = "keys of ordered topics that are blocked by a failed message, at the last `Outbox::stats`";
         describe_gauge!("outbox_held_up_keys", held_up);
         let oldest = "age of the oldest due message at the last `Outbox::stats`";
         describe_gauge!("outbox_oldest_due_seconds", Unit::Seconds, oldest);
@@ -157,10 +168,7 @@ pub(crate) fn describe() {
         describe_gauge!("outbox_oldest_failing_seconds", Unit::Seconds, failing);
         let unrouted = "1 if there are pending messages that no live relay serves, at the last `Outbox::stats`";
         describe_gauge!("outbox_unrouted", unrouted);
-        describe_gauge!(
-            "outbox_relays",
-            "live relays at the last `Outbox::stats`"
-        );
+        describe_gauge!("outbox_relays", "live relays at the last `Outbox::stats`");
         let handling = "how long handlers ran";
         describe_histogram!("outbox_handler_seconds", Unit::Seconds, handling);
         let late = "time from when a message was due to the start of its handler";

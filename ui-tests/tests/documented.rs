@@ -15,7 +15,7 @@ fn the_readme_shows_a_real_error() {
 }
 
 #[test]
-fn every_quoted_line_is_one_of_the_compilers() {
+fn every_quoted_error_line_is_real_compiler_output() {
     let said: HashSet<String> = fs::read_dir("fail")
         .expect("the cases are there")
         .map(|entry| entry.expect("an entry").path())

@@ -280,7 +280,10 @@ impl HttpBuilder {
         }
         let keys = self.secrets.iter().map(|secret| {
             Key::parse(secret).ok_or_else(|| {
-                InvalidConfig("a webhook secret must be `whsec_` followed by 24 to 64 base64-encoded bytes".to_owned())
+                InvalidConfig(
+                    "a webhook secret must be `whsec_` followed by 24 to 64 base64-encoded bytes"
+                        .to_owned(),
+                )
             })
         });
         let keys = keys.collect::<Result<_, _>>()?;
@@ -291,7 +294,11 @@ impl HttpBuilder {
         }
         let source = self.source.as_deref().map(|source| {
             let value = encoded(source, Encoding::CloudEvents);
-            value.ok_or_else(|| InvalidConfig("the CloudEvents source is empty; set `cloud_events` to a URI".to_owned()))
+            value.ok_or_else(|| {
+                InvalidConfig(
+                    "the CloudEvents source is empty; set `cloud_events` to a URI".to_owned(),
+                )
+            })
         });
         let source = source.transpose()?;
         let client = with_tls(self.client, self.has_client, is_encrypted)?
@@ -332,8 +339,8 @@ fn address(text: &str, plain_http: bool) -> Result<Url, InvalidConfig> {
 
 fn header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), InvalidConfig> {
     let parsed = HeaderName::from_bytes(name.as_bytes());
-    let parsed = parsed
-        .map_err(|_| InvalidConfig(format!("{name:?} is not a valid HTTP header name")))?;
+    let parsed =
+        parsed.map_err(|_| InvalidConfig(format!("{name:?} is not a valid HTTP header name")))?;
     if crate::headers::is_reserved(&parsed) && !crate::headers::is_login(&parsed) {
         return Err(InvalidConfig(format!(
             "the header `{parsed}` cannot be configured, because it is reserved for the connection or the sink"
@@ -385,8 +392,7 @@ fn with_tls(
     if is_own || !is_encrypted {
         return Ok(client);
     }
-    let text =
-        "an `https://` URL requires the `tls-rustls` feature, or your own `client` with TLS support";
+    let text = "an `https://` URL requires the `tls-rustls` feature, or your own `client` with TLS support";
     Err(InvalidConfig(text.to_owned()))
 }
 

@@ -141,8 +141,10 @@ fn is_alias(name: &HeaderName) -> bool {
     matches!(
         name.split_once('-'),
         Some(
-            ("outbox", "topic" | "version" | "key" | "message-id" | "position")
-                | ("webhook", "id" | "timestamp" | "signature")
+            (
+                "outbox",
+                "topic" | "version" | "key" | "message-id" | "position"
+            ) | ("webhook", "id" | "timestamp" | "signature")
                 | (
                     "ce",
                     "specversion"

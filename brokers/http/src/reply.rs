@@ -73,7 +73,9 @@ pub(crate) fn of_error(error: &reqwest::Error) -> Reply {
     }
     let said = innermost(error).unwrap_or_else(|| "the request failed".to_owned());
     if error.is_connect() {
-        Reply::Refused(HandlerError::unavailable(format!("the connection to the receiver failed: {said}")))
+        Reply::Refused(HandlerError::unavailable(format!(
+            "the connection to the receiver failed: {said}"
+        )))
     } else {
         // The receiver may have received the request.
         Reply::None(format!("the connection to the receiver was lost: {said}"))

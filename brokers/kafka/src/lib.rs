@@ -46,7 +46,9 @@ pub struct Kafka {
 #[non_exhaustive]
 pub enum InvalidConfig {
     /// `acks` is zero, so brokers would not acknowledge records.
-    #[error("`acks={0}` can lose messages, because brokers do not acknowledge them; remove the setting, or use `acks=all`")]
+    #[error(
+        "`acks={0}` can lose messages, because brokers do not acknowledge them; remove the setting, or use `acks=all`"
+    )]
     Unacknowledged(String),
     /// librdkafka rejected the name or value of this setting. The error omits the value, because it may be a password.
     #[error("librdkafka rejected the setting `{0}`; check its name and value")]

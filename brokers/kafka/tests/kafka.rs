@@ -230,7 +230,10 @@ async fn invalid_settings_and_topic_names_are_rejected_at_startup() {
     let error = try_relay!(db, ROUTER, kafka)
         .expect_err("is refused")
         .to_string();
-    assert!(error.contains("\"a b\" is not a valid Kafka topic name"), "{error}");
+    assert!(
+        error.contains("\"a b\" is not a valid Kafka topic name"),
+        "{error}"
+    );
     db.remove().await;
 }
 

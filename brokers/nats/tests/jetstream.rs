@@ -164,7 +164,10 @@ async fn a_message_arrives_once_with_its_payload_and_headers() {
 async fn a_missing_stream_or_invalid_subject_fails_the_startup_check() {
     let db = Db::sqlite().await;
     let (_server, nats, _) = Server::with_stream().await;
-    for (subject, expected) in [("other.task", "no stream stores"), ("a..b", "not a valid NATS subject")] {
+    for (subject, expected) in [
+        ("other.task", "no stream stores"),
+        ("a..b", "not a valid NATS subject"),
+    ] {
         let nats = nats.clone().subject(move |_| subject.to_owned());
         let refused = try_relay!(db, ROUTER, nats).expect_err("is refused");
         let error = refused.to_string();

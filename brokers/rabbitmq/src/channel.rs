@@ -55,7 +55,9 @@ impl Channel {
                 }
                 _ => HandlerError::unavailable(error),
             }),
-            Err(_) => Err(HandlerError::unavailable("the connection to RabbitMQ timed out")),
+            Err(_) => Err(HandlerError::unavailable(
+                "the connection to RabbitMQ timed out",
+            )),
         }
     }
 
@@ -79,7 +81,8 @@ impl Channel {
     /// confirmations of other messages.
     fn check_size(&self, properties: &BasicProperties) -> Result<(), String> {
         let encoded = gen_properties(properties)(Vec::new().into());
-        let encoded = encoded.map_err(|error| format!("cannot encode the message's headers: {error}"))?;
+        let encoded =
+            encoded.map_err(|error| format!("cannot encode the message's headers: {error}"))?;
         let bytes = HEADER_FRAME_OVERHEAD + encoded.write.len();
         let limit = self.connection.configuration().frame_max() as usize;
         if bytes > limit {
@@ -150,7 +153,9 @@ impl Channel {
         }
         for (message, is_confirmed) in confirmed {
             if returned.contains(&message.id().to_string()) {
-                message.unavailable("RabbitMQ returned the message, because no queue matches its routing key");
+                message.unavailable(
+                    "RabbitMQ returned the message, because no queue matches its routing key",
+                );
             } else if is_confirmed {
                 message.ack();
             } else {

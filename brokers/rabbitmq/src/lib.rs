@@ -129,7 +129,10 @@ impl Sink for RabbitMq {
             .partition(|message| message.payload().len() <= self.largest);
         for message in too_large {
             let bytes = message.payload().len();
-            let text = format!("the payload is {bytes} bytes, but `max_size` is {}", self.largest);
+            let text = format!(
+                "the payload is {bytes} bytes, but `max_size` is {}",
+                self.largest
+            );
             message.fail(HandlerError::dead_letter(text));
         }
         let mut held = self.channel.lock().await;

@@ -400,7 +400,10 @@ async fn shutdown_waits_for_messages_in_flight() {
     let stop = relay.shutdown();
     tokio::pin!(stop);
     let early = tokio::time::timeout(millis(50), &mut stop).await;
-    assert!(early.is_err(), "shutdown must wait for the messages in flight: {early:?}");
+    assert!(
+        early.is_err(),
+        "shutdown must wait for the messages in flight: {early:?}"
+    );
     server.says::<()>("CLIENT UNPAUSE").await;
     let counts = within(LONG, stop).await.expect("stops");
     let stored = server.stored().await;

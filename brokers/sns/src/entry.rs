@@ -88,7 +88,9 @@ pub(crate) fn calls(entries: Vec<Entry>, call_bytes: usize) -> Vec<Vec<Entry>> {
     for entry in entries {
         let bytes = entry.bytes();
         if bytes > LARGEST {
-            let text = format!("the message is {bytes} bytes including its attributes, but the limit is {LARGEST}");
+            let text = format!(
+                "the message is {bytes} bytes including its attributes, but the limit is {LARGEST}"
+            );
             entry.message.fail(HandlerError::dead_letter(text));
             continue;
         }

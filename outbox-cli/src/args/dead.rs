@@ -135,7 +135,12 @@ pub(crate) struct Redrive {
     pub(crate) filter: Filter,
     /// Replace the payload with the contents of FILE, or of standard input if FILE is `-`. Requires exactly one id. The journal keeps
     /// the old payload
-    #[arg(long, value_name = "FILE", requires = "ids", help_heading = "Execution options")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "ids",
+        help_heading = "Execution options"
+    )]
     pub(crate) payload: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) how: How,

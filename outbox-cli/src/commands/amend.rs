@@ -46,7 +46,9 @@ pub(crate) async fn cancel(database: &Database, args: Cancel) -> Result<(), Fail
         Cancellation::Cancelled => return print("the message is cancelled"),
         Cancellation::Running => RUNNING,
         Cancellation::Delivered => DELIVERED,
-        Cancellation::Dead => "the message is a dead letter; use `outbox dead discard` to delete it",
+        Cancellation::Dead => {
+            "the message is a dead letter; use `outbox dead discard` to delete it"
+        }
         _ => GONE,
     };
     Err(Failure::Nothing(why.to_owned()))

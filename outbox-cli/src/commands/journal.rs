@@ -51,7 +51,10 @@ fn listed(entries: &[JournalEntry]) -> String {
             short(entry.reason.as_deref().unwrap_or("-")),
         ]
     });
-    table(&["TIME", "OPERATOR", "ACTION", "COUNT", "TARGET", "REASON"], rows)
+    table(
+        &["TIME", "OPERATOR", "ACTION", "COUNT", "TARGET", "REASON"],
+        rows,
+    )
 }
 
 /// Describes the target of an action.

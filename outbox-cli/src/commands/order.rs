@@ -29,12 +29,7 @@ pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure
         let topic = are_of_subscribers.then(|| held_up.topic.clone());
         let row = [
             held_up.key.clone().unwrap_or_default(),
-            if held_up.is_dead {
-                "dead"
-            } else {
-                "retrying"
-            }
-            .to_owned(),
+            if held_up.is_dead { "dead" } else { "retrying" }.to_owned(),
             held_up.failed_at.map(time).unwrap_or_default(),
             match held_up.waiting {
                 COUNTED.. => format!("{COUNTED}+"),

@@ -15,8 +15,7 @@ pub(crate) async fn pause(database: &Database, args: &Pause) -> Result<(), Failu
         return match paused? {
             true => print("all topics are paused; run `outbox resume --all` to resume them"),
             false => Err(Failure::Nothing(
-                "all topics are already paused; `outbox stats` shows since when and why"
-                    .to_owned(),
+                "all topics are already paused; `outbox stats` shows since when and why".to_owned(),
             )),
         };
     };

@@ -128,7 +128,9 @@ fn hints(stats: &Stats) -> Vec<String> {
     for route in stats.routes.iter().filter(|route| !route.paused) {
         if let Some(id) = route.last_failed {
             let topic = word(&route.topic);
-            hints.push(format!("to inspect a failing message of {topic}: outbox show {id}"));
+            hints.push(format!(
+                "to inspect a failing message of {topic}: outbox show {id}"
+            ));
         }
     }
     for topic in topics(|route| route.dead > 0) {
@@ -216,7 +218,10 @@ fn notes(route: &RouteStats, stats: &Stats) -> String {
         let why = short(&lacks.why);
         notes.push(match (lacks.until, &lacks.handler) {
             (Some(until), Some(handler)) => {
-                format!("unavailable until {}, reported by {handler}: {why}", time(until))
+                format!(
+                    "unavailable until {}, reported by {handler}: {why}",
+                    time(until)
+                )
             }
             _ => format!("unavailable for {}: {why}", ago(lacks.since)),
         });

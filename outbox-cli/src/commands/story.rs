@@ -97,7 +97,9 @@ pub(crate) async fn find(database: &Database, args: &args::Find) -> Result<(), F
     listed(&messages)?;
     match args.by.key {
         Some(_) => tell(&format!("searched {looked}")),
-        None => tell("showing the newest messages in each state; use --key to find the messages of one key"),
+        None => tell(
+            "showing the newest messages in each state; use --key to find the messages of one key",
+        ),
     }
     Ok(())
 }
@@ -208,7 +210,9 @@ fn next(story: &Story) -> Vec<String> {
             "start a relay that handles or forwards version {} of {topic}",
             story.version
         )],
-        Standing::HeldUp { by, .. } => vec![format!("to see the message that blocks it: outbox show {by}")],
+        Standing::HeldUp { by, .. } => vec![format!(
+            "to see the message that blocks it: outbox show {by}"
+        )],
         Standing::Dead { .. } => vec![
             format!("after you fix the cause: outbox dead redrive {id}"),
             format!("if you do not need it: outbox dead discard {id} --reason TEXT"),

@@ -15,12 +15,13 @@ pub(crate) async fn web(database: &Database, args: &Web) -> Result<(), Failure> 
     let name = name.unwrap_or_else(|| "operator".to_owned());
     let page = each!(database, pool => outbox_web::builder(pool));
     let page = page.outbox(database.outbox.clone());
-    let page = page
-        .local(&name, args.port)
-        .await
-        .map_err(|error| Failure::Failed(format!("cannot listen on port {}: {error}", args.port)))?;
+    let page = page.local(&name, args.port).await.map_err(|error| {
+        Failure::Failed(format!("cannot listen on port {}: {error}", args.port))
+    })?;
     print(page.url())?;
-    tell("open this URL in a browser; anyone on this machine who has it gets full access; press Ctrl-C to stop");
+    tell(
+        "open this URL in a browser; anyone on this machine who has it gets full access; press Ctrl-C to stop",
+    );
     let stopped = async { drop(tokio::signal::ctrl_c().await) };
     let served = page.serve(stopped).await;
     served.map_err(|error| Failure::Failed(format!("the web server failed: {error}")))

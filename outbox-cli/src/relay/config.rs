@@ -224,8 +224,7 @@ fn patterns(
             }
             // Without quotes, TOML reads `orders.placed = ..` as a nested table.
             DeValue::Table(_) => {
-                let what =
-                    "a topic that contains dots must be quoted: \"orders.placed\" = \"kafka.events\"";
+                let what = "a topic that contains dots must be quoted: \"orders.placed\" = \"kafka.events\"";
                 return Err(Wrong::new(pattern_at, what));
             }
             _ => {
@@ -260,9 +259,7 @@ fn named(
         let known = destinations.keys().map(String::as_str);
         let known = known.collect::<Vec<_>>().join(", ");
         let what = if known.is_empty() {
-            format!(
-                "unknown destination {name:?}; define it in a table such as [kafka.events]"
-            )
+            format!("unknown destination {name:?}; define it in a table such as [kafka.events]")
         } else {
             format!("unknown destination {name:?}; expected one of {known}")
         };

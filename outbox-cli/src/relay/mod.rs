@@ -120,7 +120,10 @@ async fn dry_run(database: &Database, config: &Config) -> Result<(), Failure> {
         };
         row(&route.topic, route.version, why);
     }
-    print(&table(&["TOPIC", "VERSION", "WAITING", "DESTINATION"], rows))?;
+    print(&table(
+        &["TOPIC", "VERSION", "WAITING", "DESTINATION"],
+        rows,
+    ))?;
     match plan.taken.first() {
         Some(taken) => Err(Failure::Usage(taken.to_string())),
         None => Ok(()),

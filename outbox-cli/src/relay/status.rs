@@ -34,7 +34,8 @@ impl Status {
     pub(crate) fn new(secrets: Arc<Variables>) -> Result<Self, Failure> {
         let metrics = PrometheusBuilder::new().set_buckets(&BUCKETS);
         let metrics = metrics.and_then(PrometheusBuilder::install_recorder);
-        let metrics = metrics.map_err(|error| Failure::Failed(format!("cannot set up metrics: {error}")))?;
+        let metrics =
+            metrics.map_err(|error| Failure::Failed(format!("cannot set up metrics: {error}")))?;
         Ok(Self {
             metrics,
             secrets,

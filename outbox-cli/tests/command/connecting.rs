@@ -67,7 +67,9 @@ async fn a_rejected_login_differs_from_an_unreachable_server(db: Db) {
     let ran = run_with(refused, &["stats"], "").await;
     let text = ran.fails(1);
     assert!(
-        text.starts_with("error: the server refused the connection: database \"shopp\" does not exist; "),
+        text.starts_with(
+            "error: the server refused the connection: database \"shopp\" does not exist; "
+        ),
         "{text}"
     );
     let (host, port) = db.server();

@@ -53,7 +53,10 @@ async fn an_empty_result_is_an_error_only_for_filters_and_changes(db: Db) {
     for (args, out) in [
         (&["dead", "list"][..], "there are no dead letters\n"),
         (&["dead", "list", "--json"], "[]\n"),
-        (&["dead", "list", "--discarded"], "there are no discarded messages\n"),
+        (
+            &["dead", "list", "--discarded"],
+            "there are no discarded messages\n",
+        ),
         (&["dead", "list", "--discarded", "--json"], "[]\n"),
         (&["dead", "reasons"], "there are no dead letters\n"),
     ] {

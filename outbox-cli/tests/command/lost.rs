@@ -68,7 +68,9 @@ async fn cut_off(db: &Db, args: &[&str], undone: &str) -> i64 {
     let left = db.count(undone).await;
     assert!((1..400).contains(&left), "{left}");
     assert!(err.contains("no message is partly changed"), "{err}");
-    let (_, told) = err.split_once("at least ").expect("the number of changed messages");
+    let (_, told) = err
+        .split_once("at least ")
+        .expect("the number of changed messages");
     let told = told.split(' ').next().and_then(|told| told.parse().ok());
     let told: i64 = told.expect("a number");
     // One chunk (a quarter of a second's messages) may have committed without the command receiving the reply.

@@ -47,10 +47,7 @@ async fn a_blocked_key_is_shown_and_unblocked(db: Db) {
     eventually(LONG, async || judge.count(), |count| *count == 2).await;
     relay.shutdown().await.expect("stops");
     let moved = outbox(&db, &["unorder", "lab.account"]).await;
-    assert_eq!(
-        moved.ok(),
-        "messages of lab.account made unordered: 1\n"
-    );
+    assert_eq!(moved.ok(), "messages of lab.account made unordered: 1\n");
 }
 
 async fn a_blocked_key_of_one_subscriber_is_unblocked(db: Db) {

@@ -64,7 +64,11 @@ async fn the_sql_is_printed(db: Db) {
     each!(db, pool => db.outbox().check(pool).await).expect("nothing is missing");
     let later = outbox(&db, &["migrate", "--print", "--from", "1"]).await;
     assert!(all.ok().ends_with(later.ok()), "{}", later.shown());
-    assert!(later.ok().starts_with("-- Table format 2 "), "{}", later.shown());
+    assert!(
+        later.ok().starts_with("-- Table format 2 "),
+        "{}",
+        later.shown()
+    );
     let none = outbox(&db, &["migrate", "--print", "--from", "6"]).await;
     assert!(
         none.fails(3).contains("no table format after 6"),

@@ -46,7 +46,8 @@ async fn failing_messages_are_shown_with_their_error(db: Db) {
 
 /// The gauges that `Outbox::stats` sets, as the manual lists them.
 fn gauges() -> Vec<String> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../outbox/docs/operate/observability.md");
+    let page =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../outbox/docs/operate/observability.md");
     let page = std::fs::read_to_string(page).expect("the page");
     let (_, section) = page
         .split_once("## Gauges of the table")

@@ -10,9 +10,9 @@ use outbox_tests::{
 
 use crate::outbox;
 
-on_every_database![stuck_messages_are_found_explained_and_let_go];
+on_every_database![stuck_messages_are_found_explained_and_redriven];
 
-async fn stuck_messages_are_found_explained_and_let_go(db: Db) {
+async fn stuck_messages_are_found_explained_and_redriven(db: Db) {
     let broken = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(true));
     let recorder = Recorder::new({
         let broken = std::sync::Arc::clone(&broken);

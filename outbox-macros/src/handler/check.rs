@@ -186,13 +186,16 @@ fn refuse_borrow(ty: &Type, is_message: bool, errors: &mut Errors) {
             format!("a handler takes {what} by value; write `{owned}`"),
         );
     } else if says(ty, "impl") {
-        errors.at(ty, format!("a handler must name the type of {what}; replace `impl Trait` with a concrete type"));
-    } else if borrows(ty.to_token_stream()) {
         errors.at(
             ty,
             format!(
-                "a handler must own {what}; use a type without a lifetime"
+                "a handler must name the type of {what}; replace `impl Trait` with a concrete type"
             ),
+        );
+    } else if borrows(ty.to_token_stream()) {
+        errors.at(
+            ty,
+            format!("a handler must own {what}; use a type without a lifetime"),
         );
     } else if matches!(bare, Type::Infer(_)) {
         errors.at(

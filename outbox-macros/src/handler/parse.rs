@@ -91,5 +91,7 @@ fn name(arg: &Arg) -> syn::Result<Ident> {
         .get_ident()
         .filter(|name| !is_keyword(name))
         .cloned()
-        .ok_or_else(|| syn::Error::new_spanned(path, format!("`name` takes a single identifier: `{FORM}`")))
+        .ok_or_else(|| {
+            syn::Error::new_spanned(path, format!("`name` takes a single identifier: `{FORM}`"))
+        })
 }

@@ -280,7 +280,8 @@ pub(crate) async fn discard(
     let person = visit.allowed(|rights| rights.discard)?;
     let id = read(&id)?;
     let reason = fields.given("reason");
-    let reason = reason.ok_or_else(|| Failure::bad("Enter a reason for discarding the message."))?;
+    let reason =
+        reason.ok_or_else(|| Failure::bad("Enter a reason for discarding the message."))?;
     let letters = app.tables.dead_letters(&app.operated_by(person));
     let discarded = letters.discard(id, reason).await?;
     app.forget().await;

@@ -111,7 +111,10 @@ async fn every_response_has_the_security_headers() {
         }
         let shown = text(answer).await;
         assert!(!shown.is_empty(), "{method} {path}");
-        assert!(!shown.contains("http"), "the page must not refer to other sites: {shown}");
+        assert!(
+            !shown.contains("http"),
+            "the page must not refer to other sites: {shown}"
+        );
     }
     db.remove().await;
 }
@@ -290,7 +293,9 @@ async fn a_page_of_another_port_can_not_send_a_form() {
     let elsewhere = Router::new().route("/", get(async move || Html(elsewhere)));
     browser.open(&serve_all(elsewhere).await).await;
     browser.press("Win a prize").await;
-    browser.sees("This form was submitted from another site").await;
+    browser
+        .sees("This form was submitted from another site")
+        .await;
     assert_eq!(state(&db).await, (1, 0));
     browser.close().await;
     db.remove().await;
@@ -371,6 +376,9 @@ async fn all_topics_are_paused_and_resumed() {
     assert_eq!(answer.status(), StatusCode::SEE_OTHER);
     let shown = first().await;
     assert!(shown.contains("Reason for pausing all topics"), "{shown}");
-    assert!(!shown.contains("All topics have been paused for "), "{shown}");
+    assert!(
+        !shown.contains("All topics have been paused for "),
+        "{shown}"
+    );
     db.remove().await;
 }

@@ -91,9 +91,7 @@ async fn browser_opens_the_printed_url() {
         "the secret is gone from the address"
     );
     browser.press("orders.placed").await;
-    browser
-        .fill("Reason for pausing", "a bad release")
-        .await;
+    browser.fill("Reason for pausing", "a bad release").await;
     browser.press("Pause").await;
     browser.sees("a bad release").await;
     browser.open(&format!("{bare}/messages/{id}")).await;

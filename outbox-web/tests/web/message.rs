@@ -47,8 +47,14 @@ async fn a_message_is_found_by_its_key_and_corrected(db: Db) {
     browser.fill("JSON", payload).await;
     browser.press("Redrive with this payload").await;
     let shown = browser.sees("Confirm the changed fields").await;
-    assert!(shown.contains("Missing from the new payload: note."), "{shown}");
-    assert!(shown.contains("Not in the original payload: nöte."), "{shown}");
+    assert!(
+        shown.contains("Missing from the new payload: note."),
+        "{shown}"
+    );
+    assert!(
+        shown.contains("Not in the original payload: nöte."),
+        "{shown}"
+    );
     assert_eq!(dead().await, 2);
 
     // The fields differ from those that the page asked about, so it asks again.
@@ -61,9 +67,7 @@ async fn a_message_is_found_by_its_key_and_corrected(db: Db) {
     browser.fill("JSON", &payload.replace("nöte", "note")).await;
     browser.press("Redrive with this payload").await;
     browser.sees("was delivered and deleted.").await;
-    let shown = browser
-        .sees("corrected and redrove this message")
-        .await;
+    let shown = browser.sees("corrected and redrove this message").await;
     assert!(
         shown.contains("viewed the payload of this message"),
         "{shown}"
@@ -72,9 +76,7 @@ async fn a_message_is_found_by_its_key_and_corrected(db: Db) {
 
     browser.open(&format!("{page}/dead")).await;
     browser.press("order-2").await;
-    browser
-        .fill("Reason for discarding", "a test order")
-        .await;
+    browser.fill("Reason for discarding", "a test order").await;
     browser.press("Discard").await;
     browser.sees("ago: a test order").await;
     assert_eq!(db.count("true").await, 0);
@@ -152,7 +154,9 @@ async fn a_sealed_payload_is_shown_as_sealed(db: Db) {
     let page = serve(page_for_ann(&db)).await;
     browser.open(&format!("{page}/messages/{id}")).await;
     browser.press("Show payload").await;
-    let shown = browser.sees("The payload is sealed (encrypted) with key <b>2026.").await;
+    let shown = browser
+        .sees("The payload is sealed (encrypted) with key <b>2026.")
+        .await;
     assert!(!shown.contains("Redrive with this payload"), "{shown}");
     browser.close().await;
 }

@@ -125,6 +125,9 @@ impl Outbox {
     /// No relay can claim the message while the transaction is open, and a rollback leaves the message unchanged. If a relay is
     /// claiming the message at that moment, this call waits for the claim and then returns [`Cancellation::Running`].
     ///
+    /// It also waits for a handler that has called [`Delivery::begin`](crate::Delivery::begin) on the message, until that transaction
+    /// ends. [Multi-step processes](crate::docs::processes) shows a lock order that avoids a deadlock with such a handler.
+    ///
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
     /// # async fn cancel(pool: &sqlx::PgPool, reminder: uuid::Uuid) -> Result<(), Box<dyn std::error::Error>> {

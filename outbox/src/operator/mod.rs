@@ -35,5 +35,8 @@ pub use self::{
 };
 pub use crate::{
     lifecycle::MessageState,
-    store::{Contents, DeadLetter, DeadReason, Discarded, Failure, Inspected, JournalEntry, LiveRelay, MigrationScript, Paused, Unavailable},
+    store::{
+        Contents, DeadLetter, DeadReason, Discarded, Failure, Inspected, JournalEntry, LiveRelay,
+        MigrationScript, Paused, Unavailable,
+    },
 };

@@ -127,7 +127,10 @@ impl fmt::Display for Standing {
         match self {
             Self::Due { .. } => f.write_str("due: waiting for a relay to claim it"),
             Self::Unavailable { why, .. } => {
-                write!(f, "waiting for an unavailable dependency of its handler or sink: {why}")
+                write!(
+                    f,
+                    "waiting for an unavailable dependency of its handler or sink: {why}"
+                )
             }
             Self::Scheduled { .. } => f.write_str("scheduled: waiting for its delay to end"),
             Self::Failing { .. } => f.write_str("failing: waiting for its next attempt"),
@@ -137,17 +140,25 @@ impl fmt::Display for Standing {
             } => write!(f, "its topic is paused: {reason}"),
             Self::Unrouted => f.write_str("unrouted: no live relay serves its topic and version"),
             Self::HeldUp { by, is_dead: false } => {
-                write!(f, "blocked by message {by}, which has the same key and is failing")
+                write!(
+                    f,
+                    "blocked by message {by}, which has the same key and is failing"
+                )
             }
             Self::HeldUp { by, is_dead: true } => {
-                write!(f, "blocked by message {by}, which has the same key and is a dead letter")
+                write!(
+                    f,
+                    "blocked by message {by}, which has the same key and is a dead letter"
+                )
             }
             Self::Running { .. } => f.write_str("running: claimed by a relay"),
             Self::Abandoned { .. } => {
                 f.write_str("abandoned: its lease expired, and the next relay will reclaim it")
             }
             Self::Delivered { .. } => f.write_str("delivered"),
-            Self::Dead { .. } => f.write_str("dead: waiting for an operator to redrive or discard it"),
+            Self::Dead { .. } => {
+                f.write_str("dead: waiting for an operator to redrive or discard it")
+            }
             Self::Discarded { reason, .. } => write!(f, "discarded: {reason}"),
         }
     }

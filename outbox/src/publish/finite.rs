@@ -23,8 +23,7 @@ pub(super) fn check<T: Serialize + ?Sized>(value: &T) -> Result<(), Invalid> {
     }
 }
 
-const NUMBER: &str =
-    "is infinite or not a number, which JSON can't represent; use a finite number, or omit the value";
+const NUMBER: &str = "is infinite or not a number, which JSON can't represent; use a finite number, or omit the value";
 const KEY: &str = "has a key that is infinite or not a number; use finite keys";
 
 /// Ends the search. The path is built from its last segment to its first, as the error propagates.

@@ -77,12 +77,12 @@ pub use self::{
     many::Outboxes,
     state::{HasState, NeedsState, StateOf},
 };
-pub use crate::{retention::Retention, store::ListenerAddress};
 use crate::{
     Error, Origin, Outbox,
     handler::PoolDemand,
     store::{Limits, ListenerFactory, Route, Settlement, Store, relay_id},
 };
+pub use crate::{retention::Retention, store::ListenerAddress};
 
 /// Delivers committed messages to the handlers of a router. Cheap to clone.
 ///

@@ -78,7 +78,9 @@ impl Schedule {
             let scheduled = entry.read()?;
             if let Some(other) = read.iter().find(|other| other.name == scheduled.name) {
                 let at = other.recurring.at;
-                return Err(entry.refused(&format!("the same entry is also listed at {at}; remove one")));
+                return Err(entry.refused(&format!(
+                    "the same entry is also listed at {at}; remove one"
+                )));
             }
             read.push(scheduled);
         }

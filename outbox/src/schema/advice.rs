@@ -73,7 +73,9 @@ pub(super) fn advice(
             remedies.concat()
         ),
         None => {
-            format!("These changes can't be accepted at version {version}: {new_version}\n{unpublished}")
+            format!(
+                "These changes can't be accepted at version {version}: {new_version}\n{unpublished}"
+            )
         }
     }
 }

@@ -51,13 +51,16 @@ pub(super) fn bounds(reader: &Normalized, writer: &Normalized, path: &str) -> Ve
         if let Some(read) = size(reader, least)
             && read > size(writer, least).unwrap_or(0)
         {
-            let why = format!("the writer may produce fewer than {read} {what}, which the reader rejects");
+            let why = format!(
+                "the writer may produce fewer than {read} {what}, which the reader rejects"
+            );
             problems.push(Incompatibility::new(path, why));
         }
         if let Some(read) = size(reader, most)
             && size(writer, most).is_none_or(|written| written > read)
         {
-            let why = format!("the writer may produce more than {read} {what}, which the reader rejects");
+            let why =
+                format!("the writer may produce more than {read} {what}, which the reader rejects");
             problems.push(Incompatibility::new(path, why));
         }
     }

@@ -278,10 +278,13 @@ fn refused(reader: &Normalized, value: &Value) -> Option<String> {
     let shown = text(value);
     if let Some(read) = values(reader) {
         let known = read.contains(&value);
-        return (!known).then(|| format!("the writer may produce `{shown}`, which the reader rejects"));
+        return (!known)
+            .then(|| format!("the writer may produce `{shown}`, which the reader rejects"));
     }
     if let Some(read) = type_of(reader).filter(|read| !is_of(value, read)) {
-        return Some(format!("the writer produces `{shown}`, but the reader expects {read}"));
+        return Some(format!(
+            "the writer produces `{shown}`, but the reader expects {read}"
+        ));
     }
     let one = Normalized::from_iter([("const".to_owned(), value.clone())]);
     bounds(reader, &bounds_of(&one, value), "")

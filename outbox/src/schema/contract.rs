@@ -63,5 +63,8 @@ fn agree<M: Message>(folder: &Path, file: &str, role: Role) -> Result<(), String
     if told.is_empty() {
         return Ok(());
     }
-    Err(format!("`{}` is not compatible with {file}:\n{told}", M::PATH))
+    Err(format!(
+        "`{}` is not compatible with {file}:\n{told}",
+        M::PATH
+    ))
 }

@@ -48,12 +48,12 @@ fn found(fault: Fault, property: &'static str) {
 }
 
 #[test]
-fn a_lane_that_ran_out_is_taken_anew() {
+fn treating_an_expired_lane_as_still_held_breaks_the_order() {
     found(Fault::HeldAgainIsKept, "each starts after those before it");
 }
 
 #[test]
-fn what_a_holder_left_is_restored_as_a_whole() {
+fn restoring_a_lane_row_by_row_breaks_the_order() {
     found(
         Fault::RestoredRowByRow,
         "none is done before those before it",
@@ -61,7 +61,7 @@ fn what_a_holder_left_is_restored_as_a_whole() {
 }
 
 #[test]
-fn leases_are_looked_at_by_the_statement_that_restores() {
+fn checking_leases_before_the_restore_statement_breaks_the_order() {
     found(
         Fault::RestoredAfterALook,
         "none is done before those before it",
@@ -69,6 +69,6 @@ fn leases_are_looked_at_by_the_statement_that_restores() {
 }
 
 #[test]
-fn an_old_look_says_nothing_of_a_key() {
+fn trusting_a_stale_check_of_a_key_breaks_the_order() {
     found(Fault::OldLookCounts, "each starts after those before it");
 }

@@ -24,7 +24,7 @@ fn leases(fault: Option<Fault>) -> Leases {
 }
 
 #[test]
-fn the_protocol_holds() {
+fn the_lease_protocol_keeps_its_invariants() {
     for model in [
         leases(None),
         Leases {
@@ -54,16 +54,16 @@ fn found(fault: Fault, property: &'static str) {
 }
 
 #[test]
-fn attempts_are_no_fence() {
+fn the_attempt_count_is_not_a_safe_fencing_token() {
     found(Fault::AttemptsAsFence, "no stale claim changes a row");
 }
 
 #[test]
-fn a_token_without_the_state_is_no_fence() {
+fn a_fencing_token_is_unsafe_without_a_state_check() {
     found(Fault::NoStateCheck, "no stale claim changes a row");
 }
 
 #[test]
-fn a_purge_has_to_look_again() {
+fn a_purge_without_a_recheck_loses_messages() {
     found(Fault::PurgeWithoutRecheck, "nothing is lost");
 }

@@ -17,7 +17,7 @@ fn wake(fault: Option<WakeFault>) -> Wake {
 }
 
 #[test]
-fn no_wake_is_lost_for_longer_than_a_poll() {
+fn a_missed_notification_delays_a_message_by_at_most_one_poll() {
     let checker = wake(None).checker().threads(2).spawn_bfs().join();
     println!("{} states", checker.unique_state_count());
     checker.assert_properties();
@@ -29,7 +29,7 @@ fn found(fault: WakeFault, property: &'static str) {
 }
 
 #[test]
-fn one_has_to_look_after_arming() {
+fn a_relay_that_does_not_probe_after_arming_misses_messages() {
     found(
         WakeFault::NoLookAfterArming,
         "an armed relay does not sleep over a message",
@@ -37,7 +37,7 @@ fn one_has_to_look_after_arming() {
 }
 
 #[test]
-fn a_publisher_has_to_hold_off_who_arms() {
+fn a_publisher_that_does_not_block_arming_causes_missed_messages() {
     found(
         WakeFault::AskWithoutHolding,
         "an armed relay does not sleep over a message",
@@ -45,7 +45,7 @@ fn a_publisher_has_to_hold_off_who_arms() {
 }
 
 #[test]
-fn who_disarms_has_to_say_so() {
+fn disarming_without_a_notification_leaves_other_relays_unaware() {
     found(
         WakeFault::DisarmInSilence,
         "who stood aside is told when nobody is armed",

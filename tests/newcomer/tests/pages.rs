@@ -66,7 +66,11 @@ fn manual() -> Vec<Page> {
     let files = groups.flat_map(|group| entries(&group));
     let pages = files.filter(|path| path.extension().is_some_and(|end| end == "md"));
     let pages: Vec<_> = pages.map(Page::read).collect();
-    assert!(pages.len() > 30, "the manual has only {} pages", pages.len());
+    assert!(
+        pages.len() > 30,
+        "the manual has only {} pages",
+        pages.len()
+    );
     pages
 }
 
@@ -89,7 +93,11 @@ fn the_index_lists_every_page() {
     let index = index();
     for page in manual() {
         let mut targets = index.links.values();
-        assert!(targets.any(|target| page.path.ends_with(target)), "the index does not list {}", page.name());
+        assert!(
+            targets.any(|target| page.path.ends_with(target)),
+            "the index does not list {}",
+            page.name()
+        );
     }
 }
 

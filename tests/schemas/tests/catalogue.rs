@@ -25,7 +25,7 @@ fn errors(validator: &jsonschema::Validator, document: &Value) -> Vec<String> {
 }
 
 #[test]
-fn the_document_is_one_by_asyncapis_own_schema() {
+fn the_document_validates_against_the_asyncapi_schema() {
     let validator = jsonschema::validator_for(&asyncapi_schema()).expect("a schema");
     let document = shop::catalogue().asyncapi();
     let none: Vec<String> = Vec::new();
@@ -37,7 +37,7 @@ fn the_document_is_one_by_asyncapis_own_schema() {
 }
 
 #[test]
-fn every_reference_leads_somewhere() {
+fn every_reference_in_the_document_resolves() {
     fn look(value: &Value, document: &Value, found: &mut usize) {
         match value {
             Value::Object(map) => {
@@ -59,7 +59,7 @@ fn every_reference_leads_somewhere() {
 }
 
 #[test]
-fn its_examples_keep_its_schemas() {
+fn the_documents_examples_match_their_schemas() {
     let document = shop::catalogue().asyncapi();
     let messages = document["components"]["messages"].as_object();
     for (name, message) in messages.expect("there are some") {
@@ -92,7 +92,7 @@ struct AccountChanged {
 }
 
 #[test]
-fn an_ordered_message_says_so() {
+fn the_catalogue_marks_ordered_messages() {
     let catalogue = outbox::schema::Catalogue::new("bank", "1").publishes::<AccountChanged>();
     let document = catalogue.asyncapi();
     let message = &document["components"]["messages"]["accounts.changed.v1"];
@@ -116,7 +116,7 @@ async fn file(_: AccountOpened) {}
 static BANK: outbox::Router = outbox::router![greet, file];
 
 #[test]
-fn it_names_the_subscribers_to_a_message() {
+fn the_catalogue_lists_the_subscribers_of_a_message() {
     let catalogue = outbox::schema::Catalogue::new("bank", "1").router(&BANK);
     let page = catalogue.markdown();
     let handlers =

@@ -125,7 +125,7 @@ impl Ran {
 }
 
 #[test]
-fn a_schema_is_written_held_changed_and_succeeded() {
+fn a_schema_file_is_created_checked_updated_and_versioned() {
     let project = Project::new("life");
     let (schema, sample) = (
         "schemas/orders.placed/v1.json",
@@ -203,7 +203,7 @@ impl From<OrderPlacedV1> for OrderPlaced {{
 }
 
 #[test]
-fn the_cheapest_remedy_comes_first() {
+fn a_breaking_change_suggests_the_simplest_fix_first() {
     let project = Project::new("remedies");
     let code = |added: &str, renamed: &str, variant: &str, optional: &str, rules: &str| {
         format!(
@@ -259,7 +259,7 @@ pub struct RulesV1 {{ #[garde({rules})] pub quantity: u32 }}
 }
 
 #[test]
-fn a_file_that_is_not_the_messages_is_refused() {
+fn an_unreadable_or_mismatched_schema_file_is_rejected() {
     let project = Project::new("files");
     project.test(FIRST, "accept").passes();
     let file = project.path("schemas/orders.placed/v1.json");
@@ -293,7 +293,7 @@ fn a_file_that_is_not_the_messages_is_refused() {
 }
 
 #[test]
-fn a_sample_that_can_not_be_made_up_is_asked_for() {
+fn the_check_asks_for_a_sample_that_it_cannot_generate() {
     let project = Project::new("samples");
     let code = r#"
 fn even(it: &Even) -> Result<(), String> {
@@ -317,7 +317,7 @@ pub struct Even {
 }
 
 #[test]
-fn a_message_that_can_not_read_itself_is_told_so() {
+fn a_message_that_cannot_deserialize_its_own_output_is_reported() {
     let project = Project::new("read_back");
     let code = r#"
 #[outbox::message(topic = "notes.taken")]
@@ -341,7 +341,7 @@ pub struct Note {
 }
 
 #[test]
-fn another_teams_message_is_held_against_its_file() {
+fn another_teams_message_is_checked_against_its_schema_file() {
     let owner = Project::new("owner");
     owner.test(FIRST, "accept").passes();
     let file = fs::read_to_string(owner.path("schemas/orders.placed/v1.json")).expect("written");

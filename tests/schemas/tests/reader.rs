@@ -7,7 +7,7 @@ use sqlx::SqlitePool;
 // file.
 #[allow(unnameable_test_items)]
 #[tokio::test]
-async fn it_can_not_be_published_by_any_way() {
+async fn a_reader_only_message_cannot_be_published() {
     #[outbox::message(topic = "orders.placed", schema = "schemas/orders.placed/v1.json", role = reader)]
     #[derive(Debug)]
     struct OrderPlaced {

@@ -76,7 +76,13 @@ async fn printable_headers_of_the_publisher_arrive_unchanged() {
 #[tokio::test]
 async fn the_topic_is_always_sent_and_a_publisher_cannot_forge_it() {
     let db = Db::sqlite().await;
-    let forged = ["Outbox-Topic", "outbox_topic", "outbox_message_id", "CE_Type"].map(|name| (name, "refunds.approved"));
+    let forged = [
+        "Outbox-Topic",
+        "outbox_topic",
+        "outbox_message_id",
+        "CE_Type",
+    ]
+    .map(|name| (name, "refunds.approved"));
     for configure in [|builder| builder, cloud_events] {
         let headers = received(&db, configure, "a", &forged).await;
         assert_eq!(
@@ -114,10 +120,9 @@ struct AccountChanged {
     account: String,
 }
 
-static TWO_FORWARDS: outbox::Router<Http> = outbox::router![
-    AccountChanged => Http(subscriber = "old"),
-    AccountChanged => Http(subscriber = "new"),
-];
+static OLD: outbox::Router<Http> = outbox::router![AccountChanged => Http(subscriber = "old")];
+static TWO_FORWARDS: outbox::Router<Http> =
+    outbox::router![..OLD, AccountChanged => Http(subscriber = "new")];
 
 #[tokio::test]
 async fn copies_of_a_message_have_its_published_id_and_their_position() {
@@ -137,7 +142,10 @@ async fn copies_of_a_message_have_its_published_id_and_their_position() {
     for headers in [one, other] {
         assert_eq!(headers["outbox-message-id"], id.to_string());
         let position = headers["outbox-position"].to_str().expect("a text");
-        assert!(!position.is_empty() && !position.contains('%'), "{position}");
+        assert!(
+            !position.is_empty() && !position.contains('%'),
+            "{position}"
+        );
     }
     let plain = received(&db, |builder| builder, "a", &[]).await;
     assert_eq!(plain.get("outbox-position"), None);

@@ -179,7 +179,8 @@ async fn messages_reach_a_queue_directly_and_through_a_topic() {
     assert_eq!(message.body(), Some(r#"{"name":"other","number":1}"#));
     assert_eq!(attribute(message, "id"), Some(&*id.to_string()));
     assert_eq!(attribute(message, "outbox-topic"), Some("lab.errand"));
-    let together = attribute(message, "headers").expect("the headers are combined into one attribute");
+    let together =
+        attribute(message, "headers").expect("the headers are combined into one attribute");
     assert!(together.contains("\"h11\":\"v\""), "{together}");
     db.remove().await;
 }

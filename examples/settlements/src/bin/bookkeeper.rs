@@ -57,7 +57,9 @@ async fn main() -> Result<()> {
                 eprintln!("not booked: {error}");
                 continue;
             }
-            let receipt = message.receipt_handle.context("the message has no receipt handle")?;
+            let receipt = message
+                .receipt_handle
+                .context("the message has no receipt handle")?;
             let done = sqs.delete_message().queue_url(queue);
             done.receipt_handle(receipt).send().await?;
         }

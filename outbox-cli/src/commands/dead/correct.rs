@@ -29,9 +29,7 @@ pub(super) async fn ask(
     let Some(differs) = difference(&before.payload, corrected) else {
         return Ok(());
     };
-    tell(&format!(
-        "the new payload has different fields: {differs}"
-    ));
+    tell(&format!("the new payload has different fields: {differs}"));
     if yes || !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return Ok(());
     }

@@ -88,7 +88,9 @@ impl Totals {
         let left = self.reasons.len().saturating_sub(most);
         if left > 0 {
             let left = counted(left as u64, "reason");
-            text.push_str(&format!("… {left} not shown; run `outbox dead reasons` to see all\n"));
+            text.push_str(&format!(
+                "… {left} not shown; run `outbox dead reasons` to see all\n"
+            ));
         }
         text
     }

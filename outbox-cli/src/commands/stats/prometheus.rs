@@ -11,7 +11,10 @@ pub(super) fn text(stats: &Stats) -> String {
     page.gauge("outbox_relays", "number of live relays");
     page.sample("outbox_relays", &[], stats.relays.len());
 
-    page.gauge("outbox_messages", "number of messages in the table, by state");
+    page.gauge(
+        "outbox_messages",
+        "number of messages in the table, by state",
+    );
     for route in &stats.routes {
         for (state, rows) in [
             ("pending", route.pending()),

@@ -37,7 +37,8 @@ impl Settings {
         }
         if let Some(path) = self.credentials_file {
             let read = options.credentials_file(&path).await;
-            options = read.map_err(|error| format!("cannot use the credentials file {path:?}: {error}"))?;
+            options =
+                read.map_err(|error| format!("cannot use the credentials file {path:?}: {error}"))?;
         }
         let servers: Vec<_> = self.url.split(',').map(str::trim).collect();
         let client = options.connect(servers).await;

@@ -21,7 +21,8 @@ impl Settings {
     pub(super) fn open(self) -> Result<Box<dyn AnySink>, String> {
         // Drop the client's error: it may quote the URL, which may contain a password.
         let client = redis::Client::open(self.url).map_err(|_| {
-            "`url` is invalid; expected an address such as \"redis://redis.example:6379\"".to_owned()
+            "`url` is invalid; expected an address such as \"redis://redis.example:6379\""
+                .to_owned()
         })?;
         let mut redis = Redis::new(client).allow_eviction(self.allow_eviction);
         if let Some(stream) = self.stream {

@@ -217,8 +217,9 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         }
         self.run.setup.check_tables().await?;
         if self.run.mode == Mode::Drain && self.cutoff.is_none() {
-            let now = with_session!(self.connection, "reading the database's clock", |session| session
-                .now());
+            let now = with_session!(self.connection, "reading the database's clock", |session| {
+                session.now()
+            });
             self.cutoff = Some(now?);
         }
         let empty = self.run.in_flight.is_empty();

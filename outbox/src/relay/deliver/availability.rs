@@ -274,7 +274,10 @@ mod tests {
         );
         assert!(availability.answered(&trial), "the trial ends the outage");
         let others = [admitted(&availability), admitted(&availability)];
-        assert!(!availability.answered(&others[0]), "the outage has already ended");
+        assert!(
+            !availability.answered(&others[0]),
+            "the outage has already ended"
+        );
     }
 
     #[test]

@@ -275,8 +275,9 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     async fn round(&mut self) -> Result<Round, Error> {
         self.run.setup.check_tables().await?;
         if self.run.mode == Mode::Drain && self.cutoff.is_none() {
-            let now = with_session!(self.connection, "reading the database's clock", |session| session
-                .now());
+            let now = with_session!(self.connection, "reading the database's clock", |session| {
+                session.now()
+            });
             self.cutoff = Some(now?);
         }
         self.keep().await?;

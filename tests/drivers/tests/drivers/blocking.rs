@@ -69,7 +69,7 @@ macro_rules! in_rusqlite {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_of_rusqlite() {
+async fn publish_works_in_a_rusqlite_transaction() {
     story!(Db::sqlite().await, in_rusqlite, ask);
 }
 

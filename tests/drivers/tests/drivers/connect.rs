@@ -20,22 +20,22 @@ async fn serves_a_relay(db: Db) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_url_of_a_postgres_serves_a_relay() {
+async fn a_relay_connects_with_a_postgres_url() {
     serves_a_relay(Db::postgres().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_url_of_a_mariadb_serves_a_relay() {
+async fn a_relay_connects_with_a_mariadb_url() {
     serves_a_relay(Db::mariadb().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_url_of_a_sqlite_serves_a_relay() {
+async fn a_relay_connects_with_a_sqlite_url() {
     serves_a_relay(Db::sqlite().await).await;
 }
 
 #[test]
-fn what_is_no_url_is_refused_without_being_quoted() {
+fn an_invalid_url_is_rejected_without_being_quoted() {
     for url in ["", "shop", "redis://host", "postgres://user:s3cret@ho st/%"] {
         let refused = outbox::connect(url).expect_err("is refused");
         assert!(refused.is_config(), "{refused}");

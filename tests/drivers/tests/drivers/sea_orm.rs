@@ -43,7 +43,7 @@ mod version_2 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_that_a_closure_borrows() {
+async fn publish_works_in_a_transaction_borrowed_by_a_closure() {
     use sea_orm::{ConnectionTrait as _, Database, DbErr, TransactionTrait as _};
 
     let db = Db::postgres().await;

@@ -24,7 +24,7 @@ macro_rules! in_tx {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_of_tokio_postgres() {
+async fn publish_works_in_a_tokio_postgres_transaction() {
     story!(Db::postgres().await, in_tx, ask);
 }
 
@@ -43,6 +43,6 @@ macro_rules! in_pooled_tx {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_of_deadpool_postgres() {
+async fn publish_works_in_a_deadpool_postgres_transaction() {
     story!(Db::postgres().await, in_pooled_tx, ask);
 }

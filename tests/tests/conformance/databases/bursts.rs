@@ -16,7 +16,7 @@ use crate::support::insert;
 on_every_database! {
     all: [a_burst_after_a_quiet_hour_is_drained, what_a_burst_leaves_is_purged],
     // Each statement of SQLite's is asked for its plan, beside the store.
-    mariadb: [no_call_reads_a_burst],
+    mariadb: [no_operation_scans_all_rows_of_a_burst],
 }
 
 /// A statement that looks at all of a burst takes many times longer than this allows. A second more is for a machine
@@ -93,7 +93,7 @@ async fn what_a_burst_leaves_is_purged(db: Db) {
 }
 
 /// By the server's own account, which nobody else may change.
-async fn no_call_reads_a_burst(_: Db) {
+async fn no_operation_scans_all_rows_of_a_burst(_: Db) {
     const BURST: usize = 60_000;
     let server = Server::mariadb(&[]);
     let db = Db::on(&server).await;

@@ -11,9 +11,9 @@ use uuid::Uuid;
 
 on_every_database! {
     postgres: [
-        a_library_that_sorts_otherwise_hides_nothing,
-        the_first_indexes_go_once_no_older_build_needs_them,
-        a_key_that_was_let_in_twice_stops_no_migration,
+        a_changed_collation_hides_no_messages_or_dedup_keys,
+        old_indexes_are_dropped_once_no_older_build_needs_them,
+        a_duplicated_dedup_key_does_not_stop_a_migration,
     ]
 }
 
@@ -39,7 +39,7 @@ async fn migrate(db: &Db) {
     .expect("migrates");
 }
 
-async fn a_library_that_sorts_otherwise_hides_nothing(db: Db) {
+async fn a_changed_collation_hides_no_messages_or_dedup_keys(db: Db) {
     const WITH_ICU: &str = "SELECT count(*) FROM pg_collation WHERE collname = 'en-x-icu'";
     assert!(
         db.scalar(WITH_ICU).await > 0,
@@ -121,7 +121,7 @@ async fn indexes(db: &Db) -> (i64, i64) {
     (db.scalar(first).await, db.scalar(second).await)
 }
 
-async fn the_first_indexes_go_once_no_older_build_needs_them(db: Db) {
+async fn old_indexes_are_dropped_once_no_older_build_needs_them(db: Db) {
     let db = db.empty().await;
     of_version_two(&db).await;
     // What is left of a migration that was cut off.
@@ -160,7 +160,7 @@ async fn the_first_indexes_go_once_no_older_build_needs_them(db: Db) {
     db.remove().await;
 }
 
-async fn a_key_that_was_let_in_twice_stops_no_migration(db: Db) {
+async fn a_duplicated_dedup_key_does_not_stop_a_migration(db: Db) {
     for by_hand in [false, true] {
         let db = db.empty().await;
         of_version_two(&db).await;

@@ -13,19 +13,19 @@ use crate::{
 };
 
 on_every_database! {
-    all: [the_pool_belongs_to_the_handlers, the_relay_holds_none_of_the_pools_connections],
+    all: [handlers_can_use_the_whole_pool_without_starving_the_relay, the_relay_holds_none_of_the_pools_connections],
     servers: [handlers_run_outside_the_relays_transactions],
     // A pooler has one role, and sessions that the publishers and the relay share.
     direct: [
-        defaults_of_the_database_do_not_reach_the_relay,
-        timeouts_of_the_role_do_not_reach_the_relay,
+        database_defaults_do_not_affect_the_relay,
+        role_timeouts_do_not_affect_the_relay,
         no_statement_is_compiled,
-        a_relay_needs_no_right_to_change_the_schema,
-        the_rights_that_the_documentation_lists_are_enough,
+        a_relay_needs_no_ddl_privileges,
+        the_documented_privileges_are_sufficient,
     ]
 }
 
-async fn the_pool_belongs_to_the_handlers(db: Db) {
+async fn handlers_can_use_the_whole_pool_without_starving_the_relay(db: Db) {
     db.execute("CREATE TABLE effects (id integer PRIMARY KEY)")
         .await;
     let small = db.another_pool(2).await;
@@ -133,7 +133,7 @@ async fn warm(db: &Db) {
     });
 }
 
-async fn defaults_of_the_database_do_not_reach_the_relay(db: Db) {
+async fn database_defaults_do_not_affect_the_relay(db: Db) {
     warm(&db).await;
     for isolation in ["repeatable read", "serializable"] {
         set_defaults(
@@ -153,7 +153,7 @@ async fn defaults_of_the_database_do_not_reach_the_relay(db: Db) {
     }
 }
 
-async fn timeouts_of_the_role_do_not_reach_the_relay(db: Db) {
+async fn role_timeouts_do_not_affect_the_relay(db: Db) {
     warm(&db).await;
     // Every change of a row takes longer than what the role is allowed.
     db.execute(
@@ -233,7 +233,7 @@ async fn handlers_run_outside_the_relays_transactions(db: Db) {
     running.shutdown().await.expect("stops");
 }
 
-async fn a_relay_needs_no_right_to_change_the_schema(db: Db) {
+async fn a_relay_needs_no_ddl_privileges(db: Db) {
     let Db::Postgres(inner) = &db else {
         unreachable!("this test is for Postgres")
     };
@@ -268,7 +268,7 @@ async fn a_relay_needs_no_right_to_change_the_schema(db: Db) {
         .await;
 }
 
-async fn the_rights_that_the_documentation_lists_are_enough(db: Db) {
+async fn the_documented_privileges_are_sufficient(db: Db) {
     let Db::Postgres(inner) = &db else {
         unreachable!("this test is for Postgres")
     };

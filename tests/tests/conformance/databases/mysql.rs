@@ -20,20 +20,20 @@ use crate::{
 on_every_database! {
     mariadb: [
         a_server_that_is_too_old_is_refused_by_its_version,
-        a_password_that_needs_tls_says_so,
+        the_error_reports_that_a_password_needs_tls,
         a_message_larger_than_a_packet_is_refused,
         a_statement_that_ends_the_transaction_is_noticed,
-        the_modes_of_a_publishers_session_change_nothing,
-        a_lax_mode_cuts_nothing_off,
-        a_migration_that_was_cut_off_anywhere_is_finished,
+        a_publishers_session_modes_do_not_affect_publishing,
+        a_non_strict_sql_mode_truncates_nothing,
+        a_migration_interrupted_at_any_point_can_be_completed,
         names_are_quoted_and_a_schema_is_a_database,
-        a_relay_needs_no_right_to_change_the_schema,
-        the_rights_that_the_documentation_lists_are_enough,
-        what_is_nested_too_deep_is_refused_and_not_lost,
+        a_relay_needs_no_ddl_privileges,
+        the_documented_privileges_are_sufficient,
+        a_payload_nested_too_deeply_is_rejected_and_not_lost,
         a_publish_in_the_same_process_is_noticed,
-        a_relay_polls_once_and_reads_what_it_serves,
-        claims_go_by_the_index_whatever_the_planner_believes,
-        dead_letters_of_any_text_are_found_by_it,
+        polling_cost_does_not_grow_with_unrelated_rows,
+        claims_use_the_index_regardless_of_planner_statistics,
+        dead_letters_can_be_searched_by_any_error_text,
     ]
 }
 
@@ -72,7 +72,7 @@ async fn a_server_that_is_too_old_is_refused_by_its_version(db: Db) {
     drop(db);
 }
 
-async fn a_password_that_needs_tls_says_so(_: Db) {
+async fn the_error_reports_that_a_password_needs_tls(_: Db) {
     // One that has not seen the account before, as after each restart.
     let server = Server::mariadb(&[]);
     let db = Db::on(&server).await;
@@ -178,7 +178,7 @@ async fn in_session(db: &Db, settings: &str) -> Tx {
     tx
 }
 
-async fn the_modes_of_a_publishers_session_change_nothing(db: Db) {
+async fn a_publishers_session_modes_do_not_affect_publishing(db: Db) {
     let sessions = [
         "SET SESSION sql_mode = ''",
         "SET SESSION sql_mode = 'ANSI'",
@@ -228,7 +228,7 @@ async fn the_modes_of_a_publishers_session_change_nothing(db: Db) {
     }
 }
 
-async fn a_lax_mode_cuts_nothing_off(db: Db) {
+async fn a_non_strict_sql_mode_truncates_nothing(db: Db) {
     let mut tx = in_session(&db, "SET SESSION sql_mode = ''").await;
     let key = "🦀".repeat(256);
     let task = Task::named(&"x".repeat(70_000));
@@ -261,7 +261,7 @@ fn statements(db: &Db) -> Vec<String> {
         .collect()
 }
 
-async fn a_migration_that_was_cut_off_anywhere_is_finished(db: Db) {
+async fn a_migration_interrupted_at_any_point_can_be_completed(db: Db) {
     let all = statements(&db);
     assert!(all.len() >= 8, "{all:#?}");
     for done in 0..=all.len() {
@@ -312,7 +312,7 @@ async fn names_are_quoted_and_a_schema_is_a_database(db: Db) {
     db.execute(&format!("DROP DATABASE \"{schema}\"")).await;
 }
 
-async fn a_relay_needs_no_right_to_change_the_schema(_: Db) {
+async fn a_relay_needs_no_ddl_privileges(_: Db) {
     // Accounts belong to the server.
     let server = Server::mariadb(&[]);
     let db = Db::on(&server).await;
@@ -341,7 +341,7 @@ async fn a_relay_needs_no_right_to_change_the_schema(_: Db) {
         .expect("the check needs no more rights either");
 }
 
-async fn the_rights_that_the_documentation_lists_are_enough(_: Db) {
+async fn the_documented_privileges_are_sufficient(_: Db) {
     let page = include_str!("../../../../outbox/docs/reference/databases.md");
     let (_, rest) = page.split_once("```sql").expect("the GRANTs");
     let (grants, _) = rest.split_once("```").expect("their end");
@@ -412,7 +412,7 @@ async fn the_rights_that_the_documentation_lists_are_enough(_: Db) {
     erase.expect("erases");
 }
 
-async fn what_is_nested_too_deep_is_refused_and_not_lost(db: Db) {
+async fn a_payload_nested_too_deeply_is_rejected_and_not_lost(db: Db) {
     let insert = async |depth: usize| {
         let payload = format!("{}{}", "[".repeat(depth), "]".repeat(depth));
         let sql =
@@ -441,7 +441,7 @@ async fn a_publish_in_the_same_process_is_noticed(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_relay_polls_once_and_reads_what_it_serves(_: Db) {
+async fn polling_cost_does_not_grow_with_unrelated_rows(_: Db) {
     let server = Server::mariadb(&[]);
     let db = Db::on(&server).await;
     // Other tests publish to the default one.
@@ -489,7 +489,7 @@ async fn a_relay_polls_once_and_reads_what_it_serves(_: Db) {
     );
 }
 
-async fn claims_go_by_the_index_whatever_the_planner_believes(_: Db) {
+async fn claims_use_the_index_regardless_of_planner_statistics(_: Db) {
     let server = Server::mariadb(&[]);
     let db = Db::on(&server).await;
     // Empty, few rows, many rows; and each time the statistics know of the time before.
@@ -510,7 +510,7 @@ async fn claims_go_by_the_index_whatever_the_planner_believes(_: Db) {
     }
 }
 
-async fn dead_letters_of_any_text_are_found_by_it(db: Db) {
+async fn dead_letters_can_be_searched_by_any_error_text(db: Db) {
     let texts = ["naïve 🦀", "NAIVE", "100 % \\ of_it", "quotes \" '"];
     let recorder = Recorder::new(move |call: Call| async move {
         let n = usize::try_from(call.number).expect("a small number");

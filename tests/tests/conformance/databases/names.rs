@@ -9,14 +9,14 @@ use outbox_tests::{
 };
 
 on_every_database! {
-    all: [names_that_are_no_identifiers_are_refused, two_outboxes_share_a_database],
+    all: [invalid_identifiers_are_rejected_as_names, two_outboxes_share_a_database],
     postgres: [odd_names_are_quoted],
     // Its sessions have a setting, which PgBouncer refuses.
     direct: [only_the_qualified_table_is_touched],
     sqlite: [a_keyword_can_name_a_table]
 }
 
-async fn names_that_are_no_identifiers_are_refused(_: Db) {
+async fn invalid_identifiers_are_rejected_as_names(_: Db) {
     let long = "x".repeat(51);
     let injection = "outbox; DROP TABLE accounts";
     let bad = [

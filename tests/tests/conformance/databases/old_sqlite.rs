@@ -14,9 +14,9 @@ use crate::support::insert;
 on_every_database! {
     sqlite: [
         no_table_of_the_outbox_is_strict,
-        each_column_takes_and_refuses_what_it_did,
-        a_file_in_use_is_migrated_without_its_users,
-        what_is_not_the_outboxs_stays_as_it_is,
+        check_constraints_accept_the_same_values_as_strict_tables,
+        a_file_is_migrated_while_other_connections_use_it,
+        a_migration_leaves_the_applications_tables_unchanged,
         a_migration_that_fails_changes_nothing,
     ],
 }
@@ -121,7 +121,7 @@ async fn stored(
     Some(stored.expect("it is there"))
 }
 
-async fn each_column_takes_and_refuses_what_it_did(db: Db) {
+async fn check_constraints_accept_the_same_values_as_strict_tables(db: Db) {
     const VALUES: [&str; 19] = [
         "NULL",
         "5",
@@ -176,7 +176,7 @@ const CLAIM: &str = "UPDATE \"main\".\"outbox\" SET state = 'processing', attemp
     AND state = 'pending' AND unsettled = 0 ORDER BY available_at, id LIMIT 1) AND state = 'pending' AND unsettled = 0 \
     RETURNING id";
 
-async fn a_file_in_use_is_migrated_without_its_users(db: Db) {
+async fn a_file_is_migrated_while_other_connections_use_it(db: Db) {
     let db = strict(&db).await;
     db.insert_tasks(TASK, 2_000).await;
     insert(&db, "dead", &[("state", "'dead'")]).await;
@@ -212,7 +212,7 @@ async fn a_file_in_use_is_migrated_without_its_users(db: Db) {
     db.remove().await;
 }
 
-async fn what_is_not_the_outboxs_stays_as_it_is(db: Db) {
+async fn a_migration_leaves_the_applications_tables_unchanged(db: Db) {
     let file = db.empty().await;
     file.execute(
         "CREATE TABLE outboxes (id INTEGER PRIMARY KEY, note TEXT) STRICT; CREATE INDEX outbox_notes ON outboxes (note); \

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 on_every_database! {
     // On a server of its own, which writes down the plan of each statement.
-    direct: [no_statement_goes_by_the_statistics]
+    direct: [no_query_plan_depends_on_table_statistics]
 }
 
 /// What the planner knows when a burst comes.
@@ -61,7 +61,7 @@ static SHARED: outbox::Router = outbox::router![one, other, one_in_order, other_
 /// How many rows there are of each kind.
 const ROWS: usize = 1_000;
 
-async fn no_statement_goes_by_the_statistics(_: Db) {
+async fn no_query_plan_depends_on_table_statistics(_: Db) {
     let server = Server::started_with(&[
         "logging_collector=on",
         "log_destination=jsonlog",

@@ -21,13 +21,13 @@ on_every_database! {
     all: [],
     postgres: [
         a_session_may_change_with_each_transaction,
-        a_transaction_is_the_longest_that_a_statement_lives,
+        prepared_statements_are_not_cached_behind_a_pooler,
     ],
     direct: [
         without_the_pooler_mode_statements_get_mixed_up,
         a_listener_through_a_pooler_does_not_listen,
-        a_relay_that_is_not_told_of_its_pooler_does_not_start,
-        a_proxy_that_refuses_settings_is_taken_for_a_pooler,
+        a_relay_behind_an_undeclared_pooler_does_not_start,
+        a_proxy_that_rejects_settings_is_treated_as_a_pooler,
     ]
 }
 
@@ -45,7 +45,7 @@ async fn prepared(db: &Db) -> i64 {
     prepared
 }
 
-async fn a_transaction_is_the_longest_that_a_statement_lives(db: Db) {
+async fn prepared_statements_are_not_cached_behind_a_pooler(db: Db) {
     let id = db.publish(&Task::named("by a configured outbox")).await.id;
     let relay = relay!(db, TASKS, Recorder::succeeding()).spawn();
     delivered(&db, id).await;
@@ -143,7 +143,7 @@ async fn a_listener_through_a_pooler_does_not_listen(direct: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_relay_that_is_not_told_of_its_pooler_does_not_start(direct: Db) {
+async fn a_relay_behind_an_undeclared_pooler_does_not_start(direct: Db) {
     let db = direct.through_the_pooler();
     let refused = try_relay!(db, TASKS, Recorder::succeeding(); outbox(&Outbox::default()));
     let error = refused.expect_err("its sessions are the pooler's");
@@ -186,7 +186,7 @@ async fn refuse_options(mut client: TcpStream, server: (String, u16)) -> std::io
     Ok(())
 }
 
-async fn a_proxy_that_refuses_settings_is_taken_for_a_pooler(db: Db) {
+async fn a_proxy_that_rejects_settings_is_treated_as_a_pooler(db: Db) {
     let Db::Postgres(inner) = &db else {
         unreachable!("this test is for Postgres")
     };

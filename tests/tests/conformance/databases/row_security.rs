@@ -15,7 +15,7 @@ on_every_database! {
         tables_that_are_hidden_from_the_relay_are_an_error,
         a_policy_with_a_condition_is_a_warning,
         a_pause_that_is_hidden_from_the_relay_is_an_error,
-        a_schema_that_is_closed_to_the_relay_is_named,
+        the_error_names_a_schema_that_the_relay_cannot_access,
     ]
 }
 
@@ -108,7 +108,7 @@ async fn a_pause_that_is_hidden_from_the_relay_is_an_error(db: Db) {
     gone(&db, &role).await;
 }
 
-async fn a_schema_that_is_closed_to_the_relay_is_named(db: Db) {
+async fn the_error_names_a_schema_that_the_relay_cannot_access(db: Db) {
     let role = role(&db).await;
     let outbox = db
         .outbox_builder()

@@ -15,9 +15,9 @@ on_every_database! {
     sqlite: [
         four_processes_share_a_file_with_a_write_ahead_log,
         four_processes_share_a_file_with_a_rollback_journal,
-        a_relay_hears_of_commits_of_other_processes,
-        a_transaction_that_has_read_before_others_wrote_can_be_run_again,
-        a_file_that_is_busy_can_be_written_later,
+        a_relay_notices_commits_of_other_processes,
+        a_transaction_with_a_stale_read_can_be_retried,
+        a_write_to_a_busy_file_can_be_retried,
     ]
 }
 
@@ -90,7 +90,7 @@ async fn other(db: &Db, patience: std::time::Duration) -> SqliteConnection {
         .expect("connects")
 }
 
-async fn a_relay_hears_of_commits_of_other_processes(db: Db) {
+async fn a_relay_notices_commits_of_other_processes(db: Db) {
     let workers = Workers::new(env!("CARGO_BIN_EXE_worker"), &db);
     let settings = Settings {
         // It would not look by itself before the test has failed.
@@ -117,7 +117,7 @@ async fn a_relay_hears_of_commits_of_other_processes(db: Db) {
     }
 }
 
-async fn a_transaction_that_has_read_before_others_wrote_can_be_run_again(db: Db) {
+async fn a_transaction_with_a_stale_read_can_be_retried(db: Db) {
     let mut reader = other(&db, HARDLY_EVER).await;
     let task = Task::named("late");
     let publish = async |connection: &mut SqliteConnection, read: bool| {
@@ -143,7 +143,7 @@ async fn a_transaction_that_has_read_before_others_wrote_can_be_run_again(db: Db
     assert_eq!(db.count("1 = 1").await, 2);
 }
 
-async fn a_file_that_is_busy_can_be_written_later(db: Db) {
+async fn a_write_to_a_busy_file_can_be_retried(db: Db) {
     let mut impatient = other(&db, std::time::Duration::ZERO).await;
     let writer = db.begin().await;
     let task = Task::named("busy");

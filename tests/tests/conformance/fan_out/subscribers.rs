@@ -30,24 +30,24 @@ use crate::{
 
 on_every_database! {
     all: [
-        each_subscriber_has_every_message,
-        one_fails_and_the_others_go_on,
-        who_was_there_first_without_a_name_goes_on,
-        who_has_no_name_misses_nothing_while_away,
-        a_handler_without_a_name_is_told_by_its_topic,
-        who_comes_while_messages_are_published_gets_them,
-        what_can_not_be_handed_out_waits_alone,
-        a_dedup_key_counts_for_each,
-        a_table_of_another_name_keeps_the_published_id,
-        each_version_waits_for_its_readers,
-        a_message_that_was_handed_out_can_not_be_cancelled,
-        what_others_have_left_is_handed_out,
-        relays_that_die_leave_nobody_out,
-        the_test_kit_delivers_to_all,
+        each_subscriber_receives_every_message,
+        a_failing_subscriber_does_not_affect_the_others,
+        an_unnamed_handler_continues_when_a_subscriber_joins,
+        an_unnamed_handler_misses_nothing_while_its_relay_is_stopped,
+        dead_letters_of_an_unnamed_handler_report_the_plain_topic,
+        a_subscriber_that_joins_during_publishing_receives_the_messages,
+        a_message_whose_fan_out_fails_does_not_block_others,
+        a_dedup_key_applies_to_each_subscriber,
+        copies_keep_the_published_id_in_a_table_with_a_custom_name,
+        each_version_waits_for_a_subscriber_that_can_read_it,
+        a_message_cannot_be_cancelled_after_fan_out,
+        expired_leases_and_plain_sql_rows_are_fanned_out,
+        no_subscriber_misses_a_message_when_relays_are_killed,
+        the_test_kit_delivers_to_all_subscribers,
     ]
 }
 
-async fn each_subscriber_has_every_message(db: Db) {
+async fn each_subscriber_receives_every_message(db: Db) {
     let team = Team::succeeding();
     let relay = relay!(db, ALL, team).spawn();
     assert_eq!(
@@ -91,7 +91,7 @@ async fn each_subscriber_has_every_message(db: Db) {
     assert!(ids.contains(&published));
 }
 
-async fn one_fails_and_the_others_go_on(db: Db) {
+async fn a_failing_subscriber_does_not_affect_the_others(db: Db) {
     let starts = Arc::new(AtomicUsize::new(0));
     let team = Team {
         search: Search(Recorder::new(move |_| {
@@ -124,7 +124,7 @@ async fn one_fails_and_the_others_go_on(db: Db) {
     assert_eq!(search["one"], 3);
 }
 
-async fn who_was_there_first_without_a_name_goes_on(db: Db) {
+async fn an_unnamed_handler_continues_when_a_subscriber_joins(db: Db) {
     let (first, second) = (Team::succeeding(), Team::succeeding());
     let there = relay!(db, PLAIN, first).spawn();
     let before = db.publish(&Task::named("before")).await.id;
@@ -152,7 +152,7 @@ async fn who_was_there_first_without_a_name_goes_on(db: Db) {
     assert_eq!(db.count("1 = 1").await, 0);
 }
 
-async fn who_has_no_name_misses_nothing_while_away(db: Db) {
+async fn an_unnamed_handler_misses_nothing_while_its_relay_is_stopped(db: Db) {
     let (first, second) = (Team::succeeding(), Team::succeeding());
     // Its relay does not run, so it can't put itself on the list.
     let other = relay!(db, MAILER, second);
@@ -163,7 +163,7 @@ async fn who_has_no_name_misses_nothing_while_away(db: Db) {
     assert_eq!(first.starts()[2], once(&["meanwhile"]));
 }
 
-async fn a_handler_without_a_name_is_told_by_its_topic(db: Db) {
+async fn dead_letters_of_an_unnamed_handler_report_the_plain_topic(db: Db) {
     let never = || Recorder::new(|_| async { Err(HandlerError::dead_letter("never")) });
     let team = Team {
         mailer: Mailer(never()),
@@ -184,7 +184,7 @@ async fn a_handler_without_a_name_is_told_by_its_topic(db: Db) {
     assert_eq!(died, BTreeSet::from([TASK, "lab.task@mailer"]));
 }
 
-async fn who_comes_while_messages_are_published_gets_them(db: Db) {
+async fn a_subscriber_that_joins_during_publishing_receives_the_messages(db: Db) {
     let team = Team::succeeding();
     let (outbox, task) = (db.outbox(), Task::named("one"));
     let mut tx = match &db {
@@ -204,7 +204,7 @@ async fn who_comes_while_messages_are_published_gets_them(db: Db) {
     assert_eq!(team.starts()[0], once(&["one"]));
 }
 
-async fn what_can_not_be_handed_out_waits_alone(db: Db) {
+async fn a_message_whose_fan_out_fails_does_not_block_others(db: Db) {
     let team = Team::succeeding();
     let relay = relay!(db, ALL, team);
     curse(&db, 20).await;
@@ -221,7 +221,7 @@ async fn what_can_not_be_handed_out_waits_alone(db: Db) {
     assert_eq!(counts.delivered, 180, "{counts:?}");
 }
 
-async fn a_dedup_key_counts_for_each(db: Db) {
+async fn a_dedup_key_applies_to_each_subscriber(db: Db) {
     let later =
         || Recorder::new(|_| async { Err(HandlerError::retry_after(secs(3_600), "later")) });
     let teams = [
@@ -280,7 +280,7 @@ async fn index_v2(
 
 static SEARCH_V2: outbox::Router<Team> = outbox::router![index_v2];
 
-async fn a_table_of_another_name_keeps_the_published_id(db: Db) {
+async fn copies_keep_the_published_id_in_a_table_with_a_custom_name(db: Db) {
     let letters = db.outbox_builder().table("letters").build();
     let letters = letters.expect("an outbox");
     each!(db, pool => letters.migrate(pool).await).expect("migrates");
@@ -294,7 +294,7 @@ async fn a_table_of_another_name_keeps_the_published_id(db: Db) {
     }
 }
 
-async fn each_version_waits_for_its_readers(db: Db) {
+async fn each_version_waits_for_a_subscriber_that_can_read_it(db: Db) {
     let team = Team::succeeding();
     let (old, new) = (relay!(db, MAILER, team), relay!(db, SEARCH_V2, team));
     db.publish(&Task::named("old")).await;
@@ -312,7 +312,7 @@ async fn each_version_waits_for_its_readers(db: Db) {
     );
 }
 
-async fn a_message_that_was_handed_out_can_not_be_cancelled(db: Db) {
+async fn a_message_cannot_be_cancelled_after_fan_out(db: Db) {
     let team = Team::succeeding();
     drop(relay!(db, ALL, team));
     assert!(pause(&db, TASK).await);
@@ -331,7 +331,7 @@ async fn a_message_that_was_handed_out_can_not_be_cancelled(db: Db) {
     assert_eq!(db.count("1 = 1").await, 3);
 }
 
-async fn what_others_have_left_is_handed_out(db: Db) {
+async fn expired_leases_and_plain_sql_rows_are_fanned_out(db: Db) {
     // As a released relay leaves it that was killed.
     let expired = insert_expired(&db, "expired").await;
     let headers = [("headers", "' { } '")];
@@ -350,7 +350,7 @@ async fn what_others_have_left_is_handed_out(db: Db) {
     );
 }
 
-async fn relays_that_die_leave_nobody_out(db: Db) {
+async fn no_subscriber_misses_a_message_when_relays_are_killed(db: Db) {
     let team = Team::succeeding();
     drop(relay!(db, ALL, team));
     let workers = Workers::new(env!("CARGO_BIN_EXE_worker"), &db);
@@ -372,7 +372,7 @@ async fn relays_that_die_leave_nobody_out(db: Db) {
     assert_eq!(plain.len(), 1_200);
 }
 
-async fn the_test_kit_delivers_to_all(db: Db) {
+async fn the_test_kit_delivers_to_all_subscribers(db: Db) {
     let team = Team {
         search: Search(Recorder::new(|call: Call| async move {
             match call.delivery.attempt() {

@@ -17,20 +17,20 @@ use crate::support::{all_delivered, delivered, drained, in_state, insert, rows_a
 
 on_every_database! {
     all: [
-        a_pause_of_a_person_holds_all_of_them,
-        a_pause_from_before_goes_on,
-        a_pause_that_gives_way_is_noticed,
-        who_comes_without_a_name_joins_those_with_names,
-        the_last_one_leaves_and_the_messages_wait,
-        who_is_left_alone_has_the_topic_again,
+        pausing_a_topic_pauses_all_its_subscribers,
+        an_existing_pause_applies_to_new_subscribers,
+        a_running_relay_notices_when_the_fan_out_guard_replaces_a_pause,
+        an_unnamed_handler_can_join_named_subscribers,
+        messages_stay_pending_after_the_last_subscriber_is_removed,
+        fan_out_ends_when_only_the_unnamed_handler_remains,
         a_pause_outlives_the_subscriptions,
-        who_is_gone_is_named_and_can_be_ended,
-        who_has_a_new_name_takes_over,
-        who_takes_over_gets_nothing_twice,
-        the_released_relay_waits_and_takes_over_again,
-        what_is_kept_is_replayed_once,
+        an_absent_subscriber_is_reported_and_can_be_unsubscribed,
+        a_transfer_moves_messages_to_a_renamed_subscriber,
+        a_transfer_does_not_duplicate_copies_that_the_target_has,
+        the_released_relay_waits_during_fan_out_and_resumes_afterwards,
+        retained_messages_are_replayed_once,
     ],
-    direct: [a_role_is_told_what_it_lacks]
+    direct: [the_error_names_the_privileges_that_subscribers_need]
 }
 
 async fn stats(db: &Db) -> Stats {
@@ -59,7 +59,7 @@ async fn paused(db: &Db) -> Vec<String> {
     paused.map(|paused| paused.topic).collect()
 }
 
-async fn a_pause_of_a_person_holds_all_of_them(db: Db) {
+async fn pausing_a_topic_pauses_all_its_subscribers(db: Db) {
     let team = Team::succeeding();
     let relay = relay!(db, ALL, team);
     assert_eq!(paused(&db).await, [""; 0], "no person has paused it");
@@ -88,7 +88,7 @@ async fn a_pause_of_a_person_holds_all_of_them(db: Db) {
     assert!(refused.to_string().contains("unsubscribe"), "{refused}");
 }
 
-async fn a_pause_from_before_goes_on(db: Db) {
+async fn an_existing_pause_applies_to_new_subscribers(db: Db) {
     assert!(pause(&db, TASK).await);
     let team = Team::succeeding();
     let relay = relay!(db, MAILER, team);
@@ -101,7 +101,7 @@ async fn a_pause_from_before_goes_on(db: Db) {
     assert_eq!(team.starts()[0], once(&["waits"]));
 }
 
-async fn a_pause_that_gives_way_is_noticed(db: Db) {
+async fn a_running_relay_notices_when_the_fan_out_guard_replaces_a_pause(db: Db) {
     let team = Team::succeeding();
     let there = relay!(db, PLAIN, team).spawn();
     assert!(pause(&db, TASK).await);
@@ -132,7 +132,7 @@ async fn mail_of_teams(
 
 static TEAMS: outbox::Router<Team> = outbox::router![mail_of_teams];
 
-async fn who_comes_without_a_name_joins_those_with_names(db: Db) {
+async fn an_unnamed_handler_can_join_named_subscribers(db: Db) {
     let team = Team::succeeding();
     drop(relay!(db, TEAMS, team));
     assert_eq!(subscribers(&db).await, ["lab.task@mailer"]);
@@ -151,7 +151,7 @@ async fn who_comes_without_a_name_joins_those_with_names(db: Db) {
     assert_eq!(team.starts()[2], once(&["one"]));
 }
 
-async fn the_last_one_leaves_and_the_messages_wait(db: Db) {
+async fn messages_stay_pending_after_the_last_subscriber_is_removed(db: Db) {
     let team = Team::succeeding();
     let (relay, other) = (relay!(db, MAILER, team).spawn(), relay!(db, MAILER, team));
     for subscriber in ["lab.task@", "lab.task@mailer"] {
@@ -174,7 +174,7 @@ async fn the_last_one_leaves_and_the_messages_wait(db: Db) {
     assert_eq!(team.starts(), [once(&[]), once(&[]), once(&["waits"])]);
 }
 
-async fn who_is_left_alone_has_the_topic_again(db: Db) {
+async fn fan_out_ends_when_only_the_unnamed_handler_remains(db: Db) {
     let team = Team::succeeding();
     let mailer = relay!(db, MAILER, team);
     db.publish(&Task::named("one")).await;
@@ -206,7 +206,7 @@ async fn a_pause_outlives_the_subscriptions(db: Db) {
     assert_eq!(paused(&db).await, [""; 0]);
 }
 
-async fn who_is_gone_is_named_and_can_be_ended(db: Db) {
+async fn an_absent_subscriber_is_reported_and_can_be_unsubscribed(db: Db) {
     let team = Team::succeeding();
     drop(relay!(db, ALL, team));
     db.publish_all(&Task::numbered(300)).await;
@@ -240,7 +240,7 @@ async fn who_is_gone_is_named_and_can_be_ended(db: Db) {
     }
 }
 
-async fn who_has_a_new_name_takes_over(db: Db) {
+async fn a_transfer_moves_messages_to_a_renamed_subscriber(db: Db) {
     let team = Team {
         mailer: Mailer(Recorder::new(|call: Call| async move {
             match call.number {
@@ -266,7 +266,7 @@ async fn who_has_a_new_name_takes_over(db: Db) {
     assert_eq!(team.search.0.calls().len(), 1, "the others are due later");
 }
 
-async fn who_takes_over_gets_nothing_twice(db: Db) {
+async fn a_transfer_does_not_duplicate_copies_that_the_target_has(db: Db) {
     let team = Team::succeeding();
     drop(relay!(db, ALL, team));
     let since = db.ago(secs(3_600));
@@ -291,7 +291,7 @@ async fn who_takes_over_gets_nothing_twice(db: Db) {
     assert_eq!(team.starts()[1], twice.into());
 }
 
-async fn the_released_relay_waits_and_takes_over_again(db: Db) {
+async fn the_released_relay_waits_during_fan_out_and_resumes_afterwards(db: Db) {
     let program = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it");
     let released = Workers::new(&program, &db);
     let mut old_relay = released.relay(&Settings::default());
@@ -321,7 +321,7 @@ async fn the_released_relay_waits_and_takes_over_again(db: Db) {
     drained(&relay!(db, TASKS, Recorder::succeeding())).await;
 }
 
-async fn what_is_kept_is_replayed_once(db: Db) {
+async fn retained_messages_are_replayed_once(db: Db) {
     let team = Team::succeeding();
     let keeping = relay!(db, ALL, team; retention(Retention::new().delivered(secs(86_400))));
     let relay = relay!(db, MAILER, team);
@@ -386,7 +386,7 @@ async fn what_is_kept_is_replayed_once(db: Db) {
     assert!(nobody.expect_err("has not subscribed").is_config());
 }
 
-async fn a_role_is_told_what_it_lacks(db: Db) {
+async fn the_error_names_the_privileges_that_subscribers_need(db: Db) {
     db.execute(
         "CREATE ROLE relay_of_01 LOGIN; GRANT SELECT, UPDATE, DELETE ON outbox TO relay_of_01; \
          GRANT SELECT ON outbox_history, outbox_paused TO relay_of_01; \

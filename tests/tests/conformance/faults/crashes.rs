@@ -16,14 +16,14 @@ use crate::support::{
 };
 
 on_every_database![
-    a_killed_handler_is_delivered_again,
-    a_poison_is_started_twice_and_then_dead,
+    a_message_is_redelivered_after_its_relay_is_killed,
+    a_poison_message_is_started_twice_and_then_dead_lettered,
     a_poison_message_does_not_dead_letter_others,
-    a_suspect_runs_alone,
-    suspects_let_others_through,
-    a_suspect_that_is_gone_stops_nobody,
-    a_suspect_that_is_refused_stops_nobody,
-    a_paused_relay_undoes_nothing,
+    a_possible_poison_message_runs_in_isolation,
+    isolated_runs_do_not_starve_other_messages,
+    a_message_deleted_while_awaiting_isolation_blocks_no_others,
+    a_failed_claim_for_an_isolated_run_blocks_no_other_messages,
+    a_suspended_relay_does_not_overwrite_a_newer_claim,
     attempts_survive_a_restart,
 ];
 
@@ -59,7 +59,7 @@ async fn supervise(
 }
 
 /// The lease of the killed relay expires in real time.
-async fn a_killed_handler_is_delivered_again(db: Db) {
+async fn a_message_is_redelivered_after_its_relay_is_killed(db: Db) {
     let workers = workers(&db);
     let lease = SAFE_LEASE;
     let first = workers.relay(&Settings {
@@ -97,7 +97,7 @@ async fn a_killed_handler_is_delivered_again(db: Db) {
     assert_eq!(recorder.calls()[0].delivery.attempt(), 2);
 }
 
-async fn a_poison_is_started_twice_and_then_dead(db: Db) {
+async fn a_poison_message_is_started_twice_and_then_dead_lettered(db: Db) {
     let workers = workers(&db);
     let settings = Settings {
         max_attempts: 2,
@@ -158,7 +158,7 @@ async fn a_poison_message_does_not_dead_letter_others(db: Db) {
     assert_eq!(finished.len(), 63, "every good one was handled");
 }
 
-async fn a_suspect_runs_alone(db: Db) {
+async fn a_possible_poison_message_runs_in_isolation(db: Db) {
     for n in 0..3 {
         insert_expired(&db, &format!("suspect {n}")).await;
     }
@@ -192,7 +192,7 @@ async fn a_suspect_runs_alone(db: Db) {
     assert_eq!((counts.delivered, counts.panicked), (23, 0), "{counts:?}");
 }
 
-async fn a_paused_relay_undoes_nothing(db: Db) {
+async fn a_suspended_relay_does_not_overwrite_a_newer_claim(db: Db) {
     let workers = workers(&db);
     let paused = workers.relay(&Settings::default());
     // It takes three seconds, so the paused relay has something to settle when it wakes up.
@@ -288,7 +288,7 @@ async fn insert_suspects(db: &Db, n: usize) {
     }
 }
 
-async fn suspects_let_others_through(db: Db) {
+async fn isolated_runs_do_not_starve_other_messages(db: Db) {
     insert_suspects(&db, 12).await;
     // The first suspect runs until the other message is published.
     let gate = outbox_tests::Gate::closed();
@@ -322,7 +322,7 @@ async fn suspects_let_others_through(db: Db) {
     );
 }
 
-async fn a_suspect_that_is_gone_stops_nobody(db: Db) {
+async fn a_message_deleted_while_awaiting_isolation_blocks_no_others(db: Db) {
     let gate = outbox_tests::Gate::closed();
     let recorder = Recorder::new({
         let gate = gate.clone();
@@ -355,7 +355,7 @@ async fn a_suspect_that_is_gone_stops_nobody(db: Db) {
     running.shutdown().await.expect("stops");
 }
 
-async fn a_suspect_that_is_refused_stops_nobody(db: Db) {
+async fn a_failed_claim_for_an_isolated_run_blocks_no_other_messages(db: Db) {
     let gate = outbox_tests::Gate::closed();
     let recorder = Recorder::new({
         let gate = gate.clone();

@@ -17,7 +17,7 @@ on_every_database! {
         a_synchronous_replica_loses_nothing,
         an_asynchronous_replica_loses_orders_with_their_messages,
         an_old_primary_delivers_until_it_is_fenced_off,
-        a_relay_at_a_replica_waits_and_says_so,
+        a_relay_connected_to_a_replica_waits_and_reports_it,
         a_relay_that_all_hosts_refuse_does_not_start,
     ],
 }
@@ -175,7 +175,7 @@ async fn an_old_primary_delivers_until_it_is_fenced_off(_: Db) {
     assert_eq!(names(&at_new), ["before", "new", "newer"]);
 }
 
-async fn a_relay_at_a_replica_waits_and_says_so(_: Db) {
+async fn a_relay_connected_to_a_replica_waits_and_reports_it(_: Db) {
     let (pair, recorder) = (Pair::start().await, Recorder::succeeding());
     pair.old.publish(&Task::named("waits")).await;
     rows_left(&pair.new, 1).await;

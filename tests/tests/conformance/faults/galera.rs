@@ -14,11 +14,11 @@ use outbox_tests::{
 use crate::support::troubled;
 
 on_every_database! {
-    mariadb: [a_cluster_loses_nothing_and_repeats_nothing_for_a_conflict],
+    mariadb: [a_cluster_conflict_causes_no_loss_and_no_duplicate],
 }
 
 /// One test, since a cluster takes long to start.
-async fn a_cluster_loses_nothing_and_repeats_nothing_for_a_conflict(_: Db) {
+async fn a_cluster_conflict_causes_no_loss_and_no_duplicate(_: Db) {
     let mut servers = Server::galera();
     let db = Db::on(&servers[0]).await;
     let nodes = Server::in_cluster(&servers, &db).await;

@@ -19,21 +19,21 @@ use crate::support::{all_delivered, delivered, in_state, insert, insert_expired}
 
 on_every_database! {
     servers: [
-        a_session_that_ends_while_idle_is_replaced_without_a_word,
-        a_connection_that_a_network_forgets_is_replaced_without_a_word,
-        a_table_that_is_made_anew_is_served_again,
+        a_session_that_ends_while_idle_is_replaced_silently,
+        a_connection_dropped_by_the_network_is_replaced_silently,
+        a_recreated_table_is_served_again,
         a_column_that_changes_its_type_stops_no_claim,
     ],
-    postgres: [an_impatient_server_changes_no_outcome],
+    postgres: [an_idle_session_timeout_changes_no_outcome],
     direct: [
         an_outcome_that_one_session_refuses_is_written_by_another,
-        what_is_said_of_a_lost_session_changes_no_outcome,
+        no_connection_loss_error_code_changes_an_outcome,
         a_refused_login_changes_no_outcome,
         statements_that_a_session_has_lost_are_prepared_again,
     ],
     mariadb: [
         an_outcome_that_one_session_refuses_is_written_by_another,
-        what_is_said_of_a_lost_session_changes_no_outcome,
+        no_connection_loss_error_code_changes_an_outcome,
         a_refused_login_changes_no_outcome,
     ]
 }
@@ -67,7 +67,7 @@ async fn outcomes_stand(db: &Db, handled: Uuid, failed: Uuid) {
     assert_eq!(db.row(handled).await, None, "deleted, as every outcome is");
 }
 
-async fn an_impatient_server_changes_no_outcome(db: Db) {
+async fn an_idle_session_timeout_changes_no_outcome(db: Db) {
     let Db::Postgres(postgres) = &db else {
         panic!("a test of Postgres")
     };
@@ -156,7 +156,7 @@ async fn an_outcome_that_one_session_refuses_is_written_by_another(db: Db) {
     both_outcomes_stand(db).await;
 }
 
-async fn what_is_said_of_a_lost_session_changes_no_outcome(db: Db) {
+async fn no_connection_loss_error_code_changes_an_outcome(db: Db) {
     // Servers and proxies have many words for it: one after the other.
     before_each_outcome(
         &db,
@@ -269,7 +269,7 @@ async fn undisturbed<F: Future<Output = Proxy>>(
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_session_that_ends_while_idle_is_replaced_without_a_word(db: Db) {
+async fn a_session_that_ends_while_idle_is_replaced_silently(db: Db) {
     let run = move || {
         undisturbed(db, |db, proxy| async move {
             db.end_other_sessions().await;
@@ -280,7 +280,7 @@ async fn a_session_that_ends_while_idle_is_replaced_without_a_word(db: Db) {
     assert!(said.is_empty(), "{said:#?}");
 }
 
-async fn a_connection_that_a_network_forgets_is_replaced_without_a_word(db: Db) {
+async fn a_connection_dropped_by_the_network_is_replaced_silently(db: Db) {
     let run = move || {
         undisturbed(db, |_, proxy| async move {
             proxy.swallow();
@@ -291,7 +291,7 @@ async fn a_connection_that_a_network_forgets_is_replaced_without_a_word(db: Db) 
     assert!(said.is_empty(), "{said:#?}");
 }
 
-async fn a_table_that_is_made_anew_is_served_again(db: Db) {
+async fn a_recreated_table_is_served_again(db: Db) {
     let relay = relay!(db, TASKS, Recorder::succeeding()).spawn();
     let id = db.publish(&Task::named("before")).await.id;
     delivered(&db, id).await;

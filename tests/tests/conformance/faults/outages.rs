@@ -13,9 +13,9 @@ use outbox_tests::{
 use crate::support::{all_delivered, delivered};
 
 on_every_database! {
-    all: [a_hundred_lost_leases_fill_no_log],
+    all: [a_hundred_lost_leases_do_not_flood_the_log],
     servers: [
-        a_claim_that_gets_no_answer_is_given_up_and_its_rows_come_back,
+        an_unanswered_claim_is_abandoned_and_its_rows_are_reclaimed,
         connections_that_are_reset_cost_no_delivery,
         a_relay_that_is_cut_off_drops_its_handlers_in_time,
         claims_stop_while_settles_wait,
@@ -118,7 +118,7 @@ fn held_once(name: &'static str) -> Recorder {
     })
 }
 
-async fn a_claim_that_gets_no_answer_is_given_up_and_its_rows_come_back(db: Db) {
+async fn an_unanswered_claim_is_abandoned_and_its_rows_are_reclaimed(db: Db) {
     let (far, proxy) = db.behind_a_proxy().await;
     let recorder = Recorder::succeeding();
     let relay = relay!(far, TASKS, recorder; lease(SAFE_LEASE), store_timeout(SAFE_TIMEOUT));
@@ -278,7 +278,7 @@ async fn a_publish_to_a_silent_server_times_out(db: Db) {
     assert_eq!(db.count("1 = 1").await, 1, "and its message with it");
 }
 
-async fn a_hundred_lost_leases_fill_no_log(db: Db) {
+async fn a_hundred_lost_leases_do_not_flood_the_log(db: Db) {
     let ((), said) = trace::listened(move || async move {
         let db = db.reopened().await;
         let recorder = held_once("task");

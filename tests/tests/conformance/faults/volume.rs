@@ -16,7 +16,7 @@ on_every_database! {
     all: [processes_share_the_work_without_duplicates],
     postgres: [processes_share_the_work_at_repeatable_read],
     // It counts what this database's statements read, the pooler's other clients' included.
-    direct: [kept_rows_cost_relays_nothing, what_a_snapshot_keeps_is_walked_over_once]
+    direct: [retained_rows_do_not_slow_relays, deleted_rows_kept_by_an_old_snapshot_are_scanned_only_once]
 }
 
 async fn share(db: &Db) {
@@ -90,7 +90,7 @@ fn blocks_of(statements: &str) -> String {
     )
 }
 
-async fn kept_rows_cost_relays_nothing(db: Db) {
+async fn retained_rows_do_not_slow_relays(db: Db) {
     db.execute("CREATE EXTENSION pg_stat_statements").await;
     let read = blocks_of("query LIKE '%attempts + 1%' OR query LIKE '%LATERAL%'");
     // The blocks that probes and claims read for a hundred messages.
@@ -120,7 +120,7 @@ async fn kept_rows_cost_relays_nothing(db: Db) {
     );
 }
 
-async fn what_a_snapshot_keeps_is_walked_over_once(db: Db) {
+async fn deleted_rows_kept_by_an_old_snapshot_are_scanned_only_once(db: Db) {
     db.execute("CREATE EXTENSION pg_stat_statements").await;
     let Db::Postgres(inner) = &db else {
         unreachable!("this test is for Postgres")

@@ -6,8 +6,8 @@ use outbox_tests::{Db, on_every_database, recorder::Task, relay};
 use crate::support::all_delivered;
 
 on_every_database![
-    each_message_of_a_call_has_its_own_commit,
-    all_messages_of_a_call_share_a_commit,
+    each_message_of_a_batch_can_have_its_own_commit,
+    all_messages_of_a_batch_can_share_a_commit,
 ];
 
 const EFFECTS: &str = "CREATE TABLE effects (what VARCHAR(40) NOT NULL)";
@@ -86,10 +86,10 @@ async fn failed(db: &Db, router: &outbox::Router<Db>) -> u64 {
     counts.failed
 }
 
-async fn each_message_of_a_call_has_its_own_commit(db: Db) {
+async fn each_message_of_a_batch_can_have_its_own_commit(db: Db) {
     assert_eq!(failed(&db, &EACH).await, 2);
 }
 
-async fn all_messages_of_a_call_share_a_commit(db: Db) {
+async fn all_messages_of_a_batch_can_share_a_commit(db: Db) {
     assert_eq!(failed(&db, &TOGETHER).await, 5);
 }

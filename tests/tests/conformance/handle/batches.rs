@@ -16,29 +16,29 @@ use outbox_tests::{
 use crate::support::{all_delivered, insert, insert_expired, row};
 
 on_every_database![
-    one_failure_costs_the_others_nothing,
-    a_poison_message_is_given_up_alone,
-    after_an_outage_the_calls_are_still_large,
-    what_may_have_ended_its_process_runs_alone,
+    one_failure_in_a_batch_does_not_affect_the_other_messages,
+    only_the_poison_message_of_a_batch_is_dead_lettered,
+    batches_are_still_large_after_an_outage,
+    a_message_that_may_have_crashed_its_process_is_not_batched,
     a_list_of_another_length_is_a_failure_of_all,
-    what_can_not_be_decoded_dies_alone,
-    no_lease_runs_while_messages_wait_for_others,
-    a_batch_beyond_the_prefetch_is_refused,
-    a_call_has_one_message_of_an_ordered_key,
-    a_call_keeps_to_its_bytes,
-    a_stop_leaves_a_call_whole,
+    only_the_undecodable_message_of_a_batch_is_dead_lettered,
+    messages_are_not_leased_while_a_batch_fills,
+    a_batch_size_above_the_prefetch_limit_is_rejected,
+    a_batch_has_at_most_one_message_per_ordered_key,
+    a_batch_respects_its_byte_limit,
+    shutdown_finishes_or_abandons_a_batch_as_a_whole,
     an_outage_counts_no_attempt,
-    a_panic_is_a_failure_of_all,
+    a_panic_fails_the_whole_batch,
     a_slow_handler_gets_large_batches,
-    a_failed_call_comes_back_together,
-    a_lost_lease_costs_the_others_nothing,
+    a_failed_batch_is_retried_together,
+    a_lost_lease_does_not_affect_the_rest_of_the_batch,
 ];
 
 fn numbers(call: &[Seen]) -> Vec<i64> {
     call.iter().map(|seen| seen.task.number).collect()
 }
 
-async fn one_failure_costs_the_others_nothing(db: Db) {
+async fn one_failure_in_a_batch_does_not_affect_the_other_messages(db: Db) {
     db.publish_all(&Task::numbered(10)).await;
     let crew = Crew::judging(|seen| match (seen.task.number, seen.delivery.attempt()) {
         (7, 1) => Err(HandlerError::retry("not now")),
@@ -52,7 +52,7 @@ async fn one_failure_costs_the_others_nothing(db: Db) {
     assert_eq!(calls, [(1..=10).collect(), vec![7]]);
 }
 
-async fn a_poison_message_is_given_up_alone(db: Db) {
+async fn only_the_poison_message_of_a_batch_is_dead_lettered(db: Db) {
     db.publish_all(&Task::numbered(99)).await;
     let poison = db.publish(&Task::named("poison")).await.id;
     // The whole call is refused for it, and for good.
@@ -73,7 +73,7 @@ async fn a_poison_message_is_given_up_alone(db: Db) {
     }
 }
 
-async fn after_an_outage_the_calls_are_still_large(db: Db) {
+async fn batches_are_still_large_after_an_outage(db: Db) {
     db.publish_all(&Task::numbered(100)).await;
     let crew = Crew::judging(|seen| match seen.delivery.attempt() {
         1 => Err(HandlerError::retry_after(secs(600), "no answer")),
@@ -89,7 +89,7 @@ async fn after_an_outage_the_calls_are_still_large(db: Db) {
     assert_eq!(crew.sizes(), [100, 25, 25, 25, 25]);
 }
 
-async fn what_may_have_ended_its_process_runs_alone(db: Db) {
+async fn a_message_that_may_have_crashed_its_process_is_not_batched(db: Db) {
     let suspects = [
         insert_expired(&db, "one").await,
         insert_expired(&db, "other").await,
@@ -130,7 +130,7 @@ async fn a_list_of_another_length_is_a_failure_of_all(db: Db) {
     }
 }
 
-async fn what_can_not_be_decoded_dies_alone(db: Db) {
+async fn only_the_undecodable_message_of_a_batch_is_dead_lettered(db: Db) {
     let crew = Crew::judging(|_| Ok(()));
     let relay = relay!(db, EACH, crew);
     let broken = insert(&db, "", &[]).await;
@@ -146,7 +146,7 @@ async fn what_can_not_be_decoded_dies_alone(db: Db) {
     }
 }
 
-async fn no_lease_runs_while_messages_wait_for_others(db: Db) {
+async fn messages_are_not_leased_while_a_batch_fills(db: Db) {
     let linger = secs(5);
     assert!(linger > SAFE_LEASE);
     // A drain takes what is due.
@@ -174,7 +174,7 @@ async fn no_lease_runs_while_messages_wait_for_others(db: Db) {
     }
 }
 
-async fn a_batch_beyond_the_prefetch_is_refused(db: Db) {
+async fn a_batch_size_above_the_prefetch_limit_is_rejected(db: Db) {
     let crew = Crew::judging(|_| Ok(()));
     let refused = try_relay!(db, TOGETHER, crew; concurrency(8), prefetch(99));
     let refused = refused.expect_err("is refused");
@@ -188,7 +188,7 @@ async fn a_batch_beyond_the_prefetch_is_refused(db: Db) {
     assert_eq!(crew.sizes(), [100]);
 }
 
-async fn a_call_has_one_message_of_an_ordered_key(db: Db) {
+async fn a_batch_has_at_most_one_message_per_ordered_key(db: Db) {
     change(&db, &ACCOUNTS_10, 1..=30).await;
     let judge = Judge::new(millis(1), |account, number, attempt| {
         match (account, number, attempt) {
@@ -206,7 +206,7 @@ async fn a_call_has_one_message_of_an_ordered_key(db: Db) {
     assert!(calls.iter().any(|call| *call > 1), "{calls:?}");
 }
 
-async fn a_call_keeps_to_its_bytes(db: Db) {
+async fn a_batch_respects_its_byte_limit(db: Db) {
     let named = |bytes: usize| Task::named(&"x".repeat(bytes));
     let mut tasks = vec![named(300); 5];
     tasks.push(named(1_010));
@@ -229,7 +229,7 @@ async fn a_call_keeps_to_its_bytes(db: Db) {
     assert_eq!(calls, expected);
 }
 
-async fn a_stop_leaves_a_call_whole(db: Db) {
+async fn shutdown_finishes_or_abandons_a_batch_as_a_whole(db: Db) {
     for grace in [LONG, millis(200)] {
         let gate = Gate::closed();
         let crew = Crew::gated(&gate);
@@ -273,7 +273,7 @@ async fn an_outage_counts_no_attempt(db: Db) {
     }
 }
 
-async fn a_panic_is_a_failure_of_all(db: Db) {
+async fn a_panic_fails_the_whole_batch(db: Db) {
     db.publish_all(&Task::numbered(4)).await;
     let crew = Crew::judging(|seen| {
         assert!(
@@ -315,7 +315,7 @@ async fn a_slow_handler_gets_large_batches(db: Db) {
     assert!(calls.len() <= 60, "{calls:?}");
 }
 
-async fn a_failed_call_comes_back_together(db: Db) {
+async fn a_failed_batch_is_retried_together(db: Db) {
     db.publish_all(&Task::numbered(100)).await;
     let crew = Crew::judging(|_| Err(HandlerError::retry("not now")));
     // A long pause: SQLite counts in milliseconds, so that a short one has few times to choose from.
@@ -327,7 +327,7 @@ async fn a_failed_call_comes_back_together(db: Db) {
     assert!(times <= 10, "{times}");
 }
 
-async fn a_lost_lease_costs_the_others_nothing(db: Db) {
+async fn a_lost_lease_does_not_affect_the_rest_of_the_batch(db: Db) {
     let gate = Gate::closed();
     let crew = Crew::gated(&gate);
     let relay = relay!(db, IN_TURN, crew; lease(secs(6))).spawn();

@@ -15,10 +15,10 @@ use uuid::Uuid;
 use crate::support::{delivered, expire_leases, row};
 
 on_every_database! {
-    all: [an_error_after_the_effect_runs_it_again, a_drain_that_is_cut_short_leaves_its_message],
+    all: [an_error_after_the_effect_runs_it_again, a_message_is_redelivered_after_an_interrupted_drain],
     servers: [
-        a_settle_that_is_cut_off_leaves_its_message,
-        a_commit_whose_answer_is_lost_is_told_by_its_id,
+        a_message_is_redelivered_after_an_interrupted_settle,
+        republishing_after_an_unacknowledged_commit_is_a_duplicate_by_id,
     ]
 }
 
@@ -49,7 +49,7 @@ async fn an_error_after_the_effect_runs_it_again(db: Db) {
     assert_eq!(db.scalar("SELECT count(*) FROM effects").await, 4);
 }
 
-async fn a_drain_that_is_cut_short_leaves_its_message(db: Db) {
+async fn a_message_is_redelivered_after_an_interrupted_drain(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         if call.delivery.attempt() == 1 {
             std::future::pending::<()>().await;
@@ -76,7 +76,7 @@ async fn a_drain_that_is_cut_short_leaves_its_message(db: Db) {
     assert_eq!(recorder.starts(id), 2);
 }
 
-async fn a_settle_that_is_cut_off_leaves_its_message(db: Db) {
+async fn a_message_is_redelivered_after_an_interrupted_settle(db: Db) {
     let gate = Gate::closed();
     let recorder = Recorder::new({
         let gate = gate.clone();
@@ -117,7 +117,7 @@ async fn a_settle_that_is_cut_off_leaves_its_message(db: Db) {
     other.shutdown().await.expect("stops");
 }
 
-async fn a_commit_whose_answer_is_lost_is_told_by_its_id(db: Db) {
+async fn republishing_after_an_unacknowledged_commit_is_a_duplicate_by_id(db: Db) {
     let (far, proxy) = db.behind_a_proxy().await;
     let order = Uuid::now_v7();
     let task = Task::named("ordered");

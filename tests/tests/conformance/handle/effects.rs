@@ -14,18 +14,18 @@ use tokio::sync::mpsc;
 
 on_every_database! {
     all: [
-        each_end_of_a_handler_leaves_one_effect,
-        a_transaction_that_lasts_for_leases_keeps_its_message,
-        a_commit_is_what_the_handler_returns,
-        a_delivered_message_that_is_kept_is_settled_as_well,
-        a_message_that_another_relay_has_taken_is_refused,
+        an_effect_is_applied_once_however_the_handler_ends,
+        a_transaction_that_outlasts_several_leases_keeps_its_message,
+        a_handler_can_commit_by_returning_its_transaction,
+        a_handlers_commit_also_settles_a_retained_message,
+        a_commit_is_rejected_after_another_relay_reclaims_the_message,
         the_next_message_of_a_key_waits_for_the_commit,
         a_commit_ends_an_outage,
         messages_that_are_started_twice_have_one_effect,
     ],
     postgres: [
         a_snapshot_from_before_a_renewal_can_be_retried,
-        a_commit_that_was_a_rollback_is_none,
+        a_commit_that_rolls_back_does_not_count_as_delivered,
     ],
 }
 
@@ -105,7 +105,7 @@ async fn is_empty(db: &Db) {
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
 }
 
-async fn each_end_of_a_handler_leaves_one_effect(db: Db) {
+async fn an_effect_is_applied_once_however_the_handler_ends(db: Db) {
     /// How often each is started.
     const ENDS: [(&str, u32); 11] = [
         ("commits", 1),
@@ -160,7 +160,7 @@ async fn linger(
 
 static LINGER: outbox::Router<Scene> = outbox::router![linger];
 
-async fn a_transaction_that_lasts_for_leases_keeps_its_message(db: Db) {
+async fn a_transaction_that_outlasts_several_leases_keeps_its_message(db: Db) {
     let (scene, mut told) = Scene::new(&db).await;
     // On SQLite a lease that can't be renewed is kept for one more.
     let lasts = if matches!(db, Db::Sqlite(_)) {
@@ -210,7 +210,7 @@ async fn commit(
 
 static COMMIT: outbox::Router<Scene> = outbox::router![commit];
 
-async fn a_commit_is_what_the_handler_returns(db: Db) {
+async fn a_handler_can_commit_by_returning_its_transaction(db: Db) {
     let (scene, _told) = Scene::new(&db).await;
     db.publish(&Task::named("one")).await;
     let relay = relay!(db, COMMIT, scene);
@@ -225,7 +225,7 @@ async fn relay_drains(relay: &outbox::Relay<Scene>) -> u64 {
     relay.drain().await.expect("drains").delivered
 }
 
-async fn a_delivered_message_that_is_kept_is_settled_as_well(db: Db) {
+async fn a_handlers_commit_also_settles_a_retained_message(db: Db) {
     let (scene, _told) = Scene::new(&db).await;
     db.publish(&Task::named("kept")).await;
     let retention = outbox::Retention::default().delivered(secs(3_600));
@@ -268,7 +268,7 @@ async fn overtaken(
 
 static OVERTAKEN: outbox::Router<Scene> = outbox::router![overtaken];
 
-async fn a_message_that_another_relay_has_taken_is_refused(db: Db) {
+async fn a_commit_is_rejected_after_another_relay_reclaims_the_message(db: Db) {
     let (scene, mut told) = Scene::new(&db).await;
     db.publish(&Task::named("stolen")).await;
     let relay = relay!(db, OVERTAKEN, scene).spawn();
@@ -411,7 +411,10 @@ async fn read_first(
         }
         let refused = delivery.settle_in(&mut tx).await.expect_err("is refused");
         assert!(refused.is_retryable(), "{refused}");
-        assert!(refused.to_string().contains("before any other statement"), "{refused}");
+        assert!(
+            refused.to_string().contains("before any other statement"),
+            "{refused}"
+        );
         return Err(refused.into());
     }
     tx.commit().await;
@@ -453,7 +456,7 @@ async fn swallow(
 
 static SWALLOW: outbox::Router<Scene> = outbox::router![swallow];
 
-async fn a_commit_that_was_a_rollback_is_none(db: Db) {
+async fn a_commit_that_rolls_back_does_not_count_as_delivered(db: Db) {
     let (scene, _told) = Scene::new(&db).await;
     db.publish(&Task::named("swallowed")).await;
     let relay = relay!(db, SWALLOW, scene).spawn();

@@ -15,8 +15,8 @@ use outbox_tests::{
 };
 
 on_every_database![
-    a_masked_text_is_nowhere_in_the_clear,
-    what_a_sink_says_at_the_start_is_masked,
+    a_masked_error_text_never_appears_unmasked,
+    a_sinks_startup_error_is_masked,
 ];
 
 const CARD: &str = "4929123456789012";
@@ -65,7 +65,7 @@ fn broker(was_seen: &Gate) -> Broker {
     })
 }
 
-async fn a_masked_text_is_nowhere_in_the_clear(db: Db) {
+async fn a_masked_error_text_never_appears_unmasked(db: Db) {
     let far = db.clone();
     let run = move || async move {
         let db = far.reopened().await;
@@ -119,7 +119,7 @@ async fn a_masked_text_is_nowhere_in_the_clear(db: Db) {
     assert_eq!(texts[1], "no account of ****");
 }
 
-async fn what_a_sink_says_at_the_start_is_masked(db: Db) {
+async fn a_sinks_startup_error_is_masked(db: Db) {
     let state = Broker::without("lab.task").state();
     let masked = |_: &str| "masked".to_owned();
     let error = try_relay!(db, FORWARDS, state; error_text(masked)).expect_err("is refused");

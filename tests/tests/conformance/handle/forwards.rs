@@ -13,21 +13,21 @@ use outbox_tests::{
 use crate::support::{all_delivered, delivered, in_state, insert, row};
 
 on_every_database![
-    a_message_leaves_with_all_that_it_carries,
-    a_call_gets_no_more_than_the_sink_takes,
+    a_forwarded_message_keeps_its_payload_and_metadata,
+    a_batch_never_exceeds_the_sinks_limit,
     a_slow_sink_gets_large_batches,
-    what_is_not_acknowledged_is_sent_again,
-    what_can_not_be_decoded_does_not_leave,
-    a_topic_of_another_language_leaves_as_it_is,
-    a_panic_costs_what_was_not_answered_an_attempt,
-    an_hour_without_a_broker_costs_nothing,
+    an_unacknowledged_message_is_sent_again,
+    an_undecodable_message_is_not_forwarded,
+    an_untyped_topic_is_forwarded_unchanged,
+    a_sink_panic_costs_only_unacknowledged_messages_an_attempt,
+    an_hour_long_broker_outage_costs_no_attempt,
     a_frozen_broker_costs_no_attempt,
-    a_message_that_the_broker_hangs_on_dies,
+    a_message_that_hangs_the_broker_is_dead_lettered,
     a_missing_destination_is_found_at_the_start,
-    a_stop_waits_for_a_call_and_gives_the_rest_back,
+    shutdown_waits_for_the_current_send_and_releases_the_rest,
 ];
 
-async fn a_message_leaves_with_all_that_it_carries(db: Db) {
+async fn a_forwarded_message_keeps_its_payload_and_metadata(db: Db) {
     let task = Task::named("Grüße, \"x\"");
     let mut tx = db.begin().await;
     let publication = task.publication().header("tenant", "a");
@@ -53,7 +53,7 @@ async fn a_message_leaves_with_all_that_it_carries(db: Db) {
     assert_eq!(payload, task);
 }
 
-async fn a_call_gets_no_more_than_the_sink_takes(db: Db) {
+async fn a_batch_never_exceeds_the_sinks_limit(db: Db) {
     db.publish_all(&Task::numbered(95)).await;
     let broker = Broker::willing(10);
     let counts = relay!(db, FORWARDS, broker.state())
@@ -81,7 +81,7 @@ async fn a_slow_sink_gets_large_batches(db: Db) {
     assert!(calls <= 50, "{calls} calls");
 }
 
-async fn what_is_not_acknowledged_is_sent_again(db: Db) {
+async fn an_unacknowledged_message_is_sent_again(db: Db) {
     db.publish_all(&Task::numbered(10)).await;
     // Of ten, one is in neither list of the broker's answer.
     let broker = Broker::new(10, |messages| async {
@@ -102,7 +102,7 @@ async fn what_is_not_acknowledged_is_sent_again(db: Db) {
     assert!(again[0].payload.contains("\"number\":7"));
 }
 
-async fn what_can_not_be_decoded_does_not_leave(db: Db) {
+async fn an_undecodable_message_is_not_forwarded(db: Db) {
     db.publish_all(&Task::numbered(3)).await;
     let broken = insert(&db, "", &[]).await;
     let broker = Broker::willing(10);
@@ -115,7 +115,7 @@ async fn what_can_not_be_decoded_does_not_leave(db: Db) {
     assert!(broker.sent().iter().all(|sent| sent.id != broken));
 }
 
-async fn a_topic_of_another_language_leaves_as_it_is(db: Db) {
+async fn an_untyped_topic_is_forwarded_unchanged(db: Db) {
     let payload = r#"{ "invoice": 7, "lines": [1.50] }"#;
     for payload in [payload, r#""a text""#] {
         let id = db.uuid(uuid::Uuid::now_v7());
@@ -133,7 +133,7 @@ async fn a_topic_of_another_language_leaves_as_it_is(db: Db) {
     assert!(sent.contains(&payload.to_owned()), "{sent:?}");
 }
 
-async fn a_panic_costs_what_was_not_answered_an_attempt(db: Db) {
+async fn a_sink_panic_costs_only_unacknowledged_messages_an_attempt(db: Db) {
     db.publish_all(&Task::numbered(4)).await;
     let broker = Broker::new(4, |messages| async {
         for message in messages {
@@ -154,7 +154,7 @@ async fn a_panic_costs_what_was_not_answered_an_attempt(db: Db) {
     );
 }
 
-async fn an_hour_without_a_broker_costs_nothing(db: Db) {
+async fn an_hour_long_broker_outage_costs_no_attempt(db: Db) {
     db.publish_all(&Task::numbered(50)).await;
     let gate = Gate::closed();
     let is_there = gate.clone();
@@ -222,7 +222,7 @@ async fn a_frozen_broker_costs_no_attempt(db: Db) {
     assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
 }
 
-async fn a_message_that_the_broker_hangs_on_dies(db: Db) {
+async fn a_message_that_hangs_the_broker_is_dead_lettered(db: Db) {
     let poison = db.publish(&Task::named("poison")).await.id;
     let broker = Broker::new(1, |messages| async {
         for message in messages {
@@ -260,7 +260,7 @@ async fn a_missing_destination_is_found_at_the_start(db: Db) {
     }
 }
 
-async fn a_stop_waits_for_a_call_and_gives_the_rest_back(db: Db) {
+async fn shutdown_waits_for_the_current_send_and_releases_the_rest(db: Db) {
     db.publish_all(&Task::numbered(20)).await;
     let gate = Gate::closed();
     let pass = gate.clone();

@@ -21,20 +21,20 @@ use uuid::Uuid;
 
 on_every_database! {
     all: [
-        a_message_that_comes_again_is_told,
-        who_comes_second_waits_for_the_first,
+        the_inbox_detects_a_repeated_message,
+        a_concurrent_receive_waits_for_the_first_transaction,
         messages_that_come_twice_have_one_effect,
-        an_answer_is_given_again,
+        a_repeated_request_returns_the_stored_result,
         an_id_that_is_none_is_refused,
-        an_older_message_of_a_key_is_told,
-        a_relay_forgets_what_is_old,
+        the_inbox_detects_an_older_message_of_a_key,
+        a_relay_purges_old_inbox_entries,
     ],
     postgres: [
-        a_request_that_is_carried_out_is_told,
+        a_request_in_progress_is_reported_as_running,
     ],
     // A pooler has one role.
     direct: [
-        a_relay_that_may_not_purge_is_told_of_its_rights,
+        a_relay_that_cannot_purge_the_inbox_reports_the_missing_privileges,
     ],
 }
 
@@ -48,7 +48,7 @@ async fn migrated(db: &Db) {
     }
 }
 
-async fn a_message_that_comes_again_is_told(db: Db) {
+async fn the_inbox_detects_a_repeated_message(db: Db) {
     let missing = BILLING.receive("one", &mut db.begin().await).await;
     assert!(missing.expect_err("there is no table").is_schema_mismatch());
     migrated(&db).await;
@@ -70,7 +70,7 @@ async fn a_message_that_comes_again_is_told(db: Db) {
     }
 }
 
-async fn who_comes_second_waits_for_the_first(db: Db) {
+async fn a_concurrent_receive_waits_for_the_first_transaction(db: Db) {
     migrated(&db).await;
     for commits in [true, false] {
         let id = Uuid::now_v7();
@@ -148,7 +148,7 @@ async fn messages_that_come_twice_have_one_effect(db: Db) {
     }
 }
 
-async fn an_answer_is_given_again(db: Db) {
+async fn a_repeated_request_returns_the_stored_result(db: Db) {
     const ANSWER: &str = "it's \\ \"quoted\" 🐚";
     migrated(&db).await;
     let key = Some("key 1");
@@ -174,7 +174,7 @@ async fn an_answer_is_given_again(db: Db) {
     assert!(unknown.expect_err("is refused").is_invalid());
 }
 
-async fn a_request_that_is_carried_out_is_told(db: Db) {
+async fn a_request_in_progress_is_reported_as_running(db: Db) {
     migrated(&db).await;
     let mut first = db.begin().await;
     let requested = BILLING.request("key").receive(&mut first).await;
@@ -238,7 +238,7 @@ async fn balance(
 
 static BALANCES: outbox::Router<Positions> = outbox::router![balance];
 
-async fn an_older_message_of_a_key_is_told(db: Db) {
+async fn the_inbox_detects_an_older_message_of_a_key(db: Db) {
     migrated(&db).await;
     let changes = (1..=20).map(|number| Balance {
         account: "a".to_owned(),
@@ -285,7 +285,7 @@ async fn an_older_message_of_a_key_is_told(db: Db) {
     ));
 }
 
-async fn a_relay_forgets_what_is_old(db: Db) {
+async fn a_relay_purges_old_inbox_entries(db: Db) {
     migrated(&db).await;
     for id in ["old", "new"] {
         let mut tx = db.begin().await;
@@ -320,7 +320,7 @@ async fn a_relay_forgets_what_is_old(db: Db) {
     assert_eq!(by_hand.expect("purges"), 1);
 }
 
-async fn a_relay_that_may_not_purge_is_told_of_its_rights(db: Db) {
+async fn a_relay_that_cannot_purge_the_inbox_reports_the_missing_privileges(db: Db) {
     let role = format!("relay_{}", Uuid::new_v4().simple());
     // As the released version needs them.
     db.execute(&format!(

@@ -11,9 +11,9 @@ use outbox_tests::{
 use crate::support::{all_delivered, delivered, row};
 
 on_every_database![
-    an_outage_costs_no_attempt_and_no_other_topic,
-    one_message_at_a_time_finds_out,
-    a_drain_does_not_wait_for_it,
+    an_outage_costs_no_attempt_and_affects_no_other_topic,
+    one_trial_message_at_a_time_tests_for_recovery,
+    a_drain_does_not_wait_for_an_outage_to_end,
     a_message_that_is_refused_ends_the_outage,
 ];
 
@@ -33,7 +33,7 @@ fn without_mail_server(gate: &Gate) -> Recorder {
     })
 }
 
-async fn an_outage_costs_no_attempt_and_no_other_topic(db: Db) {
+async fn an_outage_costs_no_attempt_and_affects_no_other_topic(db: Db) {
     let gate = Gate::default();
     let recorder = without_mail_server(&gate);
     db.publish_all(&Task::numbered(MESSAGES)).await;
@@ -78,7 +78,7 @@ async fn an_outage_costs_no_attempt_and_no_other_topic(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn one_message_at_a_time_finds_out(db: Db) {
+async fn one_trial_message_at_a_time_tests_for_recovery(db: Db) {
     let recorder = without_mail_server(&Gate::default());
     db.publish_all(&Task::numbered(MESSAGES)).await;
     let relay = relay!(db, TASKS, recorder; concurrency(1)).spawn();
@@ -90,7 +90,7 @@ async fn one_message_at_a_time_finds_out(db: Db) {
     }
 }
 
-async fn a_drain_does_not_wait_for_it(db: Db) {
+async fn a_drain_does_not_wait_for_an_outage_to_end(db: Db) {
     let recorder = without_mail_server(&Gate::default());
     let id = db.publish(&Task::named("waits")).await.id;
     db.publish_all(&Task::numbered(MESSAGES)).await;

@@ -19,14 +19,14 @@ use crate::{
 
 on_every_database! {
     all: [
-        all_relays_wait_until_the_time,
-        an_operator_ends_the_wait,
-        a_serving_relay_goes_on_by_itself,
-        the_longest_wait_is_the_handlers,
-        a_pause_is_neither_ended_nor_shortened,
-        an_ordered_topic_waits_as_well,
+        all_relays_wait_until_the_requested_retry_time,
+        an_operator_can_end_an_outage_wait,
+        a_running_relay_resumes_by_itself_after_the_wait,
+        an_outage_wait_is_capped_by_the_handlers_maximum,
+        an_outage_wait_neither_ends_nor_shortens_a_pause,
+        an_outage_wait_applies_to_ordered_topics,
     ],
-    direct: [without_the_right_a_relay_waits_alone]
+    direct: [without_the_privilege_an_outage_wait_applies_to_one_relay_only]
 }
 
 /// Returns this error at first, and then succeeds.
@@ -57,7 +57,7 @@ async fn pass_the_time(db: &Db) {
     assert_eq!(db.execute(&sql).await, 1);
 }
 
-async fn all_relays_wait_until_the_time(db: Db) {
+async fn all_relays_wait_until_the_requested_retry_time(db: Db) {
     let recorder = at_first(|| too_many(secs(600)));
     let id = db.publish(&Task::named("one")).await.id;
     drained(&relay!(db, TASKS, recorder)).await;
@@ -99,7 +99,7 @@ async fn all_due(db: &Db) {
     .await;
 }
 
-async fn an_operator_ends_the_wait(db: Db) {
+async fn an_operator_can_end_an_outage_wait(db: Db) {
     let recorder = at_first(|| too_many(secs(600)));
     // The wait may begin and end between two of its polls.
     let relay = relay!(db, TASKS, recorder; poll_interval(secs(1))).spawn();
@@ -117,7 +117,7 @@ async fn an_operator_ends_the_wait(db: Db) {
     assert_eq!(recorder.calls().len(), 2);
 }
 
-async fn a_serving_relay_goes_on_by_itself(db: Db) {
+async fn a_running_relay_resumes_by_itself_after_the_wait(db: Db) {
     let recorder = at_first(|| too_many(secs(2)));
     let relays = [
         relay!(db, TASKS, recorder).spawn(),
@@ -144,7 +144,7 @@ async fn patient(
 
 static PATIENT: outbox::Router<Recorder> = outbox::router![patient];
 
-async fn the_longest_wait_is_the_handlers(db: Db) {
+async fn an_outage_wait_is_capped_by_the_handlers_maximum(db: Db) {
     db.publish(&Task::named("one")).await;
     for (router, longest) in [(&TASKS, secs(900)), (&PATIENT, secs(7_200))] {
         drained(&relay!(db, router, at_first(|| too_many(secs(86_400))))).await;
@@ -157,7 +157,7 @@ async fn the_longest_wait_is_the_handlers(db: Db) {
     }
 }
 
-async fn a_pause_is_neither_ended_nor_shortened(db: Db) {
+async fn an_outage_wait_neither_ends_nor_shortens_a_pause(db: Db) {
     db.publish(&Task::named("one")).await;
     drained(&relay!(db, TASKS, at_first(|| too_many(secs(600))))).await;
     assert!(pause(&db, TASK).await);
@@ -169,7 +169,7 @@ async fn a_pause_is_neither_ended_nor_shortened(db: Db) {
     assert_eq!(drained(&relay).await.delivered, 1);
 }
 
-async fn an_ordered_topic_waits_as_well(db: Db) {
+async fn an_outage_wait_applies_to_ordered_topics(db: Db) {
     let judge = Judge::new(Duration::ZERO, |_, _, _| Err(too_many(secs(600))));
     change(&db, &["a", "b"], 1..=1).await;
     drained(&relay!(db, ACCOUNTS, judge)).await;
@@ -183,7 +183,7 @@ async fn an_ordered_topic_waits_as_well(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn without_the_right_a_relay_waits_alone(db: Db) {
+async fn without_the_privilege_an_outage_wait_applies_to_one_relay_only(db: Db) {
     db.execute(
         "CREATE ROLE waits_alone LOGIN; GRANT SELECT, UPDATE, DELETE ON outbox TO waits_alone; \
          GRANT SELECT ON outbox_history, outbox_paused TO waits_alone; \

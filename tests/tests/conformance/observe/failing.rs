@@ -21,9 +21,9 @@ use uuid::Uuid;
 use crate::support::{delivered, in_state};
 
 on_every_database![
-    a_handler_that_keeps_failing_is_seen_until_it_succeeds,
-    one_bad_message_among_others_is_no_failing_handler,
-    a_handler_that_fails_most_messages_keeps_failing,
+    a_failing_handler_is_reported_until_it_succeeds,
+    one_bad_message_does_not_mark_its_handler_as_failing,
+    a_handler_that_fails_most_messages_stays_marked_as_failing,
     a_dead_letter_is_logged_with_its_fields,
 ];
 
@@ -48,7 +48,7 @@ async fn failing(failing: impl Fn() -> Vec<Failing>) -> Failing {
         .remove(0)
 }
 
-async fn a_handler_that_keeps_failing_is_seen_until_it_succeeds(db: Db) {
+async fn a_failing_handler_is_reported_until_it_succeeds(db: Db) {
     let open = Gate::closed();
     let recorder = Recorder::new({
         let open = open.clone();
@@ -111,7 +111,7 @@ async fn a_handler_that_keeps_failing_is_seen_until_it_succeeds(db: Db) {
     }
 }
 
-async fn one_bad_message_among_others_is_no_failing_handler(db: Db) {
+async fn one_bad_message_does_not_mark_its_handler_as_failing(db: Db) {
     let (good, bad) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let recorder = Recorder::forgetful({
         let (good, bad) = (Arc::clone(&good), Arc::clone(&bad));
@@ -146,7 +146,7 @@ async fn one_bad_message_among_others_is_no_failing_handler(db: Db) {
     assert_eq!(events(id, "handler keeps failing"), []);
 }
 
-async fn a_handler_that_fails_most_messages_keeps_failing(db: Db) {
+async fn a_handler_that_fails_most_messages_stays_marked_as_failing(db: Db) {
     let recorder = Recorder::forgetful(|call: Call| async move {
         match call.number % 4 {
             0 => Ok(()),

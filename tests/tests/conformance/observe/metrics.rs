@@ -16,7 +16,7 @@ use crate::{
 on_every_database! {
     all: [
         deliveries_are_counted,
-        the_backlog_is_told_when_it_is_counted,
+        backlog_gauges_are_set_when_the_backlog_is_counted,
         a_topic_without_rows_has_gauges_of_zero,
     ],
     servers: [lost_leases_and_failed_claims_are_counted],
@@ -67,7 +67,7 @@ async fn deliveries_are_counted(db: Db) {
     assert!(!told.contains_key("outbox_lease_lost_total topic=lab.task"));
 }
 
-async fn the_backlog_is_told_when_it_is_counted(db: Db) {
+async fn backlog_gauges_are_set_when_the_backlog_is_counted(db: Db) {
     let told = recorded(move || async move {
         let db = db.reopened().await;
         db.publish_all(&Task::numbered(3)).await;

@@ -26,8 +26,8 @@ use crate::support::row;
 
 on_every_database![
     a_delivery_belongs_to_the_publishers_trace,
-    headers_that_are_given_are_kept,
-    of_two_traces_one_is_carried_whole,
+    explicit_trace_headers_are_kept,
+    headers_of_two_traces_are_never_mixed,
     without_a_trace_there_are_no_headers,
 ];
 
@@ -122,7 +122,7 @@ async fn a_delivery_belongs_to_the_publishers_trace(db: Db) {
     .await;
 }
 
-async fn headers_that_are_given_are_kept(db: Db) {
+async fn explicit_trace_headers_are_kept(db: Db) {
     traced(move || async move {
         let db = db.reopened().await;
         let given = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
@@ -146,7 +146,7 @@ async fn headers_that_are_given_are_kept(db: Db) {
     .await;
 }
 
-async fn of_two_traces_one_is_carried_whole(db: Db) {
+async fn headers_of_two_traces_are_never_mixed(db: Db) {
     const OTHER: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
     traced(move || async move {
         let db = db.reopened().await;

@@ -14,7 +14,7 @@ use crate::support::{delivered, in_state};
 
 on_every_database![
     each_delivery_has_a_span_of_its_own,
-    neither_payload_nor_headers_are_told,
+    traces_contain_neither_payload_nor_headers,
 ];
 
 fn deliveries(id: Uuid) -> Vec<Record> {
@@ -74,7 +74,7 @@ async fn each_delivery_has_a_span_of_its_own(db: Db) {
     );
 }
 
-async fn neither_payload_nor_headers_are_told(db: Db) {
+async fn traces_contain_neither_payload_nor_headers(db: Db) {
     let id = Uuid::now_v7();
     watch(id);
     let recorder = Recorder::new(|_: Call| async { Err::<(), _>(HandlerError::cancel("refused")) });

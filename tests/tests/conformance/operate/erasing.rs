@@ -10,8 +10,8 @@ use uuid::Uuid;
 use crate::support::{insert, row};
 
 on_every_database![
-    what_is_personal_goes_and_the_rest_stays,
-    what_waits_goes_only_if_it_is_told,
+    erase_removes_personal_data_and_keeps_the_rest,
+    erase_keeps_pending_messages_unless_asked,
     a_dry_run_erases_nothing,
     an_erased_dead_letter_reaches_no_handler,
 ];
@@ -62,7 +62,7 @@ async fn erase(db: &Db, waiting: bool, dry_run: bool) -> Erased {
     erased.expect("erases")
 }
 
-async fn what_is_personal_goes_and_the_rest_stays(db: Db) {
+async fn erase_removes_personal_data_and_keeps_the_rest(db: Db) {
     let (dead, kept) = (
         personal(&db, "dead").await,
         personal(&db, "delivered").await,
@@ -122,7 +122,7 @@ async fn what_is_personal_goes_and_the_rest_stays(db: Db) {
     assert_eq!((&*entry.action, entry.count), ("erase", 6));
 }
 
-async fn what_waits_goes_only_if_it_is_told(db: Db) {
+async fn erase_keeps_pending_messages_unless_asked(db: Db) {
     let waits = personal(&db, "pending").await;
     let erased = erase(&db, false, false).await;
     assert_eq!(erased.left, [waits]);

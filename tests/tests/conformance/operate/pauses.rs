@@ -10,13 +10,13 @@ use outbox_tests::{
 use crate::support::{delivered, insert_expired, row};
 
 on_every_database![
-    a_paused_topic_waits_and_others_go_on,
-    every_relay_knows_of_a_pause,
-    what_runs_when_a_topic_is_paused_is_delivered,
-    a_expired_lease_of_a_paused_topic_waits,
-    a_drain_leaves_a_paused_topic,
+    a_paused_topic_waits_while_other_topics_continue,
+    a_pause_applies_to_every_relay,
+    a_running_message_is_delivered_when_its_topic_is_paused,
+    an_expired_lease_of_a_paused_topic_is_not_reclaimed,
+    a_drain_skips_a_paused_topic,
     a_pause_is_named_in_the_stats,
-    a_pause_is_told_in_the_log,
+    a_pause_is_logged,
     only_a_topic_can_be_paused,
 ];
 
@@ -40,7 +40,7 @@ fn errand() -> OtherTask {
     }
 }
 
-async fn a_paused_topic_waits_and_others_go_on(db: Db) {
+async fn a_paused_topic_waits_while_other_topics_continue(db: Db) {
     let recorder = Recorder::succeeding();
     assert!(pause(&db, TASK, None).await);
     let relay = relay!(db, ALL, recorder).spawn();
@@ -58,7 +58,7 @@ async fn a_paused_topic_waits_and_others_go_on(db: Db) {
     assert!(!resume(&db, TASK).await, "it was not paused any more");
 }
 
-async fn every_relay_knows_of_a_pause(db: Db) {
+async fn a_pause_applies_to_every_relay(db: Db) {
     let recorder = Recorder::succeeding();
     let relays: Vec<_> = (0..3)
         .map(|_| async { relay!(db, TASKS, recorder).spawn() })
@@ -80,7 +80,7 @@ async fn every_relay_knows_of_a_pause(db: Db) {
     }
 }
 
-async fn what_runs_when_a_topic_is_paused_is_delivered(db: Db) {
+async fn a_running_message_is_delivered_when_its_topic_is_paused(db: Db) {
     let gate = Gate::closed();
     let held = gate.clone();
     let recorder = Recorder::new(move |_: Call| {
@@ -100,7 +100,7 @@ async fn what_runs_when_a_topic_is_paused_is_delivered(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_expired_lease_of_a_paused_topic_waits(db: Db) {
+async fn an_expired_lease_of_a_paused_topic_is_not_reclaimed(db: Db) {
     pause(&db, TASK, None).await;
     let recorder = Recorder::succeeding();
     let id = insert_expired(&db, "expired").await;
@@ -113,7 +113,7 @@ async fn a_expired_lease_of_a_paused_topic_waits(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_drain_leaves_a_paused_topic(db: Db) {
+async fn a_drain_skips_a_paused_topic(db: Db) {
     pause(&db, TASK, None).await;
     let id = db.publish(&Task::named("waits")).await.id;
     let errand = db.publish(&errand()).await.id;
@@ -151,7 +151,7 @@ async fn a_pause_is_named_in_the_stats(db: Db) {
     assert!(since.unwrap_or_default() < LONG);
 }
 
-async fn a_pause_is_told_in_the_log(db: Db) {
+async fn a_pause_is_logged(db: Db) {
     let ((), said) = trace::listened({
         let db = db.clone();
         move || async move {

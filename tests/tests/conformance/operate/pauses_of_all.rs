@@ -18,17 +18,17 @@ use crate::{
 
 on_every_database! {
     all: [
-        all_topics_wait_those_to_come_as_well,
-        what_was_paused_by_its_name_stays_so,
-        a_pause_by_name_can_come_and_go_meanwhile,
-        ordered_topics_wait_as_well,
-        subscribers_wait_and_what_fences_their_topic_stays,
-        who_comes_and_goes_meanwhile_changes_nothing_of_it,
-        a_released_relay_waits_as_well,
-        it_is_seen_and_stands_in_the_journal,
-        reasons_of_the_librarys_own_are_refused,
+        pause_all_covers_existing_and_future_topics,
+        resume_all_keeps_topics_that_were_paused_individually,
+        individual_pauses_can_be_added_and_removed_during_pause_all,
+        pause_all_covers_ordered_topics,
+        pause_all_covers_subscribers_and_keeps_the_fan_out_guard,
+        subscribing_and_unsubscribing_do_not_affect_pause_all,
+        a_released_relay_respects_pause_all,
+        pause_all_is_reported_and_journaled,
+        reserved_pause_reasons_are_rejected,
     ],
-    servers: [a_pause_that_ends_meanwhile_leaves_no_gap]
+    servers: [a_topic_resumed_concurrently_with_pause_all_stays_paused]
 }
 
 async fn pause_all(db: &Db, reason: Option<&str>) -> bool {
@@ -52,7 +52,7 @@ fn errand() -> OtherTask {
     }
 }
 
-async fn all_topics_wait_those_to_come_as_well(db: Db) {
+async fn pause_all_covers_existing_and_future_topics(db: Db) {
     db.publish(&Task::named("waits")).await;
     assert!(pause_all(&db, Some("release 42")).await);
     assert!(!pause_all(&db, Some("again")).await, "they are already");
@@ -69,7 +69,7 @@ async fn all_topics_wait_those_to_come_as_well(db: Db) {
     assert_eq!(db.scalar("SELECT count(*) FROM outbox_paused").await, 0);
 }
 
-async fn what_was_paused_by_its_name_stays_so(db: Db) {
+async fn resume_all_keeps_topics_that_were_paused_individually(db: Db) {
     assert!(pause(&db, TASK).await);
     assert!(pause_all(&db, None).await);
     db.publish(&Task::named("waits")).await;
@@ -80,7 +80,7 @@ async fn what_was_paused_by_its_name_stays_so(db: Db) {
     assert_eq!(finds(&db).await, 1);
 }
 
-async fn a_pause_by_name_can_come_and_go_meanwhile(db: Db) {
+async fn individual_pauses_can_be_added_and_removed_during_pause_all(db: Db) {
     db.publish(&Task::named("one")).await;
     db.publish(&errand()).await;
     assert!(pause(&db, OTHER_TASK).await);
@@ -100,7 +100,7 @@ async fn a_pause_by_name_can_come_and_go_meanwhile(db: Db) {
     assert_eq!(finds(&db).await, 1);
 }
 
-async fn ordered_topics_wait_as_well(db: Db) {
+async fn pause_all_covers_ordered_topics(db: Db) {
     let judge = Judge::content();
     let relay = relay!(db, ACCOUNTS, judge);
     change(&db, &["a"], 1..=2).await;
@@ -110,7 +110,7 @@ async fn ordered_topics_wait_as_well(db: Db) {
     assert_eq!(drained(&relay).await.delivered, 2);
 }
 
-async fn subscribers_wait_and_what_fences_their_topic_stays(db: Db) {
+async fn pause_all_covers_subscribers_and_keeps_the_fan_out_guard(db: Db) {
     let team = Team::succeeding();
     let relay = relay!(db, ALL, team);
     assert!(pause_all(&db, None).await);
@@ -127,7 +127,7 @@ async fn subscribers_wait_and_what_fences_their_topic_stays(db: Db) {
     assert_eq!(paused("lab.task@search").await, 1);
 }
 
-async fn who_comes_and_goes_meanwhile_changes_nothing_of_it(db: Db) {
+async fn subscribing_and_unsubscribing_do_not_affect_pause_all(db: Db) {
     db.publish(&Task::named("one")).await;
     assert!(pause_all(&db, None).await);
     let team = Team::succeeding();
@@ -146,7 +146,7 @@ async fn who_comes_and_goes_meanwhile_changes_nothing_of_it(db: Db) {
     assert_eq!(db.scalar(paused).await, 0);
 }
 
-async fn a_released_relay_waits_as_well(db: Db) {
+async fn a_released_relay_respects_pause_all(db: Db) {
     let program = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it");
     let released = Workers::new(&program, &db);
     let mut old_relay = released.relay(&Settings::default());
@@ -165,7 +165,7 @@ async fn a_released_relay_waits_as_well(db: Db) {
     old_relay.kill();
 }
 
-async fn it_is_seen_and_stands_in_the_journal(db: Db) {
+async fn pause_all_is_reported_and_journaled(db: Db) {
     let id = db.publish(&Task::named("waits")).await.id;
     assert!(pause(&db, OTHER_TASK).await);
     let outbox = db.outbox().operated_by("ann");
@@ -196,7 +196,7 @@ async fn it_is_seen_and_stands_in_the_journal(db: Db) {
     );
 }
 
-async fn reasons_of_the_librarys_own_are_refused(db: Db) {
+async fn reserved_pause_reasons_are_rejected(db: Db) {
     assert!(pause_all(&db, Some(r#"it's "1\2" {é}"#)).await);
     let rows = "SELECT count(*) FROM outbox_paused";
     let before = db.scalar(rows).await;
@@ -215,7 +215,7 @@ async fn reasons_of_the_librarys_own_are_refused(db: Db) {
 }
 
 /// Another operator ends the pause of a topic that was passed over, since it had one: released relays would go on with it.
-async fn a_pause_that_ends_meanwhile_leaves_no_gap(db: Db) {
+async fn a_topic_resumed_concurrently_with_pause_all_stays_paused(db: Db) {
     db.publish(&errand()).await;
     db.publish(&Task::named("waits")).await;
     assert!(pause(&db, OTHER_TASK).await);

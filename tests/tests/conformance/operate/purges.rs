@@ -15,21 +15,21 @@ use crate::support::{in_state, insert, row};
 
 on_every_database! {
     all: [
-        a_purge_takes_what_is_old_enough,
-        a_purge_needs_to_know_what,
-        a_dry_run_counts_what_a_purge_would_take,
+        a_purge_deletes_only_rows_that_are_old_enough,
+        a_purge_without_a_state_to_delete_is_rejected,
+        a_dry_run_counts_the_rows_that_a_purge_would_delete,
         a_purge_can_be_limited,
         waiting_and_running_rows_are_never_purged,
-        notes_on_discarded_messages_can_be_purged,
-        delivered_rows_stay_as_long_as_the_retention_says,
-        dead_letters_stay_unless_the_retention_says_so,
+        records_of_discarded_messages_can_be_purged,
+        delivered_rows_are_kept_for_the_retention_period,
+        dead_letters_are_kept_unless_a_retention_is_set,
         one_relay_at_a_time_purges,
-        the_duty_of_a_relay_that_died_is_taken_over,
+        the_maintenance_lock_of_a_crashed_relay_is_reclaimed,
         a_stop_does_not_wait_for_a_purge,
     ],
     servers: [
         a_redriven_row_survives_a_purge_that_waited,
-        a_row_that_somebody_has_locked_is_left,
+        a_purge_skips_locked_rows,
     ],
 }
 
@@ -49,7 +49,7 @@ async fn settled(db: &Db, state: &str, ago: Duration, columns: &[(&str, &str)]) 
     insert(db, "task", &all).await
 }
 
-async fn a_purge_takes_what_is_old_enough(db: Db) {
+async fn a_purge_deletes_only_rows_that_are_old_enough(db: Db) {
     let young = settled(&db, "delivered", secs(100), &[]).await;
     let dead = settled(&db, "dead", secs(5_000), &[]).await;
     // More than one chunk, in more than one route.
@@ -78,7 +78,7 @@ async fn a_purge_takes_what_is_old_enough(db: Db) {
     assert_eq!(db.count("1 = 1").await, 0);
 }
 
-async fn a_purge_needs_to_know_what(db: Db) {
+async fn a_purge_without_a_state_to_delete_is_rejected(db: Db) {
     settled(&db, "delivered", secs(100), &[]).await;
     let error = within(LONG, async { purge(&db).topic("lab.task").run().await })
         .await
@@ -88,7 +88,7 @@ async fn a_purge_needs_to_know_what(db: Db) {
     assert_eq!(db.count("1 = 1").await, 1);
 }
 
-async fn a_dry_run_counts_what_a_purge_would_take(db: Db) {
+async fn a_dry_run_counts_the_rows_that_a_purge_would_delete(db: Db) {
     for n in 0..20 {
         settled(&db, "delivered", secs(100 * n), &[]).await;
         settled(&db, "dead", secs(100 * n), &[]).await;
@@ -143,7 +143,7 @@ async fn waiting_and_running_rows_are_never_purged(db: Db) {
     assert_eq!(db.count("1 = 1").await, 2);
 }
 
-async fn notes_on_discarded_messages_can_be_purged(db: Db) {
+async fn records_of_discarded_messages_can_be_purged(db: Db) {
     for n in 0..3 {
         let id = settled(&db, "dead", secs(10), &[]).await;
         let letters = each!(db, pool => db.outbox().dead_letters(pool));
@@ -165,7 +165,7 @@ async fn notes_on_discarded_messages_can_be_purged(db: Db) {
     assert_eq!(db.scalar("SELECT count(*) FROM outbox_discarded").await, 1);
 }
 
-async fn delivered_rows_stay_as_long_as_the_retention_says(db: Db) {
+async fn delivered_rows_are_kept_for_the_retention_period(db: Db) {
     let recorder = Recorder::succeeding();
     let old = settled(&db, "delivered", secs(3_000), &[]).await;
     let dead = settled(&db, "dead", secs(300_000), &[]).await;
@@ -187,7 +187,7 @@ async fn delivered_rows_stay_as_long_as_the_retention_says(db: Db) {
     assert_eq!(row(&db, dead).await.state, "dead", "nobody said so");
 }
 
-async fn dead_letters_stay_unless_the_retention_says_so(db: Db) {
+async fn dead_letters_are_kept_unless_a_retention_is_set(db: Db) {
     let retention = Retention::new().dead(secs(1)).discarded(secs(1));
     let delivered = settled(&db, "delivered", secs(3_000), &[]).await;
     let dead = settled(&db, "dead", secs(3_000), &[]).await;
@@ -222,7 +222,7 @@ async fn one_relay_at_a_time_purges(db: Db) {
     second.shutdown().await.expect("stops");
 }
 
-async fn the_duty_of_a_relay_that_died_is_taken_over(db: Db) {
+async fn the_maintenance_lock_of_a_crashed_relay_is_reclaimed(db: Db) {
     db.execute(&format!(
         "INSERT INTO outbox_duties (name, holder, held_until) VALUES ('purge', {}, {})",
         db.uuid(Uuid::new_v4()),
@@ -274,7 +274,7 @@ async fn a_redriven_row_survives_a_purge_that_waited(db: Db) {
     assert_eq!(row(&db, id).await.state, "pending");
 }
 
-async fn a_row_that_somebody_has_locked_is_left(db: Db) {
+async fn a_purge_skips_locked_rows(db: Db) {
     let mut ids = Vec::new();
     for n in 0..5 {
         ids.push(settled(&db, "delivered", secs(100 + n), &[]).await);

@@ -18,18 +18,18 @@ use crate::support::{delivered, in_state, insert, row};
 
 on_every_database! {
     all: [
-        what_is_chosen_is_what_is_listed,
-        pages_go_on_where_the_last_one_ended,
-        a_redrive_takes_what_is_chosen_and_nothing_else,
+        the_dead_letter_list_matches_its_filters,
+        each_page_continues_where_the_previous_one_ended,
+        a_redrive_affects_only_the_selected_dead_letters,
         a_dry_run_changes_nothing,
-        a_redrive_goes_at_its_pace,
-        what_dies_again_is_not_redriven_twice,
+        a_redrive_respects_its_rate_limit,
+        a_message_that_is_dead_lettered_again_is_not_redriven_twice,
         a_corrected_payload_is_validated_and_delivered,
-        a_corrected_payload_is_for_its_own_topic,
-        a_corrected_text_is_checked,
-        what_is_discarded_is_noted,
-        an_age_beyond_all_times_chooses_nothing,
-        a_topic_that_none_can_have_is_none,
+        a_corrected_payload_must_match_the_dead_letters_topic,
+        a_correction_given_as_json_text_is_validated,
+        discarded_messages_are_recorded,
+        an_extremely_large_age_selects_no_dead_letters,
+        an_invalid_topic_name_matches_no_messages,
         only_dead_letters_are_discarded,
         a_dead_letter_can_be_inspected,
         a_lost_connection_leaves_nothing_half_done,
@@ -61,7 +61,7 @@ async fn listed(letters: DeadLetters) -> Vec<Uuid> {
     letters.iter().map(|letter| letter.id).collect()
 }
 
-async fn what_is_chosen_is_what_is_listed(db: Db) {
+async fn the_dead_letter_list_matches_its_filters(db: Db) {
     let old = dead(&db, "a", "connection refused", 3_000, &[("key", "'k1'")]).await;
     let new = dead(&db, "b", "connection reset", 10, &[("key", "'k2'")]).await;
     let other = dead(&db, "c", "100% wrong_", 500, &[("topic", "'lab.errand'")]).await;
@@ -95,7 +95,7 @@ async fn what_is_chosen_is_what_is_listed(db: Db) {
     }
 }
 
-async fn pages_go_on_where_the_last_one_ended(db: Db) {
+async fn each_page_continues_where_the_previous_one_ended(db: Db) {
     let mut ids = Vec::new();
     for n in 0..7 {
         ids.push(dead(&db, "task", "no", 100 - n, &[]).await);
@@ -130,7 +130,7 @@ async fn pages_go_on_where_the_last_one_ended(db: Db) {
     );
 }
 
-async fn a_redrive_takes_what_is_chosen_and_nothing_else(db: Db) {
+async fn a_redrive_affects_only_the_selected_dead_letters(db: Db) {
     let mut chosen = Vec::new();
     for n in 0..1_200 {
         chosen.push(dead(&db, "task", "timeout", 10_000 - n, &[]).await);
@@ -208,7 +208,7 @@ async fn a_dry_run_changes_nothing(db: Db) {
     assert_eq!(db.rows("1 = 1").await, before);
 }
 
-async fn a_redrive_goes_at_its_pace(db: Db) {
+async fn a_redrive_respects_its_rate_limit(db: Db) {
     for n in 0..30 {
         dead(&db, "task", "no", 100 + n, &[]).await;
     }
@@ -219,7 +219,7 @@ async fn a_redrive_goes_at_its_pace(db: Db) {
     assert!(took >= secs(1), "30 at 20 a second took {took:?}");
 }
 
-async fn what_dies_again_is_not_redriven_twice(db: Db) {
+async fn a_message_that_is_dead_lettered_again_is_not_redriven_twice(db: Db) {
     for n in 0..40 {
         dead(&db, "", "no", 100 + n, &[]).await;
     }
@@ -272,7 +272,7 @@ async fn a_corrected_payload_is_validated_and_delivered(db: Db) {
     );
 }
 
-async fn a_corrected_payload_is_for_its_own_topic(db: Db) {
+async fn a_corrected_payload_must_match_the_dead_letters_topic(db: Db) {
     let id = dead(&db, "task", "no", 5, &[]).await;
     let before = row(&db, id).await;
     let errand = OtherTask {
@@ -284,7 +284,7 @@ async fn a_corrected_payload_is_for_its_own_topic(db: Db) {
     assert_eq!(row(&db, id).await, before);
 }
 
-async fn a_corrected_text_is_checked(db: Db) {
+async fn a_correction_given_as_json_text_is_validated(db: Db) {
     let id = dead(&db, "task", "wrong", 5, &[]).await;
     let before = row(&db, id).await;
     let huge = format!("\"{}\"", "x".repeat(2 * 1024 * 1024));
@@ -318,7 +318,7 @@ async fn a_corrected_text_is_checked(db: Db) {
     assert_eq!(recorder.calls()[0].number, 4);
 }
 
-async fn an_age_beyond_all_times_chooses_nothing(db: Db) {
+async fn an_extremely_large_age_selects_no_dead_letters(db: Db) {
     dead(&db, "task", "no", 100, &[]).await;
     let always = Duration::MAX;
     for age in [always, Duration::from_secs(u64::from(u32::MAX) * 100)] {
@@ -344,7 +344,7 @@ async fn an_age_beyond_all_times_chooses_nothing(db: Db) {
     assert_eq!(db.count("state = 'dead'").await, 1);
 }
 
-async fn a_topic_that_none_can_have_is_none(db: Db) {
+async fn an_invalid_topic_name_matches_no_messages(db: Db) {
     dead(&db, "task", "no", 100, &[]).await;
     let topic = "täsk 🦀";
     assert_eq!(
@@ -362,7 +362,7 @@ async fn a_topic_that_none_can_have_is_none(db: Db) {
     tx.rollback().await;
 }
 
-async fn what_is_discarded_is_noted(db: Db) {
+async fn discarded_messages_are_recorded(db: Db) {
     let one = dead(&db, "one", "no such account", 50, &[("key", "'k'")]).await;
     for n in 0..3 {
         dead(&db, "task", "no", 10 + n, &[]).await;

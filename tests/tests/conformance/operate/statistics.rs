@@ -12,10 +12,10 @@ use crate::support::{insert, insert_expired};
 
 on_every_database![
     stats_count_each_route_and_state,
-    what_is_leased_or_was_is_counted,
+    stats_count_active_and_expired_leases,
     a_route_that_no_live_relay_serves_is_unrouted,
     the_oldest_due_message_has_an_age,
-    relays_that_live_are_named,
+    stats_list_the_live_relays,
     counting_stops_at_a_limit,
     all_routes_are_found,
 ];
@@ -122,7 +122,7 @@ async fn the_oldest_due_message_has_an_age(db: Db) {
     assert!((secs(299)..secs(360)).contains(&age), "{age:?}");
 }
 
-async fn what_is_leased_or_was_is_counted(db: Db) {
+async fn stats_count_active_and_expired_leases(db: Db) {
     // Left behind by a relay that died; one that was given back and waits to be reclaimed.
     insert_expired(&db, "expired").await;
     let (ago, expired) = (db.ago(secs(100)), db.ago(secs(1)));
@@ -141,7 +141,7 @@ async fn what_is_leased_or_was_is_counted(db: Db) {
     assert!((secs(99)..secs(160)).contains(&age), "{age:?}");
 }
 
-async fn relays_that_live_are_named(db: Db) {
+async fn stats_list_the_live_relays(db: Db) {
     let none = each!(db, pool => db.outbox().stats(pool).await).expect("counts");
     assert_eq!(none.relays, []);
     let relay = relay!(db, TASKS, Recorder::succeeding()).spawn();

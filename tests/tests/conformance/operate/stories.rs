@@ -17,16 +17,16 @@ use crate::support::{in_state, insert, insert_expired};
 
 on_every_database! {
     all: [
-        a_message_tells_where_it_stands,
+        message_history_reports_the_current_state,
         a_running_message_names_its_relay,
-        a_held_up_message_names_the_one_that_failed,
+        a_blocked_message_names_the_failed_message_ahead_of_it,
         a_failing_handler_is_seen_in_the_stats,
-        what_fails_in_order_is_not_taken_for_delayed,
-        what_a_handler_lacks_is_seen_from_outside,
+        a_failing_ordered_message_is_not_counted_as_delayed,
+        an_outage_appears_in_message_history_and_stats,
         messages_are_found_by_their_key,
-        a_key_is_looked_for_in_a_bounded_time,
+        a_search_by_key_takes_bounded_time,
     ],
-    postgres: [a_far_database_hides_no_message]
+    postgres: [a_message_search_finds_messages_despite_network_latency]
 }
 
 async fn story(db: &Db, message: impl Into<MessageRef>) -> Option<Story> {
@@ -44,7 +44,7 @@ fn is_about_now(time: SystemTime) -> bool {
     apart.unwrap_or_else(|error| error.duration()) < LONG
 }
 
-async fn a_message_tells_where_it_stands(db: Db) {
+async fn message_history_reports_the_current_state(db: Db) {
     let plain = db.publish(&Task::named("plain")).await.id;
     assert_eq!(standing(&db, plain).await, Standing::Unrouted);
 
@@ -164,7 +164,7 @@ async fn a_running_message_names_its_relay(db: Db) {
     }
 }
 
-async fn a_held_up_message_names_the_one_that_failed(db: Db) {
+async fn a_blocked_message_names_the_failed_message_ahead_of_it(db: Db) {
     let judge = Judge::new(Duration::ZERO, |_, number, _| match number {
         1 => Err(HandlerError::cancel("no use")),
         _ => Ok(()),
@@ -243,7 +243,7 @@ async fn a_failing_handler_is_seen_in_the_stats(db: Db) {
     assert_eq!(stats.routes[0].failing, 5);
 }
 
-async fn what_fails_in_order_is_not_taken_for_delayed(db: Db) {
+async fn a_failing_ordered_message_is_not_counted_as_delayed(db: Db) {
     let judge = Judge::new(Duration::ZERO, |_, _, _| Err(HandlerError::retry("no")));
     change(&db, &["a"], 1..=1).await;
     let relay = relay!(db, ACCOUNTS, judge; backoff(secs(600), secs(600))).spawn();
@@ -257,7 +257,7 @@ async fn what_fails_in_order_is_not_taken_for_delayed(db: Db) {
     assert_eq!((stats.routes[0].failing, stats.routes[0].delayed), (1, 1));
 }
 
-async fn what_a_handler_lacks_is_seen_from_outside(db: Db) {
+async fn an_outage_appears_in_message_history_and_stats(db: Db) {
     let gate = Gate::closed();
     let there = gate.clone();
     let recorder = Recorder::new(move |_| {
@@ -329,7 +329,7 @@ async fn messages_are_found_by_their_key(db: Db) {
 }
 
 /// At its full size a million messages wait and a million are dead.
-async fn a_key_is_looked_for_in_a_bounded_time(db: Db) {
+async fn a_search_by_key_takes_bounded_time(db: Db) {
     let rows = match std::env::var_os("OUTBOX_TEST_FULL") {
         Some(_) => 1_000_000,
         None => 30_000,
@@ -365,7 +365,7 @@ async fn a_key_is_looked_for_in_a_bounded_time(db: Db) {
     quick_at_least_once(Duration::from_secs(10), look).await;
 }
 
-async fn a_far_database_hides_no_message(db: Db) {
+async fn a_message_search_finds_messages_despite_network_latency(db: Db) {
     // Those that were delivered are looked for last.
     let id = insert(&db, "kept", &[("state", "'delivered'")]).await;
     let (far, proxy) = db.behind_a_proxy().await;

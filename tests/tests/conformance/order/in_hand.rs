@@ -19,15 +19,15 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 on_every_database! {
-    all: [the_released_command_cancels_nothing_in_hand, what_is_in_hand_is_not_erased],
+    all: [the_released_command_does_not_cancel_messages_in_flight, ordered_messages_in_flight_are_not_erased],
     postgres: [
-        a_claim_brings_nothing_that_was_erased_meanwhile,
-        what_is_committed_late_waits_for_nothing_in_hand,
-        a_table_may_be_written_anew_under_what_is_in_hand,
-        an_outcome_deletes_nothing_else_in_its_place,
+        a_claim_does_not_return_messages_erased_concurrently,
+        a_late_commit_does_not_wait_for_other_keys_in_flight,
+        the_table_can_be_rewritten_while_messages_are_in_flight,
+        a_settle_does_not_delete_another_row_at_the_same_address,
     ],
     // A pooler has one role for all.
-    direct: [who_may_not_see_lanes_is_told_of_all_else],
+    direct: [stats_and_history_work_without_the_privilege_to_read_lanes],
 }
 
 #[derive(Debug, Clone)]
@@ -64,7 +64,7 @@ fn held() -> (Held, mpsc::UnboundedReceiver<Uuid>) {
     (Held { started, gate }, starts)
 }
 
-async fn the_released_command_cancels_nothing_in_hand(db: Db) {
+async fn the_released_command_does_not_cancel_messages_in_flight(db: Db) {
     let (held, mut starts) = held();
     let relay = relay!(db, HELD, held).spawn();
     change(&db, &["a"], 1..=1).await;
@@ -85,7 +85,7 @@ async fn the_released_command_cancels_nothing_in_hand(db: Db) {
     assert_eq!(relay.shutdown().await.expect("stops").delivered, 1);
 }
 
-async fn what_is_in_hand_is_not_erased(db: Db) {
+async fn ordered_messages_in_flight_are_not_erased(db: Db) {
     let (held, mut starts) = held();
     let relay = relay!(db, HELD, held).spawn();
     change(&db, &["a"], 1..=1).await;
@@ -107,7 +107,7 @@ async fn what_is_in_hand_is_not_erased(db: Db) {
 }
 
 /// It stands before what is in hand, whose handlers take their time.
-async fn what_is_committed_late_waits_for_nothing_in_hand(db: Db) {
+async fn a_late_commit_does_not_wait_for_other_keys_in_flight(db: Db) {
     let accounts: Vec<_> = (0..400).map(|n| n.to_string()).collect();
     let accounts: Vec<_> = accounts.iter().map(String::as_str).collect();
     change(&db, &accounts, 1..=1).await;
@@ -144,7 +144,7 @@ async fn what_is_committed_late_waits_for_nothing_in_hand(db: Db) {
     assert!(took.len() == 9 && took[6] < secs(1), "{took:?}");
 }
 
-async fn who_may_not_see_lanes_is_told_of_all_else(db: Db) {
+async fn stats_and_history_work_without_the_privilege_to_read_lanes(db: Db) {
     db.execute(
         "CREATE ROLE sees_no_lanes LOGIN; \
          GRANT SELECT ON outbox, outbox_relays, outbox_paused, outbox_discarded TO sees_no_lanes",
@@ -161,7 +161,7 @@ async fn who_may_not_see_lanes_is_told_of_all_else(db: Db) {
 }
 
 /// Its statement begins before the rows are gone, and sees them as they were.
-async fn a_claim_brings_nothing_that_was_erased_meanwhile(db: Db) {
+async fn a_claim_does_not_return_messages_erased_concurrently(db: Db) {
     let judge = Judge::content();
     let relay = relay!(db, ACCOUNTS, judge).spawn();
     change(&db, &["a"], 1..=1).await;
@@ -186,7 +186,7 @@ async fn a_claim_brings_nothing_that_was_erased_meanwhile(db: Db) {
 const PLACES: &str = "SELECT sum((ctid::text::point)[1])::bigint FROM outbox";
 
 /// As `VACUUM FULL` does, and tools that need no lock for it.
-async fn a_table_may_be_written_anew_under_what_is_in_hand(db: Db) {
+async fn the_table_can_be_rewritten_while_messages_are_in_flight(db: Db) {
     let (held, mut starts) = held();
     change(&db, &["none"], 1..=1).await;
     db.execute("DELETE FROM outbox").await;
@@ -209,7 +209,7 @@ async fn a_table_may_be_written_anew_under_what_is_in_hand(db: Db) {
     assert_eq!((counts.delivered, counts.lease_lost), (3, 0), "{counts:?}");
 }
 
-async fn an_outcome_deletes_nothing_else_in_its_place(db: Db) {
+async fn a_settle_does_not_delete_another_row_at_the_same_address(db: Db) {
     let (held, mut starts) = held();
     change(&db, &["a"], 1..=1).await;
     let relay = relay!(db, HELD, held).spawn();

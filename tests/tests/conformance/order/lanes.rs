@@ -17,14 +17,14 @@ use uuid::Uuid;
 on_every_database! {
     all: [
         two_relays_share_the_lanes,
-        lanes_are_taken_and_lines_looked_at_between_rare_polls,
+        lanes_and_blocked_keys_are_checked_between_infrequent_polls,
     ],
     servers: [
-        a_new_holder_waits_for_the_leases_of_the_last,
+        a_new_lane_holder_waits_for_the_previous_holders_leases,
         a_lane_in_which_a_lease_is_renewed_is_not_restored,
     ],
-    postgres: [lanes_of_a_relay_that_stops_are_taken_at_once, what_is_committed_late_keeps_its_place],
-    direct: [the_youngest_transaction_keeps_its_place],
+    postgres: [lanes_of_a_relay_that_stops_are_taken_at_once, a_message_committed_late_keeps_its_order],
+    direct: [a_message_of_the_newest_open_transaction_keeps_its_order],
 }
 
 async fn two_relays_share_the_lanes(db: Db) {
@@ -53,7 +53,7 @@ async fn two_relays_share_the_lanes(db: Db) {
     assert_eq!(judge.violations(), Vec::<String>::new());
 }
 
-async fn lanes_are_taken_and_lines_looked_at_between_rare_polls(db: Db) {
+async fn lanes_and_blocked_keys_are_checked_between_infrequent_polls(db: Db) {
     let fails = AtomicBool::new(true);
     let judge = Judge::new(millis(0), move |account, _, _| {
         match account == "a" && fails.swap(false, Relaxed) {
@@ -115,7 +115,7 @@ async fn lanes_of_a_relay_that_stops_are_taken_at_once(db: Db) {
 }
 
 /// Claims don't read what was read before, but where something may still turn up.
-async fn what_is_committed_late_keeps_its_place(db: Db) {
+async fn a_message_committed_late_keeps_its_order(db: Db) {
     let judge = Judge::content();
     let relay = relay!(db, ACCOUNTS, judge; poll_interval(HARDLY_EVER), listener(db.url())).spawn();
     let mut tx = db.begin().await;
@@ -143,7 +143,7 @@ async fn what_is_committed_late_keeps_its_place(db: Db) {
 }
 
 /// A snapshot does not list an open transaction that is younger than all which have ended. On a server of its own no other test ends one.
-async fn the_youngest_transaction_keeps_its_place(_: Db) {
+async fn a_message_of_the_newest_open_transaction_keeps_its_order(_: Db) {
     let server = Server::started_with(&["autovacuum=off"]);
     let db = Db::on(&server).await;
     let judge = Judge::content();
@@ -202,7 +202,7 @@ async fn left_in_hand(db: &Db, until: &str) -> String {
     token
 }
 
-async fn a_new_holder_waits_for_the_leases_of_the_last(db: Db) {
+async fn a_new_lane_holder_waits_for_the_previous_holders_leases(db: Db) {
     let began = Instant::now();
     left_in_hand(&db, &db.ahead(secs(5))).await;
     let judge = Judge::content();

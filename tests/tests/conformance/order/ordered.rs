@@ -24,27 +24,27 @@ use outbox_tests::{
 on_every_database! {
     all: [
         the_messages_of_a_key_are_handled_in_their_order,
-        a_message_that_fails_holds_up_its_key_and_no_other,
-        a_dead_letter_holds_up_its_key_until_it_is_redriven,
-        a_dead_letter_may_be_passed,
-        a_dead_letter_is_passed_after_retries,
-        a_key_can_pass_over_its_dead_letter,
-        a_message_has_all_its_attempts,
-        a_drain_keeps_to_the_rate_and_ends,
+        a_failing_message_blocks_only_its_own_key,
+        a_dead_letter_blocks_its_key_until_it_is_redriven,
+        a_topic_can_be_configured_to_skip_dead_letters,
+        a_dead_letter_is_skipped_after_its_retries,
+        an_operator_can_skip_the_dead_letter_that_blocks_a_key,
+        an_ordered_message_gets_all_its_attempts,
+        an_ordered_drain_respects_the_rate_limit_and_ends,
         a_drain_ends_where_a_key_waits_for_a_newer_build,
-        messages_of_plain_sql_find_their_lanes,
-        what_a_killed_relay_without_lanes_had_in_hand_is_handled,
-        the_released_relay_delivers_what_has_no_order_any_more,
+        plain_sql_messages_are_assigned_to_their_lanes,
+        messages_in_flight_in_a_killed_relay_without_lanes_are_redelivered,
+        the_released_relay_delivers_a_topic_after_unorder,
         a_sink_gets_one_message_of_a_key_at_a_time,
         a_slow_key_leaves_room_for_others,
-        what_an_ordered_message_can_not_have_is_refused,
+        unsupported_options_on_an_ordered_message_are_rejected,
     ],
     servers: [
-        an_open_transaction_holds_up_no_other,
+        an_open_transaction_does_not_block_other_ordered_messages,
         publishers_of_two_versions_keep_the_order,
     ],
-    postgres: [the_released_relay_delivers_after_the_manuals_sql],
-    sqlite: [the_released_relay_delivers_after_the_manuals_sql],
+    postgres: [the_released_relay_delivers_after_the_documented_rollback_sql],
+    sqlite: [the_released_relay_delivers_after_the_documented_rollback_sql],
 }
 
 fn in_order(accounts: &[&str], last: u32) -> BTreeMap<String, Vec<u32>> {
@@ -73,7 +73,7 @@ async fn the_messages_of_a_key_are_handled_in_their_order(db: Db) {
     assert_eq!(db.count("1 = 1").await, 0);
 }
 
-async fn a_message_that_fails_holds_up_its_key_and_no_other(db: Db) {
+async fn a_failing_message_blocks_only_its_own_key(db: Db) {
     change(&db, &ACCOUNTS_10, 1..=20).await;
     // The third change of `c` fails at least four times, and until the gate is open.
     let (gate, failures) = (Gate::closed(), Arc::new(AtomicU32::new(0)));
@@ -108,7 +108,7 @@ async fn a_message_that_fails_holds_up_its_key_and_no_other(db: Db) {
     assert_eq!(judge.violations(), Vec::<String>::new());
 }
 
-async fn a_dead_letter_holds_up_its_key_until_it_is_redriven(db: Db) {
+async fn a_dead_letter_blocks_its_key_until_it_is_redriven(db: Db) {
     change(&db, &["a", "b"], 1..=5).await;
     let judge = Judge::new(millis(0), |account, number, attempt| {
         match (account, number, attempt) {
@@ -157,7 +157,7 @@ async fn a_dead_letter_holds_up_its_key_until_it_is_redriven(db: Db) {
     assert_eq!(judge.violations(), Vec::<String>::new());
 }
 
-async fn a_dead_letter_may_be_passed(db: Db) {
+async fn a_topic_can_be_configured_to_skip_dead_letters(db: Db) {
     let changes = (1..=5).map(|number| Passing {
         account: "a".to_owned(),
         number,
@@ -172,7 +172,7 @@ async fn a_dead_letter_may_be_passed(db: Db) {
     assert_eq!(judge.done()["a"], [1, 3, 4, 5]);
 }
 
-async fn a_dead_letter_is_passed_after_retries(db: Db) {
+async fn a_dead_letter_is_skipped_after_its_retries(db: Db) {
     let publish = async |numbers: std::ops::RangeInclusive<u32>| {
         let changes = numbers.map(|number| Passing {
             account: "a".to_owned(),
@@ -193,7 +193,7 @@ async fn a_dead_letter_is_passed_after_retries(db: Db) {
     assert_eq!(judge.done()["a"], [1, 3, 4, 5]);
 }
 
-async fn a_key_can_pass_over_its_dead_letter(db: Db) {
+async fn an_operator_can_skip_the_dead_letter_that_blocks_a_key(db: Db) {
     change(&db, &["a"], 1..=3).await;
     let judge = Judge::new(millis(0), |_, number, _| match number {
         1 => Err(HandlerError::dead_letter("never")),
@@ -222,7 +222,7 @@ async fn a_key_can_pass_over_its_dead_letter(db: Db) {
     assert!(!again.expect("has nothing to do"));
 }
 
-async fn a_message_has_all_its_attempts(db: Db) {
+async fn an_ordered_message_gets_all_its_attempts(db: Db) {
     change(&db, &["a"], 1..=1).await;
     // More than there is room for in the list of its errors.
     let judge = Judge::new(millis(0), |_, _, attempt| match attempt {
@@ -241,7 +241,7 @@ async fn twenty_a_second(_change: AccountChanged) {}
 
 static TWENTY_A_SECOND: outbox::Router = outbox::router![twenty_a_second];
 
-async fn a_drain_keeps_to_the_rate_and_ends(db: Db) {
+async fn an_ordered_drain_respects_the_rate_limit_and_ends(db: Db) {
     change(&db, &["a", "b"], 1..=15).await;
     let drained = relay!(db, TWENTY_A_SECOND, ()).drain().await;
     assert_eq!(drained.expect("drains").delivered, 30);
@@ -259,7 +259,7 @@ async fn a_drain_ends_where_a_key_waits_for_a_newer_build(db: Db) {
     assert_eq!(drained.expect("drains").delivered, 0);
 }
 
-async fn messages_of_plain_sql_find_their_lanes(db: Db) {
+async fn plain_sql_messages_are_assigned_to_their_lanes(db: Db) {
     for number in 1..=20 {
         for account in ["a", "b", "c"] {
             db.execute(&format!(
@@ -278,7 +278,7 @@ async fn messages_of_plain_sql_find_their_lanes(db: Db) {
     assert_eq!(judge.done(), in_order(&["a", "b", "c"], 20));
 }
 
-async fn what_a_killed_relay_without_lanes_had_in_hand_is_handled(db: Db) {
+async fn messages_in_flight_in_a_killed_relay_without_lanes_are_redelivered(db: Db) {
     db.execute(&format!(
         "INSERT INTO outbox (topic, {}, payload, state, attempts, unsettled, token, leased_until) VALUES \
          ('lab.account', 'a', '{{\"account\":\"a\",\"number\":1}}', 'processing', 1, 1, {}, {})",
@@ -311,7 +311,7 @@ async fn fail(task: OrderedTask) -> Result<(), HandlerError> {
 
 static FAILING: outbox::Router<Judge> = outbox::router![fail];
 
-async fn the_released_relay_delivers_what_has_no_order_any_more(db: Db) {
+async fn the_released_relay_delivers_a_topic_after_unorder(db: Db) {
     after_a_rollback(db, async |db| {
         let moved = each!(db, pool => db.outbox().unorder(pool, "lab.task").await);
         moved.expect("moves")
@@ -319,7 +319,7 @@ async fn the_released_relay_delivers_what_has_no_order_any_more(db: Db) {
     .await;
 }
 
-async fn the_released_relay_delivers_after_the_manuals_sql(db: Db) {
+async fn the_released_relay_delivers_after_the_documented_rollback_sql(db: Db) {
     let page = include_str!("../../../../outbox/docs/upgrade/upgrading.md");
     let heading = "### Move ordered messages out of their lanes";
     let (_, page) = page.split_once(heading).expect("the section exists");
@@ -407,7 +407,7 @@ async fn a_slow_key_leaves_room_for_others(db: Db) {
     assert_eq!(judge.violations(), Vec::<String>::new());
 }
 
-async fn an_open_transaction_holds_up_no_other(db: Db) {
+async fn an_open_transaction_does_not_block_other_ordered_messages(db: Db) {
     let judge = Judge::content();
     let relay = relay!(db, ACCOUNTS, judge).spawn();
     let mut tx = db.begin().await;
@@ -500,7 +500,7 @@ async fn publishers_of_two_versions_keep_the_order(db: Db) {
     assert_eq!(steps, in_order(&["a", "b", "c", "d"], 300));
 }
 
-async fn what_an_ordered_message_can_not_have_is_refused(db: Db) {
+async fn unsupported_options_on_an_ordered_message_are_rejected(db: Db) {
     let change = AccountChanged {
         account: "a".to_owned(),
         number: 1,

@@ -26,11 +26,11 @@ use tokio::{runtime::Runtime, sync::Mutex};
 on_every_database! {
     all: [
         no_fault_breaks_the_order,
-        no_fault_breaks_that_of_a_subscriber,
-        what_waits_in_killed_relays_keeps_its_attempts,
-        the_order_is_not_taken_from_what_a_killed_relay_has,
+        no_fault_breaks_the_order_of_a_subscriber,
+        prefetched_messages_of_killed_relays_keep_their_attempts,
+        unorder_is_rejected_while_a_killed_relay_has_messages_in_flight,
     ],
-    servers: [a_message_whose_outcome_is_lost_does_not_come_last],
+    servers: [a_message_whose_settle_is_lost_is_not_redelivered_after_its_successor],
 }
 
 const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
@@ -50,7 +50,7 @@ async fn no_fault_breaks_the_order(db: Db) {
     under_faults(db, ACCOUNTS, judge.clone(), &[&judge]).await;
 }
 
-async fn no_fault_breaks_that_of_a_subscriber(db: Db) {
+async fn no_fault_breaks_the_order_of_a_subscriber(db: Db) {
     let readers = Readers {
         audit: Audit(doubting()),
         books: Books(doubting()),
@@ -163,7 +163,7 @@ async fn outlive_leases(db: &Db) {
     kit.advance(HARDLY_EVER * 2).await.expect("the clock moves");
 }
 
-async fn what_waits_in_killed_relays_keeps_its_attempts(db: Db) {
+async fn prefetched_messages_of_killed_relays_keep_their_attempts(db: Db) {
     change(&db, &["a"], 1..=3).await;
     for kill in 1..=2 {
         let other = db.reopened().await;
@@ -207,7 +207,7 @@ async fn until_the_outage(
 
 static UNTIL_THE_OUTAGE: Router<Outage> = outbox::router![until_the_outage];
 
-async fn a_message_whose_outcome_is_lost_does_not_come_last(db: Db) {
+async fn a_message_whose_settle_is_lost_is_not_redelivered_after_its_successor(db: Db) {
     let (far, proxy) = db.behind_a_proxy().await;
     let (calls, proxy) = (Arc::default(), Arc::new(proxy));
     let gate = Gate::closed();
@@ -232,7 +232,7 @@ async fn a_message_whose_outcome_is_lost_does_not_come_last(db: Db) {
     assert_eq!(calls.last(), Some(&2), "{calls:?}");
 }
 
-async fn the_order_is_not_taken_from_what_a_killed_relay_has(db: Db) {
+async fn unorder_is_rejected_while_a_killed_relay_has_messages_in_flight(db: Db) {
     change(&db, &["a"], 1..=3).await;
     let other = db.reopened().await;
     let killed = tokio::task::spawn_blocking(move || {

@@ -31,21 +31,21 @@ use crate::{
 
 on_every_database! {
     all: [
-        each_has_its_own_order,
-        a_key_that_is_held_up_stays_so_when_others_come,
-        what_the_only_handler_has_in_hand_comes_first,
+        each_subscriber_is_ordered_independently,
+        a_blocked_key_stays_blocked_when_a_subscriber_joins,
+        messages_in_flight_stay_first_when_a_subscriber_joins,
         relays_that_come_and_go_keep_the_order,
-        plain_sql_reaches_all_of_them,
-        who_reads_more_versions_gets_them,
-        a_pause_holds_one_or_all,
-        who_takes_over_takes_what_is_held_up,
-        who_is_left_alone_keeps_its_place,
-        the_last_one_leaves_and_the_order_stays,
-        what_is_kept_is_replayed_in_its_order,
-        one_that_can_not_be_handed_out_holds_up_its_lane,
-        a_relay_that_stops_holds_up_no_other,
+        plain_sql_messages_reach_all_ordered_subscribers,
+        a_newer_relay_gets_the_versions_that_the_lane_holder_cannot_read,
+        a_pause_applies_to_one_ordered_subscriber_or_to_all,
+        a_transfer_includes_blocked_keys_and_their_queues,
+        the_last_remaining_ordered_subscriber_keeps_its_subscription,
+        order_is_kept_after_the_last_subscriber_is_removed,
+        retained_messages_are_replayed_in_order,
+        a_message_whose_fan_out_fails_blocks_its_lane,
+        a_stopping_relay_does_not_block_other_relays,
     ],
-    direct: [a_role_of_version_01_goes_on]
+    direct: [ordered_subscribers_work_with_the_privileges_of_the_first_release]
 }
 
 /// Waits until each has handled so many changes.
@@ -65,7 +65,7 @@ fn dying_once() -> Judge {
     })
 }
 
-async fn each_has_its_own_order(db: Db) {
+async fn each_subscriber_is_ordered_independently(db: Db) {
     let dies = AtomicBool::new(true);
     let readers = Readers {
         audit: Audit(Judge::new(
@@ -102,7 +102,7 @@ async fn each_has_its_own_order(db: Db) {
     assert_eq!(readers.violations(), Vec::<String>::new());
 }
 
-async fn a_key_that_is_held_up_stays_so_when_others_come(db: Db) {
+async fn a_blocked_key_stays_blocked_when_a_subscriber_joins(db: Db) {
     let readers = Readers {
         plain: dying_once(),
         ..Readers::content()
@@ -129,7 +129,7 @@ async fn a_key_that_is_held_up_stays_so_when_others_come(db: Db) {
     assert_eq!(readers.plain.violations(), Vec::<String>::new());
 }
 
-async fn what_the_only_handler_has_in_hand_comes_first(db: Db) {
+async fn messages_in_flight_stay_first_when_a_subscriber_joins(db: Db) {
     let gate = Gate::closed();
     let readers = Readers {
         plain: Judge::gated(&gate, secs(1)),
@@ -192,7 +192,7 @@ async fn relays_that_come_and_go_keep_the_order(db: Db) {
     assert_eq!(readers.counts(), [6 * last as usize; 3]);
 }
 
-async fn plain_sql_reaches_all_of_them(db: Db) {
+async fn plain_sql_messages_reach_all_ordered_subscribers(db: Db) {
     let readers = Readers::content();
     let relay = relay!(db, ALL, readers).spawn();
     for number in 1..=20 {
@@ -236,7 +236,7 @@ type Seen = Arc<std::sync::Mutex<Vec<(String, u32)>>>;
 
 static NEWER: outbox::Router<Seen> = outbox::router![read_both];
 
-async fn who_reads_more_versions_gets_them(db: Db) {
+async fn a_newer_relay_gets_the_versions_that_the_lane_holder_cannot_read(db: Db) {
     let readers = Readers::content();
     // It has all lanes, and does not know of the next version.
     let there = relay!(db, AUDIT, readers).spawn();
@@ -263,7 +263,7 @@ async fn who_reads_more_versions_gets_them(db: Db) {
     );
 }
 
-async fn a_pause_holds_one_or_all(db: Db) {
+async fn a_pause_applies_to_one_ordered_subscriber_or_to_all(db: Db) {
     let readers = Readers::content();
     let relay = relay!(db, ALL, readers);
     assert!(pause(&db, "lab.account@audit").await);
@@ -280,7 +280,7 @@ async fn a_pause_holds_one_or_all(db: Db) {
     assert_eq!(readers.violations(), Vec::<String>::new());
 }
 
-async fn who_takes_over_takes_what_is_held_up(db: Db) {
+async fn a_transfer_includes_blocked_keys_and_their_queues(db: Db) {
     let readers = Readers {
         audit: Audit(Judge::new(millis(0), |account, number, _| {
             match (account, number) {
@@ -313,7 +313,7 @@ async fn who_takes_over_takes_what_is_held_up(db: Db) {
     assert_eq!(left, 5, "b waits for its next attempt");
 }
 
-async fn who_is_left_alone_keeps_its_place(db: Db) {
+async fn the_last_remaining_ordered_subscriber_keeps_its_subscription(db: Db) {
     let readers = Readers::content();
     drop(relay!(db, AUDIT, readers));
     let relay = relay!(db, PLAIN, readers).spawn();
@@ -335,7 +335,7 @@ async fn who_is_left_alone_keeps_its_place(db: Db) {
     assert_eq!(readers.violations(), Vec::<String>::new());
 }
 
-async fn the_last_one_leaves_and_the_order_stays(db: Db) {
+async fn order_is_kept_after_the_last_subscriber_is_removed(db: Db) {
     let readers = Readers {
         plain: dying_once(),
         ..Readers::content()
@@ -364,7 +364,7 @@ async fn the_last_one_leaves_and_the_order_stays(db: Db) {
     assert_eq!(db.count("topic = 'lab.account'").await, 4);
 }
 
-async fn what_is_kept_is_replayed_in_its_order(db: Db) {
+async fn retained_messages_are_replayed_in_order(db: Db) {
     let readers = Readers::content();
     let keeping = Retention::new().delivered(secs(86_400));
     let relay = relay!(db, ALL, readers; retention(keeping));
@@ -399,7 +399,7 @@ async fn what_is_kept_is_replayed_in_its_order(db: Db) {
     assert_eq!(readers.books.0.done()["b"][300..], again);
 }
 
-async fn one_that_can_not_be_handed_out_holds_up_its_lane(db: Db) {
+async fn a_message_whose_fan_out_fails_blocks_its_lane(db: Db) {
     let readers = Readers::content();
     let relay = relay!(db, ALL, readers).spawn();
     curse(&db, 3).await;
@@ -414,7 +414,7 @@ async fn one_that_can_not_be_handed_out_holds_up_its_lane(db: Db) {
     assert_eq!(readers.counts(), [14; 3]);
 }
 
-async fn a_relay_that_stops_holds_up_no_other(db: Db) {
+async fn a_stopping_relay_does_not_block_other_relays(db: Db) {
     let gate = Gate::closed();
     let readers = Readers {
         audit: Audit(Judge::gated(&gate, millis(0))),
@@ -434,7 +434,7 @@ async fn a_relay_that_stops_holds_up_no_other(db: Db) {
     assert_eq!(readers.books.0.done()["a"], [2]);
 }
 
-async fn a_role_of_version_01_goes_on(db: Db) {
+async fn ordered_subscribers_work_with_the_privileges_of_the_first_release(db: Db) {
     db.execute(
         "CREATE ROLE ordered_of_01 LOGIN; GRANT SELECT, UPDATE, DELETE ON outbox TO ordered_of_01; \
          GRANT SELECT ON outbox_history, outbox_paused TO ordered_of_01; \

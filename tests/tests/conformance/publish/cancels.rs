@@ -16,18 +16,18 @@ use crate::support::{delivered, in_state, insert, row};
 on_every_database! {
     all: [
         a_cancelled_message_is_never_handled,
-        a_cancel_is_decided_by_its_transaction,
+        a_cancel_commits_or_rolls_back_with_its_transaction,
         a_message_is_cancelled_by_its_dedup_key,
-        what_does_not_wait_is_not_cancelled,
+        only_pending_messages_can_be_cancelled,
         a_running_message_is_too_late_to_cancel,
         a_retry_can_be_cancelled,
         a_message_can_be_delayed_and_brought_forward,
-        a_rescheduled_backoff_is_over_at_once,
-        a_message_that_was_given_back_can_be_put_off,
-        a_reschedule_has_its_limits,
+        rescheduling_ends_a_backoff_immediately,
+        a_released_message_can_be_postponed,
+        a_reschedule_out_of_range_is_rejected,
         without_a_transaction_nothing_is_cancelled,
     ],
-    servers: [no_relay_claims_what_is_being_cancelled, a_cancel_waits_for_a_claim_and_says_so],
+    servers: [no_relay_claims_a_message_that_is_being_cancelled, a_cancel_waits_for_a_concurrent_claim_and_reports_it],
     postgres: [
         at_repeatable_read_a_lost_race_can_be_run_again,
     ],
@@ -72,7 +72,7 @@ async fn a_cancelled_message_is_never_handled(db: Db) {
     assert_eq!(db.count("1 = 1").await, 0);
 }
 
-async fn a_cancel_is_decided_by_its_transaction(db: Db) {
+async fn a_cancel_commits_or_rolls_back_with_its_transaction(db: Db) {
     let id = later(&db, "stays").await;
     let before = row(&db, id).await;
     let mut tx = db.begin().await;
@@ -132,7 +132,7 @@ async fn a_message_is_cancelled_by_its_dedup_key(db: Db) {
     assert_eq!(cancel(&db, by_topic).await, Cancellation::Cancelled);
 }
 
-async fn what_does_not_wait_is_not_cancelled(db: Db) {
+async fn only_pending_messages_can_be_cancelled(db: Db) {
     let cases = [
         ("processing", Cancellation::Running),
         ("delivered", Cancellation::Delivered),
@@ -219,7 +219,7 @@ async fn a_message_can_be_delayed_and_brought_forward(db: Db) {
     assert_eq!(reschedule(&db, dead, secs(1)).await, Rescheduling::Dead);
 }
 
-async fn a_rescheduled_backoff_is_over_at_once(db: Db) {
+async fn rescheduling_ends_a_backoff_immediately(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         match call.delivery.attempt() {
             1 => Err(outbox::HandlerError::retry_after(secs(3_600), "not yet")),
@@ -235,7 +235,7 @@ async fn a_rescheduled_backoff_is_over_at_once(db: Db) {
     assert_eq!(recorder.starts(id), 2, "its attempts stay");
 }
 
-async fn a_message_that_was_given_back_can_be_put_off(db: Db) {
+async fn a_released_message_can_be_postponed(db: Db) {
     // A relay that died left it behind, and the next one stopped before it could start.
     let expired = db.ago(secs(1));
     let given_back = [
@@ -260,7 +260,7 @@ async fn a_message_that_was_given_back_can_be_put_off(db: Db) {
     assert_eq!(recorder.calls().len(), 1);
 }
 
-async fn a_reschedule_has_its_limits(db: Db) {
+async fn a_reschedule_out_of_range_is_rejected(db: Db) {
     let id = insert(&db, "task", &[]).await;
     let before = row(&db, id).await;
     let mut tx = db.begin().await;
@@ -285,7 +285,7 @@ async fn without_a_transaction_nothing_is_cancelled(db: Db) {
     assert!(db.row(id).await.is_some());
 }
 
-async fn no_relay_claims_what_is_being_cancelled(db: Db) {
+async fn no_relay_claims_a_message_that_is_being_cancelled(db: Db) {
     let recorder = Recorder::succeeding();
     let id = insert(&db, "task", &[]).await;
     let mut tx = db.begin().await;
@@ -301,7 +301,7 @@ async fn no_relay_claims_what_is_being_cancelled(db: Db) {
     assert_eq!(recorder.starts(id), 0);
 }
 
-async fn a_cancel_waits_for_a_claim_and_says_so(db: Db) {
+async fn a_cancel_waits_for_a_concurrent_claim_and_reports_it(db: Db) {
     let id = insert(&db, "task", &[]).await;
     let mut claim = db.begin().await;
     claim

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 on_every_database! {
     all: [
-        captured_messages_are_no_relays,
+        captured_messages_are_not_claimed_by_relays,
         captured_messages_are_purged,
         a_captured_message_can_not_be_delayed,
     ],
@@ -28,7 +28,7 @@ fn captured(db: &Db) -> Outbox {
     builder.build().expect("an outbox")
 }
 
-async fn captured_messages_are_no_relays(db: Db) {
+async fn captured_messages_are_not_claimed_by_relays(db: Db) {
     let outbox = captured(&db);
     db.publish_to(&outbox, &Task::named("one")).await;
     let mut tx = db.begin().await;

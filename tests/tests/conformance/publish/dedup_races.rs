@@ -10,9 +10,9 @@ use sqlx::AssertSqlSafe;
 
 on_every_database! {
     all: [],
-    servers: [the_winner_of_a_dedup_key_decides, two_keys_in_opposite_order_are_no_hang],
+    servers: [a_dedup_race_is_decided_by_the_first_transactions_outcome, two_dedup_keys_in_opposite_order_do_not_hang],
     postgres: [a_lost_race_is_retryable_at_repeatable_read],
-    mariadb: [a_duplicate_is_told_at_repeatable_read_as_well]
+    mariadb: [a_duplicate_is_reported_at_repeatable_read]
 }
 
 async fn a_lost_race_is_retryable_at_repeatable_read(db: Db) {
@@ -51,7 +51,7 @@ async fn a_lost_race_is_retryable_at_repeatable_read(db: Db) {
 }
 
 /// What takes a lock there reads what is, and not what the snapshot has.
-async fn a_duplicate_is_told_at_repeatable_read_as_well(db: Db) {
+async fn a_duplicate_is_reported_at_repeatable_read(db: Db) {
     let mut later = db.begin().await;
     later
         .execute("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
@@ -72,7 +72,7 @@ async fn a_duplicate_is_told_at_repeatable_read_as_well(db: Db) {
     assert_eq!(db.count("dedup_key = 'once'").await, 1);
 }
 
-async fn the_winner_of_a_dedup_key_decides(db: Db) {
+async fn a_dedup_race_is_decided_by_the_first_transactions_outcome(db: Db) {
     for (key, commits) in [("wins", true), ("gives up", false)] {
         let mut first = db.begin().await;
         let task = Task::named("first");
@@ -131,7 +131,7 @@ async fn the_winner_of_a_dedup_key_decides(db: Db) {
     }
 }
 
-async fn two_keys_in_opposite_order_are_no_hang(db: Db) {
+async fn two_dedup_keys_in_opposite_order_do_not_hang(db: Db) {
     let task = Task::named("crossed");
     let with_key = |key: &str| task.publication().dedup_key(key).to(&db.outbox());
     let (mut first, mut second) = (db.begin().await, db.begin().await);

@@ -15,10 +15,10 @@ use crate::support::{delivered, in_state, row};
 on_every_database! {
     all: [
         a_delay_counts_from_the_publish,
-        delays_beyond_reason_are_refused,
+        excessive_delays_are_rejected,
         a_time_in_the_past_means_now,
     ],
-    servers: [the_databases_clock_decides]
+    servers: [due_times_use_the_database_clock]
 }
 
 async fn a_delay_counts_from_the_publish(db: Db) {
@@ -53,7 +53,7 @@ async fn a_delay_counts_from_the_publish(db: Db) {
     running.shutdown().await.expect("stops");
 }
 
-async fn delays_beyond_reason_are_refused(db: Db) {
+async fn excessive_delays_are_rejected(db: Db) {
     let task = Task::named("never");
     let mut tx = db.begin().await;
     let far = SystemTime::UNIX_EPOCH + Duration::from_secs(1 << 40);
@@ -130,7 +130,7 @@ async fn a_time_in_the_past_means_now(db: Db) {
     assert_eq!(row(&db, ahead.id).await.state, "pending");
 }
 
-async fn the_databases_clock_decides(db: Db) {
+async fn due_times_use_the_database_clock(db: Db) {
     let workers = Workers::new(env!("CARGO_BIN_EXE_worker"), &db);
     for (name, delay) in [("now", Duration::ZERO), ("in half an hour", secs(1800))] {
         let status = workers

@@ -18,8 +18,8 @@ use sqlx::mysql::MySqlPoolOptions;
 use crate::support::{insert, row};
 
 on_every_database! {
-    all: [what_is_written_after_a_dropped_call_is_committed],
-    mariadb: [nothing_rests_on_how_a_pool_counts_rows, topics_and_keys_are_compared_by_their_bytes],
+    all: [writes_after_a_dropped_call_are_committed],
+    mariadb: [results_do_not_depend_on_the_found_rows_option, topics_and_keys_are_compared_by_their_bytes],
 }
 
 /// Polls a future so many times and drops it, wherever it is then. Whether it has come to its end.
@@ -70,7 +70,7 @@ async fn call(db: &Db, n: usize, tables: &str, dead: uuid::Uuid) {
 }
 
 /// Drops each call at each place where it waits.
-async fn what_is_written_after_a_dropped_call_is_committed(db: Db) {
+async fn writes_after_a_dropped_call_are_committed(db: Db) {
     db.execute("CREATE TABLE business (id integer PRIMARY KEY)")
         .await;
     // The next statement of the application's goes to the connection that the call has had.
@@ -101,7 +101,7 @@ async fn what_is_written_after_a_dropped_call_is_committed(db: Db) {
     each!(app, pool => pool.close().await);
 }
 
-async fn nothing_rests_on_how_a_pool_counts_rows(db: Db) {
+async fn results_do_not_depend_on_the_found_rows_option(db: Db) {
     let mut app = db.clone();
     if let Db::Mysql(inner) = &mut app {
         let options = (*inner.pool.connect_options()).clone();

@@ -19,12 +19,12 @@ on_every_database! {
         a_publication_can_go_to_another_outbox,
         a_batch_mixes_types_and_options,
         a_handler_can_be_called_from_a_test,
-        a_handler_takes_what_the_user_extracts,
+        a_handler_can_use_a_custom_extractor,
         a_dropped_run_stops_the_relay,
-        a_stop_without_grace_gives_back_what_has_not_started,
+        shutdown_without_grace_releases_messages_that_have_not_started,
     ],
-    servers: [a_strict_outbox_asks_the_server, no_error_quotes_the_payload],
-    postgres: [a_schema_may_be_called_like_the_table],
+    servers: [a_strict_outbox_checks_with_the_server_that_a_transaction_is_open, no_error_quotes_the_payload],
+    postgres: [a_schema_can_have_the_same_name_as_the_table],
     sqlite: [a_database_in_memory_is_refused]
 }
 
@@ -148,7 +148,7 @@ async fn extract(message: Extracted, Attempt(attempt): Attempt, State(seen): Sta
 
 static EXTRACT: outbox::Router<Seen> = outbox::router![extract; requires Extracted];
 
-async fn a_handler_takes_what_the_user_extracts(db: Db) {
+async fn a_handler_can_use_a_custom_extractor(db: Db) {
     db.publish(&Extracted { n: 7 }).await;
     let seen = Seen::default();
     let relay = each!(db, pool => Relay::builder(pool, &EXTRACT).state(seen.clone()).outbox(&db.outbox()).build().await);
@@ -173,7 +173,7 @@ async fn a_dropped_run_stops_the_relay(db: Db) {
     outbox_tests::eventually(LONG, left_alone, |left_alone| *left_alone).await;
 }
 
-async fn a_stop_without_grace_gives_back_what_has_not_started(db: Db) {
+async fn shutdown_without_grace_releases_messages_that_have_not_started(db: Db) {
     let recorder = Recorder::new(|_| std::future::pending());
     db.publish_all(&Task::numbered(6)).await;
     let running = relay!(
@@ -193,7 +193,7 @@ async fn a_stop_without_grace_gives_back_what_has_not_started(db: Db) {
     assert_eq!(db.count("state = 'processing' AND attempts = 1").await, 2);
 }
 
-async fn a_strict_outbox_asks_the_server(db: Db) {
+async fn a_strict_outbox_checks_with_the_server_that_a_transaction_is_open(db: Db) {
     let strict = db
         .outbox_builder()
         .strict(true)
@@ -217,7 +217,7 @@ async fn a_strict_outbox_asks_the_server(db: Db) {
     assert_eq!(db.count("1 = 1").await, 1, "the first one only");
 }
 
-async fn a_schema_may_be_called_like_the_table(db: Db) {
+async fn a_schema_can_have_the_same_name_as_the_table(db: Db) {
     for name in [
         "outbox.messages",
         "outbox_prod.outbox",

@@ -21,11 +21,11 @@ use crate::{
 mod depth;
 
 on_every_database![
-    numbers_arrive_to_the_last_bit,
-    numbers_of_an_earlier_version_arrive_to_the_last_bit,
+    numbers_are_delivered_without_losing_precision,
+    numbers_of_an_earlier_version_keep_their_precision,
     a_corrected_text_keeps_its_numbers,
-    a_number_that_json_lacks_is_refused_by_its_path,
-    what_json_calls_null_is_published,
+    a_non_finite_number_is_rejected_with_its_path,
+    legitimate_null_values_are_published,
 ];
 
 /// What handlers were given, one text a delivery.
@@ -169,7 +169,7 @@ async fn drain(db: &Db, notes: &Notes) -> u64 {
     counts.expect("drains").delivered
 }
 
-async fn numbers_arrive_to_the_last_bit(db: Db) {
+async fn numbers_are_delivered_without_losing_precision(db: Db) {
     let mut rng = Rng::from_env();
     let mut all: Vec<_> = (0..scaled(10, 1_000))
         .map(|_| Points::random(&mut rng))
@@ -212,7 +212,7 @@ async fn numbers_arrive_to_the_last_bit(db: Db) {
     assert!(seen == expected, "handlers see other numbers");
 }
 
-async fn numbers_of_an_earlier_version_arrive_to_the_last_bit(db: Db) {
+async fn numbers_of_an_earlier_version_keep_their_precision(db: Db) {
     let mut rng = Rng::from_env();
     let (notes, kit) = (Notes::default(), Notes::default());
     let Points {
@@ -355,7 +355,7 @@ async fn refused<P: Publish>(db: &Db, tx: &mut Tx, message: &P, path: &str) {
     assert!(error.is_invalid(), "{error}");
 }
 
-async fn a_number_that_json_lacks_is_refused_by_its_path(db: Db) {
+async fn a_non_finite_number_is_rejected_with_its_path(db: Db) {
     const NAN: f64 = f64::NAN;
     const INFINITE: f64 = f64::INFINITY;
     let inner = |x| Inner { x };
@@ -444,7 +444,7 @@ async fn a_number_that_json_lacks_is_refused_by_its_path(db: Db) {
     assert_eq!(row(&db, dead).await.state, "dead");
 }
 
-async fn what_json_calls_null_is_published(db: Db) {
+async fn legitimate_null_values_are_published(db: Db) {
     let places = Places {
         by_name: BTreeMap::from([("null".to_owned(), f64::MAX)]),
         ..Places::default()

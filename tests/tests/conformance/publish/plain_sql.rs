@@ -15,12 +15,12 @@ on_every_database! {
     unpooled: [
         the_documented_statements_publish,
         optional_columns_reach_the_handler,
-        the_table_refuses_what_it_can_check,
-        a_rollback_takes_it_back,
+        table_constraints_reject_invalid_plain_sql_rows,
+        a_rollback_undoes_a_plain_sql_publish,
     ],
     direct: [
-        the_documented_statements_wake_a_relay,
-        without_wakes_there_is_nothing_to_wake,
+        the_documented_statements_notify_a_relay,
+        plain_sql_omits_notify_when_notifications_are_disabled,
     ],
 }
 
@@ -136,7 +136,7 @@ async fn optional_columns_reach_the_handler(db: Db) {
     all_delivered(&db).await;
 }
 
-async fn the_table_refuses_what_it_can_check(db: Db) {
+async fn table_constraints_reject_invalid_plain_sql_rows(db: Db) {
     let table = db.pick(r#""public"."outbox""#, "`outbox`", r#""main"."outbox""#);
     for (columns, values) in [
         ("topic, payload", "'lab.task', 'no json'"),
@@ -158,13 +158,13 @@ async fn the_table_refuses_what_it_can_check(db: Db) {
     assert_eq!(db.count("1 = 1").await, 0);
 }
 
-async fn a_rollback_takes_it_back(db: Db) {
+async fn a_rollback_undoes_a_plain_sql_publish(db: Db) {
     let begin = db.pick("BEGIN", "BEGIN", "BEGIN IMMEDIATE");
     run(&db, &format!("{begin};\n{}ROLLBACK;", told(&db))).expect("runs");
     assert_eq!(db.count("1 = 1").await, 0);
 }
 
-async fn the_documented_statements_wake_a_relay(db: Db) {
+async fn the_documented_statements_notify_a_relay(db: Db) {
     let recorder = Recorder::new(|_: Call| async { Ok(()) });
     // By its polls it would not find the message before the test has failed.
     let relay =
@@ -183,7 +183,7 @@ async fn the_documented_statements_wake_a_relay(db: Db) {
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
 }
 
-async fn without_wakes_there_is_nothing_to_wake(db: Db) {
+async fn plain_sql_omits_notify_when_notifications_are_disabled(db: Db) {
     let silent = db.outbox_builder().wake(false).build().expect("an outbox");
     let told = each!(db, pool => silent.plain_sql(pool)).expect("the statements");
     assert!(!told.contains("notify"), "{told}");

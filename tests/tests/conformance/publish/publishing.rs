@@ -25,7 +25,7 @@ on_every_database! {
     a_repeated_id_is_a_duplicate,
     a_dedup_key_is_unique_while_its_row_exists,
     the_fate_of_a_duplicate_names_its_state,
-    duplicates_within_one_batch_are_told_apart,
+    duplicates_within_one_batch_are_detected,
     a_repeated_id_whose_first_use_was_a_duplicate_is_written,
     ],
     // On MySQL and MariaDB a trigger can refuse a row, and can't skip it.
@@ -433,7 +433,7 @@ async fn the_fate_of_a_duplicate_names_its_state(db: Db) {
     }
 }
 
-async fn duplicates_within_one_batch_are_told_apart(db: Db) {
+async fn duplicates_within_one_batch_are_detected(db: Db) {
     let tasks = Task::numbered(4);
     let id = Uuid::now_v7();
     let batch = [

@@ -11,18 +11,18 @@ use crate::support::{delivered, in_state, insert, row};
 
 on_every_database! {
     all: [
-        what_no_relay_could_read_is_refused_by_the_table,
-        headers_that_are_no_texts_are_a_dead_letter,
-        used_up_attempts_are_a_dead_letter,
+        the_table_rejects_rows_that_no_relay_could_read,
+        a_row_with_non_string_headers_is_dead_lettered,
+        a_row_with_no_attempts_left_is_dead_lettered,
         a_refused_claim_does_not_stop_other_topics,
-        a_row_that_cant_be_removed_frees_its_place,
-        no_key_of_a_map_is_quoted,
+        a_row_that_cannot_be_deleted_is_marked_delivered_and_frees_its_slot,
+        decode_errors_do_not_quote_map_keys,
     ],
-    postgres: [an_error_of_another_table_is_not_taken_for_ours],
+    postgres: [an_error_about_another_table_is_not_attributed_to_the_outbox],
     sqlite: [a_text_that_is_not_utf8_is_a_dead_letter, a_file_that_may_only_be_read_is_refused]
 }
 
-async fn what_no_relay_could_read_is_refused_by_the_table(db: Db) {
+async fn the_table_rejects_rows_that_no_relay_could_read(db: Db) {
     let far = db.pick("'infinity'", "'9999-12-31 23:59:59'", "9e18");
     let early = db.pick("'-infinity'", "'1969-12-31 23:59:59'", "-1");
     let cases = [
@@ -66,7 +66,7 @@ async fn what_no_relay_could_read_is_refused_by_the_table(db: Db) {
     assert_eq!(recorder.starts(good), 1);
 }
 
-async fn headers_that_are_no_texts_are_a_dead_letter(db: Db) {
+async fn a_row_with_non_string_headers_is_dead_lettered(db: Db) {
     let bad = insert(&db, "bad", &[("headers", r#"'{"tenant": 4711}'"#)]).await;
     let good = insert(&db, "good", &[("headers", r#"'{"tenant": "a"}'"#)]).await;
     let recorder = Recorder::succeeding();
@@ -82,7 +82,7 @@ async fn headers_that_are_no_texts_are_a_dead_letter(db: Db) {
     assert_eq!(recorder.starts(good), 1);
 }
 
-async fn used_up_attempts_are_a_dead_letter(db: Db) {
+async fn a_row_with_no_attempts_left_is_dead_lettered(db: Db) {
     // As if the limit had been lowered since it was last tried.
     let id = insert(&db, "tired", &[("attempts", "5")]).await;
     let recorder = Recorder::succeeding();
@@ -110,7 +110,7 @@ async fn a_refused_claim_does_not_stop_other_topics(db: Db) {
     );
 }
 
-async fn a_row_that_cant_be_removed_frees_its_place(db: Db) {
+async fn a_row_that_cannot_be_deleted_is_marked_delivered_and_frees_its_slot(db: Db) {
     db.refuse_deletes().await;
     let ids = db.publish_all(&Task::numbered(4)).await;
     let recorder = Recorder::succeeding();
@@ -139,7 +139,7 @@ async fn on_map(message: ByCard) {
 
 static MAPS: outbox::Router = outbox::router![on_map];
 
-async fn no_key_of_a_map_is_quoted(db: Db) {
+async fn decode_errors_do_not_quote_map_keys(db: Db) {
     db.execute(
         r#"INSERT INTO outbox (topic, payload) VALUES ('by-hand.map', '{"by_card": {"4111-1111": "x"}}')"#,
     )
@@ -157,7 +157,7 @@ async fn no_key_of_a_map_is_quoted(db: Db) {
     );
 }
 
-async fn an_error_of_another_table_is_not_taken_for_ours(db: Db) {
+async fn an_error_about_another_table_is_not_attributed_to_the_outbox(db: Db) {
     db.execute(
         "CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS \
          $$ BEGIN INSERT INTO audit_log VALUES (NEW.id); RETURN NEW; END $$",

@@ -19,20 +19,20 @@ use crate::{
 
 on_every_database! {
     all: [
-        a_new_schedule_publishes_nothing_from_before,
-        a_tick_is_published_once_though_it_was_delivered_meanwhile,
-        a_tick_is_published_once_by_relays_that_meet,
+        a_new_schedule_publishes_no_past_ticks,
+        a_tick_is_not_published_again_after_it_was_delivered,
+        concurrent_relays_publish_a_tick_once,
         after_an_outage_the_latest_tick_is_published,
         after_an_outage_each_tick_is_published_if_asked_for,
-        a_relay_that_runs_publishes_what_was_missed,
+        a_running_relay_publishes_missed_ticks,
     ],
-    direct: [the_error_names_the_rights_that_a_schedule_needs],
+    direct: [the_error_names_the_privileges_that_a_schedule_needs],
     sqlite: [
-        a_message_that_can_not_be_made_keeps_back_no_other,
-        a_message_that_can_not_be_made_keeps_back_none_before_it,
-        a_schedule_that_can_not_work_is_refused,
+        a_tick_whose_message_cannot_be_built_blocks_no_other_message,
+        a_tick_whose_message_cannot_be_built_blocks_no_earlier_tick,
+        an_invalid_schedule_is_rejected,
         a_second_schedule_adds_to_the_first,
-        a_relay_says_for_what_it_has_no_handler,
+        a_relay_logs_scheduled_topics_that_have_no_handler,
         missed_ticks_are_counted,
     ]
 }
@@ -163,14 +163,14 @@ fn yearly() -> Schedule {
     )
 }
 
-async fn a_new_schedule_publishes_nothing_from_before(db: Db) {
+async fn a_new_schedule_publishes_no_past_ticks(db: Db) {
     let relay = relay!(db, ROUTER, Recorder::succeeding(); schedule(yearly()));
     for _ in 0..2 {
         assert_eq!(drained(&relay).await.delivered, 0);
     }
 }
 
-async fn a_tick_is_published_once_though_it_was_delivered_meanwhile(db: Db) {
+async fn a_tick_is_not_published_again_after_it_was_delivered(db: Db) {
     let recorder = Recorder::succeeding();
     let first = relay!(db, ROUTER, recorder; schedule(yearly()));
     let second = relay!(db, ROUTER, recorder; schedule(yearly()));
@@ -188,7 +188,7 @@ async fn a_tick_is_published_once_though_it_was_delivered_meanwhile(db: Db) {
     assert_eq!(drained(&first).await.delivered, 0);
 }
 
-async fn a_tick_is_published_once_by_relays_that_meet(db: Db) {
+async fn concurrent_relays_publish_a_tick_once(db: Db) {
     // Where tests share a process, as under `cargo test`, the relays of another database would meet these at `MEET`.
     static ALONE: Mutex<()> = Mutex::const_new(());
     let _alone = ALONE.lock().await;
@@ -249,7 +249,7 @@ async fn after_an_outage_each_tick_is_published_if_asked_for(db: Db) {
     assert!(days.iter().all(|day| day.ends_with("-01")), "{days:?}");
 }
 
-async fn a_relay_that_runs_publishes_what_was_missed(db: Db) {
+async fn a_running_relay_publishes_missed_ticks(db: Db) {
     let recorder = Recorder::succeeding();
     let relay = relay!(db, ROUTER, recorder; schedule(yearly()));
     drained(&relay).await;
@@ -262,7 +262,7 @@ async fn a_relay_that_runs_publishes_what_was_missed(db: Db) {
     assert_eq!(counts.delivered, 1);
 }
 
-async fn a_message_that_can_not_be_made_keeps_back_no_other(db: Db) {
+async fn a_tick_whose_message_cannot_be_built_blocks_no_other_message(db: Db) {
     let schedule = || {
         far_away(
             schedule![Impossible at "0 0 1 1 *" in "UTC", Day at "0 0 1 1 *" in "UTC"],
@@ -286,7 +286,7 @@ async fn a_message_that_can_not_be_made_keeps_back_no_other(db: Db) {
     within(LONG, running.shutdown()).await.expect("stops");
 }
 
-async fn a_message_that_can_not_be_made_keeps_back_none_before_it(db: Db) {
+async fn a_tick_whose_message_cannot_be_built_blocks_no_earlier_tick(db: Db) {
     let schedule = far_away(
         schedule![OldDay at "0 0 1 1 *" in "UTC" catch_up = "all"],
         schedule![OldDay at "0 0 1 7 *" in "UTC" catch_up = "all"],
@@ -299,7 +299,7 @@ async fn a_message_that_can_not_be_made_keeps_back_none_before_it(db: Db) {
     assert_eq!(drained(&relay).await.delivered, 0);
 }
 
-async fn a_schedule_that_can_not_work_is_refused(db: Db) {
+async fn an_invalid_schedule_is_rejected(db: Db) {
     for (schedule, expected) in [
         (
             schedule!["lab.yearly" at "0 0 1 1 *" in "Europe/Berln"],
@@ -343,7 +343,7 @@ async fn a_second_schedule_adds_to_the_first(db: Db) {
     assert_eq!(drained(&relay).await.delivered, 2);
 }
 
-async fn a_relay_says_for_what_it_has_no_handler(db: Db) {
+async fn a_relay_logs_scheduled_topics_that_have_no_handler(db: Db) {
     let ((), said) = trace::listened(move || async move {
         let db = db.reopened().await;
         let schedule = schedule!["lab.nobodys" at "0 0 * * *" in "UTC"];
@@ -370,7 +370,7 @@ async fn missed_ticks_are_counted(db: Db) {
     assert_eq!(missed, Some(&2.0), "{told:?}");
 }
 
-async fn the_error_names_the_rights_that_a_schedule_needs(db: Db) {
+async fn the_error_names_the_privileges_that_a_schedule_needs(db: Db) {
     let Db::Postgres(inner) = &db else {
         unreachable!("this test is for Postgres")
     };

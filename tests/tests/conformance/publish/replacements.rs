@@ -17,11 +17,11 @@ use crate::support::{all_delivered, drained, names, released_relay_starts, row};
 
 on_every_database! {
     all: [
-        an_untried_message_keeps_its_id_and_its_time,
+        replacing_an_unattempted_message_keeps_its_id_and_due_time,
         a_running_message_is_followed_by_the_new_one,
         a_message_that_was_tried_keeps_its_payload,
-        a_replacement_has_its_whole_time_to_expire_in,
-        a_late_message_is_left_to_the_relays_in_the_end,
+        a_replacement_restarts_the_expiry_period,
+        an_overdue_message_is_replaced_only_a_limited_number_of_times,
         a_subscriber_with_the_earlier_message_gets_the_new_one,
         the_last_replacement_is_delivered_whatever_the_race,
         the_released_relay_delivers_the_replacement,
@@ -30,7 +30,7 @@ on_every_database! {
         no_relay_takes_a_message_while_it_is_replaced,
         a_replacement_waits_for_a_claim,
     ],
-    sqlite: [what_can_not_replace_is_refused],
+    sqlite: [an_invalid_replacement_is_rejected],
 }
 
 const KEY: &str = "it's \"ü\" 🐚";
@@ -50,7 +50,7 @@ async fn replace_by(db: &Db, name: &str) -> Replacement {
     replace(db, Task::named(name).publication()).await
 }
 
-async fn an_untried_message_keeps_its_id_and_its_time(db: Db) {
+async fn replacing_an_unattempted_message_keeps_its_id_and_due_time(db: Db) {
     let (old, new) = (Task::named("old"), Task::named(KEY));
     let first = replace(&db, old.publication().header("old", "a").delay(secs(3_600))).await;
     let id = first.id();
@@ -137,7 +137,7 @@ async fn a_message_that_was_tried_keeps_its_payload(db: Db) {
     }
 }
 
-async fn a_replacement_has_its_whole_time_to_expire_in(db: Db) {
+async fn a_replacement_restarts_the_expiry_period(db: Db) {
     let relay = relay!(db, TASKS, Recorder::succeeding());
     let (kit, task) = (Kit::new(relay.clone()), Task::named("task"));
     for (later, delivered, dead) in [(540, 1, 0), (660, 0, 1)] {
@@ -150,7 +150,7 @@ async fn a_replacement_has_its_whole_time_to_expire_in(db: Db) {
     }
 }
 
-async fn a_late_message_is_left_to_the_relays_in_the_end(db: Db) {
+async fn an_overdue_message_is_replaced_only_a_limited_number_of_times(db: Db) {
     let id = replace_by(&db, "old").await.id();
     let kit = Kit::new(relay!(db, TASKS, Recorder::succeeding()));
     kit.advance(secs(60)).await.expect("moves");
@@ -259,7 +259,7 @@ async fn a_replacement_waits_for_a_claim(db: Db) {
     );
 }
 
-async fn what_can_not_replace_is_refused(db: Db) {
+async fn an_invalid_replacement_is_rejected(db: Db) {
     let task = Task::named("task");
     let keyed = || task.publication().dedup_key(KEY);
     let ordered = AccountChanged {
@@ -272,7 +272,10 @@ async fn what_can_not_replace_is_refused(db: Db) {
         (task.publication(), "needs a dedup key"),
         (keyed().id(uuid::Uuid::now_v7()), "keeps its id"),
         (keyed().to(&captured), "can't be replaced"),
-        (keyed().header("outbox-replaces", "1"), "reserved for outbox"),
+        (
+            keyed().header("outbox-replaces", "1"),
+            "reserved for outbox",
+        ),
         (ordered.publication().dedup_key(KEY), "are ordered"),
     ] {
         let error = publication.replace(&mut tx).await.expect_err(says);

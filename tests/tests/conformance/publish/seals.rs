@@ -20,15 +20,15 @@ on_every_database! {
     all: [
         only_handlers_see_the_payload,
         a_missing_key_costs_no_attempt,
-        a_sink_gets_what_can_be_opened,
-        rules_run_before_sealing_and_after_opening,
-        what_the_cipher_refuses_is_a_dead_letter,
+        a_sink_gets_only_messages_that_can_be_decrypted,
+        validation_runs_before_sealing_and_after_opening,
+        a_payload_that_the_cipher_rejects_is_dead_lettered,
         a_correction_is_sealed_or_refused,
         relays_without_a_seal_claim_nothing_sealed,
         a_sealed_topic_can_become_ordered_and_go_back,
         the_released_relay_claims_nothing_sealed,
     ],
-    sqlite: [what_can_not_be_sealed_is_refused, a_seal_that_panics_costs_no_attempt],
+    sqlite: [a_message_that_cannot_be_sealed_is_rejected, a_seal_that_panics_costs_no_attempt],
 }
 
 /// A task with an order, and without rules.
@@ -136,7 +136,7 @@ async fn a_missing_key_costs_no_attempt(db: Db) {
     }
 }
 
-async fn a_sink_gets_what_can_be_opened(db: Db) {
+async fn a_sink_gets_only_messages_that_can_be_decrypted(db: Db) {
     let outbox = Keys::named("2026").outbox(&db);
     let waits = db
         .publish_to(&Keys::named("2027").outbox(&db), &Task::named("waits"))
@@ -156,7 +156,7 @@ async fn a_sink_gets_what_can_be_opened(db: Db) {
     assert_eq!((&*waits.state, waits.attempts), ("pending", 0));
 }
 
-async fn rules_run_before_sealing_and_after_opening(db: Db) {
+async fn validation_runs_before_sealing_and_after_opening(db: Db) {
     let outbox = Keys::named("2026").outbox(&db);
     let mut tx = db.begin().await;
     assert!(
@@ -182,7 +182,7 @@ async fn rules_run_before_sealing_and_after_opening(db: Db) {
     assert_sealed(&db).await;
 }
 
-async fn what_the_cipher_refuses_is_a_dead_letter(db: Db) {
+async fn a_payload_that_the_cipher_rejects_is_dead_lettered(db: Db) {
     let relay = relay!(db, TASKS, Recorder::succeeding(); outbox(&Keys::named("2026").outbox(&db)));
     for (base64, says) in [
         ("AAAA", "of another topic"),
@@ -286,7 +286,7 @@ struct Fields {
 #[outbox::message(topic = "lab.dated", version = 20_261_225, from = none)]
 struct Dated;
 
-async fn what_can_not_be_sealed_is_refused(db: Db) {
+async fn a_message_that_cannot_be_sealed_is_rejected(db: Db) {
     let chosen = [("outbox-sealed".to_owned(), "2026".to_owned())].into();
     let (task, fields) = (
         Task::named("task"),
@@ -298,7 +298,11 @@ async fn what_can_not_be_sealed_is_refused(db: Db) {
     let cases: [(&dyn Publish, _, _); 4] = [
         (&task, Keys::named("").outbox(&db), "give the key a name"),
         (&task, Keys::named("a\0").outbox(&db), "give the key a name"),
-        (&Dated, Keys::named("2026").outbox(&db), "the maximum is 9999"),
+        (
+            &Dated,
+            Keys::named("2026").outbox(&db),
+            "the maximum is 9999",
+        ),
         (&fields, db.outbox(), "a name reserved for outbox"),
     ];
     let mut tx = db.begin().await;

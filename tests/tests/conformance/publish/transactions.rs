@@ -16,7 +16,7 @@ on_every_database! {
         the_future_can_be_spawned,
         an_adapters_transaction_can_be_joined,
         a_message_exists_only_after_commit,
-        a_savepoint_takes_its_message_back,
+        rolling_back_to_a_savepoint_removes_its_message,
         an_invalid_message_leaves_the_transaction_usable,
         publishing_takes_no_second_connection,
         a_publish_that_gets_no_answer_times_out,
@@ -192,7 +192,7 @@ async fn a_message_exists_only_after_commit(db: Db) {
     assert!(db.row(kept.id).await.is_some());
 }
 
-async fn a_savepoint_takes_its_message_back(db: Db) {
+async fn rolling_back_to_a_savepoint_removes_its_message(db: Db) {
     db.execute("CREATE TABLE business (id integer PRIMARY KEY)")
         .await;
     each!(db, pool => {

@@ -15,11 +15,11 @@ use outbox_tests::{
 use crate::support::all_delivered;
 
 on_every_database![
-    each_version_is_lifted_to_the_newest,
+    each_version_is_converted_to_the_newest,
     a_newer_version_waits_for_the_newer_build,
-    an_older_payload_that_can_not_be_read_is_dead,
+    an_unreadable_older_payload_is_dead_lettered,
     a_dead_letter_is_corrected_in_the_newest_version,
-    a_version_of_which_none_are_stored_is_not_read,
+    a_message_declared_with_from_none_leaves_older_versions_pending,
     two_builds_side_by_side_lose_nothing,
 ];
 
@@ -129,7 +129,7 @@ async fn drained(db: &Db, router: &'static outbox::Router<Notes>) -> Vec<String>
     seen
 }
 
-async fn each_version_is_lifted_to_the_newest(db: Db) {
+async fn each_version_is_converted_to_the_newest(db: Db) {
     db.publish(&first::Parcel { grams: 1_500 }).await;
     db.publish(&second::Parcel { kilos: 2.5 }).await;
     let (kilos, country) = (3.5, "SE".to_owned());
@@ -177,7 +177,7 @@ async fn a_newer_version_waits_for_the_newer_build(db: Db) {
     all_delivered(&db).await;
 }
 
-async fn an_older_payload_that_can_not_be_read_is_dead(db: Db) {
+async fn an_unreadable_older_payload_is_dead_lettered(db: Db) {
     for payload in [r#"{"grams": 0}"#, r#"{"kilos": 1}"#, r#"{"grams": 100001}"#] {
         db.execute(&format!(
             "INSERT INTO outbox (topic, payload) VALUES ('versions.parcel', '{payload}')"
@@ -226,7 +226,7 @@ async fn a_dead_letter_is_corrected_in_the_newest_version(db: Db) {
     all_delivered(&db).await;
 }
 
-async fn a_version_of_which_none_are_stored_is_not_read(db: Db) {
+async fn a_message_declared_with_from_none_leaves_older_versions_pending(db: Db) {
     let old = db.publish(&first::Parcel { grams: 1_500 }).await;
     db.publish(&fourth::Parcel {}).await;
     let seen = drained(&db, &fourth::ROUTER).await;

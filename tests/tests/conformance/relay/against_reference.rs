@@ -21,7 +21,7 @@ use proptest::{
 };
 use uuid::Uuid;
 
-on_every_database![the_stores_do_what_the_reference_says];
+on_every_database![the_stores_match_the_reference_model];
 
 /// One step. Messages are named by the order of their publishing; one that is not there is no step.
 #[derive(Debug, Clone)]
@@ -75,7 +75,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-async fn the_stores_do_what_the_reference_says(db: Db) {
+async fn the_stores_match_the_reference_model(db: Db) {
     let runtime = tokio::runtime::Handle::current();
     let steps = (1..4_u32, prop::collection::vec(step(), 1..14));
     let seed = outbox_tests::rng::seed();

@@ -15,12 +15,12 @@ use crate::support::{all_delivered, delivered};
 
 on_every_database! {
     postgres: [
-        a_relay_gives_way_and_serves_its_other_topics,
-        a_relay_with_little_room_gives_way_as_well,
-        claims_that_hang_hold_up_nobody_for_longer_than_a_lease,
-        a_small_claim_tells_of_a_backlog,
-        a_drain_does_not_give_way,
-        a_relay_that_gave_way_is_idle_once_others_have_all,
+        a_relay_yields_a_contended_backlog_and_serves_its_other_topics,
+        a_relay_with_a_small_prefetch_also_yields_a_backlog,
+        hanging_claims_block_other_relays_for_at_most_one_lease,
+        a_small_claim_detects_a_contended_backlog,
+        a_drain_does_not_yield_a_backlog,
+        a_relay_that_yielded_goes_idle_once_the_backlog_is_gone,
     ]
 }
 
@@ -52,7 +52,7 @@ async fn other_topic_goes_on(db: &Db) {
     }
 }
 
-async fn a_relay_gives_way_and_serves_its_other_topics(db: Db) {
+async fn a_relay_yields_a_contended_backlog_and_serves_its_other_topics(db: Db) {
     let others = crowded(&db).await;
     let relay = relay!(db, ALL, Recorder::succeeding(); window(WINDOW), lease(secs(600))).spawn();
     let left = after_first_claim(&db).await;
@@ -63,7 +63,7 @@ async fn a_relay_gives_way_and_serves_its_other_topics(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_relay_with_little_room_gives_way_as_well(db: Db) {
+async fn a_relay_with_a_small_prefetch_also_yields_a_backlog(db: Db) {
     // The rest of its room is too little for a large claim.
     const HELD: i64 = 150;
     const RUNNING: i64 = 60;
@@ -92,7 +92,7 @@ async fn a_relay_with_little_room_gives_way_as_well(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn claims_that_hang_hold_up_nobody_for_longer_than_a_lease(db: Db) {
+async fn hanging_claims_block_other_relays_for_at_most_one_lease(db: Db) {
     let others = crowded(&db).await;
     let relay = relay!(db, TASKS, Recorder::succeeding(); window(WINDOW), lease(secs(2))).spawn();
     all_delivered(&db).await;
@@ -100,7 +100,7 @@ async fn claims_that_hang_hold_up_nobody_for_longer_than_a_lease(db: Db) {
     others.rollback().await;
 }
 
-async fn a_small_claim_tells_of_a_backlog(db: Db) {
+async fn a_small_claim_detects_a_contended_backlog(db: Db) {
     let others = crowded(&db).await;
     // A sink's first claim is small, and its second one would take all.
     let relay = relay!(db, FORWARDS, Broker::willing(500).state(); lease(secs(600))).spawn();
@@ -112,7 +112,7 @@ async fn a_small_claim_tells_of_a_backlog(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_drain_does_not_give_way(db: Db) {
+async fn a_drain_does_not_yield_a_backlog(db: Db) {
     let others = crowded(&db).await;
     let relay = relay!(db, TASKS, Recorder::succeeding(); window(WINDOW), lease(secs(600)));
     within(LONG, relay.drain()).await.expect("drains");
@@ -120,7 +120,7 @@ async fn a_drain_does_not_give_way(db: Db) {
     others.rollback().await;
 }
 
-async fn a_relay_that_gave_way_is_idle_once_others_have_all(db: Db) {
+async fn a_relay_that_yielded_goes_idle_once_the_backlog_is_gone(db: Db) {
     const PROBES: &str = "SELECT coalesce(sum(calls), 0)::bigint FROM pg_stat_statements JOIN pg_database AS d ON d.oid = dbid \
         WHERE d.datname = current_database() AND query LIKE 'WITH clock%'";
     db.execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")

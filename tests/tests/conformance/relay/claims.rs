@@ -19,24 +19,24 @@ on_every_database! {
     all: [
     a_burst_after_stale_statistics_is_claimed_exactly,
     relays_share_a_burst_without_overlap,
-    the_window_limits_what_a_process_claims,
+    the_prefetch_limit_bounds_the_rows_that_a_relay_claims,
     a_relay_whose_handlers_take_long_leaves_rows_to_others,
-    an_earlier_run_earns_a_relay_no_room,
-    concurrency_limits_what_runs,
+    an_earlier_run_does_not_enlarge_a_relays_prefetch,
+    concurrency_limits_the_number_of_running_handlers,
     handlers_that_block_run_side_by_side,
     the_earliest_due_are_claimed_first_and_started_in_order,
     a_relay_claims_only_the_topics_it_serves,
     an_unknown_version_waits_for_a_newer_build,
     a_flood_of_one_topic_does_not_starve_another,
-    a_expired_lease_behind_many_live_ones_is_found,
-    a_expired_lease_is_found_under_load,
+    an_expired_lease_behind_many_live_ones_is_found,
+    an_expired_lease_is_found_under_load,
     rows_leased_elsewhere_are_left_alone,
-    unlike_messages_of_one_claim_arrive_as_they_were_published,
+    mixed_messages_of_one_claim_arrive_as_published,
     one_message_among_twenty_relays_runs_once,
     ],
     servers: [a_message_of_a_long_transaction_is_not_overlooked_under_load],
     postgres: [
-        claims_go_by_the_index_whatever_the_planner_believes,
+        claims_use_the_index_regardless_of_planner_statistics,
     ]
 }
 
@@ -149,7 +149,7 @@ async fn a_relay_whose_handlers_take_long_leaves_rows_to_others(db: Db) {
     running.shutdown().await.expect("stops");
 }
 
-async fn an_earlier_run_earns_a_relay_no_room(db: Db) {
+async fn an_earlier_run_does_not_enlarge_a_relays_prefetch(db: Db) {
     let (gate, quick) = (Gate::closed(), 3_000);
     let recorder = Recorder::new({
         let (gate, started) = (gate.clone(), std::sync::Arc::new(AtomicUsize::new(0)));
@@ -184,7 +184,7 @@ async fn an_earlier_run_earns_a_relay_no_room(db: Db) {
     running.shutdown().await.expect("stops");
 }
 
-async fn the_window_limits_what_a_process_claims(db: Db) {
+async fn the_prefetch_limit_bounds_the_rows_that_a_relay_claims(db: Db) {
     db.insert_tasks(TASK, 100).await;
     db.insert_tasks(OTHER_TASK, 100).await;
     let most = AtomicUsize::new(0);
@@ -227,7 +227,7 @@ async fn the_window_limits_what_a_process_claims(db: Db) {
     );
 }
 
-async fn concurrency_limits_what_runs(db: Db) {
+async fn concurrency_limits_the_number_of_running_handlers(db: Db) {
     db.insert_tasks(TASK, 60).await;
     let (now, most) = (
         std::sync::Arc::new(AtomicUsize::new(0)),
@@ -400,7 +400,7 @@ async fn a_flood_of_one_topic_does_not_starve_another(db: Db) {
     running.shutdown().await.expect("stops");
 }
 
-async fn a_expired_lease_behind_many_live_ones_is_found(db: Db) {
+async fn an_expired_lease_behind_many_live_ones_is_found(db: Db) {
     db.insert_tasks(TASK, 1_000).await;
     let lease = format!(
         "UPDATE outbox SET state = 'processing', attempts = 1, unsettled = 1, token = {}, leased_until =",
@@ -473,7 +473,7 @@ async fn one_message_among_twenty_relays_runs_once(db: Db) {
     assert_eq!((claimed, recorder.calls().len()), (5, 5));
 }
 
-async fn a_expired_lease_is_found_under_load(db: Db) {
+async fn an_expired_lease_is_found_under_load(db: Db) {
     // More than can be delivered before the lease that somebody left behind expires, of the one topic
     // that is served.
     db.insert_tasks("lab.task", 6_000).await;
@@ -535,7 +535,7 @@ async fn load(db: &Db, relay: &RelayHandle, before: u64, for_so_long: Duration) 
     published
 }
 
-async fn claims_go_by_the_index_whatever_the_planner_believes(db: Db) {
+async fn claims_use_the_index_regardless_of_planner_statistics(db: Db) {
     const SCANS: &str = "SELECT seq_scan::bigint FROM pg_stat_user_tables WHERE relname = 'outbox'";
     db.execute("ALTER TABLE outbox SET (autovacuum_enabled = false)")
         .await;
@@ -577,7 +577,7 @@ async fn statistics_reported(db: &Db) {
 }
 
 /// Small and large ones, with and without keys: statements have a shorter way for some of them.
-async fn unlike_messages_of_one_claim_arrive_as_they_were_published(db: Db) {
+async fn mixed_messages_of_one_claim_arrive_as_published(db: Db) {
     let large = "x".repeat(5_000);
     for last in ["small", &large] {
         let published = [("a", None), ("b \"\\\n ü", Some("\"\\\n ü")), (last, None)];

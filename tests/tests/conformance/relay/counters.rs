@@ -12,16 +12,16 @@ use crate::support::{insert, row};
 
 on_every_database! {
     all: [
-        what_has_no_attempts_left_stops_nobody,
-        a_expired_row_is_taken_over_whatever_it_has_counted,
-        a_dead_letter_is_redriven_however_often_it_was,
+        a_message_with_no_attempts_left_blocks_no_others,
+        an_expired_lease_is_reclaimed_even_with_maximal_counters,
+        a_dead_letter_can_be_redriven_whatever_its_redrive_count,
     ],
 }
 
 /// The greatest value of `attempts`, `unsettled` and `redrives`.
 const GREATEST: &str = "2000000000";
 
-async fn what_has_no_attempts_left_stops_nobody(db: Db) {
+async fn a_message_with_no_attempts_left_blocks_no_others(db: Db) {
     let used_up = insert(&db, "used up", &[("attempts", GREATEST)]).await;
     let neighbour = insert(&db, "neighbour", &[]).await;
     let recorder = Recorder::succeeding();
@@ -54,7 +54,7 @@ async fn expired(db: &Db, state: &str, attempts: &str, unsettled: &str) -> Uuid 
     insert(db, "expired", &columns).await
 }
 
-async fn a_expired_row_is_taken_over_whatever_it_has_counted(db: Db) {
+async fn an_expired_lease_is_reclaimed_even_with_maximal_counters(db: Db) {
     let mut run = Vec::new();
     for state in ["processing", "pending"] {
         run.push(expired(&db, state, "1", GREATEST).await);
@@ -71,7 +71,7 @@ async fn a_expired_row_is_taken_over_whatever_it_has_counted(db: Db) {
     assert_eq!(row(&db, given_up).await.state, "dead");
 }
 
-async fn a_dead_letter_is_redriven_however_often_it_was(db: Db) {
+async fn a_dead_letter_can_be_redriven_whatever_its_redrive_count(db: Db) {
     let mut dead = Vec::new();
     for redrives in [GREATEST, "0", GREATEST] {
         let columns = [("state", "'dead'"), ("redrives", redrives)];

@@ -15,14 +15,14 @@ use crate::support::{delivered, in_state, insert, insert_expired, row};
 
 on_every_database! {
     all: [
-        one_row_that_a_trigger_refuses_stays_behind_alone,
-        one_expired_row_that_a_trigger_refuses_stays_behind_alone,
-        a_drain_leaves_a_refused_row_behind_and_says_so,
-        a_topic_of_refused_rows_fills_no_log,
+        a_row_that_a_trigger_rejects_blocks_no_other_rows,
+        an_expired_row_that_a_trigger_rejects_blocks_no_other_rows,
+        a_drain_skips_a_rejected_row_and_reports_it,
+        a_topic_of_rejected_rows_does_not_flood_the_log,
     ],
     postgres: [
-        a_row_with_a_torn_value_stays_behind_alone,
-        an_internal_error_of_one_settle_holds_up_no_other,
+        a_row_with_a_corrupt_value_blocks_no_other_rows,
+        an_internal_error_in_one_settle_blocks_no_other_settles,
         a_full_disk_changes_no_outcome,
     ],
     // On a server of its own.
@@ -80,7 +80,7 @@ async fn live(relay: &RelayHandle) {
     eventually(LONG, || async { relay.health() }, live).await;
 }
 
-async fn one_row_that_a_trigger_refuses_stays_behind_alone(db: Db) {
+async fn a_row_that_a_trigger_rejects_blocks_no_other_rows(db: Db) {
     curse(&db, 20).await;
     // One statement: all are due at the same time.
     let ids = db.publish_all(&Task::numbered(60)).await;
@@ -113,7 +113,7 @@ async fn one_row_that_a_trigger_refuses_stays_behind_alone(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn one_expired_row_that_a_trigger_refuses_stays_behind_alone(db: Db) {
+async fn an_expired_row_that_a_trigger_rejects_blocks_no_other_rows(db: Db) {
     let (token, expired) = (db.uuid(Uuid::new_v4()), db.ago(secs(1)));
     let columns = [
         ("state", "'processing'"),
@@ -144,7 +144,7 @@ async fn one_expired_row_that_a_trigger_refuses_stays_behind_alone(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_drain_leaves_a_refused_row_behind_and_says_so(db: Db) {
+async fn a_drain_skips_a_rejected_row_and_reports_it(db: Db) {
     curse(&db, 3).await;
     let ids = db.publish_all(&Task::numbered(10)).await;
     let drained = relay!(db, TASKS, Recorder::succeeding()).drain().await;
@@ -154,7 +154,7 @@ async fn a_drain_leaves_a_refused_row_behind_and_says_so(db: Db) {
     assert_eq!(row(&db, ids[2]).await.attempts, 0);
 }
 
-async fn a_topic_of_refused_rows_fills_no_log(db: Db) {
+async fn a_topic_of_rejected_rows_does_not_flood_the_log(db: Db) {
     let start = Instant::now();
     let run = move || async move {
         let db = db.reopened().await;
@@ -187,7 +187,7 @@ async fn a_topic_of_refused_rows_fills_no_log(db: Db) {
     assert!(said.iter().any(|text| text.contains("cursed")), "{said:#?}");
 }
 
-async fn a_row_with_a_torn_value_stays_behind_alone(db: Db) {
+async fn a_row_with_a_corrupt_value_blocks_no_other_rows(db: Db) {
     let mut errands: Vec<_> = (0..12)
         .map(|number| OtherTask {
             name: "short".to_owned(),
@@ -220,7 +220,7 @@ async fn a_row_with_a_torn_value_stays_behind_alone(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn an_internal_error_of_one_settle_holds_up_no_other(db: Db) {
+async fn an_internal_error_in_one_settle_blocks_no_other_settles(db: Db) {
     raise(
         &db,
         "DELETE",

@@ -15,13 +15,13 @@ use crate::support::{all_delivered, drained};
 
 on_every_database! {
     all: [
-        a_copy_is_left_alone,
-        a_relay_stays_up_and_follows_an_adoption,
-        who_has_no_name_asks_for_none,
-        a_name_comes_from_the_process_as_well,
-        names_stay_as_they_are,
+        a_relay_does_not_deliver_from_another_environments_tables,
+        a_running_relay_follows_changes_of_the_tables_environment,
+        a_relay_without_an_environment_name_skips_the_check,
+        the_environment_name_can_come_from_an_environment_variable,
+        environment_names_are_validated_and_stored_verbatim,
     ],
-    direct: [without_the_right_to_name_them_a_relay_delivers]
+    direct: [a_relay_delivers_without_the_privilege_to_record_its_environment]
 }
 
 fn outbox_of(db: &Db, environment: &str) -> Outbox {
@@ -33,7 +33,7 @@ async fn adopt(db: &Db, environment: &str) -> bool {
     each!(db, pool => db.outbox().adopt(pool, environment).await).expect("adopts")
 }
 
-async fn a_copy_is_left_alone(db: Db) {
+async fn a_relay_does_not_deliver_from_another_environments_tables(db: Db) {
     let (prod, staging) = (outbox_of(&db, "prod"), outbox_of(&db, "staging"));
     let recorder = Recorder::succeeding();
     db.publish(&Task::named("one")).await;
@@ -67,7 +67,7 @@ async fn refuses(relay: &RelayHandle) -> String {
     eventually(LONG, health, |health| health.contains("environment")).await
 }
 
-async fn a_relay_stays_up_and_follows_an_adoption(db: Db) {
+async fn a_running_relay_follows_changes_of_the_tables_environment(db: Db) {
     assert!(adopt(&db, "prod").await);
     assert!(!adopt(&db, "prod").await, "they belong to it already");
     let recorder = Recorder::succeeding();
@@ -105,7 +105,7 @@ async fn a_relay_stays_up_and_follows_an_adoption(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn who_has_no_name_asks_for_none(db: Db) {
+async fn a_relay_without_an_environment_name_skips_the_check(db: Db) {
     db.publish(&Task::named("one")).await;
     let relay = relay!(db, TASKS, Recorder::succeeding());
     assert_eq!(drained(&relay).await.delivered, 1);
@@ -115,7 +115,7 @@ async fn who_has_no_name_asks_for_none(db: Db) {
     assert_eq!(drained(&relay).await.delivered, 1);
 }
 
-async fn a_name_comes_from_the_process_as_well(db: Db) {
+async fn the_environment_name_can_come_from_an_environment_variable(db: Db) {
     assert!(adopt(&db, "prod").await);
     db.publish(&Task::named("one")).await;
     let of = |environment| {
@@ -134,7 +134,7 @@ async fn a_name_comes_from_the_process_as_well(db: Db) {
     original.kill();
 }
 
-async fn names_stay_as_they_are(db: Db) {
+async fn environment_names_are_validated_and_stored_verbatim(db: Db) {
     let name = r#"it's "prod\1" é"#;
     db.publish(&Task::named("one")).await;
     let relay = relay!(db, TASKS, Recorder::succeeding(); outbox(&outbox_of(&db, name)));
@@ -149,7 +149,7 @@ async fn names_stay_as_they_are(db: Db) {
     }
 }
 
-async fn without_the_right_to_name_them_a_relay_delivers(db: Db) {
+async fn a_relay_delivers_without_the_privilege_to_record_its_environment(db: Db) {
     db.execute(
         "CREATE ROLE names_nothing LOGIN; GRANT SELECT, UPDATE, DELETE ON outbox TO names_nothing; \
          GRANT SELECT ON outbox_history, outbox_paused TO names_nothing; \

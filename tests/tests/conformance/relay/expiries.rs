@@ -22,24 +22,24 @@ use crate::{
 
 on_every_database! {
     all: [
-        what_is_too_late_is_a_dead_letter,
+        an_expired_message_is_dead_lettered,
         a_delayed_message_expires_after_it_is_due,
-        each_attempt_looks_again,
-        a_message_that_waits_for_its_turn_can_expire,
-        an_expired_message_is_deleted_if_its_type_says_so,
+        expiry_is_checked_before_each_attempt,
+        a_prefetched_message_can_expire_before_it_starts,
+        an_expired_message_is_deleted_if_its_type_is_configured_to,
         a_redriven_message_does_not_expire_again,
-        a_table_of_another_name_has_expiries_as_well,
+        expiry_works_in_a_table_with_a_custom_name,
         a_rescheduled_message_expires_by_its_new_time,
-        an_expired_message_holds_up_its_key,
-        an_expired_message_that_is_deleted_holds_up_nothing,
-        what_has_expired_does_not_count_for_the_rate,
-        a_call_gets_none_that_has_expired,
-        each_subscriber_gives_up_for_itself,
-        plain_sql_says_when_a_message_expires,
+        an_expired_message_blocks_its_key,
+        an_expired_message_that_is_deleted_does_not_block_its_key,
+        expired_messages_do_not_count_towards_the_rate_limit,
+        a_batch_contains_no_expired_messages,
+        each_subscribers_copy_expires_separately,
+        plain_sql_can_set_an_expiry,
     ],
     sqlite: [
-        an_expiry_has_its_limits,
-        an_expired_message_says_nothing_about_its_handler,
+        an_invalid_expiry_is_rejected,
+        expired_messages_do_not_mark_a_handler_as_failing,
     ]
 }
 
@@ -144,7 +144,7 @@ async fn last_error(db: &Db, id: Uuid) -> String {
     last["text"].as_str().expect("a text").to_owned()
 }
 
-async fn what_is_too_late_is_a_dead_letter(db: Db) {
+async fn an_expired_message_is_dead_lettered(db: Db) {
     let recorder = Recorder::succeeding();
     let relay = relay!(db, TASKS, recorder);
     let kit = Kit::new(relay.clone());
@@ -195,7 +195,7 @@ async fn a_delayed_message_expires_after_it_is_due(db: Db) {
     assert_eq!((counts.delivered, counts.dead), (0, 2), "{counts:?}");
 }
 
-async fn each_attempt_looks_again(db: Db) {
+async fn expiry_is_checked_before_each_attempt(db: Db) {
     let recorder = Recorder::new(|_| async { Err(HandlerError::retry("not now")) });
     let relay = relay!(db, TASKS, recorder; backoff(4 * MINUTE, 4 * MINUTE), jitter(0.0));
     let kit = Kit::new(relay.clone());
@@ -210,7 +210,7 @@ async fn each_attempt_looks_again(db: Db) {
     assert_eq!(reason, REASON);
 }
 
-async fn a_message_that_waits_for_its_turn_can_expire(db: Db) {
+async fn a_prefetched_message_can_expire_before_it_starts(db: Db) {
     let gate = Gate::default();
     let passing = gate.clone();
     let recorder = Recorder::new(move |_| {
@@ -235,7 +235,7 @@ async fn a_message_that_waits_for_its_turn_can_expire(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn an_expired_message_is_deleted_if_its_type_says_so(db: Db) {
+async fn an_expired_message_is_deleted_if_its_type_is_configured_to(db: Db) {
     let told = recorded(move || async move {
         let db = db.reopened().await;
         let recorder = Recorder::succeeding();
@@ -283,7 +283,7 @@ async fn a_redriven_message_does_not_expire_again(db: Db) {
     }
 }
 
-async fn a_table_of_another_name_has_expiries_as_well(db: Db) {
+async fn expiry_works_in_a_table_with_a_custom_name(db: Db) {
     let letters = db.outbox_builder().table("letters").build();
     let letters = letters.expect("an outbox");
     each!(db, pool => letters.migrate(pool).await).expect("migrates");
@@ -331,7 +331,7 @@ async fn a_rescheduled_message_expires_by_its_new_time(db: Db) {
     }
 }
 
-async fn an_expired_message_holds_up_its_key(db: Db) {
+async fn an_expired_message_blocks_its_key(db: Db) {
     let recorder = Recorder::succeeding();
     let relay = relay!(db, SHOP, recorder);
     let kit = Kit::new(relay.clone());
@@ -353,7 +353,7 @@ async fn an_expired_message_holds_up_its_key(db: Db) {
     assert_eq!(numbers, [1, 2]);
 }
 
-async fn an_expired_message_that_is_deleted_holds_up_nothing(db: Db) {
+async fn an_expired_message_that_is_deleted_does_not_block_its_key(db: Db) {
     let recorder = Recorder::succeeding();
     let relay = relay!(db, SHOP, recorder);
     let kit = Kit::new(relay.clone());
@@ -370,7 +370,7 @@ async fn an_expired_message_that_is_deleted_holds_up_nothing(db: Db) {
     assert_eq!(db.count("1 = 1").await, 0);
 }
 
-async fn what_has_expired_does_not_count_for_the_rate(db: Db) {
+async fn expired_messages_do_not_count_towards_the_rate_limit(db: Db) {
     for router in [&SELDOM, &SELDOM_TOGETHER] {
         let recorder = Recorder::succeeding();
         let relay = relay!(db, *router, recorder);
@@ -386,7 +386,7 @@ async fn what_has_expired_does_not_count_for_the_rate(db: Db) {
     }
 }
 
-async fn a_call_gets_none_that_has_expired(db: Db) {
+async fn a_batch_contains_no_expired_messages(db: Db) {
     let crew = Crew::judging(|_| Ok(()));
     let relay = relay!(db, TOGETHER, crew);
     let kit = Kit::new(relay.clone());
@@ -411,7 +411,7 @@ async fn a_call_gets_none_that_has_expired(db: Db) {
     assert_eq!(sent[0].headers.keys().collect::<Vec<_>>(), ["tenant"]);
 }
 
-async fn each_subscriber_gives_up_for_itself(db: Db) {
+async fn each_subscribers_copy_expires_separately(db: Db) {
     let team = Team::succeeding();
     let relay = relay!(db, team::ALL, team);
     let kit = Kit::new(relay.clone());
@@ -424,7 +424,7 @@ async fn each_subscriber_gives_up_for_itself(db: Db) {
     assert_eq!(team.starts(), [(); 3].map(|()| team::once(&["in time"])));
 }
 
-async fn plain_sql_says_when_a_message_expires(db: Db) {
+async fn plain_sql_can_set_an_expiry(db: Db) {
     let recorder = Recorder::succeeding();
     let relay = relay!(db, TASKS, recorder);
     let eleven = db.ago(11 * MINUTE);
@@ -448,14 +448,17 @@ async fn plain_sql_says_when_a_message_expires(db: Db) {
     names.sort();
     assert_eq!(names, ["delayed", "in time"]);
     let reason = last_error(&db, wrong).await;
-    assert!(reason.contains("`outbox-expires` is not a valid duration"), "{reason}");
+    assert!(
+        reason.contains("`outbox-expires` is not a valid duration"),
+        "{reason}"
+    );
     // A redrive lifts this as well.
     let redriven = each!(db, pool => db.outbox().dead_letters(pool).redrive_all().await);
     assert_eq!(redriven.expect("redrives"), 2);
     assert_eq!(drained(&relay).await.delivered, 2);
 }
 
-async fn an_expiry_has_its_limits(db: Db) {
+async fn an_invalid_expiry_is_rejected(db: Db) {
     let task = Task::named("task");
     let century = secs(100 * 365 * 24 * 3_600);
     let captured = db.outbox_builder().captured(true).build();
@@ -488,7 +491,7 @@ async fn an_expiry_has_its_limits(db: Db) {
     assert_eq!(drained(&relay!(db, TASKS, recorder)).await.delivered, 1);
 }
 
-async fn an_expired_message_says_nothing_about_its_handler(db: Db) {
+async fn expired_messages_do_not_mark_a_handler_as_failing(db: Db) {
     let relay = relay!(db, TASKS, Recorder::succeeding()).spawn();
     let eleven = db.ago(11 * MINUTE);
     let columns = [

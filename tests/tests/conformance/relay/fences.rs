@@ -12,16 +12,16 @@ use uuid::Uuid;
 use crate::support::{delivered, row};
 
 on_every_database![
-    a_settle_after_a_take_over_is_refused,
-    a_failure_after_a_take_over_is_refused,
-    a_settle_after_death_is_refused,
-    a_failure_after_death_is_refused,
+    a_settle_after_a_reclaim_is_rejected,
+    a_failure_after_a_reclaim_is_rejected,
+    a_settle_after_dead_lettering_is_rejected,
+    a_failure_after_dead_lettering_is_rejected,
     a_settle_after_a_redrive_is_refused,
-    a_stale_settle_does_not_delete_the_same_attempt_of_another,
+    a_stale_settle_does_not_delete_a_newer_claim_with_the_same_attempt,
     a_stale_settle_of_a_vanished_row_is_counted,
     a_stale_settle_among_those_of_other_claims_is_refused,
     tokens_differ_at_every_claim,
-    a_renewal_after_a_take_over_ends_the_handler,
+    a_renewal_after_a_reclaim_ends_the_handler,
 ];
 
 /// Holds a handler, changes its row by SQL as another relay or an operator would, lets the handler
@@ -97,17 +97,17 @@ fn reclaimed(db: &Db, attempts: u32) -> String {
     )
 }
 
-async fn a_settle_after_a_take_over_is_refused(db: Db) {
+async fn a_settle_after_a_reclaim_is_rejected(db: Db) {
     stale(&db, &reclaimed(&db, 2), success).await;
 }
 
-async fn a_failure_after_a_take_over_is_refused(db: Db) {
+async fn a_failure_after_a_reclaim_is_rejected(db: Db) {
     for outcome in [failure, give_up] {
         stale(&db, &reclaimed(&db, 2), outcome).await;
     }
 }
 
-async fn a_settle_after_death_is_refused(db: Db) {
+async fn a_settle_after_dead_lettering_is_rejected(db: Db) {
     // The token is left as it was: only the state tells.
     let dead = format!(
         "state = 'dead', unsettled = 0, leased_until = NULL, settled_at = {}",
@@ -117,7 +117,7 @@ async fn a_settle_after_death_is_refused(db: Db) {
     assert_eq!(row.state, "dead");
 }
 
-async fn a_failure_after_death_is_refused(db: Db) {
+async fn a_failure_after_dead_lettering_is_rejected(db: Db) {
     let dead = format!(
         "state = 'dead', unsettled = 0, leased_until = NULL, settled_at = {}",
         db.now()
@@ -139,7 +139,7 @@ async fn a_settle_after_a_redrive_is_refused(db: Db) {
     assert_eq!((row.state.as_str(), row.attempts), ("pending", 0));
 }
 
-async fn a_stale_settle_does_not_delete_the_same_attempt_of_another(db: Db) {
+async fn a_stale_settle_does_not_delete_a_newer_claim_with_the_same_attempt(db: Db) {
     // Claimed, expired, dead, redriven and claimed again: attempts stand at 1 once more, as they did
     // when the stale handler started. Only a token that never repeats tells the two claims apart.
     let row = stale(&db, &reclaimed(&db, 1), success)
@@ -243,7 +243,7 @@ async fn tokens_differ_at_every_claim(db: Db) {
     assert_eq!(distinct.len(), seen.len(), "{seen:?}");
 }
 
-async fn a_renewal_after_a_take_over_ends_the_handler(db: Db) {
+async fn a_renewal_after_a_reclaim_ends_the_handler(db: Db) {
     let recorder = Recorder::new(|call| async move {
         call.delivery.cancellation().cancelled().await;
         std::future::pending().await

@@ -8,7 +8,7 @@ use crate::support::all_delivered;
 on_every_database![
     each_topic_goes_to_its_own_sink_in_all_its_versions,
     a_relay_with_more_topics_replaces_one_that_runs,
-    what_can_not_be_forwarded_is_refused,
+    an_invalid_forwarding_configuration_is_rejected,
 ];
 
 async fn each_topic_goes_to_its_own_sink_in_all_its_versions(db: Db) {
@@ -67,7 +67,7 @@ async fn a_relay_with_more_topics_replaces_one_that_runs(db: Db) {
     assert_eq!(broker.sent().len(), 6);
 }
 
-async fn what_can_not_be_forwarded_is_refused(db: Db) {
+async fn an_invalid_forwarding_configuration_is_rejected(db: Db) {
     let broker = Broker::willing(1);
     let refused = Forwards::new().topic("Legacy invoice", [1], broker.clone());
     let error = refused.expect_err("is no topic").to_string();

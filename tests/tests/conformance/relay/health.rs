@@ -16,10 +16,10 @@ use crate::support::delivered;
 on_every_database! {
     all: [
         a_relay_is_live_while_it_runs,
-        a_topic_that_cant_be_claimed_degrades_until_it_can,
+        health_is_degraded_while_a_topic_cannot_be_claimed,
     ],
     servers: [a_relay_without_its_database_is_degraded_until_it_is_back],
-    postgres: [a_lost_listener_degrades_until_there_is_another]
+    postgres: [health_is_degraded_until_a_lost_listener_is_replaced]
 }
 
 /// Waits until it is degraded, and says by what.
@@ -57,7 +57,7 @@ async fn a_relay_is_live_while_it_runs(db: Db) {
     assert_eq!(relay.health(), Health::Stopped);
 }
 
-async fn a_topic_that_cant_be_claimed_degrades_until_it_can(db: Db) {
+async fn health_is_degraded_while_a_topic_cannot_be_claimed(db: Db) {
     let recorder = Recorder::succeeding();
     let relay = relay!(db, TASKS, recorder).spawn();
     db.refuse_updates("NEW.topic = 'lab.task'").await;
@@ -110,7 +110,7 @@ async fn a_relay_without_its_database_is_degraded_until_it_is_back(db: Db) {
     assert_eq!(relay.health(), Health::Stopped);
 }
 
-async fn a_lost_listener_degrades_until_there_is_another(db: Db) {
+async fn health_is_degraded_until_a_lost_listener_is_replaced(db: Db) {
     let (recorder, server) = (Recorder::succeeding(), db.server());
     let proxy = Proxy::to(server.0, server.1).await;
     let relay =

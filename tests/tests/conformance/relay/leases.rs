@@ -18,13 +18,13 @@ on_every_database! {
         waiting_rows_are_renewed_too,
         a_handler_ends_with_its_lease,
         a_late_renewal_does_not_bring_a_delivery_back,
-        a_lease_says_how_long_it_holds,
+        a_lease_reports_its_remaining_time,
         a_lease_is_held_until_its_settle_is_acknowledged,
     ],
-    servers: [one_locked_row_does_not_hold_up_the_others, connections_that_break_cost_no_delivery]
+    servers: [one_locked_row_does_not_block_the_renewal_of_others, connections_that_break_cost_no_delivery]
     sqlite: [
-        a_handlers_long_transaction_costs_nobody_a_lease,
-        a_handlers_very_long_transaction_is_committed_at_last,
+        a_handlers_long_transaction_causes_no_lost_leases,
+        a_handlers_very_long_transaction_eventually_commits,
     ]
 }
 
@@ -148,7 +148,7 @@ async fn a_late_renewal_does_not_bring_a_delivery_back(db: Db) {
     );
 }
 
-async fn a_lease_says_how_long_it_holds(db: Db) {
+async fn a_lease_reports_its_remaining_time(db: Db) {
     let recorder = Recorder::new(|call| async move {
         let first = call.delivery.lease_deadline();
         let left = first.saturating_duration_since(Instant::now());
@@ -168,7 +168,7 @@ async fn a_lease_says_how_long_it_holds(db: Db) {
     assert_eq!((counts.delivered, counts.panicked), (1, 0));
 }
 
-async fn one_locked_row_does_not_hold_up_the_others(db: Db) {
+async fn one_locked_row_does_not_block_the_renewal_of_others(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         if call.name == "locked" && call.delivery.attempt() == 1 {
             call.delivery.cancellation().cancelled().await;
@@ -293,13 +293,13 @@ async fn with_a_long_transaction(db: &Db, lease: Duration, long: Duration) -> (C
     (counts, ids.iter().map(|id| recorder.starts(*id)).collect())
 }
 
-async fn a_handlers_long_transaction_costs_nobody_a_lease(db: Db) {
+async fn a_handlers_long_transaction_causes_no_lost_leases(db: Db) {
     let (counts, starts) = with_a_long_transaction(&db, SAFE_LEASE, SAFE_LEASE * 3 / 2).await;
     assert_eq!((counts.delivered, counts.lease_lost), (3, 0), "{counts:?}");
     assert_eq!(starts, [1; 3]);
 }
 
-async fn a_handlers_very_long_transaction_is_committed_at_last(db: Db) {
+async fn a_handlers_very_long_transaction_eventually_commits(db: Db) {
     let (counts, starts) = with_a_long_transaction(&db, millis(500), millis(1_700)).await;
     assert_eq!(counts.delivered, 3, "{counts:?}");
     assert!(starts[1] > 1, "it did not outlast the first attempt");

@@ -20,18 +20,18 @@ use crate::support::{all_delivered, delivered, insert_expired};
 
 on_every_database! {
     all: [
-        no_more_run_at_once_than_the_limit_says,
-        a_limited_topic_holds_up_no_other,
-        a_limited_topic_does_not_fill_a_small_window,
-        what_is_beyond_the_limit_is_for_other_relays,
-        a_expired_message_keeps_to_the_limit,
+        running_handlers_never_exceed_the_concurrency_limit,
+        a_limited_topic_does_not_block_other_topics,
+        a_limited_topic_does_not_fill_a_small_prefetch,
+        messages_beyond_the_limit_are_left_for_other_relays,
+        a_reclaimed_message_respects_the_limit,
         no_more_start_than_the_rate_allows,
-        a_rate_is_not_waited_for_by_polling,
+        a_rate_limited_relay_does_not_busy_poll,
         a_stop_does_not_wait_for_the_rate,
-        a_drain_keeps_to_the_limits_and_ends,
-        a_suspect_behind_a_limit_runs_alone,
+        a_drain_respects_the_limits_and_ends,
+        a_possible_poison_message_of_a_limited_topic_runs_in_isolation,
     ],
-    postgres: [a_limit_is_not_waited_for_by_asking]
+    postgres: [a_relay_at_its_concurrency_limit_does_not_busy_poll]
 }
 
 /// Two at once.
@@ -122,7 +122,7 @@ fn errand(n: usize) -> OtherTask {
     }
 }
 
-async fn no_more_run_at_once_than_the_limit_says(db: Db) {
+async fn running_handlers_never_exceed_the_concurrency_limit(db: Db) {
     let counting = Counting::default();
     counting.gate.open();
     db.publish_all(&Task::numbered(60)).await;
@@ -132,11 +132,11 @@ async fn no_more_run_at_once_than_the_limit_says(db: Db) {
     assert_eq!((counts.delivered, counting.most()), (60, 2));
 }
 
-async fn a_limited_topic_holds_up_no_other(db: Db) {
+async fn a_limited_topic_does_not_block_other_topics(db: Db) {
     hold_up_no_other(db, 8).await;
 }
 
-async fn a_limited_topic_does_not_fill_a_small_window(db: Db) {
+async fn a_limited_topic_does_not_fill_a_small_prefetch(db: Db) {
     // Twice what may run would be all of it.
     hold_up_no_other(db, 4).await;
 }
@@ -163,7 +163,7 @@ async fn hold_up_no_other(db: Db, window: usize) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn what_is_beyond_the_limit_is_for_other_relays(db: Db) {
+async fn messages_beyond_the_limit_are_left_for_other_relays(db: Db) {
     let (first, second) = (Counting::default(), Counting::default());
     db.publish_all(&Task::numbered(20)).await;
     let one = relay!(db, TWO_AT_ONCE, first.recorder()).spawn();
@@ -184,7 +184,7 @@ async fn what_is_beyond_the_limit_is_for_other_relays(db: Db) {
     assert_eq!((first.most(), second.most()), (2, 2));
 }
 
-async fn a_expired_message_keeps_to_the_limit(db: Db) {
+async fn a_reclaimed_message_respects_the_limit(db: Db) {
     for n in 0..6 {
         insert_expired(&db, &format!("expired {n}")).await;
     }
@@ -253,7 +253,7 @@ async fn no_more_start_than_the_rate_allows(db: Db) {
     assert_spread(began, &recorder, 25);
 }
 
-async fn a_rate_is_not_waited_for_by_polling(db: Db) {
+async fn a_rate_limited_relay_does_not_busy_poll(db: Db) {
     let (recorder, began) = (Recorder::succeeding(), Instant::now());
     db.publish_all(&Task::numbered(15)).await;
     // Waiting for a poll or for the end of a lease after a burst would outlast the test.
@@ -275,7 +275,7 @@ async fn a_stop_does_not_wait_for_the_rate(db: Db) {
     assert_eq!(db.count("state = 'pending' AND attempts = 0").await, 4);
 }
 
-async fn a_drain_keeps_to_the_limits_and_ends(db: Db) {
+async fn a_drain_respects_the_limits_and_ends(db: Db) {
     let counting = Counting::default();
     counting.gate.open();
     db.publish_all(&Task::numbered(20)).await;
@@ -291,7 +291,7 @@ async fn a_drain_keeps_to_the_limits_and_ends(db: Db) {
     assert_spread(began, &recorder, 10);
 }
 
-async fn a_suspect_behind_a_limit_runs_alone(db: Db) {
+async fn a_possible_poison_message_of_a_limited_topic_runs_in_isolation(db: Db) {
     // A backlog that keeps the handler at its limit for as long as the test waits.
     db.publish_all(&Task::numbered(2_000)).await;
     let running = Arc::new(AtomicUsize::new(0));
@@ -323,7 +323,7 @@ async fn a_suspect_behind_a_limit_runs_alone(db: Db) {
     assert_eq!(recorder.starts(suspect), 1);
 }
 
-async fn a_limit_is_not_waited_for_by_asking(db: Db) {
+async fn a_relay_at_its_concurrency_limit_does_not_busy_poll(db: Db) {
     // `scripts/test` loads the module into its server; one of your own needs `shared_preload_libraries`.
     db.execute("CREATE EXTENSION pg_stat_statements").await;
     let statements = "SELECT CAST(coalesce(sum(calls), 0) AS bigint) FROM pg_stat_statements \

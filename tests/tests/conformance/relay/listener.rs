@@ -16,19 +16,19 @@ use outbox_tests::{
 use crate::support::{delivered, in_state, until};
 
 on_every_database! {
-    all: [an_address_that_is_none_is_refused_without_being_quoted],
+    all: [an_invalid_listener_address_is_rejected_without_being_quoted],
     postgres: [
-        a_commit_wakes_an_idle_relay,
-        a_batch_and_a_delayed_message_wake_as_well,
-        a_redriven_message_wakes_as_well,
+        a_commit_notifies_an_idle_relay,
+        a_batch_and_a_delayed_message_also_notify_the_relay,
+        a_redrive_notifies_the_relay,
         a_terminated_listener_is_replaced_each_time,
-        a_busy_listener_is_not_taken_for_a_silent_one,
-        a_message_committed_while_the_listener_is_away_is_found_when_it_is_back,
+        a_busy_listener_is_not_mistaken_for_an_unresponsive_one,
+        a_message_committed_while_the_listener_is_down_is_found_on_reconnect,
         a_listener_whose_connection_is_dead_is_replaced,
         a_relay_polls_when_notifications_are_lost,
-        nobody_is_woken_where_that_is_switched_off,
+        no_notification_is_sent_when_notifications_are_disabled,
         a_stop_does_not_wait_for_the_listener,
-        an_address_of_ipv6_is_heard_at,
+        the_listener_connects_to_an_ipv6_address,
     ]
 }
 
@@ -64,7 +64,7 @@ async fn last_look() {
     tokio::time::sleep(millis(1_500)).await;
 }
 
-async fn a_commit_wakes_an_idle_relay(db: Db) {
+async fn a_commit_notifies_an_idle_relay(db: Db) {
     let recorder = Recorder::succeeding();
     let relay =
         relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), lease(HARDLY_EVER), listener(address(&db))).spawn();
@@ -76,7 +76,7 @@ async fn a_commit_wakes_an_idle_relay(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_batch_and_a_delayed_message_wake_as_well(db: Db) {
+async fn a_batch_and_a_delayed_message_also_notify_the_relay(db: Db) {
     let recorder = Recorder::succeeding();
     let relay =
         relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), lease(HARDLY_EVER), listener(address(&db))).spawn();
@@ -98,7 +98,7 @@ async fn a_batch_and_a_delayed_message_wake_as_well(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_redriven_message_wakes_as_well(db: Db) {
+async fn a_redrive_notifies_the_relay(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         match call.name.as_str() {
             "heard" => Ok(()),
@@ -139,7 +139,7 @@ async fn a_terminated_listener_is_replaced_each_time(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_busy_listener_is_not_taken_for_a_silent_one(db: Db) {
+async fn a_busy_listener_is_not_mistaken_for_an_unresponsive_one(db: Db) {
     let recorder = Recorder::succeeding();
     // Three heartbeats, after which the server ends a silent session, are three seconds.
     let relay = relay!(db, TASKS, recorder;
@@ -163,7 +163,7 @@ async fn a_busy_listener_is_not_taken_for_a_silent_one(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_message_committed_while_the_listener_is_away_is_found_when_it_is_back(db: Db) {
+async fn a_message_committed_while_the_listener_is_down_is_found_on_reconnect(db: Db) {
     let (recorder, server) = (Recorder::succeeding(), db.server());
     let proxy = Proxy::to(server.0, server.1).await;
     // The leader of both; what it looks for itself is not what the other one needs.
@@ -238,7 +238,7 @@ async fn a_relay_polls_when_notifications_are_lost(db: Db) {
     elsewhere.remove().await;
 }
 
-async fn nobody_is_woken_where_that_is_switched_off(db: Db) {
+async fn no_notification_is_sent_when_notifications_are_disabled(db: Db) {
     let recorder = Recorder::succeeding();
     let relay =
         relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(address(&db))).spawn();
@@ -272,7 +272,7 @@ async fn a_stop_does_not_wait_for_the_listener(db: Db) {
     within(LONG, relay.shutdown()).await.expect("stops");
 }
 
-async fn an_address_that_is_none_is_refused_without_being_quoted(db: Db) {
+async fn an_invalid_listener_address_is_rejected_without_being_quoted(db: Db) {
     let recorder = Recorder::succeeding();
     let error = try_relay!(db, TASKS, recorder; listener("mysql://me:secret@host/db"))
         .expect_err("no address of Postgres");
@@ -283,7 +283,7 @@ async fn an_address_that_is_none_is_refused_without_being_quoted(db: Db) {
     );
 }
 
-async fn an_address_of_ipv6_is_heard_at(db: Db) {
+async fn the_listener_connects_to_an_ipv6_address(db: Db) {
     let (address, proxy) = db.by_ipv6().await;
     let relay =
         relay!(db, TASKS, Recorder::succeeding(); poll_interval(HARDLY_EVER), listener(&*address));

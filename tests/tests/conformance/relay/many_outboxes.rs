@@ -30,14 +30,14 @@ use crate::{
 
 on_every_database! {
     all: [
-        a_drain_goes_on_past_a_missing_table,
-        a_flood_and_a_slow_handler_hold_up_no_other_outbox,
+        a_drain_continues_past_a_missing_table,
+        a_flood_and_a_slow_handler_block_no_other_outbox,
         order_is_kept_from_turn_to_turn,
-        a_slow_key_holds_up_no_other,
-        subscribers_and_a_retention_work_in_each,
+        a_slow_key_does_not_block_other_keys,
+        subscribers_and_retention_work_in_each_outbox,
         killed_relays_lose_nothing,
     ],
-    servers: [schemas_come_and_go_while_it_runs],
+    servers: [schemas_can_be_added_and_removed_while_the_relay_runs],
     // Other databases are reached by their URLs, and the server counts.
     direct: [
         a_thousand_idle_schemas_cost_little,
@@ -46,9 +46,9 @@ on_every_database! {
     ],
     sqlite: [
         the_limits_of_a_handler_hold_for_all_outboxes,
-        databases_are_found_while_it_runs,
+        new_databases_are_discovered_while_the_relay_runs,
         a_stop_ends_handlers_after_their_grace,
-        a_wrong_list_is_refused,
+        an_invalid_list_of_outboxes_is_rejected,
     ],
 }
 
@@ -90,7 +90,7 @@ fn gated(gate: &Gate) -> Recorder {
     })
 }
 
-async fn a_drain_goes_on_past_a_missing_table(db: Db) {
+async fn a_drain_continues_past_a_missing_table(db: Db) {
     for table in ["a", "z", "outbox"] {
         db.publish_to(&migrated(&db, table).await, &Task::named(table))
             .await;
@@ -104,7 +104,7 @@ async fn a_drain_goes_on_past_a_missing_table(db: Db) {
     assert_eq!(origins(&recorder), ["a", "z"]);
 }
 
-async fn a_flood_and_a_slow_handler_hold_up_no_other_outbox(db: Db) {
+async fn a_flood_and_a_slow_handler_block_no_other_outbox(db: Db) {
     let (other, gate) = (migrated(&db, "other").await, Gate::closed());
     let recorder = gated(&gate);
     let slow = db.publish_to(&other, &Task::named("slow")).await.id;
@@ -164,7 +164,7 @@ async fn order_is_kept_from_turn_to_turn(db: Db) {
     assert_eq!(judge.violations(), Vec::<String>::new());
 }
 
-async fn a_slow_key_holds_up_no_other(db: Db) {
+async fn a_slow_key_does_not_block_other_keys(db: Db) {
     let gate = Gate::closed();
     let recorder = gated(&gate);
     let relay = relay!(db, IN_ORDER, recorder; outboxes(tables(&["outbox"]))).spawn();
@@ -187,7 +187,7 @@ async fn a_slow_key_holds_up_no_other(db: Db) {
     assert_eq!(relay.shutdown().await.expect("stops").delivered, 26);
 }
 
-async fn subscribers_and_a_retention_work_in_each(db: Db) {
+async fn subscribers_and_retention_work_in_each_outbox(db: Db) {
     let team = Team::succeeding();
     let relay = relay!(db, team::ALL, team; outboxes(tables(&["outbox", "other"])),
         retention(Retention::new().delivered(secs(1))))
@@ -248,7 +248,7 @@ async fn killed_relays_lose_nothing(db: Db) {
     assert_eq!(BTreeSet::from_iter(ends.map(|end| end.id)).len(), 600);
 }
 
-async fn schemas_come_and_go_while_it_runs(db: Db) {
+async fn schemas_can_be_added_and_removed_while_the_relay_runs(db: Db) {
     // On MySQL they are databases of a server that all tests share.
     let prefix = format!("c{}_", uuid::Uuid::new_v4().simple());
     let schemas = [
@@ -447,7 +447,7 @@ async fn the_limits_of_a_handler_hold_for_all_outboxes(db: Db) {
     }
 }
 
-async fn databases_are_found_while_it_runs(db: Db) {
+async fn new_databases_are_discovered_while_the_relay_runs(db: Db) {
     let (shard, recorder) = (Db::sqlite().await, Recorder::succeeding());
     let directory = Arc::new(Mutex::new(Ok(Vec::new())));
     let answer = |answer: Result<Vec<Outboxes>, &'static str>| {
@@ -494,7 +494,7 @@ async fn a_stop_ends_handlers_after_their_grace(db: Db) {
     eventually(LONG, async || recorder.ends(id).len(), |ends| *ends == 1).await;
 }
 
-async fn a_wrong_list_is_refused(db: Db) {
+async fn an_invalid_list_of_outboxes_is_rejected(db: Db) {
     let elsewhere = Outboxes::table("outbox").in_database("eu", "postgre://app:secret@host");
     assert!(!format!("{elsewhere:?}").contains("secret"));
     for (list, says) in [

@@ -12,15 +12,15 @@ use uuid::Uuid;
 use crate::support::{delivered, in_state, insert, row};
 
 on_every_database![
-    a_payload_that_does_not_decode_is_dead_at_once,
-    a_payload_that_breaks_its_rules_is_dead_at_once,
-    a_bad_payload_does_not_hold_up_its_siblings,
+    an_undecodable_payload_is_dead_lettered_immediately,
+    a_payload_that_fails_validation_is_dead_lettered_immediately,
+    a_bad_payload_does_not_block_the_rest_of_its_claim,
     unknown_fields_and_missing_defaults_are_fine,
     a_panic_is_a_failed_attempt,
     a_value_that_panics_as_it_is_dropped_costs_one_attempt,
     a_handler_that_never_returns_is_timed_out,
-    others_flow_while_one_handler_hangs,
-    a_row_that_cant_be_settled_does_not_take_its_batch_along,
+    other_messages_are_delivered_while_one_handler_hangs,
+    a_row_that_cannot_be_settled_does_not_fail_its_batch,
     delivered_rows_are_kept_on_request,
 ];
 
@@ -70,7 +70,7 @@ async fn dead_at_once(db: &Db, cases: &[(&str, &str, &str)]) {
     }
 }
 
-async fn a_payload_that_does_not_decode_is_dead_at_once(db: Db) {
+async fn an_undecodable_payload_is_dead_lettered_immediately(db: Db) {
     dead_at_once(
         &db,
         &[
@@ -85,7 +85,7 @@ async fn a_payload_that_does_not_decode_is_dead_at_once(db: Db) {
     .await;
 }
 
-async fn a_payload_that_breaks_its_rules_is_dead_at_once(db: Db) {
+async fn a_payload_that_fails_validation_is_dead_lettered_immediately(db: Db) {
     dead_at_once(
         &db,
         &[
@@ -97,7 +97,7 @@ async fn a_payload_that_breaks_its_rules_is_dead_at_once(db: Db) {
     .await;
 }
 
-async fn a_bad_payload_does_not_hold_up_its_siblings(db: Db) {
+async fn a_bad_payload_does_not_block_the_rest_of_its_claim(db: Db) {
     db.publish_all(&Task::numbered(20)).await;
     let undecodable = insert_payload(&db, "lab.task", r#"{"name": 1}"#).await;
     let invalid = insert_payload(&db, "lab.task", r#"{"name": "", "number": 0}"#).await;
@@ -259,7 +259,7 @@ async fn a_handler_that_never_returns_is_timed_out(db: Db) {
     );
 }
 
-async fn others_flow_while_one_handler_hangs(db: Db) {
+async fn other_messages_are_delivered_while_one_handler_hangs(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         if call.name == "hangs" {
             std::future::pending::<()>().await;
@@ -279,7 +279,7 @@ async fn others_flow_while_one_handler_hangs(db: Db) {
     running.shutdown().await.expect("stops");
 }
 
-async fn a_row_that_cant_be_settled_does_not_take_its_batch_along(db: Db) {
+async fn a_row_that_cannot_be_settled_does_not_fail_its_batch(db: Db) {
     // The database refuses any row whose errors say "cursed", as a check or a trigger of the user might.
     let errors = db.pick("NEW.errors::text", "NEW.errors", "NEW.errors");
     db.refuse_updates(&format!("{errors} LIKE '%cursed%'"))

@@ -14,18 +14,18 @@ use crate::support::{all_delivered, delivered, insert, row};
 
 on_every_database! {
     all: [
-        a_drain_delivers_what_is_due_and_returns,
-        a_drain_waits_for_what_it_started,
-        a_drain_takes_no_second_look_at_failures,
-        a_drain_leaves_what_is_published_meanwhile,
+        a_drain_delivers_due_messages_and_returns,
+        a_drain_waits_for_the_handlers_that_it_started,
+        a_drain_does_not_retry_failed_messages,
+        a_drain_skips_messages_published_after_it_started,
         a_delayed_message_is_delivered_when_it_is_due,
         a_commit_is_noticed_within_the_poll_interval,
         settles_are_not_starved_by_a_slow_handler,
     ],
-    postgres: [an_idle_relay_asks_once_per_poll, rows_that_nobody_here_serves_cost_nothing]
+    postgres: [an_idle_relay_sends_one_probe_per_poll, rows_of_unserved_topics_do_not_slow_the_relay]
 }
 
-async fn a_drain_delivers_what_is_due_and_returns(db: Db) {
+async fn a_drain_delivers_due_messages_and_returns(db: Db) {
     db.insert_tasks(TASK, 700).await;
     db.insert_tasks(OTHER_TASK, 30).await;
     db.execute("INSERT INTO outbox (topic, payload) VALUES ('nobodys', '{}')")
@@ -59,7 +59,7 @@ async fn a_drain_delivers_what_is_due_and_returns(db: Db) {
     );
 }
 
-async fn a_drain_waits_for_what_it_started(db: Db) {
+async fn a_drain_waits_for_the_handlers_that_it_started(db: Db) {
     let gate = Gate::closed();
     let recorder = Recorder::new({
         let gate = gate.clone();
@@ -90,7 +90,7 @@ async fn a_drain_waits_for_what_it_started(db: Db) {
     assert!(db.row(id).await.is_none(), "settled before it returned");
 }
 
-async fn a_drain_takes_no_second_look_at_failures(db: Db) {
+async fn a_drain_does_not_retry_failed_messages(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         if call.number % 2 == 0 {
             Err(HandlerError::retry("not now"))
@@ -113,7 +113,7 @@ async fn a_drain_takes_no_second_look_at_failures(db: Db) {
     );
 }
 
-async fn a_drain_leaves_what_is_published_meanwhile(db: Db) {
+async fn a_drain_skips_messages_published_after_it_started(db: Db) {
     // A handler that publishes its successor would keep a drain busy for ever.
     let recorder = Recorder::new({
         let db = db.clone();
@@ -215,7 +215,7 @@ async fn settles_are_not_starved_by_a_slow_handler(db: Db) {
     running.shutdown().await.expect("stops");
 }
 
-async fn an_idle_relay_asks_once_per_poll(db: Db) {
+async fn an_idle_relay_sends_one_probe_per_poll(db: Db) {
     // `scripts/test` loads the module into its server; one of your own needs `shared_preload_libraries`.
     db.execute("CREATE EXTENSION pg_stat_statements").await;
     let statements = "SELECT CAST(coalesce(sum(calls), 0) AS bigint) FROM pg_stat_statements \
@@ -240,7 +240,7 @@ async fn an_idle_relay_asks_once_per_poll(db: Db) {
     assert!(asked <= polls + 8, "{asked} statements in {polls} polls");
 }
 
-async fn rows_that_nobody_here_serves_cost_nothing(db: Db) {
+async fn rows_of_unserved_topics_do_not_slow_the_relay(db: Db) {
     let foreign = i64::try_from(outbox_tests::scaled(20_000, 100_000)).expect("a small number");
     db.insert_tasks("nobodys", usize::try_from(foreign).expect("a small number"))
         .await;

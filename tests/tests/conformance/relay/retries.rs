@@ -13,15 +13,15 @@ use outbox_tests::{
 use crate::support::{delivered, in_state, insert, row, until};
 
 on_every_database![
-    a_message_that_always_fails_is_tried_so_often_and_then_dead,
-    a_retry_is_not_waited_for_by_polling,
+    a_message_that_always_fails_is_dead_lettered_after_max_attempts,
+    a_relay_does_not_busy_poll_while_waiting_for_a_retry,
     attempts_are_spaced_by_the_backoff,
     jitter_spreads_the_delays_within_their_bounds,
     the_backoff_never_exceeds_its_cap,
     retry_after_replaces_the_backoff_but_not_the_limit,
-    cancel_is_dead_at_once_with_its_reason,
-    decisions_travel_with_the_error,
-    what_the_handler_says_wins_over_the_builder,
+    cancel_dead_letters_immediately_with_its_reason,
+    a_handler_error_carries_its_retry_decision,
+    handler_settings_override_builder_settings,
     the_last_ten_failures_are_kept,
     any_text_of_an_error_can_be_stored,
     a_bad_message_does_not_slow_the_good_ones,
@@ -39,7 +39,7 @@ fn delay(row: &Row) -> i64 {
             .expect("a time")
 }
 
-async fn a_message_that_always_fails_is_tried_so_often_and_then_dead(db: Db) {
+async fn a_message_that_always_fails_is_dead_lettered_after_max_attempts(db: Db) {
     let recorder = failing();
     let id = db.publish(&Task::named("hopeless")).await.id;
     let running = relay!(db, TASKS, recorder; max_attempts(5)).spawn();
@@ -70,7 +70,7 @@ async fn a_message_that_always_fails_is_tried_so_often_and_then_dead(db: Db) {
     );
 }
 
-async fn a_retry_is_not_waited_for_by_polling(db: Db) {
+async fn a_relay_does_not_busy_poll_while_waiting_for_a_retry(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         match call.delivery.attempt() {
             5 => Ok(()),
@@ -188,7 +188,7 @@ async fn retry_after_replaces_the_backoff_but_not_the_limit(db: Db) {
     }
 }
 
-async fn cancel_is_dead_at_once_with_its_reason(db: Db) {
+async fn cancel_dead_letters_immediately_with_its_reason(db: Db) {
     let recorder = Recorder::new(|_| async { Err(HandlerError::cancel("the account is closed")) });
     let id = db.publish(&Task::named("pointless")).await.id;
     let counts = within(LONG, relay!(db, TASKS, recorder).drain())
@@ -205,7 +205,7 @@ async fn cancel_is_dead_at_once_with_its_reason(db: Db) {
     );
 }
 
-async fn decisions_travel_with_the_error(db: Db) {
+async fn a_handler_error_carries_its_retry_decision(db: Db) {
     fn refused() -> Result<(), std::io::Error> {
         Err(std::io::Error::other("refused"))
     }
@@ -277,7 +277,7 @@ async fn strict(
 
 static STRICT: outbox::Router<Recorder> = outbox::router![strict];
 
-async fn what_the_handler_says_wins_over_the_builder(db: Db) {
+async fn handler_settings_override_builder_settings(db: Db) {
     let recorder = Recorder::succeeding();
     let names = ["fatal", "slow", "passing"];
     let messages: Vec<_> = names

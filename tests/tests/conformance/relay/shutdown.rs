@@ -16,14 +16,14 @@ on_every_database! {
         an_idle_relay_stops_at_once,
         a_running_handler_may_end_within_the_grace,
         a_handler_that_outlasts_the_grace_is_dropped_and_not_settled,
-        rows_not_started_go_back_at_once_and_cost_no_attempt,
-        what_a_suspect_row_had_before_comes_back_too,
+        shutdown_releases_unstarted_rows_immediately_and_costs_no_attempt,
+        releasing_a_reclaimed_row_restores_its_counters,
         a_claim_under_way_at_the_stop_loses_nothing,
         run_until_ends_with_its_future,
         dropping_the_handle_stops_the_relay,
         nothing_is_claimed_after_the_stop,
     ],
-    postgres: [a_claim_that_waits_for_a_lock_is_awaited_and_its_rows_go_back]
+    postgres: [shutdown_awaits_a_claim_blocked_on_a_lock_and_releases_its_rows]
 }
 
 /// A lab whose handlers wait at a gate.
@@ -130,7 +130,7 @@ async fn a_handler_that_outlasts_the_grace_is_dropped_and_not_settled(db: Db) {
     );
 }
 
-async fn rows_not_started_go_back_at_once_and_cost_no_attempt(db: Db) {
+async fn shutdown_releases_unstarted_rows_immediately_and_costs_no_attempt(db: Db) {
     let (gate, recorder) = gated();
     let ids = db.publish_all(&Task::numbered(6)).await;
     let running =
@@ -170,7 +170,7 @@ async fn rows_not_started_go_back_at_once_and_cost_no_attempt(db: Db) {
     assert!(ids.iter().all(|id| recorder.starts(*id) == 1));
 }
 
-async fn what_a_suspect_row_had_before_comes_back_too(db: Db) {
+async fn releasing_a_reclaimed_row_restores_its_counters(db: Db) {
     let (gate, recorder) = gated();
     db.publish(&Task::named("runs")).await;
     let running =
@@ -239,7 +239,7 @@ async fn a_claim_under_way_at_the_stop_loses_nothing(db: Db) {
     }
 }
 
-async fn a_claim_that_waits_for_a_lock_is_awaited_and_its_rows_go_back(db: Db) {
+async fn shutdown_awaits_a_claim_blocked_on_a_lock_and_releases_its_rows(db: Db) {
     let recorder = Recorder::succeeding();
     let mut tx = db.begin().await;
     db.outbox()

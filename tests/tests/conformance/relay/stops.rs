@@ -13,17 +13,17 @@ use outbox_tests::{
 use crate::support::delivered;
 
 on_every_database! {
-    all: [the_duty_to_purge_is_given_back],
+    all: [shutdown_releases_the_maintenance_lock_for_purging],
     servers: [
-        a_silent_database_does_not_hold_up_the_stop_of_an_idle_relay,
-        a_silent_database_holds_up_no_stop_beyond_the_grace,
+        an_unresponsive_database_does_not_delay_stopping_an_idle_relay,
+        an_unresponsive_database_does_not_delay_shutdown_beyond_the_grace,
     ]
 }
 
 /// What a machine may add that does not let this process run for a while. It is far less than the store timeout.
 const SLACK: Duration = Duration::from_secs(3);
 
-async fn a_silent_database_does_not_hold_up_the_stop_of_an_idle_relay(db: Db) {
+async fn an_unresponsive_database_does_not_delay_stopping_an_idle_relay(db: Db) {
     let stop = async || {
         let (far, proxy) = db.behind_a_proxy().await;
         let recorder = Recorder::succeeding();
@@ -49,7 +49,7 @@ async fn a_silent_database_does_not_hold_up_the_stop_of_an_idle_relay(db: Db) {
     quick_at_least_once(secs(2) + SLACK, stop).await;
 }
 
-async fn a_silent_database_holds_up_no_stop_beyond_the_grace(db: Db) {
+async fn an_unresponsive_database_does_not_delay_shutdown_beyond_the_grace(db: Db) {
     let stop = async || {
         let (far, proxy) = db.behind_a_proxy().await;
         let recorder = Recorder::new(|_| std::future::pending());
@@ -68,7 +68,7 @@ async fn a_silent_database_holds_up_no_stop_beyond_the_grace(db: Db) {
     quick_at_least_once(secs(3) + SLACK, stop).await;
 }
 
-async fn the_duty_to_purge_is_given_back(db: Db) {
+async fn shutdown_releases_the_maintenance_lock_for_purging(db: Db) {
     let held = format!(
         "SELECT count(*) FROM outbox_duties WHERE held_until > {}",
         db.now()

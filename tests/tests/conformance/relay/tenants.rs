@@ -19,18 +19,18 @@ use crate::support::{drained, names, released_relay_starts, row};
 
 on_every_database! {
     all: [
-        a_flood_of_one_tenant_holds_up_no_other,
+        a_flood_from_one_tenant_does_not_block_other_tenants,
         tenants_share_a_limited_handler_beside_another_topic,
-        dedup_keys_and_pauses_are_those_of_the_topic,
-        an_operator_sees_one_version,
-        a_relay_without_the_attribute_has_to_be_told,
+        dedup_keys_and_pauses_apply_across_the_tenants_of_a_topic,
+        operators_see_the_message_version_without_the_tenant_tag,
+        a_relay_without_the_tenant_attribute_needs_the_tenants_setting,
         each_subscriber_gets_the_messages_of_tenants,
         a_topic_with_tenants_can_become_ordered,
-        the_released_relay_delivers_after_the_manuals_sql,
+        the_released_relay_delivers_after_the_documented_rollback_sql,
     ],
     // The server tells which statements it got.
     direct: [a_topic_without_tenants_costs_the_same_statements],
-    sqlite: [the_test_kit_knows_tenants],
+    sqlite: [the_test_kit_supports_tenants],
 }
 
 /// A task whose name is its tenant.
@@ -83,7 +83,7 @@ fn passed(recorder: &Recorder) -> Option<usize> {
     mails.position(|call| call.name == "42")
 }
 
-async fn a_flood_of_one_tenant_holds_up_no_other(db: Db) {
+async fn a_flood_from_one_tenant_does_not_block_other_tenants(db: Db) {
     flood(&db, 1_000).await;
     let recorder = Recorder::succeeding();
     let counts = drained(&relay!(db, MAILS, recorder; concurrency(4), prefetch(32))).await;
@@ -105,7 +105,7 @@ async fn tenants_share_a_limited_handler_beside_another_topic(db: Db) {
     assert!(passed < Some(12), "{passed:?} came first");
 }
 
-async fn dedup_keys_and_pauses_are_those_of_the_topic(db: Db) {
+async fn dedup_keys_and_pauses_apply_across_the_tenants_of_a_topic(db: Db) {
     db.publish(&mail("a").publication().dedup_key("key")).await;
     assert!(
         db.publish(&mail("42").publication().dedup_key("key"))
@@ -128,7 +128,7 @@ async fn dedup_keys_and_pauses_are_those_of_the_topic(db: Db) {
     tx.commit().await;
 }
 
-async fn an_operator_sees_one_version(db: Db) {
+async fn operators_see_the_message_version_without_the_tenant_tag(db: Db) {
     let ids = db.publish_all(&[mail("a"), mail("42")]).await;
     db.publish(&Task::named("without")).await;
     let dying = Recorder::new(|_| async { Err(HandlerError::dead_letter("never")) });
@@ -162,7 +162,7 @@ async fn an_operator_sees_one_version(db: Db) {
     assert_eq!(names(&recorder), ["corrected"]);
 }
 
-async fn a_relay_without_the_attribute_has_to_be_told(db: Db) {
+async fn a_relay_without_the_tenant_attribute_needs_the_tenants_setting(db: Db) {
     let id = db
         .publish(&mail("a").publication().delay(secs(3_600)))
         .await
@@ -213,7 +213,7 @@ async fn a_topic_with_tenants_can_become_ordered(db: Db) {
     assert_eq!(names(&recorder), ["42", "a"]);
 }
 
-async fn the_released_relay_delivers_after_the_manuals_sql(db: Db) {
+async fn the_released_relay_delivers_after_the_documented_rollback_sql(db: Db) {
     flood(&db, 1).await;
     assert_eq!(released_relay_starts(&db).await, ["last"]);
     let page = include_str!("../../../../outbox/docs/upgrade/upgrading.md");
@@ -245,7 +245,7 @@ async fn a_topic_without_tenants_costs_the_same_statements(db: Db) {
     assert_eq!(db.scalars(&statements).await, without);
 }
 
-async fn the_test_kit_knows_tenants(db: Db) {
+async fn the_test_kit_supports_tenants(db: Db) {
     let id = db.publish(&mail("42")).await.id;
     let waiting = each!(db, pool => {
         let mut tx = pool.begin().await.expect("begins");

@@ -21,19 +21,19 @@ use crate::support::delivered;
 on_every_database! {
     all: [],
     postgres: [
-        nobody_is_woken_where_nobody_waits,
-        a_burst_carries_few_wakes,
-        what_was_published_in_silence_is_looked_for,
-        what_comes_late_is_looked_for_however_long_looks_take,
-        a_notify_leader_has_a_successor,
-        publishers_are_asked_by_one_relay,
+        no_notification_is_sent_when_no_relay_is_waiting,
+        a_burst_sends_few_notifications,
+        messages_published_while_notifications_were_off_are_found,
+        a_late_commit_is_found_even_when_probes_are_slow,
+        another_relay_becomes_notify_leader_when_the_leader_stops,
+        only_one_relay_is_the_notify_leader,
         a_paused_notify_leader_does_not_block_publishers,
     ],
     direct: [
         a_lock_granted_too_late_asks_for_no_wakes,
         commits_that_take_long_carry_few_wakes,
         a_listener_outlives_a_commit_that_others_wait_for,
-        a_transaction_can_be_prepared_where_nobody_is_woken,
+        a_transaction_can_be_prepared_when_notifications_are_disabled,
     ]
 }
 
@@ -76,7 +76,7 @@ impl Overheard {
     }
 }
 
-async fn nobody_is_woken_where_nobody_waits(db: Db) {
+async fn no_notification_is_sent_when_no_relay_is_waiting(db: Db) {
     let recorder = Recorder::succeeding();
     let relay = relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(db.url())).spawn();
     armed(&db).await;
@@ -94,7 +94,7 @@ async fn nobody_is_woken_where_nobody_waits(db: Db) {
     assert_eq!(overheard.wakes().await, 0);
 }
 
-async fn a_burst_carries_few_wakes(db: Db) {
+async fn a_burst_sends_few_notifications(db: Db) {
     let recorder = Recorder::succeeding();
     let relay = relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(db.url())).spawn();
     armed(&db).await;
@@ -263,7 +263,7 @@ async fn stopped_while_waiting(db: &Db) -> Option<i64> {
     None
 }
 
-async fn what_was_published_in_silence_is_looked_for(db: Db) {
+async fn messages_published_while_notifications_were_off_are_found(db: Db) {
     let mut silent = db.begin().await;
     let task = Task::named("in silence");
     let errand = OtherTask {
@@ -291,7 +291,7 @@ async fn what_was_published_in_silence_is_looked_for(db: Db) {
     told.shutdown().await.expect("stops");
 }
 
-async fn what_comes_late_is_looked_for_however_long_looks_take(db: Db) {
+async fn a_late_commit_is_found_even_when_probes_are_slow(db: Db) {
     let (slow, proxy) = db.behind_a_proxy().await;
     let recorder = Recorder::succeeding();
     let relay =
@@ -322,7 +322,7 @@ async fn what_comes_late_is_looked_for_however_long_looks_take(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-async fn a_notify_leader_has_a_successor(db: Db) {
+async fn another_relay_becomes_notify_leader_when_the_leader_stops(db: Db) {
     let first = relay!(db, TASKS, Recorder::succeeding(); poll_interval(HARDLY_EVER), lease(secs(1)), listener(db.url()));
     let first = first.spawn();
     armed(&db).await;
@@ -337,7 +337,7 @@ async fn a_notify_leader_has_a_successor(db: Db) {
     second.shutdown().await.expect("stops");
 }
 
-async fn publishers_are_asked_by_one_relay(db: Db) {
+async fn only_one_relay_is_the_notify_leader(db: Db) {
     let relay = async || {
         let relay = relay!(db, TASKS, Recorder::succeeding(); poll_interval(HARDLY_EVER), listener(db.url()));
         relay.spawn()
@@ -375,7 +375,7 @@ async fn a_paused_notify_leader_does_not_block_publishers(db: Db) {
     armed(&db).await;
 }
 
-async fn a_transaction_can_be_prepared_where_nobody_is_woken(_: Db) {
+async fn a_transaction_can_be_prepared_when_notifications_are_disabled(_: Db) {
     let server = Server::started_with(&["max_prepared_transactions=2"]);
     let db = Db::on(&server).await;
     let relay =

@@ -14,9 +14,9 @@ on_every_database! {
     all: [
         sixteen_processes_migrate_at_once,
         migrating_again_changes_nothing,
-        missing_tables_are_named,
-        newer_tables_are_used_while_they_allow_it,
-        newer_tables_are_refused_once_they_forbid_it,
+        the_error_names_missing_tables,
+        newer_tables_are_used_while_they_are_compatible,
+        newer_tables_are_rejected_once_they_are_incompatible,
     ],
     // sqlx's own migrator prepares statements for longer than a transaction.
     unpooled: [the_applications_own_migrations_are_left_alone]
@@ -94,7 +94,7 @@ async fn migrating_again_changes_nothing(db: Db) {
     assert_eq!(db.count("1 = 1").await, 1, "the message is still there");
 }
 
-async fn missing_tables_are_named(db: Db) {
+async fn the_error_names_missing_tables(db: Db) {
     let db = db.empty().await;
     let error =
         each!(db, pool => db.outbox().check(pool).await).expect_err("there is nothing to check");
@@ -123,7 +123,7 @@ async fn missing_tables_are_named(db: Db) {
     db.remove().await;
 }
 
-async fn newer_tables_are_used_while_they_allow_it(db: Db) {
+async fn newer_tables_are_used_while_they_are_compatible(db: Db) {
     db.execute("INSERT INTO outbox_history (version, min_reader) VALUES (99, 1)")
         .await;
     each!(db, pool => db.outbox().check(pool).await)
@@ -135,7 +135,7 @@ async fn newer_tables_are_used_while_they_allow_it(db: Db) {
     delivered(&db, id).await;
 }
 
-async fn newer_tables_are_refused_once_they_forbid_it(db: Db) {
+async fn newer_tables_are_rejected_once_they_are_incompatible(db: Db) {
     db.execute("INSERT INTO outbox_history (version, min_reader) VALUES (98, 97)")
         .await;
     db.publish(&Task::named("waits for a newer build")).await;

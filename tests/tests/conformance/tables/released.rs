@@ -20,10 +20,10 @@ use outbox_tests::{
 use crate::{publish::plain_sql::run, support::all_delivered};
 
 on_every_database! {
-    all: [released_programs_work_beside_those_of_today],
+    all: [released_programs_work_alongside_current_ones],
     unpooled: [released_tables_open_whole],
     // A pooler has one role for all.
-    direct: [the_released_rights_are_enough_after_the_upgrade]
+    direct: [the_released_privileges_are_sufficient_after_the_upgrade]
 }
 
 #[outbox::message(topic = "orders.placed")]
@@ -182,7 +182,7 @@ async fn released_tables_open_whole(db: Db) {
 }
 
 /// The GRANTs of the released manual for publishers and relays, given before the tables have their new columns.
-async fn the_released_rights_are_enough_after_the_upgrade(db: Db) {
+async fn the_released_privileges_are_sufficient_after_the_upgrade(db: Db) {
     let db = released(&db).await;
     let [app, relay] =
         ["app", "relay"].map(|role| format!("{role}_{}", uuid::Uuid::new_v4().simple()));
@@ -223,7 +223,7 @@ async fn the_released_rights_are_enough_after_the_upgrade(db: Db) {
 /// How many tasks each publisher writes.
 const TASKS: usize = 15;
 
-async fn released_programs_work_beside_those_of_today(db: Db) {
+async fn released_programs_work_alongside_current_ones(db: Db) {
     let db = db.empty().await;
     let program = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it");
     let old = Workers::new(&program, &db);

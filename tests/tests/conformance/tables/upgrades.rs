@@ -23,10 +23,10 @@ on_every_database! {
         the_scripts_can_be_run_by_hand,
         an_older_table_is_refused_and_then_upgraded,
         messages_are_published_while_a_migration_runs,
-        a_hand_written_outbox_can_be_taken_over,
+        a_hand_written_outbox_can_be_migrated,
     ],
     postgres: [
-        an_open_transaction_stops_a_migration_and_nobody_else,
+        an_open_transaction_blocks_only_the_migration,
         a_migration_that_is_killed_can_be_run_again,
     ],
     direct: [the_scripts_make_a_schema_of_any_name]
@@ -163,7 +163,7 @@ async fn messages_are_published_while_a_migration_runs(db: Db) {
     old.remove().await;
 }
 
-async fn an_open_transaction_stops_a_migration_and_nobody_else(db: Db) {
+async fn an_open_transaction_blocks_only_the_migration(db: Db) {
     let old = first_version(&db).await;
     let mut open = old.begin().await;
     open.execute("INSERT INTO outbox (topic, payload) VALUES ('lab.errand', '{}')")
@@ -223,7 +223,7 @@ async fn a_migration_that_is_killed_can_be_run_again(db: Db) {
     old.remove().await;
 }
 
-async fn a_hand_written_outbox_can_be_taken_over(db: Db) {
+async fn a_hand_written_outbox_can_be_migrated(db: Db) {
     let script = match db {
         Db::Postgres(_) => outbox_migrations::POSTGRES.take_over,
         Db::Mysql(_) => outbox_migrations::MYSQL.take_over,

@@ -28,16 +28,16 @@ use crate::{
 on_every_database! {
     all: [
         another_outbox_has_a_kit_of_its_own,
-        one_message_is_delivered_out_of_turn,
-        each_delivery_says_what_became_of_it,
-        a_expired_message_is_taken_over,
-        a_kit_refuses_what_its_relay_does_not_serve,
-        a_delay_passes_with_the_clock,
-        a_message_dies_as_the_clock_moves,
-        all_times_move_together,
+        the_kit_delivers_a_chosen_message_ahead_of_others,
+        the_kit_reports_the_outcome_of_each_delivery,
+        the_kit_reclaims_a_message_whose_lease_expired,
+        the_kit_rejects_messages_that_its_relay_does_not_serve,
+        advancing_the_clock_makes_a_delayed_message_due,
+        advancing_the_clock_retries_a_message_until_it_is_dead_lettered,
+        advancing_the_clock_shifts_all_timestamps_together,
         a_lost_lease_delivers_again,
         a_message_is_delivered_twice,
-        a_running_handler_hears_that_its_lease_is_lost,
+        a_running_handler_is_notified_that_its_lease_is_lost,
     ],
     servers: [a_locked_message_is_left_alone]
 }
@@ -95,7 +95,7 @@ async fn another_outbox_has_a_kit_of_its_own(db: Db) {
     assert_eq!(recorder.starts(id), 1);
 }
 
-async fn one_message_is_delivered_out_of_turn(db: Db) {
+async fn the_kit_delivers_a_chosen_message_ahead_of_others(db: Db) {
     let ids = db.publish_all(&Task::numbered(3)).await;
     let bread = db.publish(&errand("bread")).await.id;
     let recorder = Recorder::succeeding();
@@ -116,7 +116,7 @@ async fn one_message_is_delivered_out_of_turn(db: Db) {
     assert_eq!(drain(&kit).await.delivered, 2);
 }
 
-async fn each_delivery_says_what_became_of_it(db: Db) {
+async fn the_kit_reports_the_outcome_of_each_delivery(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         match call.name.as_str() {
             "failing" => Err(HandlerError::retry("the bank is closed")),
@@ -162,7 +162,7 @@ async fn each_delivery_says_what_became_of_it(db: Db) {
     );
 }
 
-async fn a_expired_message_is_taken_over(db: Db) {
+async fn the_kit_reclaims_a_message_whose_lease_expired(db: Db) {
     let recorder = Recorder::succeeding();
     let kit = kit!(db, TASKS, recorder);
     let suspect = insert_expired(&db, "suspect").await;
@@ -189,7 +189,7 @@ async fn a_expired_message_is_taken_over(db: Db) {
     assert_eq!(recorder.starts(leased), 0);
 }
 
-async fn a_kit_refuses_what_its_relay_does_not_serve(db: Db) {
+async fn the_kit_rejects_messages_that_its_relay_does_not_serve(db: Db) {
     let id = db.publish(&Task::named("foreign")).await.id;
     let future = insert(&db, "future", &[("version", "2")]).await;
     for (kit, id) in [
@@ -226,7 +226,7 @@ async fn a_locked_message_is_left_alone(db: Db) {
     }
 }
 
-async fn a_delay_passes_with_the_clock(db: Db) {
+async fn advancing_the_clock_makes_a_delayed_message_due(db: Db) {
     let task = Task::named("later");
     let id = db.publish(&task.publication().delay(secs(3_600))).await.id;
     let recorder = Recorder::succeeding();
@@ -244,7 +244,7 @@ async fn a_delay_passes_with_the_clock(db: Db) {
     assert_eq!(recorder.starts(id), 1);
 }
 
-async fn a_message_dies_as_the_clock_moves(db: Db) {
+async fn advancing_the_clock_retries_a_message_until_it_is_dead_lettered(db: Db) {
     let recorder = Recorder::new(|_| async { Err(HandlerError::retry("the bank is closed")) });
     let kit = kit!(db, TASKS, recorder);
     let id = db.publish(&Task::named("hopeless")).await.id;
@@ -277,7 +277,7 @@ async fn a_message_dies_as_the_clock_moves(db: Db) {
     }
 }
 
-async fn all_times_move_together(db: Db) {
+async fn advancing_the_clock_shifts_all_timestamps_together(db: Db) {
     let now = db.now();
     let failure =
         r#"'[{"attempt":1,"at":1700000000000,"text":"first"},{"at":7,"text":"early"},{"else":1}]'"#;
@@ -419,7 +419,7 @@ async fn a_message_is_delivered_twice(db: Db) {
     assert_eq!(one(&kit, id).await, Outcome::Delivered);
 }
 
-async fn a_running_handler_hears_that_its_lease_is_lost(db: Db) {
+async fn a_running_handler_is_notified_that_its_lease_is_lost(db: Db) {
     let recorder = Recorder::new(|call: Call| async move {
         if call.delivery.attempt() == 1 {
             std::future::pending::<()>().await;

@@ -17,12 +17,12 @@ use crate::support::insert;
 
 on_every_database! {
     all: [
-        a_transaction_tells_what_it_has_published,
+        the_kit_lists_the_messages_published_in_a_transaction,
         nothing_is_published_by_a_rollback,
-        what_has_ended_is_published_no_more,
-        a_row_that_is_no_message_is_named_with_its_field,
+        delivered_and_dead_messages_are_not_listed_as_published,
+        the_error_for_an_undecodable_row_names_the_field,
     ],
-    unpooled: [a_transaction_of_sqlx_tells_by_the_short_form]
+    unpooled: [the_short_form_lists_the_messages_of_a_sqlx_transaction]
 }
 
 /// What the transaction has published of this type.
@@ -48,7 +48,7 @@ pub(crate) fn errand(name: &str) -> OtherTask {
     }
 }
 
-async fn a_transaction_tells_what_it_has_published(db: Db) {
+async fn the_kit_lists_the_messages_published_in_a_transaction(db: Db) {
     let outbox = db.outbox();
     let tasks = Task::numbered(20);
     let mut tx = db.begin().await;
@@ -129,7 +129,7 @@ async fn nothing_is_published_by_a_rollback(db: Db) {
     assert!(committed::<OtherTask>(&db).await.is_empty());
 }
 
-async fn a_transaction_of_sqlx_tells_by_the_short_form(db: Db) {
+async fn the_short_form_lists_the_messages_of_a_sqlx_transaction(db: Db) {
     let bread = errand("bread");
     each!(db, pool => {
         let mut tx = pool.begin().await.expect("begins");
@@ -144,7 +144,7 @@ async fn a_transaction_of_sqlx_tells_by_the_short_form(db: Db) {
     });
 }
 
-async fn what_has_ended_is_published_no_more(db: Db) {
+async fn delivered_and_dead_messages_are_not_listed_as_published(db: Db) {
     for state in ["delivered", "dead", "pending"] {
         insert(&db, state, &[("state", &format!("'{state}'"))]).await;
     }
@@ -163,7 +163,7 @@ async fn what_has_ended_is_published_no_more(db: Db) {
     );
 }
 
-async fn a_row_that_is_no_message_is_named_with_its_field(db: Db) {
+async fn the_error_for_an_undecodable_row_names_the_field(db: Db) {
     let rows = [
         (
             r#"{"lines":[{"article":"secret","quantity":"many"}]}"#,

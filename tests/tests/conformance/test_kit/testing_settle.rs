@@ -22,14 +22,14 @@ use outbox_tests::{
 use crate::{support::row, test_kit::testing_published::errand};
 
 on_every_database![
-    all_that_handlers_publish_is_delivered,
+    settle_delivers_the_messages_that_handlers_publish,
     failed_messages_are_tried_again_at_once,
     an_ordered_topic_settles_in_its_order,
-    what_never_ends_is_named,
+    settle_names_a_topic_that_republishes_forever,
     forwards_are_recorded_without_a_broker,
 ];
 
-async fn all_that_handlers_publish_is_delivered(db: Db) {
+async fn settle_delivers_the_messages_that_handlers_publish(db: Db) {
     let recorder = Recorder::new({
         let db = db.clone();
         move |call: Call| {
@@ -114,7 +114,7 @@ async fn an_ordered_topic_settles_in_its_order(db: Db) {
     assert_eq!(judge.violations(), Vec::<String>::new());
 }
 
-async fn what_never_ends_is_named(db: Db) {
+async fn settle_names_a_topic_that_republishes_forever(db: Db) {
     let recorder = Recorder::forgetful({
         let db = db.clone();
         move |call: Call| {

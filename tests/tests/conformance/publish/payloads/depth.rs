@@ -9,13 +9,13 @@ use crate::support::{delivered, insert, row};
 
 on_every_database! {
     all: [
-        a_payload_is_nested_as_deeply_as_can_be_read,
+        payload_depth_is_limited_to_what_a_relay_can_decode,
         a_corrected_payload_has_the_same_limits,
-        a_raw_payload_is_nested_as_deeply_as_can_be_stored,
+        raw_payload_depth_is_limited_to_what_the_database_can_store,
     ],
     // MariaDB stores no such row.
-    postgres: [a_row_that_is_too_deep_says_so],
-    sqlite: [a_row_that_is_too_deep_says_so],
+    postgres: [a_row_nested_too_deeply_is_dead_lettered_with_the_reason],
+    sqlite: [a_row_nested_too_deeply_is_dead_lettered_with_the_reason],
 }
 
 /// Lists in lists, this many.
@@ -54,7 +54,7 @@ fn assert_too_deep(error: &outbox::Error, depth: usize, limit: usize) {
     }
 }
 
-async fn a_payload_is_nested_as_deeply_as_can_be_read(db: Db) {
+async fn payload_depth_is_limited_to_what_a_relay_can_decode(db: Db) {
     let (limit, notes) = (deepest(&db).await, Notes::default());
     let mut tx = db.begin().await;
     let mut published = Vec::new();
@@ -109,7 +109,7 @@ async fn a_corrected_payload_has_the_same_limits(db: Db) {
     assert_eq!(notes.take(), [nested(limit).value.to_string()]);
 }
 
-async fn a_raw_payload_is_nested_as_deeply_as_can_be_stored(db: Db) {
+async fn raw_payload_depth_is_limited_to_what_the_database_can_store(db: Db) {
     let raw = |depth: usize| Raw {
         value: RawValue::from_string(lists(depth - 1)).expect("JSON"),
     };
@@ -137,7 +137,7 @@ async fn a_raw_payload_is_nested_as_deeply_as_can_be_stored(db: Db) {
     assert_eq!(notes.take(), [lists(most - 1)]);
 }
 
-async fn a_row_that_is_too_deep_says_so(db: Db) {
+async fn a_row_nested_too_deeply_is_dead_lettered_with_the_reason(db: Db) {
     let id = Uuid::now_v7();
     let (row_id, payload) = (db.uuid(id), serde_json::to_string(&nested(128)));
     let payload = payload.expect("it serializes");
