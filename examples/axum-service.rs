@@ -19,7 +19,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use outbox::{Delivery, FromRef, Health, Relay};
+use outbox::{Delivery, FromRef, Relay, relay::Health};
 use serde::Deserialize;
 use sqlx::{
     SqlitePool,

@@ -1,6 +1,6 @@
 //! A stand-in for a billing service, with one customer. It never reads the shop's table.
 
-use outbox::{Committed, Delivery, HandlerError, State};
+use outbox::{Delivery, HandlerError, State, handle::Committed};
 use sqlx::PgConnection;
 
 use crate::{

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use outbox::{Counts, Relay, Rescheduling, Router};
+use outbox::{Relay, Router, operator::Rescheduling, relay::Counts};
 use sqlx::{PgPool, postgres::PgPoolOptions};
 use tokio::task::JoinHandle;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outbox::{Committed, Delivery, HandlerError, MessageRef, State};
+use outbox::{Delivery, HandlerError, State, handle::Committed, operator::MessageRef};
 use sqlx::PgConnection;
 
 use crate::{

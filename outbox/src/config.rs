@@ -212,7 +212,7 @@ impl OutboxBuilder {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::builder().captured(true).build()?;
     /// outbox.publish(&OrderPlaced { id: 42 }, tx).await?; // Debezium delivers it
     /// # Ok(())
@@ -245,7 +245,7 @@ impl OutboxBuilder {
     /// `message.publish(tx)` uses the default outbox, which has no seal. See [Sealed payloads](crate::docs::sealing).
     ///
     /// ```
-    /// # fn example(keys: impl outbox::Seal) -> Result<(), outbox::Error> {
+    /// # fn example(keys: impl outbox::seal::Seal) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::builder().seal(keys).build()?;
     /// # Ok(())
     /// # }

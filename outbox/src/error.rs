@@ -192,7 +192,7 @@ impl Error {
     /// [`Delivery::settle_in`](crate::Delivery::settle_in).
     ///
     /// ```no_run
-    /// # async fn example(delivery: outbox::Delivery, tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(delivery: outbox::Delivery, tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// match delivery.settle_in(tx).await {
     ///     Err(error) if error.is_lease_lost() => println!("the lease is lost: roll back"),
     ///     settled => settled?,
@@ -211,7 +211,7 @@ impl Error {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// match (OrderPlaced { id: 42 }).publish(tx).await {
     ///     Err(error) if error.is_not_in_transaction() => println!("begin a transaction first"),
     ///     published => println!("{:?}", published?),
@@ -233,7 +233,7 @@ impl Error {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// match (OrderPlaced { id: 42 }).publish(tx).await {
     ///     Err(error) if error.is_invalid() => println!("422: {error}"), // the transaction is still usable
     ///     published => println!("{:?}", published?),

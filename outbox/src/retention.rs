@@ -30,7 +30,7 @@ impl Retention {
     ///
     /// ```no_run
     /// use std::time::Duration;
-    /// use outbox::{Relay, Retention};
+    /// use outbox::{Relay, relay::Retention};
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// const DAY: Duration = Duration::from_secs(86_400);
@@ -48,7 +48,7 @@ impl Retention {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let retention = outbox::Retention::new().delivered(Duration::from_secs(1 * 86_400));
+    /// let retention = outbox::relay::Retention::new().delivered(Duration::from_secs(1 * 86_400));
     /// ```
     pub fn delivered(mut self, age: Duration) -> Self {
         self.delivered = Some(age);
@@ -60,7 +60,7 @@ impl Retention {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let retention = outbox::Retention::new().dead(Duration::from_secs(90 * 86_400));
+    /// let retention = outbox::relay::Retention::new().dead(Duration::from_secs(90 * 86_400));
     /// ```
     pub fn dead(mut self, age: Duration) -> Self {
         self.dead = Some(age);
@@ -72,7 +72,7 @@ impl Retention {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let retention = outbox::Retention::new().discarded(Duration::from_secs(365 * 86_400));
+    /// let retention = outbox::relay::Retention::new().discarded(Duration::from_secs(365 * 86_400));
     /// ```
     pub fn discarded(mut self, age: Duration) -> Self {
         self.discarded = Some(age);
@@ -87,7 +87,7 @@ impl Retention {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let retention = outbox::Retention::new().inbox(Duration::from_secs(90 * 86_400));
+    /// let retention = outbox::relay::Retention::new().inbox(Duration::from_secs(90 * 86_400));
     /// ```
     pub fn inbox(mut self, age: Duration) -> Self {
         self.inbox = Some(age);
@@ -99,7 +99,7 @@ impl Retention {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let retention = outbox::Retention::new().journal(Duration::from_secs(10 * 365 * 86_400));
+    /// let retention = outbox::relay::Retention::new().journal(Duration::from_secs(10 * 365 * 86_400));
     /// ```
     pub fn journal(mut self, age: Duration) -> Self {
         self.journal = Some(age);

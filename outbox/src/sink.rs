@@ -24,7 +24,7 @@ use crate::{
 /// a panic or a timeout, the attempt fails and the message is sent again.
 ///
 /// ```
-/// use outbox::{Outgoing, Sink};
+/// use outbox::sink::{Outgoing, Sink};
 ///
 /// # #[derive(Clone)] struct Client;
 /// # impl Client { async fn send(&self, _: &str, _: String) -> std::io::Result<()> { Ok(()) } }
@@ -159,7 +159,7 @@ impl Outgoing {
     /// Reports that the destination has accepted the message.
     ///
     /// ```
-    /// async fn send(messages: Vec<outbox::Outgoing>) {
+    /// async fn send(messages: Vec<outbox::sink::Outgoing>) {
     ///     for message in messages {
     ///         println!("{}", message.payload());
     ///         message.ack();
@@ -176,7 +176,7 @@ impl Outgoing {
     /// [unavailable](HandlerError::unavailable), the whole topic waits.
     ///
     /// ```
-    /// use outbox::{HandlerError, Outgoing};
+    /// use outbox::{HandlerError, sink::Outgoing};
     ///
     /// fn answer(message: Outgoing, status: u16) {
     ///     match status {
@@ -195,7 +195,7 @@ impl Outgoing {
     /// [`HandlerError::unavailable`].
     ///
     /// ```
-    /// fn give_up(messages: Vec<outbox::Outgoing>) {
+    /// fn give_up(messages: Vec<outbox::sink::Outgoing>) {
     ///     for message in messages {
     ///         message.unavailable("no connection");
     ///     }
@@ -214,7 +214,7 @@ impl Outgoing {
     /// use std::time::Duration;
     ///
     /// # async fn send(_: &str) {}
-    /// async fn hand_on(message: outbox::Outgoing) {
+    /// async fn hand_on(message: outbox::sink::Outgoing) {
     ///     match tokio::time::timeout(Duration::from_secs(10), send(message.payload())).await {
     ///         Ok(()) => message.ack(),
     ///         Err(_) => message.unanswered("no answer within 10 s"),

@@ -10,7 +10,7 @@ use crate::Message;
 /// If your handler does not need the deliveries, take a `Vec<M>` instead. See [Batches](crate::docs::batches).
 ///
 /// ```
-/// use outbox::{Batch, HandlerError};
+/// use outbox::{HandlerError, handle::Batch};
 ///
 /// #[outbox::message(topic = "orders.placed")]
 /// pub struct OrderPlaced {
@@ -46,7 +46,7 @@ impl<M: Message> Batch<M> {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// use outbox::{Batch, Delivery, Item};
+    /// use outbox::{Delivery, handle::{Batch, Item}};
     ///
     /// let orders = Batch::test([OrderPlaced { id: 1 }, OrderPlaced { id: 2 }]);
     /// assert_eq!((orders.len(), orders[0].delivery.attempt()), (2, 1));

@@ -270,7 +270,7 @@ impl HandlerError {
     /// Returns the decision: whether the message is retried or dead-lettered.
     ///
     /// ```
-    /// use outbox::{Decision, HandlerError};
+    /// use outbox::{HandlerError, handle::Decision};
     ///
     /// assert_eq!(HandlerError::retry("the mail server is down").decision(), Decision::Retry);
     /// ```

@@ -5,7 +5,7 @@ use super::Delivery;
 /// An extractor: a type that a handler can take as an argument after its message.
 ///
 /// ```
-/// use outbox::{Delivery, FromDelivery};
+/// use outbox::{Delivery, handle::FromDelivery};
 ///
 /// /// The tenant, read from a header.
 /// pub struct Tenant(pub Option<String>);

@@ -17,7 +17,7 @@ use crate::error::without_line;
 /// ```
 /// use std::{io, time::Duration};
 ///
-/// use outbox::Decision;
+/// use outbox::handle::Decision;
 ///
 /// #[outbox::message(topic = "reports.requested")]
 /// pub struct ReportRequested {

@@ -103,7 +103,7 @@ impl Delivery {
     /// # #[cfg(feature = "postgres")]
     /// # mod example {
     /// # use super::OrderPlaced;
-    /// use outbox::{Committed, Delivery, HandlerError, State};
+    /// use outbox::{Delivery, HandlerError, State, handle::Committed};
     ///
     /// #[outbox::handler]
     /// async fn take_stock(
@@ -149,7 +149,7 @@ impl<DB: sqlx::Database> DeliveryTransaction<DB> {
     ///
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
-    /// # async fn example(delivery: outbox::Delivery, pool: sqlx::PgPool) -> Result<outbox::Committed, outbox::HandlerError> {
+    /// # async fn example(delivery: outbox::Delivery, pool: sqlx::PgPool) -> Result<outbox::handle::Committed, outbox::HandlerError> {
     /// async fn take_stock(tx: &mut sqlx::PgTransaction<'_>) -> sqlx::Result<()> {
     ///     sqlx::query("UPDATE stock SET pieces = pieces - 1").execute(&mut **tx).await?;
     ///     Ok(())

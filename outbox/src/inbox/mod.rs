@@ -35,7 +35,7 @@ use crate::{
 /// ```no_run
 /// # #[cfg(feature = "postgres")]
 /// # async fn example(pool: sqlx::PgPool, id: &str) -> Result<(), Box<dyn std::error::Error>> {
-/// use outbox::Inbox;
+/// use outbox::inbox::Inbox;
 ///
 /// static BILLING: Inbox = Inbox::new("billing");
 ///
@@ -200,7 +200,7 @@ impl Inbox {
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
     /// # async fn example(pool: sqlx::PgPool, account: &str, cents: i64, position: &str) -> Result<(), Box<dyn std::error::Error>> {
-    /// use outbox::{Freshness, Inbox};
+    /// use outbox::inbox::{Freshness, Inbox};
     ///
     /// static BALANCES: Inbox = Inbox::new("balances");
     ///

@@ -37,7 +37,7 @@ impl Inbox {
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
     /// # async fn example(pool: sqlx::PgPool, key: Option<&str>, body: &str) -> Result<(u16, String), Box<dyn std::error::Error>> {
-    /// use outbox::{Inbox, Requested};
+    /// use outbox::inbox::{Inbox, Requested};
     ///
     /// static REFUNDS: Inbox = Inbox::new("refunds");
     ///

@@ -23,9 +23,9 @@ impl MessageRef {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// use outbox::{MessageRef, Outbox};
+    /// use outbox::{Outbox, operator::MessageRef};
     ///
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let message = MessageRef::dedup_key::<OrderPlaced>("order-42");
     /// Outbox::default().cancel(message, tx).await?;
     /// # Ok(())
@@ -38,9 +38,9 @@ impl MessageRef {
     /// Refers to the message that was published to this topic with this dedup key.
     ///
     /// ```no_run
-    /// use outbox::{MessageRef, Outbox};
+    /// use outbox::{Outbox, operator::MessageRef};
     ///
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let message = MessageRef::dedup_key_of("orders.placed", "order-42");
     /// Outbox::default().cancel(message, tx).await?;
     /// # Ok(())
@@ -131,7 +131,7 @@ impl Outbox {
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
     /// # async fn cancel(pool: &sqlx::PgPool, reminder: uuid::Uuid) -> Result<(), Box<dyn std::error::Error>> {
-    /// use outbox::{Cancellation, Outbox};
+    /// use outbox::{Outbox, operator::Cancellation};
     ///
     /// let mut tx = pool.begin().await?;
     /// // UPDATE invoices SET paid = true ...
@@ -167,7 +167,7 @@ impl Outbox {
     /// ```no_run
     /// use std::time::Duration;
     ///
-    /// # async fn example(reminder: uuid::Uuid, tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(reminder: uuid::Uuid, tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let outbox = outbox::Outbox::default();
     /// outbox.reschedule(reminder, Duration::from_secs(3_600), tx).await?;
     /// outbox.reschedule(reminder, Duration::ZERO, tx).await?; // due immediately, even in backoff
@@ -193,7 +193,7 @@ impl Outbox {
     /// ```no_run
     /// use std::time::{Duration, SystemTime};
     ///
-    /// # async fn example(reminder: uuid::Uuid, tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(reminder: uuid::Uuid, tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let tomorrow = SystemTime::now() + Duration::from_secs(86_400);
     /// outbox::Outbox::default().reschedule_at(reminder, tomorrow, tx).await?;
     /// # Ok(())

@@ -59,8 +59,8 @@ impl fmt::Debug for EnlistedBlocking<'_> {
 /// Runs one call of this library in the open transaction of a blocking driver. This works for every function that takes a transaction.
 ///
 /// ```
-/// # fn example(reminder: uuid::Uuid, conn: &mut impl outbox::EnlistBlocking) -> Result<(), outbox::Error> {
-/// use outbox::{Outbox, blocking};
+/// # fn example(reminder: uuid::Uuid, conn: &mut impl outbox::publish::EnlistBlocking) -> Result<(), outbox::Error> {
+/// use outbox::{Outbox, publish::blocking};
 ///
 /// blocking(conn, |tx| Outbox::default().cancel(reminder, tx))?;
 /// # Ok(())

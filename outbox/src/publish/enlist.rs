@@ -31,7 +31,7 @@ pub trait Enlist<Via = Sqlx>: Send {
     /// Returns the connection on which the transaction is open.
     ///
     /// ```
-    /// use outbox::{Enlist, Enlisted, Error};
+    /// use outbox::{Error, publish::{Enlist, Enlisted}};
     ///
     /// /// An application's own unit of work.
     /// struct Work<T> {

@@ -60,7 +60,7 @@ pub trait Publish {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
     /// order.publication().header("tenant", "a").publish(tx).await?;
     /// # Ok(())
@@ -74,7 +74,7 @@ pub trait Publish {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let published = OrderPlaced { id: 42 }.publish(tx).await?;
     /// println!("message {}", published.id);
     /// # Ok(())
@@ -97,7 +97,7 @@ pub trait Publish {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let orders = [OrderPlaced { id: 1 }, OrderPlaced { id: 2 }];
     /// OrderPlaced::publish_all(&orders, tx).await?;
     /// # Ok(())
@@ -125,7 +125,7 @@ pub trait Publish {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # fn example(tx: &mut impl outbox::EnlistBlocking) -> Result<(), outbox::Error> {
+    /// # fn example(tx: &mut impl outbox::publish::EnlistBlocking) -> Result<(), outbox::Error> {
     /// let published = OrderPlaced { id: 42 }.publish_sync(tx)?;
     /// println!("message {}", published.id);
     /// # Ok(())
@@ -152,7 +152,7 @@ pub trait Publish {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # fn example(tx: &mut impl outbox::EnlistBlocking) -> Result<(), outbox::Error> {
+    /// # fn example(tx: &mut impl outbox::publish::EnlistBlocking) -> Result<(), outbox::Error> {
     /// let orders = [OrderPlaced { id: 1 }, OrderPlaced { id: 2 }];
     /// OrderPlaced::publish_all_sync(&orders, tx)?;
     /// # Ok(())
@@ -203,7 +203,7 @@ impl Outbox {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let billing = outbox::Outbox::builder().table("billing.outbox").build()?;
     /// billing.publish(&OrderPlaced { id: 42 }, tx).await?;
     /// # Ok(())
@@ -247,7 +247,7 @@ impl Outbox {
     /// # struct OrderPlaced { id: i64 }
     /// use std::time::Duration;
     ///
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let (now, later) = (OrderPlaced { id: 1 }, OrderPlaced { id: 2 });
     /// let mixed = [now.publication(), later.publication().delay(Duration::from_secs(60))];
     /// outbox::Outbox::default().publish_all(mixed, tx).await?;

@@ -60,9 +60,9 @@ impl<'m> Publication<'m> {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
-    /// outbox::Publication::new(&order).publish(tx).await?;
+    /// outbox::publish::Publication::new(&order).publish(tx).await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -92,7 +92,7 @@ impl<'m> Publication<'m> {
     /// # struct OrderPlaced { id: i64 }
     /// use std::time::Duration;
     ///
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
     /// order.publication().delay(Duration::from_secs(60)).publish(tx).await?;
     /// # Ok(())
@@ -112,7 +112,7 @@ impl<'m> Publication<'m> {
     /// # struct OrderPlaced { id: i64 }
     /// use std::time::{Duration, SystemTime};
     ///
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let tomorrow = SystemTime::now() + Duration::from_secs(86_400);
     /// OrderPlaced { id: 42 }.publication().at(tomorrow).publish(tx).await?;
     /// # Ok(())
@@ -137,7 +137,7 @@ impl<'m> Publication<'m> {
     /// # struct OrderPlaced { id: i64 }
     /// use std::time::Duration;
     ///
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
     /// order.publication().expires_in(Duration::from_secs(600)).publish(tx).await?;
     /// # Ok(())
@@ -158,7 +158,7 @@ impl<'m> Publication<'m> {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
     /// for _ in 0..2 {
     ///     let published = order.publication().dedup_key("order-42").publish(tx).await?;
@@ -178,7 +178,7 @@ impl<'m> Publication<'m> {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
     /// order.publication().header("tenant", "a").publish(tx).await?;
     /// # Ok(())
@@ -196,7 +196,7 @@ impl<'m> Publication<'m> {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// // Choose the id before the transaction, so that a retry after an unconfirmed commit publishes no second message.
     /// let id = uuid::Uuid::now_v7();
     /// OrderPlaced { id: 42 }.publication().id(id).publish(tx).await?;
@@ -214,7 +214,7 @@ impl<'m> Publication<'m> {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
     /// order.publication().key("customer-7").publish(tx).await?;
     /// # Ok(())
@@ -231,7 +231,7 @@ impl<'m> Publication<'m> {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let billing = outbox::Outbox::builder().table("billing.outbox").build()?;
     /// OrderPlaced { id: 42 }.publication().to(&billing).publish(tx).await?;
     /// # Ok(())
@@ -248,7 +248,7 @@ impl<'m> Publication<'m> {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let order = OrderPlaced { id: 42 };
     /// order.publication().key("customer-7").header("tenant", "a").publish(tx).await?;
     /// # Ok(())

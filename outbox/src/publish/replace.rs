@@ -64,7 +64,7 @@ impl Publication<'_> {
     /// ```no_run
     /// # #[outbox::message(topic = "carts.changed")]
     /// # struct CartChanged { items: u32 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let cart = CartChanged { items: 3 };
     /// let replacement = cart.publication().dedup_key("cart-42").replace(tx).await?;
     /// println!("message {}", replacement.id());

@@ -64,8 +64,8 @@ impl<K: Sink> Relay<Forwards<K>> {
     /// safely run at the same time.
     ///
     /// ```
-    /// # async fn example<K: outbox::Sink>(pool: sqlx::SqlitePool, broker: K) -> Result<(), outbox::Error> {
-    /// use outbox::{Forwards, Relay};
+    /// # async fn example<K: outbox::sink::Sink>(pool: sqlx::SqlitePool, broker: K) -> Result<(), outbox::Error> {
+    /// use outbox::{Relay, sink::Forwards};
     ///
     /// let forwards = Forwards::new().topic("invoices.sent", [1], broker)?;
     /// let relay = Relay::forwarding(&pool, forwards).build().await?;
@@ -343,7 +343,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// ```no_run
     /// use std::time::Duration;
-    /// use outbox::{Relay, Retention};
+    /// use outbox::{Relay, relay::Retention};
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// let retention = Retention::new().delivered(Duration::from_secs(7 * 86_400));

@@ -61,7 +61,7 @@ impl Environment {
         match theirs {
             Some(theirs) if theirs != *own => {
                 let why = format!(
-                    "the tables belong to the environment {theirs:?} but this relay belongs to {own:?}, so they may be a copy; \
+                    "the tables belong to the environment {theirs:?}, and this relay to {own:?}, so they may be a copy; \
                      to deliver their messages here, run `outbox adopt {own}`"
                 );
                 let since = found

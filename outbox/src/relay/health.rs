@@ -88,6 +88,7 @@ impl Operation {
     }
 }
 
+/// These texts are the values of `Trouble::doing`, which programs compare and the `/health` route returns. They must not change.
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -102,12 +103,12 @@ impl fmt::Display for Operation {
             Self::DeliveringAllKeys(topic) => {
                 return write!(f, "delivering all keys of topic `{topic}`");
             }
-            Self::HandingOut => "fanning out messages to subscribers",
+            Self::HandingOut => "handing messages to subscribers",
             Self::HandingOutTopic(topic) => {
-                return write!(f, "fanning out messages of topic `{topic}` to subscribers");
+                return write!(f, "handing messages of topic `{topic}` to subscribers");
             }
             Self::Listening => "listening for commits",
-            Self::Purging => "purging old rows",
+            Self::Purging => "purging what has settled",
             Self::Recording => "recording outcomes",
             Self::Registering => "registering the relay",
             Self::Renewing => "renewing leases",

@@ -354,7 +354,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
     /// all runs of this relay and of its clones.
     ///
     /// ```
-    /// use outbox::Health;
+    /// use outbox::relay::Health;
     ///
     /// /// The HTTP status for a health route. Only a stopped relay needs a restart.
     /// fn status(relay: &outbox::Relay) -> u16 {

@@ -22,8 +22,8 @@ use crate::{
 /// Pass it to [`Relay::forwarding`](crate::Relay::forwarding) instead of a router. A router's compile-time checks do not apply.
 ///
 /// ```
-/// # async fn example<K: outbox::Sink>(pool: sqlx::SqlitePool, broker: K) -> Result<(), outbox::Error> {
-/// use outbox::{Forwards, Relay};
+/// # async fn example<K: outbox::sink::Sink>(pool: sqlx::SqlitePool, broker: K) -> Result<(), outbox::Error> {
+/// use outbox::{Relay, sink::Forwards};
 ///
 /// let forwards = Forwards::new()
 ///     .topic("invoices.sent", [1], broker.clone())?
@@ -77,8 +77,8 @@ impl<K: Sink> Forwards<K> {
     /// if the topic is longer than 235 bytes.
     ///
     /// ```
-    /// # fn example<K: outbox::Sink>(broker: K) -> Result<outbox::Forwards<K>, outbox::Error> {
-    /// outbox::Forwards::new().ordered("accounts.changed", 1..=1, broker)
+    /// # fn example<K: outbox::sink::Sink>(broker: K) -> Result<outbox::sink::Forwards<K>, outbox::Error> {
+    /// outbox::sink::Forwards::new().ordered("accounts.changed", 1..=1, broker)
     /// # }
     /// ```
     pub fn ordered(

@@ -135,7 +135,7 @@ impl Published {
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
     /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
     /// let published = OrderPlaced { id: 42 }.publication().dedup_key("order-42").publish(tx).await?;
     /// if published.is_duplicate() {
     ///     println!("it was published before");

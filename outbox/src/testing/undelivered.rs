@@ -68,7 +68,7 @@ impl<M: PartialEq> PartialEq<M> for Undelivered<M> {
 /// # struct OrderPlaced { id: i64 }
 /// use outbox::testing;
 ///
-/// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+/// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
 /// OrderPlaced { id: 42 }.publish(tx).await?;
 /// assert_eq!(testing::undelivered::<OrderPlaced>(tx).await?, [OrderPlaced { id: 42 }]);
 /// # Ok(())
@@ -111,7 +111,7 @@ pub fn published_to<'t, M: Message>(
 /// # struct OrderPlaced { id: i64 }
 /// use outbox::{Outbox, testing};
 ///
-/// # async fn example(tx: &mut impl outbox::Enlist) -> Result<(), outbox::Error> {
+/// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
 /// let billing = Outbox::builder().table("billing.outbox").build()?;
 /// assert!(testing::undelivered_in::<OrderPlaced>(&billing, tx).await?.is_empty());
 /// # Ok(())

@@ -12,7 +12,7 @@
 
 use anyhow::{Context as _, Result};
 use aws_sdk_sqs::types::Message;
-use outbox::{Inbox, Outbox};
+use outbox::{Outbox, inbox::Inbox};
 use serde::Deserialize;
 use sqlx::{SqlitePool, sqlite::SqliteConnectOptions};
 

@@ -98,7 +98,7 @@ impl<DB: sqlx::Database> RequestTransaction<DB> {
 /// use axum::{http::StatusCode, response::IntoResponse};
 ///
 /// fn already_refunded() -> impl IntoResponse {
-///     (StatusCode::CONFLICT, outbox::Rollback, "this order is already refunded")
+///     (StatusCode::CONFLICT, outbox::inbox::Rollback, "this order is already refunded")
 /// }
 /// ```
 #[derive(Debug, Clone, Copy)]
@@ -126,7 +126,7 @@ impl IntoResponse for Rollback {
 /// # #[cfg(feature = "postgres")]
 /// # fn app(pool: sqlx::PgPool) -> axum::Router {
 /// use axum::{Extension, Router, http::StatusCode, middleware::from_fn_with_state, routing::post};
-/// use outbox::{Idempotency, Inbox, RequestTransaction, idempotent};
+/// use outbox::inbox::{Idempotency, Inbox, RequestTransaction, idempotent};
 ///
 /// static REFUNDS: Inbox = Inbox::new("refunds");
 ///

@@ -45,7 +45,10 @@ impl PausedRoutes {
             BTreeSet::from_iter(changed.map(|route| routes[*route].topic))
         };
         for topic in topics(paused, &self.routes) {
-            tracing::info!(topic, "the topic is paused: nothing is claimed from it");
+            tracing::info!(
+                topic,
+                "the topic is paused, so the relay claims none of its messages"
+            );
         }
         for topic in topics(&self.routes, paused) {
             tracing::info!(topic, "the topic is resumed");

@@ -13,7 +13,7 @@ use crate::{
 /// Selects one or more outboxes in a database, for [`RelayBuilder::outboxes`]. See [Many outboxes](crate::docs::many_outboxes).
 ///
 /// ```
-/// use outbox::Outboxes;
+/// use outbox::relay::Outboxes;
 ///
 /// let all = [
 ///     Outboxes::schemas("customer_"),
@@ -85,7 +85,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// has a listener or a schedule.
     ///
     /// ```no_run
-    /// use outbox::{Outboxes, Relay};
+    /// use outbox::{Relay, relay::Outboxes};
     ///
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
     /// let relay = Relay::builder(pool, router).outboxes([Outboxes::schemas("customer_")]).build().await?;
