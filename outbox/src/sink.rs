@@ -66,7 +66,7 @@ pub trait Sink: Clone + Send + Sync + 'static {
         1
     }
 
-    /// The name that [`Forwards`](crate::Forwards) uses for this sink in logs and traces. Default: the name of its type.
+    /// The name that [`Forwards`] uses for this sink in logs and traces. Default: the name of its type.
     fn name(&self) -> String {
         let name = std::any::type_name::<Self>();
         name.rsplit("::").next().unwrap_or(name).to_owned()

@@ -222,7 +222,9 @@ fn every_setting_is_there() {
     assert!(methods.len() > 20, "{methods:?}");
     for method in methods {
         assert!(
-            sources.contains(&format!("pub fn {method}(")),
+            ['(', '<']
+                .iter()
+                .any(|next| sources.contains(&format!("pub fn {method}{next}"))),
             "there is no setting `{method}`"
         );
     }
