@@ -58,7 +58,7 @@ use crate::{
 #[diagnostic::on_unimplemented(
     message = "messages can't be forwarded to `{Self}`",
     label = "not a sink",
-    note = "implement `outbox::Sink` for it, or use a sink from a crate such as `outbox-http`"
+    note = "implement `outbox::sink::Sink` for it, or use a sink from a crate such as `outbox-http`"
 )]
 pub trait Sink: Clone + Send + Sync + 'static {
     /// The maximum number of messages in one call to `deliver`. The relay reads it once, when it is built. Default: 1.
@@ -271,7 +271,7 @@ pub trait Leaves<W> {
 #[diagnostic::on_unimplemented(
     message = "`{Self}` can't be forwarded to `{K}`",
     label = "`{K}` is not a sink in this router's state",
-    note = "implement `outbox::Sink` for `{K}`, and make it a field of a state with `#[derive(outbox::FromRef)]`"
+    note = "implement `outbox::sink::Sink` for `{K}`, and make it a field of a state with `#[derive(outbox::FromRef)]`"
 )]
 #[doc(hidden)]
 pub trait LeavesBy<K, S: 'static, W> {
