@@ -7,7 +7,7 @@ use outbox_tests::{
     Call, Db, Gate, Recorder, eventually, on_every_database,
     recorder::{OTHER_TASKS, TASKS, Task},
     relay,
-    wait::{LONG, millis, secs},
+    wait::{HARDLY_EVER, LONG, millis, secs},
 };
 use serde_json::{Value, json};
 
@@ -135,14 +135,22 @@ async fn a_busy_hour_raises_no_alert(db: Db) {
     // One message in ten fails on its first attempt.
     let recorder = Recorder::forgetful(|call: Call| async move {
         match (call.number % 10, call.delivery.attempt()) {
+            (_, 1) if call.name == "observed" => {
+                Err(HandlerError::retry_after(HARDLY_EVER, "a hiccup"))
+            }
             (0, 1) => Err(HandlerError::retry("a hiccup")),
             _ => Ok(()),
         }
     });
     let relay = relay!(db, TASKS, recorder; backoff(millis(200), secs(1))).spawn();
     at_work(&db).await;
-    let mut hour = Vec::new();
-    for _ in 0..61 {
+    // A scrape can miss the short backoffs, so this message keeps waiting for its retry until a scrape has seen it.
+    db.publish(&Task::named("observed")).await;
+    let waiting = || db.count("state = 'pending' AND attempts = 1");
+    eventually(LONG, waiting, |waiting| *waiting == 1).await;
+    let mut hour = scraped(&db, 1).await;
+    db.execute("DELETE FROM outbox").await;
+    for _ in 0..60 {
         db.publish_all(&Task::numbered(50)).await;
         hour.extend(scraped(&db, 1).await);
     }
