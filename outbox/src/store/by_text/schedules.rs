@@ -28,11 +28,14 @@ pub(crate) async fn last_ticks(
             read(&row).map_err(|error| sqlx::Error::Decode(Box::new(error)))?;
         let (name, last, now) = row;
         ticks.now = time(dialect, now);
-        if last.is_none() {
-            first.push(name.clone());
+        match last {
+            Some(last) => _ = ticks.last.insert(name, time(dialect, last)),
+            None => first.push(name),
         }
-        ticks.last.insert(name, time(dialect, last.unwrap_or(now)));
     }
+    // SQLite's clock advances between the rows of a statement, and the caller recognizes a new schedule by `last == now`.
+    let new = first.iter().map(|name| (name.clone(), ticks.now));
+    ticks.last.extend(new);
     if !first.is_empty() {
         let asked = json!(first).to_string();
         on.texts(statements.first_ticks.of(dialect), &asked).await?;
