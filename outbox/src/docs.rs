@@ -63,7 +63,7 @@ page!(handlers, "handle/handlers.md", needs ["postgres"], api
      [`ResultExt`](crate::ResultExt)");
 page!(batches, "handle/batches.md", needs [], api
     "[`handler`](macro@crate::handler), [`Batch`](crate::Batch), [`Item`](crate::Item)");
-page!(exactly_once, "handle/exactly-once.md", needs ["postgres"], api
+page!(exactly_once, "handle/exactly-once.md", of_drivers, api
     "[`Delivery::begin`](crate::Delivery::begin), [`Delivery::settle_in`](crate::Delivery::settle_in), \
      [`Inbox`](crate::Inbox), [`Outbox::migrate_inbox`](crate::Outbox::migrate_inbox)");
 page!(drivers, "publish/drivers.md", of_drivers, api
