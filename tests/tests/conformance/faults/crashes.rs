@@ -1,4 +1,4 @@
-//! Processes that are killed, abort, or stand still: nothing is lost, and only the guilty die.
+//! Processes that are killed, abort or freeze. No message is lost, and only poison messages are dead-lettered.
 
 use std::time::Instant;
 
@@ -31,7 +31,7 @@ fn workers(db: &Db) -> Workers {
     Workers::new(env!("CARGO_BIN_EXE_worker"), db)
 }
 
-/// Runs one relay at a time until `done`, and returns how many it took. The leases of a relay that dies are expired at once.
+/// Runs one relay at a time until `done`, and returns how many were needed. The leases of a crashed relay are expired at once.
 async fn supervise(
     db: &Db,
     workers: &Workers,
@@ -89,7 +89,7 @@ async fn a_message_is_redelivered_after_its_relay_is_killed(db: Db) {
         remaining <= lease.as_millis() as i64 + 1,
         "{remaining} ms remain of a lease of {lease:?}"
     );
-    // Every other process is new as well: nothing hangs on a name.
+    // To the outbox, every process is a new relay. Nothing depends on a relay's name.
     let recorder = Recorder::succeeding();
     let second = relay!(db, TASKS, recorder; lease(lease)).spawn();
     delivered(&db, id).await;
@@ -129,7 +129,7 @@ async fn a_poison_message_does_not_dead_letter_others(db: Db) {
         max_attempts: 3,
         ..Settings::default()
     };
-    // The neighbours take long enough to be in flight when the poison strikes.
+    // The other messages take long enough to be in flight when the poison message crashes the process.
     let mut batch: Vec<_> = (0..63)
         .map(|_| Task {
             name: "good".to_owned(),
@@ -174,7 +174,7 @@ async fn a_possible_poison_message_runs_in_isolation(db: Db) {
         move |call| {
             let db = db.clone();
             async move {
-                // A expired lease lies before the row's creation here.
+                // In this test, an expired lease ends before the row's creation time.
                 let held = db
                     .count("state = 'processing' AND leased_until > created_at")
                     .await;
@@ -195,7 +195,7 @@ async fn a_possible_poison_message_runs_in_isolation(db: Db) {
 async fn a_suspended_relay_does_not_overwrite_a_newer_claim(db: Db) {
     let workers = workers(&db);
     let paused = workers.relay(&Settings::default());
-    // It takes three seconds, so the paused relay has something to settle when it wakes up.
+    // The handler takes three seconds, so the suspended relay has something to settle when it resumes.
     let id = db
         .publish(&Task {
             name: "contested".to_owned(),
@@ -209,8 +209,8 @@ async fn a_suspended_relay_does_not_overwrite_a_newer_claim(db: Db) {
         |starts| *starts == 1,
     )
     .await;
-    // Not in the middle of writing to the file, which nobody else could then do: its claim and its
-    // registration are written, and the first renewal is two seconds away.
+    // Do not suspend the relay while it writes to the database file, which would block all other writers. At this point its claim and
+    // its registration are written, and the first renewal is two seconds away.
     eventually(
         LONG,
         || db.scalar("SELECT count(*) FROM outbox_relays"),
@@ -235,8 +235,8 @@ async fn a_suspended_relay_does_not_overwrite_a_newer_claim(db: Db) {
     let held = row(&db, id).await;
     assert_eq!((held.state.as_str(), held.attempts), ("processing", 2));
     paused.resume();
-    // Only the paused relay has room for another message. Once that is settled, so is, or would be,
-    // the one that it held before.
+    // Only the suspended relay has capacity for another message. Once that message is settled, the relay has also tried to settle the
+    // one that it held before.
     let next = db.publish(&Task::named("next")).await.id;
     delivered(&db, next).await;
     assert_eq!(workers.starts().len(), 2, "the paused relay took it");
@@ -281,7 +281,7 @@ async fn attempts_survive_a_restart(db: Db) {
     assert_eq!((dead.attempts, dead.errors.len()), (5, 5));
 }
 
-/// Rows whose relays died twice: they have to run alone.
+/// Inserts rows whose relays crashed twice, so that each needs an isolated run.
 async fn insert_suspects(db: &Db, n: usize) {
     for _ in 0..n {
         insert_expired(db, "suspect").await;
@@ -290,7 +290,7 @@ async fn insert_suspects(db: &Db, n: usize) {
 
 async fn isolated_runs_do_not_starve_other_messages(db: Db) {
     insert_suspects(&db, 12).await;
-    // The first suspect runs until the other message is published.
+    // The first isolated run continues until the other message is published.
     let gate = outbox_tests::Gate::closed();
     let recorder = Recorder::new({
         let gate = gate.clone();
@@ -340,7 +340,7 @@ async fn a_message_deleted_while_awaiting_isolation_blocks_no_others(db: Db) {
     let running = relay!(db, ALL, recorder; lease(SAFE_LEASE)).spawn();
     recorder.started(1).await;
     insert_suspects(&db, 1).await;
-    // Claims cease for it after a lease; then somebody else takes care of it.
+    // After a lease period, the relay stops claiming to make way for the isolated run. The row is then removed externally.
     tokio::time::sleep(SAFE_LEASE * 3 / 2).await;
     db.execute("DELETE FROM outbox WHERE unsettled = 2").await;
     let errand = OtherTask {
@@ -375,7 +375,7 @@ async fn a_failed_claim_for_an_isolated_run_blocks_no_other_messages(db: Db) {
     let running = relay!(db, ALL, recorder; lease(SAFE_LEASE)).spawn();
     recorder.started(1).await;
     insert_suspects(&db, 1).await;
-    // It has been seen waiting when the database begins to refuse it.
+    // By the time the database starts rejecting updates to the row, the relay has seen it waiting.
     tokio::time::sleep(millis(300)).await;
     db.refuse_updates("NEW.topic = 'lab.task'").await;
     gate.open();

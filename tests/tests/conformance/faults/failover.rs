@@ -12,7 +12,7 @@ use outbox_tests::{
 use crate::support::{all_delivered, names, rows_left, troubled};
 
 on_every_database! {
-    // They have servers of their own.
+    // These tests use dedicated servers.
     direct: [
         a_synchronous_replica_loses_nothing,
         an_asynchronous_replica_loses_orders_with_their_messages,
@@ -28,7 +28,7 @@ struct Pair {
     replica: Server,
     old: Db,
     new: Db,
-    /// The way of the replica to the primary.
+    /// The replica's connection to the primary.
     stream: Proxy,
 }
 
@@ -48,7 +48,7 @@ impl Pair {
         }
     }
 
-    /// With both hosts.
+    /// A URL that lists both hosts.
     fn url(&self) -> String {
         self.old
             .url()
@@ -83,7 +83,7 @@ async fn a_synchronous_replica_loses_nothing(_: Db) {
         |replicas| *replicas == 1,
     )
     .await;
-    // An asynchronous replica would lag behind by this.
+    // An asynchronous replica would lag by this delay.
     pair.stream.delay(millis(10));
     let relays = [pair.relay(&recorder).await, pair.relay(&recorder).await];
     let (application, proxy) = pair.old.behind_a_proxy().await;
@@ -102,7 +102,7 @@ async fn a_synchronous_replica_loses_nothing(_: Db) {
         (0, 0)
     );
     for relay in relays {
-        // Its listener has followed, too.
+        // The listener has moved to the new primary, too.
         eventually(
             LONG,
             async || relay.health(),
@@ -117,15 +117,15 @@ async fn an_asynchronous_replica_loses_orders_with_their_messages(_: Db) {
     let (pair, recorder) = (Pair::start().await, Recorder::succeeding());
     let (application, proxy) = pair.old.behind_a_proxy().await;
     let orders = Orders::start(&vec![application; 4]).await;
-    // The replica gets these, and never hears of their delivery.
+    // The replica receives these messages, but not the record of their delivery.
     eventually(LONG, || pair.new.count("1 = 1"), |rows| *rows >= 50).await;
     pair.stream.refuse();
-    // It gets none of these, which are delivered.
+    // These messages are delivered, but never reach the replica.
     orders.more(60).await;
     let written = usize::try_from(pair.old.count("1 = 1").await).expect("a count");
     let relay = pair.relay(&recorder).await;
     recorder.started(written).await;
-    // Nor these, which are not.
+    // These messages are not delivered, and do not reach the replica either.
     each!(pair.old, pool => pair.old.outbox().pause(pool, TASK, None).await).expect("pauses");
     eventually(
         LONG,

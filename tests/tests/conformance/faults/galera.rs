@@ -1,4 +1,5 @@
-//! A Galera cluster with publishers and relays at each of its three nodes. Locks don't reach across nodes: claims meet at their commit.
+//! A Galera cluster with publishers and relays on each of its three nodes. Locks are local to a node, so conflicting claims are
+//! detected only at commit.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,7 @@ on_every_database! {
     mariadb: [a_cluster_conflict_causes_no_loss_and_no_duplicate],
 }
 
-/// One test, since a cluster takes long to start.
+/// A single test, because a cluster is slow to start.
 async fn a_cluster_conflict_causes_no_loss_and_no_duplicate(_: Db) {
     let mut servers = Server::galera();
     let db = Db::on(&servers[0]).await;

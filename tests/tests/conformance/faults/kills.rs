@@ -1,5 +1,4 @@
-//! Relays that are killed at random moments under load: nothing is lost, and nothing runs again
-//! without a reason.
+//! Relays that are killed at random moments under load. No message is lost, and none is repeated without a cause.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -23,8 +22,8 @@ on_every_database![twenty_kills_lose_nothing];
 
 const KILLS: usize = 20;
 
-/// From one kill to the next, in milliseconds: some relays die before they have claimed anything,
-/// others in the midst of it.
+/// The range of intervals between kills, in milliseconds. Some relays are killed before they have claimed anything, and others in the
+/// middle of their work.
 const BETWEEN_KILLS: (u64, u64) = (10, 250);
 
 /// The longest that a handler takes, in milliseconds.
@@ -118,16 +117,16 @@ async fn publish(db: Db, mut rng: Rng, enough: Arc<AtomicBool>) -> Published {
     published
 }
 
-/// Keeps two relays running, and kills one of them again and again. Those that are left, and when
-/// which process was killed.
+/// Keeps two relays running, and repeatedly kills one of them. Returns the surviving relays and the time at which each process was
+/// killed.
 async fn kill_relays(workers: &Workers, rng: &mut Rng) -> (Vec<Worker>, HashMap<u32, u64>) {
     let settings = Settings {
-        // A relay that lost a lease while it lives would cause a duplicate without a kill.
+        // A live relay that lost a lease would cause a duplicate without a kill.
         lease: SAFE_LEASE,
-        // Kills take attempts from the innocent.
+        // Kills use up the attempts of healthy messages.
         max_attempts: 100,
         concurrency: 16,
-        // What a killed relay held waits for a lease, and runs alone if it is hit twice: not too much.
+        // Keep this small: a killed relay's messages wait for their leases to expire, and need isolated runs if they are hit twice.
         window: 32,
         ..Settings::default()
     };
@@ -154,7 +153,7 @@ async fn kill_relays(workers: &Workers, rng: &mut Rng) -> (Vec<Worker>, HashMap<
     (relays, killed)
 }
 
-/// Each start of a message that had been started before, beside the start before it.
+/// Pairs each repeated start of a message with its previous start.
 fn repetitions(entries: &[Entry]) -> Vec<(&Entry, &Entry)> {
     let mut last = HashMap::new();
     entries
@@ -164,8 +163,8 @@ fn repetitions(entries: &[Entry]) -> Vec<(&Entry, &Entry)> {
         .collect()
 }
 
-/// A message may start again once the process that ran it was killed. Its row was there all the
-/// time, or the attempts would not go on.
+/// A message may start again once the process that ran it has been killed. The attempt number must keep rising, which shows that its
+/// row existed throughout.
 fn explained(earlier: &Entry, later: &Entry, killed: &HashMap<u32, u64>) -> bool {
     let dead = killed
         .get(&earlier.process)

@@ -1,4 +1,4 @@
-//! A relay under strain: a blocked thread, a crowd of relays, many messages.
+//! A relay under strain: a blocked thread, many relays, many messages.
 
 use std::time::Duration;
 
@@ -50,8 +50,8 @@ async fn a_handler_that_blocks_the_only_thread_is_noticed(db: Db) {
         "{said:?}"
     );
     let counts = other.shutdown().await.expect("stops");
-    // Where the thread was blocked within a transaction (SQLite has one writer), nobody
-    // could take the message over meanwhile: then either of them does.
+    // If the thread was blocked inside a transaction on SQLite, which has a single writer, the other relay could not reclaim the
+    // message in the meantime. In that case either relay may deliver it.
     assert_eq!(
         (blocked.delivered + counts.delivered, recorder.starts(id)),
         (1, 2),
@@ -78,14 +78,14 @@ async fn memory_stays_flat(db: Db) {
     let early = relay.memory();
     eventually(timeout, &left, |left| *left == 0).await;
     let late = relay.memory();
-    // Ten times what a window full of rows takes; all that came by would be more.
+    // The allowance is ten times the memory of a full prefetch. Retaining every delivered row would exceed it.
     assert!(
         late < early + 8 * 1024,
         "{early} KiB after a quarter of {n} messages, {late} KiB after all"
     );
 }
 
-/// All relays hear of a message, and one gets it.
+/// All relays are notified of a message, and one of them claims it.
 async fn many_listeners_do_not_slow_each_other(db: Db) {
     db.execute("CREATE EXTENSION pg_stat_statements").await;
     let claims = "SELECT CAST(coalesce(sum(calls), 0) AS bigint) FROM pg_stat_statements \
@@ -108,7 +108,7 @@ async fn many_listeners_do_not_slow_each_other(db: Db) {
         |n| *n == i64::try_from(relays.len()).expect("a few"),
     )
     .await;
-    // From here on these hear of a message as soon as the first one, and are too late for it.
+    // From here on, these relays are notified as early as the first one, but their claims arrive too late.
     let way = millis(200);
     proxy.delay(way);
     let before = db.scalar(claims).await;
@@ -116,7 +116,7 @@ async fn many_listeners_do_not_slow_each_other(db: Db) {
     for n in 0..messages {
         let id = db.publish(&Task::named(&format!("number {n}"))).await.id;
         delivered(&db, id).await;
-        // Time for a claim in vain, and for a look.
+        // Time for an empty claim and a probe.
         tokio::time::sleep(way * 4).await;
     }
     let claimed = db.scalar(claims).await - before;
@@ -124,7 +124,7 @@ async fn many_listeners_do_not_slow_each_other(db: Db) {
     for relay in relays {
         relay.shutdown().await.expect("stops");
     }
-    // Each of the late ones claims in vain once, and looks first from then on.
+    // Each slow relay makes one empty claim, and from then on probes before claiming.
     assert!(
         (messages..messages * 3).contains(&claimed),
         "{claimed} claims for {messages} messages, with {late} relays that come too late"
@@ -137,7 +137,7 @@ async fn a_relay_has_five_connections_of_its_own(db: Db) {
     let app = db.another_pool(5).await;
     let relay =
         relay!(app, TASKS, Recorder::succeeding(); concurrency(50), listener(db.url())).spawn();
-    // Pools know how many they have; what is left is the relay's.
+    // The pools report their own connection counts. The remaining connections belong to the relay.
     let own = async || {
         let all = db.scalar(all).await;
         let pools = [&db, &app].map(|db| each!(*db, pool => pool.size()));

@@ -1,4 +1,4 @@
-//! Sessions that the server ends, or that a network forgets.
+//! Sessions that the server ends, or that the network silently drops.
 
 use std::future::Future;
 
@@ -38,7 +38,7 @@ on_every_database! {
     ]
 }
 
-/// Handlers wait for the gate; that of `fails` fails then.
+/// Handlers wait for the gate. The handler of the message named `fails` then fails.
 fn gated(gate: &Gate) -> Recorder {
     let gate = gate.clone();
     Recorder::new(move |call: Call| {
@@ -53,11 +53,11 @@ fn gated(gate: &Gate) -> Recorder {
     })
 }
 
-/// What was handled is gone, and what failed says why.
+/// Checks that the handled message is deleted and that the failed message records its error.
 async fn outcomes_stand(db: &Db, handled: Uuid, failed: Uuid) {
     let dead = in_state(db, failed, "dead").await;
     assert_eq!(dead.texts(), ["the card was declined"]);
-    // It is written down with the other one, or before.
+    // The handled message is settled together with the failed one, or earlier.
     eventually(
         LONG,
         || db.row(handled),
@@ -87,7 +87,7 @@ async fn an_idle_session_timeout_changes_no_outcome(db: Db) {
     recorder.started(2).await;
     gate.open();
     outcomes_stand(&db, handled, failed).await;
-    // It has nothing to write down for longer than the server waits.
+    // The relay has nothing to settle for longer than the server's idle timeout.
     tokio::time::sleep(millis(1_500)).await;
     let (handled, failed) = (
         db.publish(&Task::named("handled")).await.id,
@@ -97,8 +97,7 @@ async fn an_idle_session_timeout_changes_no_outcome(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-/// Runs this before each `DELETE`, and before each `UPDATE` to `dead`. What it writes to the table `counter` stays when the
-/// transaction is rolled back.
+/// Runs the given SQL before each `DELETE`, and before each `UPDATE` to `dead`. Its writes to `counter` survive a rollback.
 async fn before_each_outcome(db: &Db, postgres: &str, mysql: &str) {
     match db {
         Db::Postgres(_) => {
@@ -129,7 +128,7 @@ async fn before_each_outcome(db: &Db, postgres: &str, mysql: &str) {
     }
 }
 
-/// Has one message handled and another one fail; what is written down has to be that.
+/// Lets one message succeed and another fail, and checks that exactly those outcomes are recorded.
 async fn both_outcomes_stand(db: Db) {
     let gate = Gate::closed();
     gate.open();
@@ -143,7 +142,7 @@ async fn both_outcomes_stand(db: Db) {
 }
 
 async fn an_outcome_that_one_session_refuses_is_written_by_another(db: Db) {
-    // Whoever comes first is refused for ever.
+    // The first session to try is rejected permanently.
     before_each_outcome(
         &db,
         "IF NOT (SELECT is_called FROM counter) THEN PERFORM setval('counter', pg_backend_pid()); END IF; \
@@ -157,7 +156,7 @@ async fn an_outcome_that_one_session_refuses_is_written_by_another(db: Db) {
 }
 
 async fn no_connection_loss_error_code_changes_an_outcome(db: Db) {
-    // Servers and proxies have many words for it: one after the other.
+    // Servers and proxies report a lost connection with many different error codes. Raise each one in turn.
     before_each_outcome(
         &db,
         "n := nextval('counter'); IF n < 6 THEN RAISE EXCEPTION 'gone' USING ERRCODE = \
@@ -170,7 +169,7 @@ async fn no_connection_loss_error_code_changes_an_outcome(db: Db) {
     both_outcomes_stand(db).await;
 }
 
-/// A relay that logs in by a name of its own, that name, and the statements that let it in no more and let it in again.
+/// Returns a relay that logs in with a dedicated role, the role's name, and the statements that disable and re-enable its login.
 async fn relay_of_a_role(db: &Db, recorder: &Recorder) -> (RelayHandle, String, [String; 2]) {
     let name = format!("relay_{}", &Uuid::new_v4().simple().to_string()[..12]);
     match db {
@@ -233,24 +232,23 @@ async fn a_refused_login_changes_no_outcome(db: Db) {
     gate.open();
     let degraded = |health: &Health| *health != Health::Live;
     eventually(LONG, || async { relay.health() }, degraded).await;
-    // Time enough for more than one try.
+    // Long enough for more than one try.
     tokio::time::sleep(secs(1)).await;
     db.execute(&admit).await;
     outcomes_stand(&db, handled, failed).await;
     relay.shutdown().await.expect("stops");
 }
 
-/// Runs a relay that polls seldom, does something to its idle connections, and publishes: it has to deliver as if
-/// nothing had happened.
+/// Runs a relay that polls rarely, disrupts its idle connections, and publishes. The relay must deliver as if nothing had happened.
 async fn undisturbed<F: Future<Output = Proxy>>(
     db: Db,
     disturb: impl FnOnce(Db, Proxy) -> F + Send + 'static,
 ) {
     let db = db.reopened().await;
     let (far, proxy) = db.behind_a_proxy().await;
-    // Other tests publish in this process, of which the relay would hear.
+    // Other tests publish in this process, and would notify the relay.
     let outbox = db.outbox_builder().wake(false).build().expect("an outbox");
-    // Whoever waits for an answer waits for longer than the test.
+    // Waiting for a response to time out would outlast the test.
     let relay = relay!(far, TASKS, Recorder::succeeding();
         outbox(&outbox), poll_interval(secs(4)), lease(secs(600)), store_timeout(secs(120)))
     .spawn();
@@ -259,7 +257,7 @@ async fn undisturbed<F: Future<Output = Proxy>>(
     // Halfway to its next poll.
     tokio::time::sleep(secs(2)).await;
     let _proxy = disturb(db.clone(), proxy).await;
-    // By plain SQL: nobody tells the relay before its poll.
+    // Insert with plain SQL, so that the relay gets no notification before its poll.
     let id = insert(&db, "after", &[]).await;
     let gone = async || {
         assert_eq!(relay.health(), Health::Live);
@@ -313,7 +311,7 @@ async fn a_recreated_table_is_served_again(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-/// Runs a relay, changes something under it, and has all kinds of claims made: nothing may be heard of it.
+/// Runs a relay, applies `change` while it runs, and triggers every kind of claim. The relay must report no problem.
 async fn unnoticed(db: Db, change: &'static str) {
     let run = move || async move {
         let db = db.reopened().await;
@@ -346,7 +344,7 @@ async fn a_column_that_changes_its_type_stops_no_claim(db: Db) {
 }
 
 async fn statements_that_a_session_has_lost_are_prepared_again(db: Db) {
-    // As a failover behind one address does: the session that goes on knows none of them.
+    // Simulates a failover behind a single address: the session continues, but has lost all its prepared statements.
     let forget = "CREATE FUNCTION forget() RETURNS trigger LANGUAGE plpgsql AS \
                   $$ BEGIN EXECUTE 'DEALLOCATE ALL'; RETURN NEW; END $$; \
                   CREATE TRIGGER forget BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION forget()";

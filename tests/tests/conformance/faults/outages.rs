@@ -1,4 +1,4 @@
-//! The database goes away, or says nothing more: the relay waits, says so in few words, and goes on.
+//! The database becomes unreachable or stops responding. The relay waits, reports the problem briefly, and then continues.
 
 use std::time::Instant;
 
@@ -21,7 +21,7 @@ on_every_database! {
         claims_stop_while_settles_wait,
         a_publish_to_a_silent_server_times_out,
     ],
-    // Each stops a server of its own.
+    // Each of these tests stops a dedicated server.
     direct: [an_outage_is_survived, a_server_that_is_down_at_the_start_is_waited_for],
     mariadb: [an_outage_is_survived, a_server_that_is_down_at_the_start_is_waited_for]
 }
@@ -38,7 +38,7 @@ async fn outage(like: Db, length: std::time::Duration) {
     let handle = relay.spawn();
     let before = db.publish(&Task::named("before")).await.id;
     delivered(&db, before).await;
-    // Due while nobody can deliver it.
+    // This message becomes due while the server is down.
     let mut tx = db.begin().await;
     let task = Task::named("meanwhile");
     let publication = task.publication().delay(length / 2);
@@ -108,7 +108,7 @@ async fn a_server_that_is_down_at_the_start_is_waited_for(db: Db) {
     handle.shutdown().await.expect("stops");
 }
 
-/// Holds the first run of these for ever; all others succeed.
+/// Blocks the first attempt of messages with this name for ever. All other attempts succeed.
 fn held_once(name: &'static str) -> Recorder {
     Recorder::new(move |call: Call| async move {
         if call.name == name && call.delivery.attempt() == 1 {
@@ -126,7 +126,7 @@ async fn an_unanswered_claim_is_abandoned_and_its_rows_are_reclaimed(db: Db) {
     let first = db.publish(&Task::named("first")).await.id;
     delivered(&db, first).await;
 
-    // The server commits what it is asked to, and nobody hears of it.
+    // The server still commits the relay's statements, but its responses are lost.
     proxy.mute();
     // Without this the relay could recover before the test has seen it degraded.
     proxy.refuse_new();
@@ -163,7 +163,7 @@ async fn connections_that_are_reset_cost_no_delivery(db: Db) {
     db.publish_all(&Task::numbered(20)).await;
     let relay = relay!(far, TASKS, recorder; lease(secs(10))).spawn();
     recorder.started(20).await;
-    // Between the claim and the settle, and again while they are settled.
+    // Reset the connections between the claim and the settle, and again during the settle.
     proxy.reset();
     gate.open();
     proxy.reset();
@@ -198,7 +198,7 @@ async fn a_relay_that_is_cut_off_drops_its_handlers_in_time(db: Db) {
     )
     .await;
 
-    // Somebody else reclaims; the one that was cut off undoes nothing when it is back.
+    // Another relay reclaims the message. The disconnected relay must not undo anything when it reconnects.
     let other = relay!(db, TASKS, recorder).spawn();
     delivered(&db, id).await;
     proxy.admit();
@@ -220,7 +220,7 @@ async fn claims_stop_while_settles_wait(db: Db) {
     let window = 16;
     let recorder = Recorder::succeeding();
     db.publish_all(&Task::numbered(200)).await;
-    // Whoever wants to change a row of the table that was there waits, but for claims: those skip it.
+    // The trigger below makes deletes from the outbox table wait for a lock. Claims are not affected.
     let relay = relay!(db, TASKS, recorder; window(window), concurrency(4), lease(secs(600)), store_timeout(secs(20)));
     db.execute("CREATE TABLE gate (number integer PRIMARY KEY); INSERT INTO gate VALUES (1)")
         .await;
@@ -236,7 +236,7 @@ async fn claims_stop_while_settles_wait(db: Db) {
     blocker.execute("SELECT number FROM gate FOR UPDATE").await;
     let handle = relay.spawn();
     recorder.started(window).await;
-    // Time enough for many more claims.
+    // Long enough for many more claims.
     tokio::time::sleep(secs(1)).await;
     assert_eq!(handle.counts().claimed, window as u64);
     assert_eq!(recorder.calls().len(), window);
@@ -264,7 +264,7 @@ async fn a_publish_to_a_silent_server_times_out(db: Db) {
         error.is_timeout() && error.to_string().contains("300ms"),
         "{error}"
     );
-    // What waits on the connection is not waited for.
+    // Dropping the transaction does not wait for the statement that is pending on its connection.
     drop(tx);
     let mut next = within(LONG, far.begin()).await;
     db.outbox()
@@ -287,7 +287,7 @@ async fn a_hundred_lost_leases_do_not_flood_the_log(db: Db) {
             relay!(db, TASKS, recorder; concurrency(100), lease(SAFE_LEASE), max_attempts(100))
                 .spawn();
         recorder.started(100).await;
-        // Another relay, or so it seems, has them all now.
+        // Simulate another relay reclaiming all the messages.
         db.execute(&format!(
             "UPDATE outbox SET token = {}",
             db.uuid(uuid::Uuid::new_v4())

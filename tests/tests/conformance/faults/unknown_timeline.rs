@@ -10,7 +10,7 @@ use outbox_tests::{
 use crate::support::drained;
 
 on_every_database! {
-    // It has servers of its own.
+    // This test uses dedicated servers.
     direct: [the_primary_is_found_and_followed_without_a_timeline],
 }
 

@@ -15,7 +15,7 @@ use crate::support::delivered;
 on_every_database! {
     all: [processes_share_the_work_without_duplicates],
     postgres: [processes_share_the_work_at_repeatable_read],
-    // It counts what this database's statements read, the pooler's other clients' included.
+    // These tests count the reads of all statements in this database, which would include those of a pooler's other clients.
     direct: [retained_rows_do_not_slow_relays, deleted_rows_kept_by_an_old_snapshot_are_scanned_only_once]
 }
 
@@ -82,7 +82,7 @@ async fn processes_share_the_work_at_repeatable_read(db: Db) {
     share(&db).await;
 }
 
-/// A query for the blocks that such statements have read in this database.
+/// A query for the number of blocks that the matching statements have read in this database.
 fn blocks_of(statements: &str) -> String {
     format!(
         "SELECT CAST(coalesce(sum(shared_blks_hit + shared_blks_read), 0) AS bigint) FROM pg_stat_statements \
@@ -125,13 +125,13 @@ async fn deleted_rows_kept_by_an_old_snapshot_are_scanned_only_once(db: Db) {
     let Db::Postgres(inner) = &db else {
         unreachable!("this test is for Postgres")
     };
-    // Whatever is deleted from now on has to stay for this one.
+    // The server must keep all rows that are deleted from now on, because this snapshot can still see them.
     let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ";
     let mut snapshot = inner.pool.begin_with(begin).await.expect("begins");
     let taken = sqlx::query("SELECT FROM outbox");
     taken.execute(&mut *snapshot).await.expect("reads");
     let probes = blocks_of("query LIKE '%LATERAL%'");
-    // The blocks that probes read in a drain of so many messages.
+    // The number of blocks that probes read while draining the given number of messages.
     let drain = async |messages: usize, lease: Duration| {
         db.insert_tasks(TASK, messages).await;
         let before = db.scalar(&probes).await;
@@ -142,9 +142,10 @@ async fn deleted_rows_kept_by_an_old_snapshot_are_scanned_only_once(db: Db) {
         assert_eq!(drained.expect("drains").delivered, messages as u64);
         db.scalar(&probes).await - before
     };
-    // So many that some more probes, one for each settle, weigh little beside a walk. None of their leases ends during the test.
+    // Enough messages that a few extra probes, one per settle, are negligible compared with a scan of the deleted rows. None of their
+    // leases expires during the test.
     drain(30_000, secs(300)).await;
-    // By the ends of their leases, those were claimed long ago.
+    // Judging by their lease expiry times, the deleted rows appear to this relay to have been claimed long ago.
     let one_look = drain(0, secs(600)).await;
     let due = format!(
         "SELECT available_at FROM outbox WHERE topic = '{TASK}' AND version = 1 AND state = 'pending' \
@@ -162,14 +163,14 @@ async fn deleted_rows_kept_by_an_old_snapshot_are_scanned_only_once(db: Db) {
         one_look < due_alone * 5 / 4 + 20,
         "{due_alone} blocks for what was due, {one_look} for a look, which asks for leases, too"
     );
-    // The claim that follows that of a whole window finds nothing.
+    // The claim that follows a claim of a full prefetch finds nothing.
     let two_looks = drain(256, secs(600)).await;
     assert!(
         two_looks < one_look * 5 / 4,
         "{one_look} blocks for one look, {two_looks} for one before 256 messages and one after"
     );
 
-    // It looks again when the next one is due, and none of these looks is a poll.
+    // The relay probes again each time the next message is due, and none of these probes is a poll.
     let mut delayed = Vec::new();
     for n in 1..=8 {
         let mut tx = db.begin().await;

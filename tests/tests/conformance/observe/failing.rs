@@ -1,4 +1,4 @@
-//! Handlers that fail are seen: each attempt in the log, and a handler that keeps failing by a warning.
+//! Handler failures are visible: each attempt is logged, and a handler that keeps failing causes a warning.
 
 use std::{
     sync::{
@@ -27,7 +27,7 @@ on_every_database![
     a_dead_letter_is_logged_with_its_fields,
 ];
 
-/// The events of this text about a message.
+/// The events about a message that have this text.
 fn events(id: Uuid, text: &str) -> Vec<Record> {
     let is_asked_for = |record: &Record| {
         let message = record.fields.get("message");
@@ -36,7 +36,7 @@ fn events(id: Uuid, text: &str) -> Vec<Record> {
     records(id).into_iter().filter(is_asked_for).collect()
 }
 
-/// The fields that say of a failure whose it was, and why.
+/// The fields that identify a failure's source and cause.
 fn told(event: &Record) -> [&str; 4] {
     ["topic", "handler", "attempt", "error"].map(|field| event.fields[field].as_str())
 }
@@ -122,7 +122,7 @@ async fn one_bad_message_does_not_mark_its_handler_as_failing(db: Db) {
                     good.fetch_add(1, Ordering::SeqCst);
                     return Ok(());
                 }
-                // However slow the machine is, another one has succeeded since this one failed last.
+                // However slow the machine is, another message has succeeded since this one last failed.
                 let seen = good.load(Ordering::SeqCst);
                 let others = async || good.load(Ordering::SeqCst);
                 eventually(LONG * 2, others, |now| *now >= seen + 2).await;

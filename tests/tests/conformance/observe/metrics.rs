@@ -1,4 +1,4 @@
-//! What a metrics system is told.
+//! The metrics that are reported to a metrics system.
 
 use outbox::{HandlerError, Health};
 use outbox_tests::{
@@ -170,7 +170,7 @@ async fn a_replaced_listener_is_counted(db: Db) {
         let db = db.reopened().await;
         let (host, port) = db.server();
         let proxy = Proxy::to(host, port).await;
-        // It first hears when it is let through: what is lost before that is not replaced.
+        // The listener first connects when the proxy admits it. Failures before that do not count as replaced connections.
         proxy.refuse();
         let relay = relay!(db, TASKS, Recorder::succeeding(); poll_interval(secs(600)), listener(db.through(&proxy)))
             .spawn();
@@ -182,7 +182,7 @@ async fn a_replaced_listener_is_counted(db: Db) {
         for name in ["first", "second"] {
             let id = db.publish(&Task::named(name)).await.id;
             delivered(&db, id).await;
-            // None comes back before it is known to be gone, and the next one goes when this one is counted.
+            // The listener cannot reconnect until its loss is detected, and is not disconnected again until the reconnect is counted.
             proxy.refuse();
             eventually(LONG, health, degraded).await;
             proxy.admit();

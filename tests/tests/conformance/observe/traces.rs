@@ -1,5 +1,5 @@
-//! One trace from the publisher to the handler, by the W3C's headers. The subscriber is one thread's, so
-//! everything here runs on one thread.
+//! A single trace from the publisher to the handler, propagated in W3C headers. The tracing subscriber is thread-local, so everything
+//! here runs on one thread.
 
 use std::str::FromStr as _;
 
@@ -63,7 +63,7 @@ async fn headers(db: &Db, id: Uuid) -> serde_json::Value {
     })
 }
 
-/// A lab that writes down which trace each of its handlers is in.
+/// A recorder that notes the trace in which each of its handlers runs.
 fn tracing_lab() -> (Recorder, std::sync::Arc<std::sync::Mutex<Vec<String>>>) {
     let seen = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
     let recorder = Recorder::new({
@@ -100,7 +100,7 @@ async fn a_delivery_belongs_to_the_publishers_trace(db: Db) {
         );
 
         let (recorder, seen) = tracing_lab();
-        // The relay's own surroundings are another trace.
+        // The relay itself runs in a different trace.
         let relay = relay!(db, TASKS, recorder);
         within(LONG, relay.drain().instrument(tracing::info_span!("relay")))
             .await
@@ -194,7 +194,7 @@ async fn headers_of_two_traces_are_never_mixed(db: Db) {
         }
         .instrument(request)
         .await;
-        // A header's name means the same in capitals.
+        // Header names are case-insensitive.
         let (recorder, seen) = tracing_lab();
         within(LONG, relay!(db, TASKS, recorder).drain())
             .await
@@ -209,7 +209,7 @@ async fn without_a_trace_there_are_no_headers(db: Db) {
         let db = db.reopened().await;
         let id = db.publish(&Task::named("plain")).await.id;
         assert_eq!(headers(&db, id).await, serde_json::Value::Null);
-        // What is no trace is no reason to refuse a message.
+        // An invalid trace header is no reason to reject a message.
         let task = Task::named("odd");
         let odd = task.publication().header("traceparent", "nonsense");
         let odd = db.publish(&odd).await.id;

@@ -1,4 +1,4 @@
-//! What is said through `tracing`: one span per delivery, and never what a message carries.
+//! Output through `tracing`: one span per delivery, and never the contents of a message.
 
 use outbox::HandlerError;
 use outbox_tests::{
@@ -81,7 +81,7 @@ async fn traces_contain_neither_payload_nor_headers(db: Db) {
     let relay = relay!(db, TASKS, recorder).spawn();
     publish(&db, id, "secret-payload").await;
     in_state(&db, id, "dead").await;
-    // A dead letter is told of once it stands in the table.
+    // A dead letter is logged once it is stored in the table.
     let dead = |all: &Vec<Record>| {
         all.iter()
             .any(|record| format!("{record:?}").contains("dead letter"))

@@ -1,5 +1,5 @@
-//! Random sequences of publishes, deliveries, crashes, expires, redrives, purges and cancels, on the real
-//! stores: after each step the rows are what the protocol's one pure function says.
+//! Runs random sequences of publishes, deliveries, crashes, lease expiries, redrives, purges and cancels against the real stores.
+//! After each step, the rows must match the reference model, which is a single pure function.
 
 use std::{
     collections::HashMap,
@@ -23,22 +23,22 @@ use uuid::Uuid;
 
 on_every_database![the_stores_match_the_reference_model];
 
-/// One step. Messages are named by the order of their publishing; one that is not there is no step.
+/// One step. Messages are identified by publish order, and a step that names a missing message does nothing.
 #[derive(Debug, Clone)]
 enum Step {
     Publish {
         commits: bool,
         key: Option<u8>,
     },
-    /// All that is due is delivered, by handlers that end like this in turn.
+    /// Delivers all due messages. The handlers end with these outcomes, in rotation.
     Drain(Vec<Ended>),
-    /// A relay claims all that is due, and its process dies while the handlers run.
+    /// A relay claims all due messages, and its process crashes while the handlers run.
     Crash,
-    /// A relay holds one message for too long, and another one takes it over.
+    /// A relay holds one message for too long, and another relay reclaims it.
     Overtake(Ended),
-    /// All leases run out.
+    /// All leases expire.
     Lapse,
-    /// All backoffs are over.
+    /// All backoffs elapse.
     MakeDue,
     Redrive(usize),
     RedriveAll,
@@ -106,10 +106,10 @@ async fn the_stores_match_the_reference_model(db: Db) {
     }
 }
 
-/// More than there are messages.
+/// Larger than the number of messages.
 const WINDOW: usize = 64;
 
-/// The real database beside what the reference says of it.
+/// The real database, together with the state that the reference model predicts for it.
 struct Story {
     db: Db,
     rules: Rules,
@@ -202,7 +202,7 @@ impl Story {
         Ok(())
     }
 
-    /// The messages that a relay would take now.
+    /// The messages that a relay would claim now.
     fn takeable(&self) -> Vec<usize> {
         let takeable = |message: &Message| {
             message.row.is_some_and(|row| match row.state {
@@ -216,7 +216,7 @@ impl Story {
             .collect()
     }
 
-    /// The reference's part of an event; whether it was done.
+    /// Applies an event to the reference model, and returns whether it took effect.
     fn happens(&mut self, n: usize, event: Event) -> bool {
         let message = &mut self.messages[n];
         let Some(after) = message.row.and_then(|row| row.after(event, &self.rules)) else {
@@ -229,7 +229,7 @@ impl Story {
         true
     }
 
-    /// A claim, or a reclaim; the token, if the message runs now.
+    /// Applies a claim or a reclaim, and returns the fencing token if the message starts to run.
     fn taken(&mut self, n: usize) -> Option<u64> {
         self.tokens += 1;
         let token = self.tokens;
@@ -272,8 +272,8 @@ impl Story {
         }
     }
 
-    /// Where several messages wait for a run of their own, which comes first is not the reference's to
-    /// say: then nothing happens.
+    /// Does nothing if several messages are waiting for an isolated run, because the reference model does not define which of them
+    /// runs first.
     async fn crash(&mut self) {
         let takeable = self.takeable();
         let left = |n: &usize| self.messages[*n].row.is_some_and(|row| row.unsettled > 0);
@@ -285,7 +285,7 @@ impl Story {
             running += usize::from(self.taken(n).is_some());
         }
         if running == 0 {
-            // What is given up at its claim, if anything, starts no handler to die in.
+            // Messages that are dead-lettered when they are claimed start no handler in which the relay could crash.
             self.relay(Recorder::succeeding(), WINDOW)
                 .await
                 .drain()
@@ -309,7 +309,7 @@ impl Story {
                 recorder.started(running).await;
                 std::mem::forget(handle);
             });
-            // Tasks end where they stand, and connections with them.
+            // Aborts the tasks wherever they are, which also closes their connections.
             runtime.shutdown_background();
         };
         tokio::task::spawn_blocking(crash).await.expect("a crash");
@@ -338,7 +338,7 @@ impl Story {
                 }
             })
         };
-        // It has room for this one message only.
+        // This relay can prefetch only this one message.
         let slow = self.relay(held.clone(), 1).await.spawn();
         held.started(1).await;
         self.expire(n).await;
@@ -379,7 +379,7 @@ impl Story {
         Ok(())
     }
 
-    /// The reference's part of an event that befalls all messages; how many it changed.
+    /// Applies an event to every message of the reference model, and returns how many changed.
     fn befalls_all(&mut self, event: Event) -> u64 {
         let mut changed = 0;
         for n in 0..self.messages.len() {
@@ -484,7 +484,7 @@ impl Story {
     }
 }
 
-/// Handlers that end as the script says of their message's name.
+/// Handlers that end with the outcome that the script gives for the message's name.
 fn scripted(script: HashMap<String, End>) -> Recorder {
     let script = Arc::new(Mutex::new(script));
     Recorder::new(move |call: Call| {

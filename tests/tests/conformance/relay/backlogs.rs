@@ -1,4 +1,4 @@
-//! Many relays at one backlog: on Postgres only a few of them claim from it at a time.
+//! Many relays working on one backlog. On Postgres, only a few of them claim from it at a time.
 
 use std::time::Instant;
 
@@ -26,19 +26,20 @@ on_every_database! {
 
 const BACKLOG: i64 = 600;
 
-/// So many rows a relay holds, and asks for at first.
+/// The relay's prefetch, which is also the size of its first claim.
 const WINDOW: usize = 200;
 
-/// A backlog, and a transaction that has the locks of as many claims from it as may run at once.
+/// Creates a backlog, and returns a transaction that holds all the locks that limit concurrent claims from it.
 async fn crowded(db: &Db) -> Tx {
     db.publish_all(&Task::numbered(BACKLOG as usize)).await;
     let mut others = db.begin().await;
-    // Builds that work side by side have to agree on these keys.
+    // Builds that run side by side must agree on these lock keys.
     others.execute("SELECT pg_advisory_xact_lock(n, -859005591) FROM generate_series(1869968484, 1869968487) AS n").await;
     others
 }
 
-/// Waits until the rows of the first claim are delivered, which does not know of the backlog yet; how many are left.
+/// Waits until the rows of the first claim, which is made before the relay knows of the backlog, are delivered. Returns the number of
+/// rows left.
 async fn after_first_claim(db: &Db) -> i64 {
     let left = BACKLOG - WINDOW as i64;
     eventually(LONG, || db.count("1 = 1"), |rows| *rows <= left).await;
@@ -64,7 +65,7 @@ async fn a_relay_yields_a_contended_backlog_and_serves_its_other_topics(db: Db) 
 }
 
 async fn a_relay_with_a_small_prefetch_also_yields_a_backlog(db: Db) {
-    // The rest of its room is too little for a large claim.
+    // The remaining prefetch capacity is too small for a large claim.
     const HELD: i64 = 150;
     const RUNNING: i64 = 60;
     let others = crowded(&db).await;
@@ -102,7 +103,7 @@ async fn hanging_claims_block_other_relays_for_at_most_one_lease(db: Db) {
 
 async fn a_small_claim_detects_a_contended_backlog(db: Db) {
     let others = crowded(&db).await;
-    // A sink's first claim is small, and its second one would take all.
+    // A sink's first claim is small, and its second claim would take all remaining rows.
     let relay = relay!(db, FORWARDS, Broker::willing(500).state(); lease(secs(600))).spawn();
     other_topic_goes_on(&db).await;
     let claimed = BACKLOG - db.count("state = 'pending'").await;

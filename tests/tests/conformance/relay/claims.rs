@@ -1,4 +1,4 @@
-//! Who gets which rows: exactly as many as asked for, in order, and only of the routes served.
+//! Which rows a claim returns: exactly as many as requested, in order, and only from the routes that the relay serves.
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
@@ -45,7 +45,7 @@ async fn a_burst_after_stale_statistics_is_claimed_exactly(db: Db) {
         db.execute("ALTER TABLE outbox SET (autovacuum_enabled = false)")
             .await;
     }
-    // The planner believes in one row; then sixty are there.
+    // The planner's statistics show one row, but the table then grows to sixty.
     let first = insert(&db, "task", &[]).await;
     db.execute(db.pick("ANALYZE", "ANALYZE TABLE outbox", "ANALYZE"))
         .await;
@@ -129,7 +129,7 @@ async fn a_relay_whose_handlers_take_long_leaves_rows_to_others(db: Db) {
             }
         }
     });
-    // Nobody has told it how large its window is, and another handler is quick.
+    // The prefetch is not configured, and another handler is fast.
     let running = relay!(db, ALL, recorder).spawn();
     db.insert_tasks(OTHER_TASK, 3_000).await;
     all_delivered(&db).await;
@@ -279,14 +279,14 @@ async fn handlers_that_block_run_side_by_side(db: Db) {
 }
 
 async fn the_earliest_due_are_claimed_first_and_started_in_order(db: Db) {
-    // Due in the opposite of the order in which they are stored, and of the order of their ids.
+    // The messages are due in the reverse of both their storage order and their id order.
     let mut expected = Vec::new();
     for n in 0..40 {
         expected.push(insert(&db, "task", &[("available_at", &db.ago(secs(100 + n)))]).await);
     }
     expected.reverse();
-    // A runtime of one thread runs tasks in the order in which they were spawned, so the starts show
-    // the order that the relay has in mind; with several threads neighbours may swap places.
+    // A single-threaded runtime runs tasks in the order in which they were spawned, so the starts show the order that the relay
+    // intends. With several threads, neighbours may swap places.
     let url = db.url();
     let order = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -364,7 +364,7 @@ async fn an_unknown_version_waits_for_a_newer_build(db: Db) {
     delivered(&db, known).await;
     let waiting = row(&db, newer).await;
     assert_eq!((waiting.state.as_str(), waiting.attempts), ("pending", 0));
-    // The newer build's relay would take it; here the row becomes one that this build knows.
+    // A newer relay would claim the row. Here it is changed to a version that this relay can read instead.
     db.execute("UPDATE outbox SET version = 1").await;
     delivered(&db, newer).await;
     running.shutdown().await.expect("stops");
@@ -474,8 +474,7 @@ async fn one_message_among_twenty_relays_runs_once(db: Db) {
 }
 
 async fn an_expired_lease_is_found_under_load(db: Db) {
-    // More than can be delivered before the lease that somebody left behind expires, of the one topic
-    // that is served.
+    // The only served topic gets more messages than can be delivered before the abandoned lease expires.
     db.insert_tasks("lab.task", 6_000).await;
     let expires = db.ahead(millis(200));
     let columns = [
@@ -504,13 +503,13 @@ async fn an_expired_lease_is_found_under_load(db: Db) {
     );
 }
 
-/// SQLite has one writer: nobody publishes while a transaction that has published is open.
+/// SQLite has a single writer, so nothing else can publish while a transaction that has published is open.
 async fn a_message_of_a_long_transaction_is_not_overlooked_under_load(db: Db) {
     let relay = relay!(db, TASKS, Recorder::succeeding(); poll_interval(millis(200))).spawn();
     let mut long = db.begin().await;
     let published = db.outbox().publish(&Task::named("late"), &mut long).await;
     let late = published.expect("publishes").id;
-    // By the end of it, claims begin long after the time from which the late one is due.
+    // By the end of this load, claims start scanning well after the due time of the late message.
     let mut others = load(&db, &relay, 0, secs(3)).await;
     long.commit().await;
     let committed = Instant::now();
@@ -523,7 +522,7 @@ async fn a_message_of_a_long_transaction_is_not_overlooked_under_load(db: Db) {
     assert_eq!(counts.delivered, others + 1);
 }
 
-/// Publishes one after the other, and waits for each; how many there have been.
+/// Publishes messages one at a time, waiting for each. Returns the total published so far.
 async fn load(db: &Db, relay: &RelayHandle, before: u64, for_so_long: Duration) -> u64 {
     let (began, mut published) = (Instant::now(), before);
     while began.elapsed() < for_so_long {
@@ -544,11 +543,11 @@ async fn claims_use_the_index_regardless_of_planner_statistics(db: Db) {
             "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET plan_cache_mode = {mode}', current_database()); END $$"
         ))
         .await;
-        // Empty, few rows, many rows; and each time the statistics know of the time before.
+        // The table is empty, then has few rows, then many. Each time, the statistics describe the previous size.
         for messages in [1, 60, 5_000] {
             db.execute("ANALYZE outbox").await;
             db.insert_tasks(TASK, messages).await;
-            // Other topics, which are older.
+            // Older rows of other topics.
             db.insert_tasks("lab.unknown", messages).await;
             let before = db.scalar(SCANS).await;
             let relay = relay!(db, TASKS, Recorder::succeeding());
@@ -576,7 +575,7 @@ async fn statistics_reported(db: &Db) {
     eventually(LONG, others, |others| *others <= 0).await;
 }
 
-/// Small and large ones, with and without keys: statements have a shorter way for some of them.
+/// Mixes small and large messages, with and without keys, because the statements have a fast path for some of them.
 async fn mixed_messages_of_one_claim_arrive_as_published(db: Db) {
     let large = "x".repeat(5_000);
     for last in ["small", &large] {

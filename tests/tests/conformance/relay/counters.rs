@@ -1,4 +1,4 @@
-//! Counters at the greatest value that the tables hold: they stay there, and stop nothing.
+//! Counters at the maximum value that the tables allow stay at that value and do not block delivery.
 
 use outbox_tests::{
     Db, Recorder, each, on_every_database,

@@ -1,4 +1,4 @@
-//! Rows and triggers that fail in ways of their own.
+//! Damaged rows, and triggers that fail for individual rows.
 
 use std::time::Instant;
 
@@ -25,7 +25,7 @@ on_every_database! {
         an_internal_error_in_one_settle_blocks_no_other_settles,
         a_full_disk_changes_no_outcome,
     ],
-    // On a server of its own.
+    // Runs on a dedicated server.
     direct: [a_damaged_page_stops_no_other_topic]
 }
 
@@ -39,12 +39,12 @@ async fn raise(db: &Db, on: &str, condition: &str, code: &str) {
     .await;
 }
 
-/// Refuses each change of the row with this number.
+/// Makes the database reject every update of the row with this number.
 pub(crate) async fn curse(db: &Db, number: i64) {
     let payload = db.as_text("NEW.payload");
     let condition = format!("{payload} LIKE '%\"number\":{number}}}'");
     match db {
-        // What an extension's own trigger raises.
+        // The SQLSTATE that an extension's own trigger raises.
         Db::Postgres(_) => raise(db, "UPDATE", &condition, "XX000").await,
         _ => db.refuse_updates(&condition).await,
     }
@@ -59,7 +59,7 @@ pub(crate) async fn lift_the_curse(db: &Db) {
     .await;
 }
 
-/// What the relay says is wrong with a topic.
+/// The problem that the relay reports for a topic.
 async fn trouble(relay: &RelayHandle, topic: &str) -> String {
     let troubled = |health: &Health| *health != Health::Live;
     match eventually(LONG, || async { relay.health() }, troubled).await {
@@ -93,7 +93,7 @@ async fn a_row_that_a_trigger_rejects_blocks_no_other_rows(db: Db) {
     );
     let left = row(&db, ids[19]).await;
     assert_eq!((&*left.state, left.attempts), ("pending", 0));
-    // Who comes later is not held up, in this topic or in another.
+    // Later messages are not blocked, in this topic or in another.
     let task = db.publish(&Task::named("later")).await.id;
     let errand = OtherTask {
         name: "later".to_owned(),
@@ -125,7 +125,7 @@ async fn an_expired_row_that_a_trigger_rejects_blocks_no_other_rows(db: Db) {
     for name in ["one", "two", "cursed", "three", "four"] {
         insert(&db, name, &columns).await;
     }
-    // It has to run alone, which it can't: nobody waits for it.
+    // This row needs an isolated run, which cannot start. Other messages must not wait for it.
     let alone = insert_expired(&db, "cursed").await;
     let payload = db.as_text("NEW.payload");
     db.refuse_updates(&format!("{payload} LIKE '%cursed%'"))
@@ -194,7 +194,7 @@ async fn a_row_with_a_corrupt_value_blocks_no_other_rows(db: Db) {
             number,
         })
         .collect();
-    // Too long to stand in its row, and hardly to be compressed.
+    // Too long to be stored inline in its row, and almost incompressible.
     errands[4].name = (0..400).map(|_| Uuid::new_v4().to_string()).collect();
     let ids = db.publish_all(&errands).await;
     db.execute(
@@ -214,7 +214,7 @@ async fn a_row_with_a_corrupt_value_blocks_no_other_rows(db: Db) {
         why.contains(&ids[4].to_string()) && why.contains("toast value"),
         "{why}"
     );
-    // What a person does in the end.
+    // An operator eventually removes the rows by hand.
     db.execute("DELETE FROM outbox").await;
     live(&relay).await;
     relay.shutdown().await.expect("stops");
@@ -265,7 +265,7 @@ async fn a_damaged_page_stops_no_other_topic(like: Db) {
         .collect();
     db.publish_all(&errands).await;
     let tasks = db.publish_all(&Task::numbered(3)).await;
-    // Its first page, which the server has in its memory until it starts again.
+    // The target is the first page, which the server keeps in memory until it restarts.
     db.execute("CHECKPOINT").await;
     db.execute(
         "DO $$ BEGIN EXECUTE format('COPY (SELECT 1) TO PROGRAM %L', format( \

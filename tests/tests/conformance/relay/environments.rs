@@ -1,4 +1,4 @@
-//! Relays leave the tables of another environment alone, so that a restored copy does not send.
+//! Relays do not deliver from the tables of another environment, so that a restored copy sends no messages.
 
 use outbox::{Health, Outbox, RelayHandle};
 use outbox_tests::{
@@ -61,7 +61,7 @@ async fn a_relay_does_not_deliver_from_another_environments_tables(db: Db) {
     assert_eq!(drained(&same).await.delivered, 1);
 }
 
-/// What the relay says of its health, once it says anything of an environment.
+/// Returns the relay's health report once it mentions an environment.
 async fn refuses(relay: &RelayHandle) -> String {
     let health = || async { format!("{:?}", relay.health()) };
     eventually(LONG, health, |health| health.contains("environment")).await
@@ -78,7 +78,7 @@ async fn a_running_relay_follows_changes_of_the_tables_environment(db: Db) {
         health.contains("prod") && health.contains("staging"),
         "{health}"
     );
-    // The page and the command read this.
+    // The web page and the `outbox` command read this status.
     let standing = || async {
         let story = each!(db, pool => db.outbox().story(pool, id).await).expect("reads");
         story.expect("it is there").standing.to_string()
@@ -96,7 +96,7 @@ async fn a_running_relay_follows_changes_of_the_tables_environment(db: Db) {
     all_delivered(&db).await;
     let is_live = || async { relay.health() };
     eventually(LONG, is_live, |health| *health == Health::Live).await;
-    // Somebody else takes them while it runs.
+    // Another environment adopts the tables while the relay runs.
     assert!(adopt(&db, "prod").await);
     refuses(&relay).await;
     db.publish(&Task::named("two")).await;

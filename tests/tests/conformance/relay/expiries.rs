@@ -1,4 +1,4 @@
-//! Messages that expire: no attempt begins after their time.
+//! Messages that expire: no attempt starts after the deadline.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ struct Code {
     number: i64,
 }
 
-/// A price, which counts until the next one.
+/// A price, which is valid until the next one.
 #[outbox::message(topic = "lab.price", ordered, expires = "10m")]
 struct Price {
     #[outbox(key)]
@@ -78,7 +78,7 @@ async fn show(
     recorder.run(price.article, price.number, delivery).await
 }
 
-/// A discount, which ends.
+/// A discount that is valid for a limited time.
 #[outbox::message(topic = "lab.discount", ordered, expires = "10m", then = "delete")]
 struct Discount {
     #[outbox(key)]
@@ -316,7 +316,7 @@ async fn a_rescheduled_message_expires_by_its_new_time(db: Db) {
         advance(&kit, 5 * MINUTE).await;
         let by_key = outbox::MessageRef::dedup_key::<Task>("k");
         for message in [by_id, by_key] {
-            // Twice: the second time counts.
+            // Reschedule twice. The second call determines the result.
             for delay in [MINUTE, 60 * MINUTE] {
                 let mut tx = db.begin().await;
                 let outbox = db.outbox();
@@ -452,7 +452,7 @@ async fn plain_sql_can_set_an_expiry(db: Db) {
         reason.contains("`outbox-expires` is not a valid duration"),
         "{reason}"
     );
-    // A redrive lifts this as well.
+    // A redrive also removes the expiry.
     let redriven = each!(db, pool => db.outbox().dead_letters(pool).redrive_all().await);
     assert_eq!(redriven.expect("redrives"), 2);
     assert_eq!(drained(&relay).await.delivered, 2);

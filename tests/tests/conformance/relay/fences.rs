@@ -1,4 +1,4 @@
-//! A stale relay can't undo what a newer one did: each settle checks the token and the state.
+//! A stale relay cannot undo the work of a newer one, because each settle checks the fencing token and the state.
 
 use outbox::HandlerError;
 use outbox_tests::{
@@ -24,8 +24,8 @@ on_every_database![
     a_renewal_after_a_reclaim_ends_the_handler,
 ];
 
-/// Holds a handler, changes its row by SQL as another relay or an operator would, lets the handler
-/// end with `outcome`, and expects the row to stay as it was changed.
+/// Blocks a handler, changes its row with SQL as another relay or an operator would, lets the handler end with `outcome`, and expects
+/// the row to keep that change.
 async fn stale(db: &Db, change: &str, outcome: fn() -> Result<(), HandlerError>) -> Option<Row> {
     let gate = Gate::closed();
     let recorder = Recorder::new({
@@ -39,13 +39,13 @@ async fn stale(db: &Db, change: &str, outcome: fn() -> Result<(), HandlerError>)
         }
     });
     let id = db.publish(&Task::named("contested")).await.id;
-    // The lease is so long that no renewal can notice first: it is the settle that is tested.
+    // The lease is so long that no renewal can notice the change first, so this tests the settle.
     let relay = relay!(db, TASKS, recorder; lease(secs(600)));
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     let running = tokio::spawn(async move {
         relay
             .run_until(async {
-                // An error says that the sender is gone, which means stop as well.
+                // An error means that the sender was dropped, which is also a request to stop.
                 let _ = stopped.await;
             })
             .await
@@ -88,7 +88,7 @@ fn give_up() -> Result<(), HandlerError> {
     Err(HandlerError::cancel("too late"))
 }
 
-/// What a newer claim by another relay does to a row.
+/// The changes that a newer claim by another relay makes to a row.
 fn reclaimed(db: &Db, attempts: u32) -> String {
     format!(
         "token = {}, attempts = {attempts}, leased_until = {}",
@@ -108,7 +108,7 @@ async fn a_failure_after_a_reclaim_is_rejected(db: Db) {
 }
 
 async fn a_settle_after_dead_lettering_is_rejected(db: Db) {
-    // The token is left as it was: only the state tells.
+    // The token is unchanged, so only the state shows that the claim is stale.
     let dead = format!(
         "state = 'dead', unsettled = 0, leased_until = NULL, settled_at = {}",
         db.now()
@@ -140,8 +140,8 @@ async fn a_settle_after_a_redrive_is_refused(db: Db) {
 }
 
 async fn a_stale_settle_does_not_delete_a_newer_claim_with_the_same_attempt(db: Db) {
-    // Claimed, expired, dead, redriven and claimed again: attempts stand at 1 once more, as they did
-    // when the stale handler started. Only a token that never repeats tells the two claims apart.
+    // The row was claimed, expired, dead-lettered, redriven and claimed again, so `attempts` is 1, as it was when the stale handler
+    // started. Only a token that never repeats distinguishes the two claims.
     let row = stale(&db, &reclaimed(&db, 1), success)
         .await
         .expect("it is still there");
@@ -182,7 +182,7 @@ async fn a_stale_settle_among_those_of_other_claims_is_refused(db: Db) {
     let mut ids = Vec::new();
     for name in ["first", "contested", "undisputed"] {
         ids.push(db.publish(&Task::named(name)).await.id);
-        // One by one, so that each has a claim of its own.
+        // One at a time, so that each message gets a separate claim.
         recorder.started(ids.len()).await;
     }
     let contested = ids[1];
@@ -192,7 +192,7 @@ async fn a_stale_settle_among_those_of_other_claims_is_refused(db: Db) {
         .await;
     let before = row(&db, contested).await;
 
-    // While the first one can't be settled, the others wait for the same batch.
+    // While the first message cannot be settled, the others accumulate in one batch.
     let mut tx = db.begin().await;
     let id = db.uuid(ids[0]);
     tx.execute(&format!(
@@ -227,7 +227,7 @@ async fn tokens_differ_at_every_claim(db: Db) {
         }
     });
     db.publish(&Task::named("often")).await;
-    // A relay of its own for each attempt, as if the process had been restarted each time.
+    // A new relay for each attempt, as if the process had been restarted each time.
     let mut seen = Vec::new();
     for _ in 0..4 {
         let running = relay!(db, TASKS, recorder).spawn();

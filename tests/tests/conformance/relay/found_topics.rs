@@ -1,4 +1,4 @@
-//! Relays whose topics are known only while the program runs.
+//! Relays whose topics are known only at run time.
 
 use outbox::{Forwards, Relay};
 use outbox_tests::{Db, broker::Broker, each, eventually, on_every_database, wait::LONG};

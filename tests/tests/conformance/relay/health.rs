@@ -1,4 +1,4 @@
-//! What a relay says of itself while the database is there, away, and back.
+//! The health that a relay reports while the database is reachable, unreachable, and reachable again.
 
 use std::time::SystemTime;
 
@@ -22,7 +22,7 @@ on_every_database! {
     postgres: [health_is_degraded_until_a_lost_listener_is_replaced]
 }
 
-/// Waits until it is degraded, and says by what.
+/// Waits until the relay is degraded, and returns the causes.
 async fn troubles(health: impl Fn() -> Health) -> Vec<Trouble> {
     let degraded = |health: &Health| matches!(health, Health::Degraded(_));
     match eventually(LONG, || async { health() }, degraded).await {
@@ -95,10 +95,10 @@ async fn a_relay_without_its_database_is_degraded_until_it_is_back(db: Db) {
             .filter(|trouble| trouble.doing == "claiming messages");
         claiming.next().map(|trouble| trouble.since)
     };
-    // Something else may be in trouble before it.
+    // Another activity may fail before claiming does.
     let since = eventually(LONG, &claiming, Option::is_some).await;
     let id = db.publish(&Task::named("meanwhile")).await.id;
-    // It goes on to fail, and still knows since when.
+    // The relay keeps failing, and still reports when the failures began.
     let tried = proxy.accepted();
     eventually(LONG, || async { proxy.accepted() }, |now| *now > tried + 3).await;
     assert_eq!(claiming().await, since);

@@ -1,4 +1,4 @@
-//! A lease is held while a handler runs, and its handler ends with it.
+//! A lease is held while its handler runs, and the handler ends when the lease is lost.
 
 use std::time::{Duration, Instant};
 
@@ -36,7 +36,7 @@ async fn a_lease_is_renewed_while_the_handler_runs(db: Db) {
     let id = db.publish(&Task::named("long")).await.id;
     let one = relay!(db, TASKS, recorder; lease(SAFE_LEASE)).spawn();
     recorder.started(1).await;
-    // A second relay would take it over if the lease expired.
+    // A second relay would reclaim the message if the lease expired.
     let other = relay!(db, TASKS, recorder; lease(SAFE_LEASE)).spawn();
     delivered(&db, id).await;
     let counts = one.shutdown().await.expect("stops");
@@ -49,7 +49,7 @@ async fn a_lease_is_renewed_while_the_handler_runs(db: Db) {
 }
 
 async fn waiting_rows_are_renewed_too(db: Db) {
-    // Four messages, one after the other: the last one waits for a lease and a half.
+    // Four messages run in sequence, so the last one waits for one and a half lease periods.
     let recorder = Recorder::new(|_| async {
         tokio::time::sleep(SAFE_LEASE / 2).await;
         Ok(())
@@ -67,7 +67,7 @@ async fn waiting_rows_are_renewed_too(db: Db) {
     );
 }
 
-/// Keeps the relay from renewing: the row, or the one writer of SQLite, is locked.
+/// Blocks lease renewals by locking the row or, on SQLite, by taking the single write lock.
 async fn block_renewals(db: &Db) -> outbox_tests::Tx {
     let mut blocker = db.begin().await;
     if !matches!(db, Db::Sqlite(_)) {
@@ -76,7 +76,7 @@ async fn block_renewals(db: &Db) -> outbox_tests::Tx {
     blocker
 }
 
-/// Waits for its cancellation at the first attempt, succeeds at the next.
+/// Waits to be cancelled on the first attempt, and succeeds on the next.
 async fn patient_once(call: Call) -> Result<(), HandlerError> {
     if call.delivery.attempt() == 1 {
         call.delivery.cancellation().cancelled().await;
@@ -119,7 +119,7 @@ async fn a_handler_ends_with_its_lease(db: Db) {
 }
 
 async fn a_late_renewal_does_not_bring_a_delivery_back(db: Db) {
-    // The handler does not notice: it returns after its lease has expired, and nobody has reclaimed.
+    // The handler ignores the cancellation. It returns after its lease has expired, but before any relay reclaims the message.
     let (release, released) = tokio::sync::watch::channel(false);
     let recorder = Recorder::new(move |call: Call| {
         let mut released = released.clone();
@@ -135,7 +135,7 @@ async fn a_late_renewal_does_not_bring_a_delivery_back(db: Db) {
     let calls = recorder.started(1).await;
     let blocker = block_renewals(&db).await;
     within(LONG, calls[0].delivery.cancellation().cancelled()).await;
-    // Renewals go through again from here on, before the handler would have ended.
+    // Renewals succeed again from here on, before the handler would have ended.
     blocker.rollback().await;
     release.send_replace(true);
     delivered(&db, id).await;
@@ -233,7 +233,7 @@ async fn connections_that_break_cost_no_delivery(db: Db) {
 }
 
 async fn a_lease_is_held_until_its_settle_is_acknowledged(db: Db) {
-    // The handler succeeds at once, but its settle is refused for a lease and a half.
+    // The handler succeeds at once, but the database rejects its settle for one and a half lease periods.
     db.refuse_updates("NEW.state = 'delivered'").await;
     let id = db.publish(&Task::named("settled late")).await.id;
     let recorder = Recorder::succeeding();
@@ -259,7 +259,7 @@ async fn a_lease_is_held_until_its_settle_is_acknowledged(db: Db) {
     );
 }
 
-/// Handlers of which one holds the file for so long, and the others take a lease longer.
+/// One handler locks the database file for `long`, and the others run for one lease period longer.
 async fn with_a_long_transaction(db: &Db, lease: Duration, long: Duration) -> (Counts, Vec<usize>) {
     let Db::Sqlite(inner) = db else {
         unreachable!("these tests are for SQLite")

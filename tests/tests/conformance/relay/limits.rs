@@ -1,4 +1,4 @@
-//! Limits of one handler: how many run at once, and how many start in a time.
+//! Per-handler limits on concurrency and on the rate of starts.
 
 use std::{
     sync::{
@@ -34,7 +34,7 @@ on_every_database! {
     postgres: [a_relay_at_its_concurrency_limit_does_not_busy_poll]
 }
 
-/// Two at once.
+/// At most two run concurrently.
 #[outbox::handler(concurrency = 2)]
 async fn two_at_once(
     task: Task,
@@ -44,7 +44,7 @@ async fn two_at_once(
     recorder.run(task.name, task.number, delivery).await
 }
 
-/// Twenty in a second, and two to begin with.
+/// Twenty per second, with a burst of two.
 #[outbox::handler(rate = "20/s")]
 async fn twenty_a_second(
     task: Task,
@@ -54,7 +54,7 @@ async fn twenty_a_second(
     recorder.run(task.name, task.number, delivery).await
 }
 
-/// Five hundred in a second, and fifty to begin with.
+/// Five hundred per second, with a burst of fifty.
 #[outbox::handler(rate = "500/s")]
 async fn five_hundred_a_second(
     task: Task,
@@ -64,7 +64,7 @@ async fn five_hundred_a_second(
     recorder.run(task.name, task.number, delivery).await
 }
 
-/// One in an hour, and so no second one.
+/// One per hour, so a second message never starts during a test.
 #[outbox::handler(rate = "1/h", concurrency = 5)]
 async fn one_an_hour(
     task: Task,
@@ -79,7 +79,7 @@ static TWENTY_A_SECOND: outbox::Router<Recorder> = outbox::router![twenty_a_seco
 static FIVE_HUNDRED_A_SECOND: outbox::Router<Recorder> = outbox::router![five_hundred_a_second];
 static ONE_AN_HOUR: outbox::Router<Recorder> = outbox::router![one_an_hour];
 
-/// Handlers that count how many of them run, until the gate is open.
+/// Handlers that wait for the gate to open and count how many of them are running.
 #[derive(Clone, Default)]
 struct Counting {
     running: Arc<AtomicUsize>,
@@ -97,7 +97,7 @@ impl Counting {
                     let now = this.running.fetch_add(1, Ordering::SeqCst) + 1;
                     this.most.fetch_max(now, Ordering::SeqCst);
                     this.gate.pass().await;
-                    // So that they overlap, if they may.
+                    // Gives the handlers time to overlap, if the limit allows it.
                     tokio::time::sleep(millis(5)).await;
                     this.running.fetch_sub(1, Ordering::SeqCst);
                 }
@@ -137,13 +137,13 @@ async fn a_limited_topic_does_not_block_other_topics(db: Db) {
 }
 
 async fn a_limited_topic_does_not_fill_a_small_prefetch(db: Db) {
-    // Twice what may run would be all of it.
+    // Twice the handler's concurrency limit would fill the whole prefetch.
     hold_up_no_other(db, 4).await;
 }
 
 async fn hold_up_no_other(db: Db, window: usize) {
     let counting = Counting::default();
-    // A window of that size, and so many slots, would be full of tasks that wait.
+    // Enough waiting tasks to fill both the prefetch and the concurrency slots.
     db.publish_all(&Task::numbered(50)).await;
     let relay =
         relay!(db, TWO_AT_ONCE, counting.recorder(); concurrency(4), window(window)).spawn();
@@ -169,7 +169,7 @@ async fn messages_beyond_the_limit_are_left_for_other_relays(db: Db) {
     let one = relay!(db, TWO_AT_ONCE, first.recorder()).spawn();
     eventually(LONG, || async { first.running() }, |running| *running == 2).await;
     eventually(LONG, || db.count("state = 'processing'"), |held| *held >= 4).await;
-    // It looks several times more, and takes no more than twice what it may run.
+    // The relay polls several more times, and claims at most twice the handler's concurrency limit.
     tokio::time::sleep(millis(300)).await;
     let untouched = db.count("state = 'pending' AND attempts = 0").await;
     assert_eq!(untouched, 16);
@@ -215,7 +215,7 @@ async fn a_reclaimed_message_respects_the_limit(db: Db) {
     assert_eq!(counting.most(), 2);
 }
 
-/// When tasks started, the first first.
+/// The start times of the tasks, earliest first.
 fn starts(recorder: &Recorder) -> Vec<Instant> {
     let calls = recorder.calls();
     let tasks = calls.iter().filter(|call| call.delivery.topic() == TASK);
@@ -224,7 +224,7 @@ fn starts(recorder: &Recorder) -> Vec<Instant> {
     starts
 }
 
-/// Holds starts against twenty a second and a burst of two, from a time before the first one.
+/// Checks the starts against a rate of twenty per second with a burst of two. `began` is a time before the first start.
 fn assert_spread(began: Instant, recorder: &Recorder, messages: u32) {
     let starts = starts(recorder);
     assert_eq!(starts.len(), messages as usize);
@@ -243,7 +243,7 @@ async fn no_more_start_than_the_rate_allows(db: Db) {
     let (recorder, began) = (Recorder::succeeding(), Instant::now());
     db.publish_all(&Task::numbered(25)).await;
     let relay = relay!(db, TWENTY_A_SECOND, recorder).spawn();
-    // Others are not kept to it.
+    // The limit does not apply to other handlers.
     for n in 0..5 {
         let id = db.publish(&errand(n)).await.id;
         delivered(&db, id).await;
@@ -303,7 +303,7 @@ async fn a_possible_poison_message_of_a_limited_topic_runs_in_isolation(db: Db) 
             latest.send_replace(Some(call.delivery.id()));
             tokio::time::sleep(millis(50)).await;
             if call.name != "suspect" {
-                // Each stays until the next has begun: the relay does not become empty by chance, but only if it ceases to claim.
+                // Each handler runs until the next has started, so the relay cannot become idle by chance, only by pausing its claims.
                 let mut latest = latest.subscribe();
                 let next = latest.wait_for(|id| *id != Some(call.delivery.id()));
                 let _ = tokio::time::timeout(millis(300), next).await;
@@ -324,12 +324,12 @@ async fn a_possible_poison_message_of_a_limited_topic_runs_in_isolation(db: Db) 
 }
 
 async fn a_relay_at_its_concurrency_limit_does_not_busy_poll(db: Db) {
-    // `scripts/test` loads the module into its server; one of your own needs `shared_preload_libraries`.
+    // `scripts/test` loads the module into its server. If you use your own server, set `shared_preload_libraries`.
     db.execute("CREATE EXTENSION pg_stat_statements").await;
     let statements = "SELECT CAST(coalesce(sum(calls), 0) AS bigint) FROM pg_stat_statements \
                       WHERE dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) \
                       AND query LIKE '%outbox%'";
-    // All slots are taken, and as many rows as the rate allows wait for one.
+    // All slots are taken, and as many rows as the rate allows are waiting for a slot.
     let counting = Counting::default();
     db.publish_all(&Task::numbered(200)).await;
     let relay = relay!(
@@ -351,7 +351,7 @@ async fn a_relay_at_its_concurrency_limit_does_not_busy_poll(db: Db) {
     counting.gate.open();
     all_delivered(&db).await;
     relay.shutdown().await.expect("stops");
-    // A poll in each second, and perhaps a heartbeat; not one for each start that the rate would allow.
+    // Expect one poll per second and perhaps a heartbeat, not one poll for each start that the rate would allow.
     assert!(
         asked <= 5 * polls + 5,
         "{asked} statements in {polls} polls"

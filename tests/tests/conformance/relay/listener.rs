@@ -1,6 +1,6 @@
-//! Hearing of commits before the next poll, and what may go wrong with it. The relays here poll so
-//! rarely that a message which is delivered in time was heard of. Some have a very long lease as well, because a relay
-//! also looks for messages when a lease ends that it has seen.
+//! Notifications of commits between polls, and the ways in which they can fail. The relays here poll so rarely that a timely delivery
+//! proves that a notification arrived. Some also have a very long lease, because a relay probes for messages when a lease that it has
+//! seen expires.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ fn address(db: &Db) -> ListenerAddress {
     db.url().into()
 }
 
-/// The processes of the listeners in this database.
+/// The backend process ids of the listeners in this database.
 async fn listeners(db: &Db) -> Vec<i64> {
     db.scalars(
             "SELECT pid::bigint FROM pg_stat_activity \
@@ -51,15 +51,15 @@ async fn arrives(db: &Db, name: &str) {
     delivered(db, id).await;
 }
 
-/// Waits until a relay hears, and has looked for itself after it began to listen: from here on it finds
-/// only what it hears of.
+/// Waits until a relay is listening and has made the probe that follows. From then on, it finds messages only through notifications.
 async fn listens(db: &Db) {
     eventually(LONG, || listeners(db), |pids| pids.len() == 1).await;
     arrives(db, "heard").await;
     last_look().await;
 }
 
-/// Up to a second after it was woken, a relay looks once more for what has committed late. That look finds what nobody told it of.
+/// Up to a second after a notification, a relay probes once more for late commits. That probe also finds messages for which it
+/// received no notification.
 async fn last_look() {
     tokio::time::sleep(millis(1_500)).await;
 }
@@ -141,7 +141,7 @@ async fn a_terminated_listener_is_replaced_each_time(db: Db) {
 
 async fn a_busy_listener_is_not_mistaken_for_an_unresponsive_one(db: Db) {
     let recorder = Recorder::succeeding();
-    // Three heartbeats, after which the server ends a silent session, are three seconds.
+    // The server ends a silent session after three heartbeat intervals, which is three seconds here.
     let relay = relay!(db, TASKS, recorder;
         poll_interval(HARDLY_EVER), lease(secs(3)), listener(address(&db)))
     .spawn();
@@ -166,7 +166,7 @@ async fn a_busy_listener_is_not_mistaken_for_an_unresponsive_one(db: Db) {
 async fn a_message_committed_while_the_listener_is_down_is_found_on_reconnect(db: Db) {
     let (recorder, server) = (Recorder::succeeding(), db.server());
     let proxy = Proxy::to(server.0, server.1).await;
-    // The leader of both; what it looks for itself is not what the other one needs.
+    // The notify leader for both relays. It serves a different topic from the other relay.
     let leader =
         relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(db.url())).spawn();
     listens(&db).await;
@@ -181,18 +181,18 @@ async fn a_message_committed_while_the_listener_is_down_is_found_on_reconnect(db
     delivered(&db, heard).await;
     let before = proxy.accepted();
     proxy.refuse();
-    // It tries to come back, in vain.
+    // The listener tries to reconnect, and fails.
     eventually(
         LONG,
         || async { proxy.accepted() },
         |accepted| *accepted > before,
     )
     .await;
-    // The relay's last look may come late and find a message, but it can't find each one.
+    // The relay's follow-up probe may run late and find one message, but it cannot find all of them.
     let unheard = async || {
         last_look().await;
         let id = db.publish(&errand("unheard")).await.id;
-        // By then the notify leader has told all that listen.
+        // By then the notify leader has notified all listeners.
         tokio::time::sleep(millis(500)).await;
         db.row(id).await.filter(|row| row.state == "pending")
     };
@@ -214,24 +214,24 @@ async fn a_listener_whose_connection_is_dead_is_replaced(db: Db) {
     .spawn();
     listens(&db).await;
     let before = proxy.accepted();
-    // Neither side is told.
+    // Neither end of the connection sees an error.
     proxy.swallow();
     let id = db.publish(&Task::named("swallowed")).await.id;
     delivered(&db, id).await;
     eventually(LONG, || async { proxy.accepted() }, |now| *now > before).await;
-    // The server itself drops the session of one that is cut off.
+    // The server itself ends the session of the disconnected listener.
     eventually(LONG, || listeners(&db), |pids| pids.len() == 1).await;
     relay.shutdown().await.expect("stops");
 }
 
 async fn a_relay_polls_when_notifications_are_lost(db: Db) {
     let (recorder, elsewhere) = (Recorder::succeeding(), db.empty().await);
-    // It listens in a database in which nobody notifies, as it would through a pooler.
+    // The listener connects to a database that gets no notifications, which simulates listening through a pooler.
     let relay = relay!(db, TASKS, recorder;
         poll_interval(millis(50)), store_timeout(SAFE_TIMEOUT), listener(address(&elsewhere)))
     .spawn();
     eventually(LONG, || listeners(&elsewhere), |pids| pids.len() == 1).await;
-    // That it is deaf is noticed, and it is given up.
+    // The relay detects that the listener receives nothing, and closes it.
     eventually(LONG, || listeners(&elsewhere), Vec::is_empty).await;
     arrives(&db, "polled").await;
     relay.shutdown().await.expect("stops");
@@ -244,11 +244,11 @@ async fn no_notification_is_sent_when_notifications_are_disabled(db: Db) {
         relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(address(&db))).spawn();
     listens(&db).await;
     let silent = db.outbox_builder().wake(false).build().expect("an outbox");
-    // The relay may just be looking for itself, but not each time.
+    // The relay may happen to be probing anyway, but not in every round.
     let mut asleep = None;
     for _ in 0..3 {
         let id = db.publish_to(&silent, &Task::named("silent")).await.id;
-        // Long enough for a wake, which takes milliseconds; the next poll is ten minutes away.
+        // Long enough for a notification, which takes milliseconds. The next poll is ten minutes away.
         tokio::time::sleep(millis(500)).await;
         if db.count("state = 'pending'").await == 1 {
             asleep = Some(id);

@@ -38,7 +38,7 @@ on_every_database! {
         killed_relays_lose_nothing,
     ],
     servers: [schemas_can_be_added_and_removed_while_the_relay_runs],
-    // Other databases are reached by their URLs, and the server counts.
+    // These tests connect to other databases by URL, and rely on the server's counters.
     direct: [
         a_thousand_idle_schemas_cost_little,
         a_database_that_is_down_delays_no_other,
@@ -68,7 +68,7 @@ fn tables(names: &[&str]) -> Vec<Outboxes> {
     names.iter().copied().map(Outboxes::table).collect()
 }
 
-/// The outboxes from which handlers have got messages.
+/// The outboxes from which handlers have received messages.
 fn origins(recorder: &Recorder) -> Vec<String> {
     let calls = recorder.calls().into_iter();
     let origins = calls.map(|call| call.delivery.origin().expect("an origin").to_string());
@@ -145,7 +145,7 @@ async fn order_is_kept_from_turn_to_turn(db: Db) {
             _ => Ok(()),
         }
     });
-    // What waits behind a pause makes another outbox ask for turns.
+    // Messages waiting on a paused topic make another outbox ask for turns.
     let other = migrated(&db, "other").await;
     db.publish_to(
         &other,
@@ -249,7 +249,7 @@ async fn killed_relays_lose_nothing(db: Db) {
 }
 
 async fn schemas_can_be_added_and_removed_while_the_relay_runs(db: Db) {
-    // On MySQL they are databases of a server that all tests share.
+    // On MySQL, schemas are databases on a server that all tests share.
     let prefix = format!("c{}_", uuid::Uuid::new_v4().simple());
     let schemas = [
         format!("no_{prefix}"),
@@ -279,7 +279,7 @@ async fn schemas_can_be_added_and_removed_while_the_relay_runs(db: Db) {
         )
         .await;
         if delivered == 1 {
-            // The DROP could lose a deadlock with a run.
+            // The DROP could be the victim of a deadlock with a running relay.
             let runs = format!("SELECT count(*) FROM {schema}.outbox_relays");
             eventually(LONG, || db.scalar(&runs), |runs| *runs == 0).await;
             remove(schema).await;
@@ -306,7 +306,7 @@ async fn schemas_can_be_added_and_removed_while_the_relay_runs(db: Db) {
 async fn a_thousand_idle_schemas_cost_little(_: Db) {
     let server = Server::started();
     let db = Db::on(&server).await;
-    // Idle is also one whose messages are for later, or for another service.
+    // An outbox also counts as idle if its messages are delayed or belong to another service.
     db.execute(
         "DO $$ BEGIN FOR n IN 1..999 LOOP EXECUTE format('CREATE SCHEMA customer_%1$s;
             CREATE TABLE customer_%1$s.outbox (LIKE public.outbox INCLUDING ALL);
@@ -398,7 +398,7 @@ async fn another_database_has_one_connection_and_none_while_idle(db: Db) {
     let other = Outboxes::table("outbox").in_database("other", db.url_through(&proxy));
     let relay = relay!(db, TASKS, recorder; outboxes([other.clone()]));
     let watched = async {
-        // It has claimed and settled, and holds a lease.
+        // The relay has claimed and settled, and holds a lease.
         eventually(LONG, || db.count("1 = 1"), |left| *left == 1).await;
         eventually(LONG, async || proxy.open(), |open| *open == 1).await;
         gate.open();

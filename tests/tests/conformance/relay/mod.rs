@@ -1,4 +1,4 @@
-//! The relay: claims, leases, retries, wake-ups and shutdown.
+//! The relay: claims, leases, retries, notifications and shutdown.
 
 mod against_reference;
 mod backlogs;

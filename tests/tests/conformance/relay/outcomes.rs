@@ -34,8 +34,8 @@ async fn insert_payload(db: &Db, topic: &str, payload: &str) -> Uuid {
     id
 }
 
-/// Lets a relay with these payloads run, and expects each to be dead after one attempt without a
-/// start of its handler, with a text that holds `expected` and not the payload's values.
+/// Runs a relay on these payloads, and expects each to be dead-lettered after one attempt, without its handler starting. The error
+/// text must contain `expected` and none of the payload's values.
 async fn dead_at_once(db: &Db, cases: &[(&str, &str, &str)]) {
     let mut ids = Vec::new();
     for (topic, payload, _) in cases {
@@ -115,7 +115,7 @@ async fn a_bad_payload_does_not_block_the_rest_of_its_claim(db: Db) {
 }
 
 async fn unknown_fields_and_missing_defaults_are_fine(db: Db) {
-    // What an older build left out has a default, what a newer one added is ignored.
+    // A field that an older publisher omitted gets its default, and a field that a newer one added is ignored.
     insert_payload(&db, "lab.errand", r#"{"name": "old"}"#).await;
     insert_payload(
         &db,
@@ -184,7 +184,7 @@ async fn a_panic_is_a_failed_attempt(db: Db) {
     );
 }
 
-/// Panics as it is dropped.
+/// Panics when it is dropped.
 struct Grudge;
 
 impl Drop for Grudge {
@@ -207,7 +207,7 @@ async fn a_value_that_panics_as_it_is_dropped_costs_one_attempt(db: Db) {
         }
         Ok(())
     });
-    // Whoever waits for the lease waits longer than this test.
+    // Waiting for the lease to expire would outlast this test.
     let relay = relay!(db, TASKS, recorder; lease(secs(600)), handler_timeout(millis(200))).spawn();
     let held = db.publish(&Task::named("held")).await.id;
     let thrown = db.publish(&Task::named("thrown")).await.id;
@@ -280,7 +280,7 @@ async fn other_messages_are_delivered_while_one_handler_hangs(db: Db) {
 }
 
 async fn a_row_that_cannot_be_settled_does_not_fail_its_batch(db: Db) {
-    // The database refuses any row whose errors say "cursed", as a check or a trigger of the user might.
+    // The database rejects any row whose errors contain "cursed", as a user's constraint or trigger might.
     let errors = db.pick("NEW.errors::text", "NEW.errors", "NEW.errors");
     db.refuse_updates(&format!("{errors} LIKE '%cursed%'"))
         .await;

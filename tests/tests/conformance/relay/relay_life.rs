@@ -1,4 +1,4 @@
-//! What a relay does over time: drains, waits, polls, and reads no more than it needs.
+//! A relay's behaviour over time: it drains, waits, polls, and reads no more than it needs.
 
 use std::time::Instant;
 
@@ -75,7 +75,7 @@ async fn a_drain_waits_for_the_handlers_that_it_started(db: Db) {
     let relay = relay!(db, TASKS, recorder; lease(SAFE_LEASE));
     let draining = tokio::spawn(async move { relay.drain().await });
     recorder.started(1).await;
-    // Longer than a lease: it holds on to what it started, and does not return.
+    // Even after more than a lease period, the drain keeps the messages that it started and does not return.
     tokio::time::sleep(SAFE_LEASE + secs(1)).await;
     assert!(!draining.is_finished());
     gate.open();
@@ -216,13 +216,13 @@ async fn settles_are_not_starved_by_a_slow_handler(db: Db) {
 }
 
 async fn an_idle_relay_sends_one_probe_per_poll(db: Db) {
-    // `scripts/test` loads the module into its server; one of your own needs `shared_preload_libraries`.
+    // `scripts/test` loads the module into its server. If you use your own server, set `shared_preload_libraries`.
     db.execute("CREATE EXTENSION pg_stat_statements").await;
     let statements = "SELECT CAST(coalesce(sum(calls), 0) AS bigint) FROM pg_stat_statements \
                       WHERE dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) \
                       AND query LIKE '%outbox%'";
     let running = relay!(db, TASKS, Recorder::succeeding(); poll_interval(millis(100))).spawn();
-    // A first delivery, so that what happens once at the start is over.
+    // Deliver one message first, so that the one-time startup work is finished.
     let id = db.publish(&Task::named("first")).await.id;
     delivered(&db, id).await;
     let start = Instant::now();
@@ -244,7 +244,7 @@ async fn rows_of_unserved_topics_do_not_slow_the_relay(db: Db) {
     let foreign = i64::try_from(outbox_tests::scaled(20_000, 100_000)).expect("a small number");
     db.insert_tasks("nobodys", usize::try_from(foreign).expect("a small number"))
         .await;
-    // On one connection, which tells at once what it has read.
+    // Uses a single connection, which flushes its read statistics immediately.
     db.execute(
         "UPDATE outbox SET version = 7, topic = 'lab.task' WHERE random() < 0.5; SELECT pg_stat_force_next_flush()",
     )
@@ -258,7 +258,7 @@ async fn rows_of_unserved_topics_do_not_slow_the_relay(db: Db) {
     let recorder = Recorder::succeeding();
     let relay = relay!(db, TASKS, recorder);
     for n in 0..5 {
-        // Published by a connection that goes away, so that its own reads are known as well.
+        // The publishing connection is closed afterwards, so that its reads are reported as well.
         db.publish(&Task {
             name: "served".to_owned(),
             number: n,
@@ -267,7 +267,7 @@ async fn rows_of_unserved_topics_do_not_slow_the_relay(db: Db) {
         within(LONG, relay.drain()).await.expect("drains");
     }
     assert_eq!(recorder.calls().len(), 5);
-    // The relay's connections have ended, and with that reported what they read.
+    // The relay's connections have closed, which reports their read statistics.
     let read = eventually(LONG, || db.scalar(read), |read| *read > 0).await;
     assert!(
         read < foreign / 10,

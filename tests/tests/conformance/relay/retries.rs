@@ -1,4 +1,4 @@
-//! Failed attempts: how many, how far apart, and what is kept of them.
+//! Failed attempts: their number, the backoff between them, and what is recorded about them.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -266,7 +266,7 @@ async fn strict(
         name: message.name.clone(),
         number: 0,
     };
-    // The record of the suite's own handler; its outcome is not what counts here.
+    // Only records the call through the suite's own handler. Its outcome does not matter here.
     let _ = outbox_tests::recorder::run_task(task, State(recorder), delivery).await;
     match message.name.as_str() {
         "fatal" => Err(OwnError("fatal")),

@@ -1,4 +1,4 @@
-//! Settings that can't work are refused where they are made, in words.
+//! Invalid settings are rejected where they are set, with an explanatory error.
 
 use std::time::Duration;
 
@@ -123,7 +123,7 @@ async fn an_unreachable_server_is_reported(db: Db) {
         "no password in a text"
     );
 
-    // It may still come, so that a relay waits for it; one that refuses the relay is not waited for.
+    // An unreachable server may still come up, so a relay waits for it. It does not wait for a server that rejects it.
     let build = Relay::builder(&pool, &BARE).build();
     let relay = within(LONG, build).await.expect("a server may still come");
     let error = within(LONG, relay.drain())

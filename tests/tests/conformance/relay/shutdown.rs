@@ -1,4 +1,4 @@
-//! Stopping: what runs may end, what has not started goes back as if it had never been claimed.
+//! Shutdown: running handlers may finish, and messages that have not started are released as if they had never been claimed.
 
 use std::time::Instant;
 
@@ -26,7 +26,7 @@ on_every_database! {
     postgres: [shutdown_awaits_a_claim_blocked_on_a_lock_and_releases_its_rows]
 }
 
-/// A lab whose handlers wait at a gate.
+/// A recorder whose handlers wait at a gate.
 fn gated() -> (Gate, Recorder) {
     let gate = Gate::closed();
     let recorder = Recorder::new({
@@ -48,7 +48,7 @@ async fn an_idle_relay_stops_at_once(db: Db) {
         let id = db.publish(&Task::named("first")).await.id;
         let running =
             relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), grace(HARDLY_EVER)).spawn();
-        // Its first poll finds this one; then it waits for the next poll.
+        // The relay's first poll finds this message. The relay then waits for the next poll.
         delivered(&db, id).await;
         let start = Instant::now();
         within(LONG, running.shutdown()).await.expect("stops");
@@ -60,11 +60,11 @@ async fn an_idle_relay_stops_at_once(db: Db) {
 async fn a_running_handler_may_end_within_the_grace(db: Db) {
     let (gate, recorder) = gated();
     let ids = db.publish_all(&Task::numbered(3)).await;
-    // A stop that waited for the whole grace would outlast the test.
+    // A shutdown that waited for the whole grace period would outlast the test.
     let running = relay!(db, TASKS, recorder; grace(HARDLY_EVER)).spawn();
     recorder.started(3).await;
     let stopping = tokio::spawn(running.shutdown());
-    // Long enough for a stop that drops them to have done so.
+    // Long enough that a shutdown that dropped the handlers would have done so.
     tokio::time::sleep(millis(300)).await;
     gate.open();
     let counts = within(LONG, stopping)
@@ -177,7 +177,7 @@ async fn releasing_a_reclaimed_row_restores_its_counters(db: Db) {
         relay!(db, TASKS, recorder; concurrency(1), window(4), grace(secs(60)), lease(secs(600)))
             .spawn();
     recorder.started(1).await;
-    // Its last claim ended without a settle; it waits behind the one that runs.
+    // This row's last claim was never settled. It waits behind the running message.
     let (token, expired) = (db.uuid(uuid::Uuid::new_v4()), db.ago(secs(1)));
     let columns = [
         ("state", "'processing'"),
@@ -212,7 +212,7 @@ async fn releasing_a_reclaimed_row_restores_its_counters(db: Db) {
 }
 
 async fn a_claim_under_way_at_the_stop_loses_nothing(db: Db) {
-    // Whenever the stop comes, before, during or after the claim, each row is either done or as before.
+    // Whether the shutdown comes before, during or after the claim, each row is either delivered or unchanged.
     let recorder = Recorder::succeeding();
     for round in 0..10 {
         let ids = db.publish_all(&Task::numbered(30)).await;
@@ -250,7 +250,7 @@ async fn shutdown_awaits_a_claim_blocked_on_a_lock_and_releases_its_rows(db: Db)
     tx.execute("UPDATE outbox SET available_at = now()").await;
     tx.commit().await;
     let relay = relay!(db, TASKS, recorder; grace(secs(60)), lease(secs(600)));
-    // Reads go on, row locks and changes wait: the relay sees what is due, and its claim hangs.
+    // Reads continue, but row locks and writes block, so the relay sees the due messages and its claim hangs.
     let mut blocker = db.begin().await;
     blocker.execute("LOCK TABLE outbox IN EXCLUSIVE MODE").await;
     let (ask, running) = stoppable(relay);
@@ -280,7 +280,7 @@ async fn shutdown_awaits_a_claim_blocked_on_a_lock_and_releases_its_rows(db: Db)
     );
 }
 
-/// Asks a relay to stop and knows when it has been heard.
+/// Asks a relay to stop, and reports when the relay has received the request.
 struct Ask {
     stop: tokio::sync::oneshot::Sender<()>,
     heard: tokio::sync::oneshot::Receiver<()>,
@@ -292,7 +292,7 @@ fn stoppable(relay: outbox::Relay<Recorder>) -> (Ask, Running) {
     let (stop, stopped) = tokio::sync::oneshot::channel();
     let (hear, heard) = tokio::sync::oneshot::channel();
     let shutdown = async {
-        // An error says that the test is over, which means stop as well.
+        // An error means that the test is over, which is also a request to stop.
         let _ = stopped.await;
         let _ = hear.send(());
     };
@@ -331,7 +331,7 @@ async fn dropping_the_handle_stops_the_relay(db: Db) {
     let id = db.publish(&Task::named("before")).await.id;
     delivered(&db, id).await;
     drop(running);
-    // A relay that polls every 50 ms leaves nothing lying for ten polls.
+    // A running relay that polls every 50 ms would not leave a message pending for ten polls.
     let left_alone = || async {
         let id = db.publish(&Task::named("after")).await.id;
         tokio::time::sleep(millis(500)).await;
@@ -347,7 +347,7 @@ async fn nothing_is_claimed_after_the_stop(db: Db) {
     recorder.started(1).await;
     ask.stop().await;
     let later = db.publish(&Task::named("later")).await.id;
-    // Six polls later it is still there.
+    // Six polls later, the message is still pending.
     tokio::time::sleep(millis(300)).await;
     let waiting = row(&db, later).await;
     assert_eq!((waiting.state.as_str(), waiting.attempts), ("pending", 0));

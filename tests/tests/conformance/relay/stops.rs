@@ -1,4 +1,4 @@
-//! How long a stop takes, and what it gives back.
+//! How long a shutdown takes, and which messages it releases.
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ on_every_database! {
     ]
 }
 
-/// What a machine may add that does not let this process run for a while. It is far less than the store timeout.
+/// Allowance for a busy machine that does not schedule this process for a while. It is far less than the store timeout.
 const SLACK: Duration = Duration::from_secs(3);
 
 async fn an_unresponsive_database_does_not_delay_stopping_an_idle_relay(db: Db) {
@@ -32,7 +32,7 @@ async fn an_unresponsive_database_does_not_delay_stopping_an_idle_relay(db: Db) 
         let running = relay.spawn();
         let id = db.publish(&Task::named("before")).await.id;
         delivered(&db, id).await;
-        // The relay has heard of it, too.
+        // Wait until the relay has counted the delivery, too.
         eventually(
             LONG,
             async || running.counts().delivered,
@@ -40,7 +40,7 @@ async fn an_unresponsive_database_does_not_delay_stopping_an_idle_relay(db: Db) 
         )
         .await;
         proxy.silence();
-        // Two polls later it waits for an answer.
+        // Two polls later, the relay is waiting for a response.
         tokio::time::sleep(millis(100)).await;
         let began = Instant::now();
         within(LONG, running.shutdown()).await.expect("stops");

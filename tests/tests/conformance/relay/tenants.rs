@@ -1,4 +1,4 @@
-//! Tenants take turns, and their messages are otherwise like all others.
+//! Tenants are served in rotation. Otherwise their messages behave like any others.
 
 use outbox::{
     Cancellation, Delivery, HandlerError, MessageRef, Router, Standing, State,
@@ -28,7 +28,7 @@ on_every_database! {
         a_topic_with_tenants_can_become_ordered,
         the_released_relay_delivers_after_the_documented_rollback_sql,
     ],
-    // The server tells which statements it got.
+    // Relies on the server's record of the statements that it received.
     direct: [a_topic_without_tenants_costs_the_same_statements],
     sqlite: [the_test_kit_supports_tenants],
 }
@@ -69,14 +69,14 @@ async fn send_slowly(
 static MAILS: Router<Recorder> = outbox::router![send];
 static SLOW: Router<Recorder> = outbox::router![send_slowly, run_errand];
 
-/// The tenant `a` has the first share, and `42` another one.
+/// The tenant `a` is in the first share, and `42` is in another one.
 async fn flood(db: &Db, mails: usize) {
     db.publish_all(&Vec::from_iter((0..mails).map(|_| mail("a"))))
         .await;
     db.publish(&mail("42")).await;
 }
 
-/// How many messages of the flood have started before the one of the other tenant.
+/// How many messages of the flood started before the other tenant's message.
 fn passed(recorder: &Recorder) -> Option<usize> {
     let calls = recorder.calls().into_iter();
     let mut mails = calls.filter(|call| call.delivery.topic() == TASK);

@@ -1,5 +1,5 @@
-//! Publishers wake relays only while one waits: a NOTIFY in each transaction would make all commits of the
-//! database wait for each other. The relays here poll so rarely that what is delivered in time was not polled.
+//! Publishers send notifications only while a relay is waiting, because a NOTIFY in every transaction would serialize all commits in
+//! the database. The relays here poll so rarely that a timely delivery cannot be the result of a poll.
 
 use std::time::{Duration, Instant};
 
@@ -37,7 +37,7 @@ on_every_database! {
     ]
 }
 
-/// The notify leaders that have asked to be woken.
+/// Counts the notify leaders that have turned notifications on.
 const ARMED: &str = "SELECT count(*) FROM pg_locks \
     WHERE locktype = 'advisory' AND mode = 'ExclusiveLock' AND granted AND classid = x'6f757462'::int \
         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
@@ -46,12 +46,12 @@ async fn armed(db: &Db) {
     eventually(LONG, || db.scalar(ARMED), |armed| *armed == 1).await;
 }
 
-/// Hears what relays hear.
+/// Receives the same notifications as the relays.
 struct Overheard(PgListener);
 
 impl Overheard {
     async fn of(db: &Db) -> Self {
-        // The notify leader's lock and the channel are of one number.
+        // The notify leader's lock and the channel are derived from the same number.
         let number = "SELECT objid::bigint FROM pg_locks \
             WHERE locktype = 'advisory' AND classid = x'6f757462'::int AND granted \
                 AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
@@ -61,10 +61,10 @@ impl Overheard {
         Self(listener)
     }
 
-    /// How many wakes there have been since the last time.
+    /// The number of notifications since the last call.
     async fn wakes(&mut self) -> usize {
         let mut wakes = 0;
-        // What was sent before has arrived when this is answered.
+        // All earlier notifications have arrived by the time this query returns.
         sqlx::query("SELECT 1")
             .execute(&mut self.0)
             .await
@@ -104,7 +104,7 @@ async fn a_burst_sends_few_notifications(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-/// The relay tells publishers to be silent, for which it has to get to run: one of five bursts is enough.
+/// The relay can turn notifications off only if it gets CPU time, so it is enough that one of five bursts passes.
 async fn few_wakes_of_a_burst(db: &Db, overheard: &mut Overheard) {
     const COMMITS: usize = 300;
     let mut bursts = Vec::new();
@@ -114,9 +114,9 @@ async fn few_wakes_of_a_burst(db: &Db, overheard: &mut Overheard) {
             db.publish(&Task::named(&format!("one of many {n}"))).await;
         }
         let wakes = overheard.wakes().await;
-        // A wake is followed by 10 ms of silence; until publishers are told of that, some may follow it.
+        // Notifications are off for 10 ms after each one, but a few more may be sent before publishers see that.
         let most = began.elapsed().as_millis() as usize / 10 * 3 + 3;
-        // On a busy machine that allows for more wakes than there are commits.
+        // On a busy machine, that bound can exceed the number of commits.
         if wakes <= most && wakes < COMMITS {
             return;
         }
@@ -126,7 +126,7 @@ async fn few_wakes_of_a_burst(db: &Db, overheard: &mut Overheard) {
 }
 
 async fn a_lock_granted_too_late_asks_for_no_wakes(_: Db) {
-    // A process of a server of the test's own can be stopped.
+    // The test uses a dedicated server so that it can suspend a backend process.
     let server = Server::started();
     let db = Db::on(&server).await;
     let mut silent = db.begin().await;
@@ -134,7 +134,7 @@ async fn a_lock_granted_too_late_asks_for_no_wakes(_: Db) {
     let published = db.outbox().publish(&task, &mut silent).await;
     published.expect("publishes");
     let mut overheard = Overheard::of(&db).await;
-    // A notify leader that has waited some times in vain waits no more.
+    // A notify leader stops waiting for the lock after several unsuccessful waits.
     let (relay, leader) = within(LONG, async {
         loop {
             let relay =
@@ -149,7 +149,7 @@ async fn a_lock_granted_too_late_asks_for_no_wakes(_: Db) {
     .await;
     silent.commit().await;
     eventually(LONG, || db.scalar(ARMED), |armed| *armed == 1).await;
-    // Its patience of 10 ms ends as well, before it can see that the lock is its own.
+    // The leader's 10 ms timeout also expires, before it can see that it was granted the lock.
     tokio::time::sleep(millis(50)).await;
     signal("-CONT", leader);
 
@@ -159,7 +159,7 @@ async fn a_lock_granted_too_late_asks_for_no_wakes(_: Db) {
 }
 
 async fn commits_that_take_long_carry_few_wakes(_: Db) {
-    // As on a disk that takes 4 ms to keep what it is given.
+    // Simulates a disk that takes 4 ms to flush a write.
     let server = Server::started_with(&["fsync=on", "commit_delay=4000", "commit_siblings=0"]);
     let db = Db::on(&server).await;
     let relay =
@@ -196,7 +196,7 @@ async fn commits_that_take_long_carry_few_wakes(_: Db) {
 }
 
 async fn a_listener_outlives_a_commit_that_others_wait_for(_: Db) {
-    // A commit ends once another server has it, if it asks for that, and here it never does.
+    // A synchronous commit returns only when a standby has confirmed it, which never happens here.
     let server = Server::started_with(&[
         "synchronous_standby_names=nobody",
         "synchronous_commit=local",
@@ -213,7 +213,7 @@ async fn a_listener_outlives_a_commit_that_others_wait_for(_: Db) {
     let relay = relay.spawn();
     let listener = "SELECT COALESCE(max(pid), 0)::bigint FROM pg_stat_activity \
         WHERE application_name = 'outbox listener'";
-    // Its notify leader has told everybody to look, for the sake of the silent one.
+    // The notify leader has told all relays to probe, because the silent publisher sends no notification.
     let calls = "SELECT count(*) FROM pg_stat_activity \
         WHERE application_name = 'outbox lookout' AND query LIKE '%pg_notify%'";
     eventually(LONG, || db.scalar(calls), |calls| *calls == 1).await;
@@ -224,7 +224,7 @@ async fn a_listener_outlives_a_commit_that_others_wait_for(_: Db) {
         let commit = "BEGIN; SET LOCAL synchronous_commit = on; CREATE TABLE stuck (); NOTIFY anybody; COMMIT";
         sqlx::raw_sql(commit).execute(&mut stuck).await
     });
-    // While the silent one is open the notify leader tells everybody to look, and waits for the stuck one.
+    // While the silent transaction is open, the notify leader keeps notifying all relays, so it blocks behind the stuck commit.
     let waiting = "SELECT count(*) FROM pg_locks AS l JOIN pg_stat_activity AS a USING (pid) \
         WHERE l.locktype = 'object' AND NOT l.granted AND a.application_name = 'outbox lookout'";
     eventually(LONG, || db.scalar(waiting), |waiting| *waiting == 1).await;
@@ -241,8 +241,8 @@ async fn a_listener_outlives_a_commit_that_others_wait_for(_: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-/// Stops the server's process for the notify leader while that waits for a silent publisher, which it does for some
-/// milliseconds at a time when it begins; none if it was not seen to wait.
+/// Suspends the notify leader's backend process while it waits for a silent publisher, which it does for a few milliseconds at a time
+/// after it starts. Returns `None` if the process was not seen waiting.
 async fn stopped_while_waiting(db: &Db) -> Option<i64> {
     let waiting = "SELECT COALESCE(max(pid), 0)::bigint FROM pg_locks \
         WHERE locktype = 'advisory' AND classid = x'6f757462'::int AND NOT granted";
@@ -253,7 +253,7 @@ async fn stopped_while_waiting(db: &Db) -> Option<i64> {
             continue;
         }
         signal("-STOP", process);
-        // Stopped at the wrong moment it keeps this question from its answer.
+        // If the process was suspended at the wrong moment, it blocks this query.
         let waits = tokio::time::timeout(secs(1), db.scalar(waiting)).await;
         if waits == Ok(process) {
             return Some(process);
@@ -277,10 +277,10 @@ async fn messages_published_while_notifications_were_off_are_found(db: Db) {
     let recorder = Recorder::succeeding();
     let leader =
         relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(db.url())).spawn();
-    // It is heard of while the silent one is still open, which is not to be waited for.
+    // This message must be noticed while the silent transaction is still open, without waiting for that transaction.
     let other = db.publish(&Task::named("heard of")).await.id;
     delivered(&db, other).await;
-    // This one has nobody but the notify leader to tell it.
+    // This relay can be notified only by the notify leader.
     let told =
         relay!(db, OTHER_TASKS, recorder; poll_interval(HARDLY_EVER), listener(db.url())).spawn();
     tokio::time::sleep(millis(1_500)).await;
@@ -300,9 +300,9 @@ async fn a_late_commit_is_found_even_when_probes_are_slow(db: Db) {
     let mut late = db.begin().await;
     let published = db.outbox().publish(&Task::named("late"), &mut late).await;
     let late_id = published.expect("publishes").id;
-    // Looks allow for a transaction of a second.
+    // Probes allow for transactions that last up to one second.
     tokio::time::sleep(millis(1_200)).await;
-    // From here on a look takes so long that it is not repeated for some seconds.
+    // From here on, a probe is so slow that it is not repeated for several seconds.
     proxy.delay(millis(150));
     let mut tx = db.begin().await;
     let task = Task::named("put off");
@@ -365,7 +365,7 @@ async fn a_paused_notify_leader_does_not_block_publishers(db: Db) {
     armed(&db).await;
     let mut overheard = Overheard::of(&db).await;
     worker.pause();
-    // Three heartbeats of a second each, after which the server ends its sessions.
+    // The server ends the relay's sessions after three heartbeat intervals of one second each.
     eventually(LONG, || db.scalar(ARMED), |armed| *armed == 0).await;
     overheard.wakes().await;
     let id = db.publish(&Task::named("meanwhile")).await.id;

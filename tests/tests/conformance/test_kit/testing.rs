@@ -1,4 +1,4 @@
-//! The test kit: what a user's own tests deliver and move.
+//! The test kit: delivering messages and advancing time in a user's own tests.
 
 use std::{
     sync::{
@@ -42,7 +42,7 @@ on_every_database! {
     servers: [a_locked_message_is_left_alone]
 }
 
-/// A router's kit whose relay tries three times, a minute apart.
+/// A kit for a router, whose relay makes three attempts, a minute apart.
 macro_rules! kit {
     ($db:expr, $router:expr, $recorder:expr) => {
         Kit::new(relay!($db, $router, $recorder; backoff(secs(60), secs(60)), jitter(0.0), max_attempts(3)))
@@ -317,7 +317,7 @@ async fn advancing_the_clock_shifts_all_timestamps_together(db: Db) {
     let before = [row(&db, full).await, row(&db, empty).await];
     let controls_before = controls().await;
 
-    // The default tables are those of every outbox of this database.
+    // Every outbox in this database uses the default tables.
     let kit = kit!(db, TASKS, Recorder::succeeding());
     advance(&kit, secs(3_600)).await;
 
@@ -344,7 +344,7 @@ async fn advancing_the_clock_shifts_all_timestamps_together(db: Db) {
     let expected: Vec<_> = expected.map(|(name, time)| (name, moved(time))).collect();
     assert_eq!(controls().await, expected);
 
-    // Nothing is older than the tables allow, and nothing is moved beyond reason.
+    // Timestamps are clamped to the earliest value that the tables allow, and an unreasonably large advance is rejected.
     let century = secs(100 * 365 * 24 * 60 * 60);
     let error = kit
         .advance(century + secs(1))
@@ -393,7 +393,7 @@ async fn a_lost_lease_delivers_again(db: Db) {
 }
 
 async fn a_message_is_delivered_twice(db: Db) {
-    // The effect stands, whatever becomes of the lease.
+    // The effect persists, whatever happens to the lease.
     let effects = Arc::new(AtomicUsize::new(0));
     let recorder = Recorder::new({
         let effects = Arc::clone(&effects);
@@ -411,7 +411,7 @@ async fn a_message_is_delivered_twice(db: Db) {
     let deliveries = deliveries.map(|call| (call.delivery.id(), call.delivery.attempt()));
     assert_eq!(deliveries.collect::<Vec<_>>(), [(id, 1), (id, 2)]);
 
-    // Where nothing was delivered there is nothing to lose, now or later.
+    // If nothing was delivered, no lease is lost, either now or later.
     let task = Task::named("later");
     let id = db.publish(&task.publication().delay(secs(60))).await.id;
     assert!(matches!(twice(id).await, Outcome::NotDue { .. }));

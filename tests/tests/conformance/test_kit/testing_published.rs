@@ -25,7 +25,7 @@ on_every_database! {
     unpooled: [the_short_form_lists_the_messages_of_a_sqlx_transaction]
 }
 
-/// What the transaction has published of this type.
+/// The messages of this type that the transaction has published.
 pub(crate) async fn seen<M: Message>(db: &Db, tx: &mut Tx) -> Vec<Undelivered<M>> {
     let mut enlisted = tx.enlist().expect("a transaction is open");
     published_to(&db.outbox(), &mut enlisted)
@@ -33,7 +33,7 @@ pub(crate) async fn seen<M: Message>(db: &Db, tx: &mut Tx) -> Vec<Undelivered<M>
         .expect("its rows are messages")
 }
 
-/// What anybody sees.
+/// The committed messages, which every transaction can see.
 pub(crate) async fn committed<M: Message>(db: &Db) -> Vec<Undelivered<M>> {
     let mut tx = db.begin().await;
     let seen = seen(db, &mut tx).await;
@@ -53,7 +53,7 @@ async fn the_kit_lists_the_messages_published_in_a_transaction(db: Db) {
     let tasks = Task::numbered(20);
     let mut tx = db.begin().await;
     assert!(seen::<Task>(&db, &mut tx).await.is_empty());
-    // Ids against the order of publishing.
+    // The ids are in the reverse of the publish order.
     let mut ids: Vec<_> = tasks.iter().map(|_| Uuid::now_v7()).collect();
     ids.reverse();
     let publications = tasks.iter().zip(&ids);

@@ -1,4 +1,4 @@
-//! The test kit: deliveries until nothing is left to do, and forwards without a broker.
+//! The test kit: delivering until no messages are left, and forwarding without a broker.
 
 use std::sync::{
     Arc,
@@ -35,7 +35,7 @@ async fn settle_delivers_the_messages_that_handlers_publish(db: Db) {
         move |call: Call| {
             let db = db.clone();
             async move {
-                // A task has an errand run, and that one another task; the third task ends it.
+                // A task publishes an errand, which publishes another task. The third task ends the chain.
                 match (call.delivery.topic(), call.number) {
                     (_, 3) => {}
                     ("lab.task", number) => {
@@ -69,7 +69,7 @@ async fn failed_messages_are_tried_again_at_once(db: Db) {
         async move {
             match (call.name.as_str(), call.delivery.attempt()) {
                 ("hopeless", _) | (_, 1) => Err(HandlerError::retry("the bank is closed")),
-                // This counts no attempt.
+                // This does not count as an attempt.
                 _ if !was_away.swap(true, Ordering::SeqCst) => {
                     Err(HandlerError::unavailable("no connection"))
                 }
@@ -134,7 +134,7 @@ async fn settle_names_a_topic_that_republishes_forever(db: Db) {
 }
 
 async fn forwards_are_recorded_without_a_broker(db: Db) {
-    // Asked, it would refuse the topic.
+    // This broker would reject the topic if it were called.
     let broker = Broker::without("lab.task");
     let recording = Recording::new();
     let relay = relay!(db, FORWARDS, broker.state(); record_forwards(&recording));
