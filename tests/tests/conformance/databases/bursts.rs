@@ -1,5 +1,5 @@
-//! Bursts that come while the statistics say that nothing waits: an outbox is empty most of the time, and so it is
-//! when the database looks at it.
+//! Bursts that arrive while the planner's statistics show no pending messages. An outbox is empty most of the time, so it is usually
+//! empty when the database analyzes it.
 
 use std::time::{Duration, Instant};
 
@@ -15,12 +15,11 @@ use crate::support::insert;
 
 on_every_database! {
     all: [a_burst_after_a_quiet_hour_is_drained, what_a_burst_leaves_is_purged],
-    // Each statement of SQLite's is asked for its plan, beside the store.
+    // SQLite's query plans are checked statement by statement, in the tests next to the store.
     mariadb: [no_operation_scans_all_rows_of_a_burst],
 }
 
-/// A statement that looks at all of a burst takes many times longer than this allows. A second more is for a machine
-/// that has other things to do.
+/// A statement that scans the whole burst takes many times longer than this allows. The extra second allows for a busy machine.
 fn assert_alike(stale: Duration, fresh: Duration) {
     assert!(
         stale < fresh * 4 + secs(1),
@@ -28,7 +27,7 @@ fn assert_alike(stale: Duration, fresh: Duration) {
     );
 }
 
-/// Has the database look at the tables, as it does by itself from time to time; not before it is asked again.
+/// Analyzes the table, as the database does periodically, and disables automatic analysis so that the statistics stay unchanged.
 async fn analyze(db: &Db) {
     let once = db.pick(
         "ALTER TABLE outbox SET (autovacuum_enabled = off)",
@@ -40,7 +39,7 @@ async fn analyze(db: &Db) {
     db.execute(now).await;
 }
 
-/// Some thousand rows that were delivered long ago, and hardly one that waits.
+/// Sets up a few thousand rows that were delivered long ago, and almost no pending ones.
 async fn quiet(db: &Db) {
     delivered(db, 5_000).await;
     analyze(db).await;
@@ -60,7 +59,7 @@ async fn delivered(db: &Db, n: usize) {
 async fn a_burst_after_a_quiet_hour_is_drained(db: Db) {
     quiet(&db).await;
     db.insert_tasks(TASK, scaled(60_000, 600_000)).await;
-    // Small claims, so that what each of them looks at tells.
+    // Use small claims, so that the number of rows that each claim scans affects the total time.
     let drain = async || {
         let recorder = Recorder::succeeding();
         let relay = relay!(db, TASKS, recorder; window(16), concurrency(16)).spawn();
@@ -92,14 +91,14 @@ async fn what_a_burst_leaves_is_purged(db: Db) {
     assert_alike(stale, purge().await);
 }
 
-/// By the server's own account, which nobody else may change.
+/// Uses the server's own read counters, so it needs a server that no other test uses.
 async fn no_operation_scans_all_rows_of_a_burst(_: Db) {
     const BURST: usize = 60_000;
     let server = Server::mariadb(&[]);
     let db = Db::on(&server).await;
     insert(&db, "one", &[("dedup_key", "'one'")]).await;
     analyze(&db).await;
-    // The server looks at the table's statistics when it opens the table.
+    // The server reads the table's statistics when it opens the table.
     each!(db, pool => db.outbox().stats(pool).await).expect("counts");
     for state in ["pending", "dead", "delivered"] {
         db.execute(&format!(
@@ -139,13 +138,13 @@ async fn no_operation_scans_all_rows_of_a_burst(_: Db) {
         let read = reads(&db).await - before;
         assert!(read < 2_000, "call {n} has read {read} rows");
     }
-    // The last call has paused the topic, so that a relay only looks.
+    // The last call paused the topic, so the relay only polls.
     let relay = relay!(db, TASKS, Recorder::succeeding());
     let before = reads(&db).await;
     within(LONG, relay.drain()).await.expect("looks");
     let read = reads(&db).await - before;
     assert!(read < 2_000, "a relay that looks has read {read} rows");
-    // It counts no more than 10,000 of each state, and reads each twice.
+    // The statistics count at most 10,000 rows per state, and read each row twice.
     let before = reads(&db).await;
     each!(db, pool => outbox.stats(pool).await).expect("counts");
     let read = reads(&db).await - before;

@@ -1,4 +1,4 @@
-//! Topics and dedup keys are bytes, whatever order the database's collation puts them into, today or tomorrow.
+//! Topics and dedup keys are compared as bytes, whatever the database's collation is, and even if that collation changes.
 
 use outbox::Fate;
 use outbox_tests::{
@@ -17,13 +17,13 @@ on_every_database! {
     ]
 }
 
-/// Tables as the released builds have them, which are in use.
+/// Creates tables of format 2 that are in use.
 async fn of_version_two(db: &Db) {
     let scripts = each!(db, pool => db.outbox().migration_scripts(pool)).expect("there are some");
     for script in &scripts[..2] {
         db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
     }
-    // A page in the index, before and behind which there are others.
+    // Add enough rows that the index page of interest has other pages before and after it.
     db.execute(
         "INSERT INTO outbox (topic, payload, dedup_key) \
          SELECT 'laba' || n, '{}', 'ka' || n FROM generate_series(1, 3000) AS n",
@@ -70,7 +70,7 @@ async fn a_changed_collation_hides_no_messages_or_dedup_keys(db: Db) {
                  SELECT 'lab.order', '{}', CASE n % 2 WHEN 0 THEN 'kb' ELSE 'k.' END || n FROM generate_series(1, 3000) AS n",
             )
             .await;
-        // The library of tomorrow passes over the dots.
+        // Simulate an upgrade of the collation library, after which dots are ignored.
         let column = "SELECT count(*) FROM pg_attribute \
                       WHERE attrelid = 'pg_database'::regclass AND attname = 'datlocale'";
         let column = match db.scalar(column).await {
@@ -84,7 +84,7 @@ async fn a_changed_collation_hides_no_messages_or_dedup_keys(db: Db) {
         if let Db::Postgres(before) = &before {
             before.pool.close().await;
         }
-        // Through the pooler sessions outlive their clients.
+        // Behind the pooler, server sessions outlive their clients.
         db.execute(&format!(
             "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE datname = '{name}'"
         ))
@@ -111,7 +111,7 @@ async fn a_changed_collation_hides_no_messages_or_dedup_keys(db: Db) {
     }
 }
 
-/// How many of the first indexes there are beside their second ones, and how many second ones can be used.
+/// Returns the number of original indexes that remain, and the number of valid replacements with the C collation.
 async fn indexes(db: &Db) -> (i64, i64) {
     let first = "SELECT count(*) FROM pg_class WHERE relname IN \
                  ('outbox_claim', 'outbox_lease', 'outbox_dead_route', 'outbox_delivered', 'outbox_dedup')";
@@ -124,7 +124,7 @@ async fn indexes(db: &Db) -> (i64, i64) {
 async fn old_indexes_are_dropped_once_no_older_build_needs_them(db: Db) {
     let db = db.empty().await;
     of_version_two(&db).await;
-    // What is left of a migration that was cut off.
+    // Simulate the leftovers of an interrupted migration.
     db.execute("CREATE INDEX outbox_claim_c ON outbox (topic)")
         .await;
     db.execute(
@@ -164,7 +164,7 @@ async fn a_duplicated_dedup_key_does_not_stop_a_migration(db: Db) {
     for by_hand in [false, true] {
         let db = db.empty().await;
         of_version_two(&db).await;
-        // As an index does that hides what it has.
+        // Simulate a corrupt index that fails to find existing entries.
         db.execute(
             "UPDATE pg_index SET indisready = false WHERE indexrelid = 'outbox_dedup'::regclass",
         )

@@ -1,4 +1,4 @@
-//! Where InnoDB lets transactions lock each other out: no publisher notices, and what a relay loses it runs again.
+//! InnoDB deadlocks: publishers never see one, and a relay that loses one retries its statement.
 
 use std::{
     sync::{
@@ -29,7 +29,7 @@ on_every_database! {
 const RELAYS: usize = 16;
 const PUBLISHERS: usize = 32;
 
-/// Publishers, relays, a purge and an operator's sweep, all at once; what the relays' metrics tell.
+/// Runs publishers, relays, a purge and an operator's bulk operation concurrently, and checks the relays' metrics.
 async fn crowd(isolation: &'static str) {
     let server = Server::mariadb(&[]);
     let db = Db::on(&server).await;
@@ -88,7 +88,7 @@ async fn run(db: Db, length: Duration, published: Arc<AtomicU64>, surfaced: Arc<
     let relays: Vec<_> = {
         let mut relays = Vec::new();
         for _ in 0..RELAYS {
-            // Rows that are kept give the purge something to do.
+            // Keep delivered rows, so that the purge has something to delete.
             relays.push(
                 relay!(db, TASKS, recorder; keep_delivered(true), lease(secs(30)), window(64))
                     .spawn(),
@@ -109,7 +109,7 @@ async fn run(db: Db, length: Duration, published: Arc<AtomicU64>, surfaced: Arc<
                     let mut tx = business.begin().await;
                     tx.execute("INSERT INTO orders (note) VALUES ('one')").await;
                     let task = Task::named("order");
-                    // Every other one with a key of its own.
+                    // Every second message has a unique dedup key.
                     let publication = task.publication();
                     let publication = match number % 2 {
                         0 => publication.dedup_key(format!("{n}-{number}")),
@@ -163,7 +163,7 @@ async fn no_deadlock_reaches_a_publisher_at_read_committed(_: Db) {
     crowd("READ COMMITTED").await;
 }
 
-/// Whoever has changed more is not chosen to lose: that is the relay, whose settle changes two rows.
+/// InnoDB rolls back the transaction that has changed fewer rows. Here that is the relay's, whose settle changes two rows.
 async fn a_relay_that_loses_a_deadlock_runs_its_settle_again(db: Db) {
     let told: Told = recorded(move || async move {
         let db = db.reopened().await;
@@ -187,7 +187,7 @@ async fn a_relay_that_loses_a_deadlock_runs_its_settle_again(db: Db) {
         let relay = relay!(db, TASKS, recorder; lease(secs(30))).spawn();
         recorder.started(1).await;
         eventually(LONG, || db.scalar(db.lock_waits()), |waiting| *waiting > 0).await;
-        // The relay waits for the gate, and now this one for the relay's row: a deadlock.
+        // The relay is waiting for the gate, so waiting for the relay's row here causes a deadlock.
         let row = format!("SELECT 1 FROM outbox WHERE id = {} FOR UPDATE", db.uuid(id));
         within(LONG, blocker.execute(&row)).await;
         blocker.commit().await;

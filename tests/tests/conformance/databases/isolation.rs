@@ -1,4 +1,4 @@
-//! Defaults of a role or a database that a relay must not depend on, and connections of its own.
+//! A relay must not depend on the defaults of a role or a database, and it uses its own connections.
 
 use outbox_tests::{
     Call, Db, Gate, Recorder, each, eventually, on_every_database,
@@ -15,7 +15,7 @@ use crate::{
 on_every_database! {
     all: [handlers_can_use_the_whole_pool_without_starving_the_relay, the_relay_holds_none_of_the_pools_connections],
     servers: [handlers_run_outside_the_relays_transactions],
-    // A pooler has one role, and sessions that the publishers and the relay share.
+    // The pooler connects with a single role, and the publishers and the relay share its sessions.
     direct: [
         database_defaults_do_not_affect_the_relay,
         role_timeouts_do_not_affect_the_relay,
@@ -54,7 +54,7 @@ async fn the_relay_holds_none_of_the_pools_connections(db: Db) {
     let recorder = Recorder::succeeding();
     let running = relay!(small, TASKS, recorder).spawn();
     each!(small, pool => {
-        // The application uses up its own pool; the relay goes on.
+        // The application exhausts its own pool, and the relay keeps working.
         let one = within(LONG, pool.acquire()).await.expect("a connection");
         let two = within(LONG, pool.acquire()).await.expect("another one");
         let id = db.publish(&Task::named("meanwhile")).await.id;
@@ -78,7 +78,7 @@ async fn set_defaults(db: &Db, settings: &[(&str, &str)]) {
     }
 }
 
-/// Delivers, retries, gives up, and reclaims on a database whose sessions have these defaults.
+/// Delivers, retries, dead-letters and reclaims messages on a database whose sessions have these defaults.
 async fn all_steps_work(db: &Db) {
     let recorder = Recorder::new(|call: Call| async move {
         match (call.name.as_str(), call.delivery.attempt()) {
@@ -91,7 +91,7 @@ async fn all_steps_work(db: &Db) {
             _ => Ok(()),
         }
     });
-    // The test's own sessions are as before, those that the relay opens are not.
+    // The test's own sessions keep the old defaults, while those that the relay opens get the new ones.
     let fresh = db.another_pool(3).await;
     let ids = db
         .publish_all(&["delivered", "retried", "dead", "long"].map(Task::named))
@@ -123,7 +123,7 @@ async fn all_steps_work(db: &Db) {
     assert_eq!(recorder.starts(ids[3]), 1, "its lease was renewed");
 }
 
-/// Opens the test's own connections, so that later defaults don't reach them.
+/// Opens the test's own connections, so that defaults set later do not apply to them.
 async fn warm(db: &Db) {
     each!(db, pool => {
         let mut held = Vec::new();
@@ -155,7 +155,7 @@ async fn database_defaults_do_not_affect_the_relay(db: Db) {
 
 async fn role_timeouts_do_not_affect_the_relay(db: Db) {
     warm(&db).await;
-    // Every change of a row takes longer than what the role is allowed.
+    // Make every row change take longer than the role's timeout allows.
     db.execute(
         "CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql AS \
          $$ BEGIN PERFORM pg_sleep(0.2); RETURN coalesce(NEW, OLD); END $$; \
@@ -173,7 +173,7 @@ async fn role_timeouts_do_not_affect_the_relay(db: Db) {
     all_steps_work(&db).await;
 }
 
-/// A server that compiles costly plans takes hundreds of milliseconds for it: here it compiles them all.
+/// JIT compilation of a costly plan takes hundreds of milliseconds. This test configures the server to compile every plan.
 async fn no_statement_is_compiled(db: Db) {
     db.execute("CREATE EXTENSION pg_stat_statements").await;
     set_defaults(&db, &[("jit_above_cost", "0")]).await;
@@ -215,13 +215,13 @@ async fn handlers_run_outside_the_relays_transactions(db: Db) {
     let running = relay!(db, TASKS, recorder; poll_interval(secs(60)), lease(secs(600))).spawn();
     recorder.started(1).await;
     let open = db.open_transactions();
-    // What is locked, there, belongs to an open transaction.
+    // On the other databases, every lock belongs to an open transaction, so counting transactions is enough.
     let locks = db.pick(
         "SELECT count(*) FROM pg_locks WHERE relation = 'public.outbox'::regclass AND pid <> pg_backend_pid()",
         open,
         open,
     );
-    // The relay may still look for more, before it waits for its next poll.
+    // The relay may still check for more messages before it waits for its next poll.
     eventually(
         LONG,
         || async { (db.scalar(open).await, db.scalar(locks).await) },
@@ -281,7 +281,7 @@ async fn the_documented_privileges_are_sufficient(db: Db) {
     for name in ROLES {
         sql.push_str(&format!("CREATE ROLE {} LOGIN;", role(name)));
     }
-    // Some come on top of others.
+    // Some roles need another role's privileges in addition to their own.
     for (of, to) in [("relay", "operator"), ("operator", "privacy")] {
         sql.push_str(&format!("GRANT {} TO {};", role(of), role(to)));
     }

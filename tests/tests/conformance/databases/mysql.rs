@@ -1,4 +1,4 @@
-//! What only MySQL and MariaDB ask for: their versions, limits, modes, and commits that nobody asked for.
+//! Behaviour specific to MySQL and MariaDB: server versions, limits, SQL modes and implicit commits.
 
 use std::time::Instant;
 
@@ -37,7 +37,7 @@ on_every_database! {
     ]
 }
 
-/// What is asked of a server whose status nobody else changes.
+/// Reads a status variable. The value is only meaningful on a server that no other test uses.
 async fn status(db: &Db, name: &str) -> i64 {
     db.scalar(&format!(
         "SELECT CAST(SUM(variable_value) AS SIGNED) \
@@ -73,7 +73,7 @@ async fn a_server_that_is_too_old_is_refused_by_its_version(db: Db) {
 }
 
 async fn the_error_reports_that_a_password_needs_tls(_: Db) {
-    // One that has not seen the account before, as after each restart.
+    // Use a server that has not yet authenticated the account, as is the case after every restart.
     let server = Server::mariadb(&[]);
     let db = Db::on(&server).await;
     db.execute(
@@ -114,7 +114,7 @@ async fn a_message_larger_than_a_packet_is_refused(_: Db) {
         .expect_err("the server would end the connection");
     assert!(error.is_too_large(), "{error}");
     assert!(error.to_string().contains("max_allowed_packet"), "{error}");
-    // The transaction is as it was. Each of these fits, and in JSON all that is quoted takes twice as much.
+    // The transaction is still usable. Each of these messages fits on its own, but escaping quotes for JSON doubles their size.
     outbox
         .publish(&within_it.publication().key("k"), &mut tx)
         .await
@@ -154,7 +154,7 @@ async fn a_statement_that_ends_the_transaction_is_noticed(db: Db) {
     assert!(error.is_not_in_transaction(), "{error}");
     tx.rollback().await;
     assert_eq!(db.count("1 = 1").await, 0);
-    // Whoever knows better can do without the question.
+    // An application that knows what it is doing can turn the check off.
     let lax = db
         .outbox_builder()
         .strict(false)
@@ -183,7 +183,7 @@ async fn a_publishers_session_modes_do_not_affect_publishing(db: Db) {
         "SET SESSION sql_mode = ''",
         "SET SESSION sql_mode = 'ANSI'",
         "SET SESSION sql_mode = 'TRADITIONAL,NO_BACKSLASH_ESCAPES,HIGH_NOT_PRECEDENCE'",
-        // MySQL does not know the second.
+        // MySQL does not support the second mode.
         "SET SESSION sql_mode = CONCAT('STRICT_ALL_TABLES' /*M! , ',SIMULTANEOUS_ASSIGNMENT' */)",
         "SET SESSION time_zone = '+09:00'",
         "SET SESSION collation_connection = utf8mb4_unicode_ci",
@@ -202,7 +202,7 @@ async fn a_publishers_session_modes_do_not_affect_publishing(db: Db) {
             matches!(again.fate, Fate::Duplicate { id, .. } if id == first.id),
             "{session}: {again:?}"
         );
-        // Other bytes are another key, even if a collation takes them for the same.
+        // Keys with different bytes are different keys, even if a collation considers them equal.
         let trimmed = format!("Key {n}");
         let lower = format!("key {n} ");
         for other in [trimmed, lower] {
@@ -313,7 +313,7 @@ async fn names_are_quoted_and_a_schema_is_a_database(db: Db) {
 }
 
 async fn a_relay_needs_no_ddl_privileges(_: Db) {
-    // Accounts belong to the server.
+    // Accounts are server-wide, so this test needs its own server.
     let server = Server::mariadb(&[]);
     let db = Db::on(&server).await;
     db.execute(
@@ -359,7 +359,7 @@ async fn the_documented_privileges_are_sufficient(_: Db) {
     };
     each!(db, pool => db.outbox().migrate_inbox(pool).await).expect("there is an inbox");
     db.execute(&granted(grants)).await;
-    // The operator's come on top of the relay's, and those of who erases on top of the operator's.
+    // An operator also needs the relay's privileges, and a role that erases also needs the operator's.
     let of_operator = granted(grants).replace(&to("relay"), &to("operator"));
     db.execute(&of_operator).await;
     db.execute(&of_operator.replace(&to("operator"), &to("privacy")))
@@ -425,7 +425,7 @@ async fn a_payload_nested_too_deeply_is_rejected_and_not_lost(db: Db) {
 }
 
 async fn a_publish_in_the_same_process_is_noticed(db: Db) {
-    // By its polls it would not find the message before the test has failed.
+    // The poll interval is so long that the test would time out before a poll found the message.
     let relay = relay!(db, TASKS, Recorder::succeeding(); poll_interval(LONG * 10)).spawn();
     for open in [0, 30, 300] {
         let mut tx = db.begin().await;
@@ -444,16 +444,16 @@ async fn a_publish_in_the_same_process_is_noticed(db: Db) {
 async fn polling_cost_does_not_grow_with_unrelated_rows(_: Db) {
     let server = Server::mariadb(&[]);
     let db = Db::on(&server).await;
-    // Other tests publish to the default one.
+    // Use a separate outbox, because other tests publish to the default one.
     let own = db.outbox_builder().build().expect("an outbox");
     let running =
         relay!(db, TASKS, Recorder::succeeding(); outbox(&own), poll_interval(millis(100))).spawn();
-    // A first delivery, so that what happens once at the start is over.
+    // Deliver one message first, so that one-time startup work is finished.
     let id = db.publish(&Task::named("first")).await.id;
     delivered(&db, id).await;
     let start = Instant::now();
     let before = status(&db, "QUESTIONS").await;
-    // The server counts this question too, so it is asked seldom.
+    // The server counts this query too, so run it rarely.
     let asked = async || {
         tokio::time::sleep(secs(3)).await;
         status(&db, "QUESTIONS").await - before
@@ -463,7 +463,8 @@ async fn polling_cost_does_not_grow_with_unrelated_rows(_: Db) {
     running.shutdown().await.expect("stops");
     assert!(asked <= polls + 12, "{asked} statements in {polls} polls");
 
-    // What is read for a hundred messages, alone, and among what is kept, dead, or of others' routes.
+    // Measures the rows read to deliver a hundred messages: first in an empty table, then among delivered rows, dead letters and rows
+    // of other routes.
     let cost = async || {
         db.publish_all(&Task::numbered(100)).await;
         let before = status(&db, "HANDLER_READ%").await;
@@ -492,7 +493,7 @@ async fn polling_cost_does_not_grow_with_unrelated_rows(_: Db) {
 async fn claims_use_the_index_regardless_of_planner_statistics(_: Db) {
     let server = Server::mariadb(&[]);
     let db = Db::on(&server).await;
-    // Empty, few rows, many rows; and each time the statistics know of the time before.
+    // The table goes from empty to a few rows to many rows. In each round, the statistics describe the previous round.
     for messages in [1, 60, 3_000] {
         db.execute("ANALYZE TABLE outbox").await;
         db.insert_tasks(TASK, messages).await;
@@ -500,7 +501,7 @@ async fn claims_use_the_index_regardless_of_planner_statistics(_: Db) {
         let before = status(&db, "HANDLER_READ_RND_NEXT").await;
         let counts = relay!(db, TASKS, Recorder::succeeding()).drain().await;
         assert_eq!(counts.expect("drains").delivered, messages as u64);
-        // Those of the lists that come as JSON, and of this question itself.
+        // Allow for scans of the lists that are passed as JSON, and for the status query itself.
         let scanned = status(&db, "HANDLER_READ_RND_NEXT").await - before;
         let listed = i64::try_from(messages).expect("a small number") * 4;
         assert!(

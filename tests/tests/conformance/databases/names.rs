@@ -1,4 +1,4 @@
-//! Tables by another name: qualified, quoted, or refused.
+//! Custom table names: schema-qualified, quoted, or rejected.
 
 use outbox::Outbox;
 use outbox_tests::{
@@ -11,7 +11,7 @@ use outbox_tests::{
 on_every_database! {
     all: [invalid_identifiers_are_rejected_as_names, two_outboxes_share_a_database],
     postgres: [odd_names_are_quoted],
-    // Its sessions have a setting, which PgBouncer refuses.
+    // This test's sessions use a setting that PgBouncer rejects.
     direct: [only_the_qualified_table_is_touched],
     sqlite: [a_keyword_can_name_a_table]
 }

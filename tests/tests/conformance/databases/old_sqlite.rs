@@ -1,5 +1,5 @@
-//! SQLite before 3.37 reads a file only if none of its tables is STRICT. So none is, and what STRICT has refused is
-//! refused by CHECKs.
+//! SQLite before 3.37 cannot read a file that has a STRICT table. The outbox's tables are therefore not STRICT, and CHECK constraints
+//! reject the values that STRICT would reject.
 
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
@@ -29,7 +29,7 @@ fn pool(db: &Db) -> &SqlitePool {
     &file.pool
 }
 
-/// The scripts of these versions as `outbox migrate --print` has them.
+/// The migration scripts for these table formats, as `outbox migrate --print` prints them.
 fn scripts(db: &Db, versions: std::ops::RangeInclusive<u32>, table: &str) -> String {
     let outbox = db.outbox_builder().table(table).build();
     let scripts = outbox.expect("a good name").migration_scripts(pool(db));
@@ -40,7 +40,7 @@ fn scripts(db: &Db, versions: std::ops::RangeInclusive<u32>, table: &str) -> Str
         .collect()
 }
 
-/// A file with tables of version 2, which are STRICT.
+/// A file with tables of format 2, which are STRICT.
 async fn strict(db: &Db) -> Db {
     let strict = db.empty().await;
     strict.execute(&scripts(db, 1..=2, "outbox")).await;
@@ -68,7 +68,7 @@ async fn no_table_of_the_outbox_is_strict(db: Db) {
     strict.remove().await;
 }
 
-/// A table's columns: the name, and a value that fits.
+/// Returns the name of each column of a table, with a valid value for it.
 async fn columns(db: &Db, table: &str) -> Vec<(String, &'static str)> {
     let sql = format!("SELECT name, type FROM pragma_table_info('{table}')");
     let rows = sqlx::query(AssertSqlSafe(sql)).fetch_all(pool(db)).await;
@@ -87,7 +87,7 @@ async fn columns(db: &Db, table: &str) -> Vec<(String, &'static str)> {
     columns.collect()
 }
 
-/// What becomes of a value: how it is stored, or nothing if it is refused.
+/// Returns how a value is stored, or `None` if it is rejected.
 async fn stored(
     db: &Db,
     table: &str,
@@ -168,7 +168,7 @@ async fn check_constraints_accept_the_same_values_as_strict_tables(db: Db) {
     strict.remove().await;
 }
 
-/// How the released build of version 2 publishes and claims.
+/// The statements with which builds of format 2 publish and claim.
 const PUBLISH: &str = "INSERT INTO \"main\".\"outbox\" (id, topic, version, payload, state, settled_at) \
     VALUES (?1, ?2, 1, '{\"name\":\"released\",\"number\":1}', 'pending', NULL) ON CONFLICT DO NOTHING RETURNING id";
 const CLAIM: &str = "UPDATE \"main\".\"outbox\" SET state = 'processing', attempts = attempts + 1, unsettled = 1, \
@@ -197,7 +197,7 @@ async fn a_file_is_migrated_while_other_connections_use_it(db: Db) {
     let other = db.another_pool(1).await;
     each!(other, pool => outbox::migrate(pool).await).expect("migrates");
     let after = (db.scalar(pages).await, db.scalar(rows).await);
-    // The journal has a table and three indexes, and subscribers a table with one.
+    // The journal adds a table with three indexes, and subscribers add a table with one index.
     assert!(
         after.0 <= before.0 + 8 && after.1 == before.1,
         "{before:?}, {after:?}"
@@ -228,7 +228,7 @@ async fn a_migration_leaves_the_applications_tables_unchanged(db: Db) {
             .expect("reads")
     };
     let before = read().await;
-    // By hand, in any tool, one version after the other; and under another name.
+    // Apply the scripts by hand, as any tool could, one format after the other and with a custom table name.
     for versions in [1..=2, 3..=3, 4..=4, 5..=5, 6..=6] {
         file.execute(&scripts(&db, versions, "naïve-Outbox")).await;
     }
@@ -249,7 +249,7 @@ async fn a_migration_leaves_the_applications_tables_unchanged(db: Db) {
     )
     .await;
     assert_eq!(drained.expect("drains").delivered, 1);
-    // Whoever owns the table can still change it.
+    // The table's owner can still alter it.
     file.execute("ALTER TABLE \"naïve-Outbox\" ADD COLUMN tenant TEXT; ALTER TABLE \"naïve-Outbox\" RENAME TO other")
         .await;
     is_whole(&file).await;
@@ -258,7 +258,7 @@ async fn a_migration_leaves_the_applications_tables_unchanged(db: Db) {
 
 async fn a_migration_that_fails_changes_nothing(db: Db) {
     let file = strict(&db).await;
-    // In its way, at the very end.
+    // This table makes the migration fail at its last step.
     file.execute("CREATE TABLE outbox_any_reader (id INTEGER)")
         .await;
     each!(file, pool => outbox::migrate(pool).await).expect_err("there is such a table");

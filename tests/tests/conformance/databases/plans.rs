@@ -1,4 +1,4 @@
-//! What statements read: the rows they need, whatever the planner believes of the table.
+//! Query plans: statements read only the rows that they need, whatever the planner's statistics say about the table.
 
 use std::collections::BTreeMap;
 
@@ -16,20 +16,20 @@ use sqlx::AssertSqlSafe;
 use uuid::Uuid;
 
 on_every_database! {
-    // On a server of its own, which writes down the plan of each statement.
+    // Runs on its own server, which logs the plan of each statement.
     direct: [no_query_plan_depends_on_table_statistics]
 }
 
-/// What the planner knows when a burst comes.
+/// The state of the planner's statistics when a burst arrives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Statistics {
-    /// All of it.
+    /// The statistics are up to date.
     Fresh,
-    /// That the table is empty.
+    /// The statistics describe an empty table.
     OfNothing,
-    /// That all rows are delivered.
+    /// The statistics describe a table in which all rows are delivered.
     OfDelivered,
-    /// Nothing: nobody has ever looked.
+    /// The table has never been analyzed.
     Absent,
 }
 
@@ -87,20 +87,21 @@ async fn no_query_plan_depends_on_table_statistics(_: Db) {
     for (statistics, costs) in &costs {
         for (statement, cost) in costs {
             let least = fresh.get(statement).unwrap_or(cost);
-            // Those that change rows know which, or find them by their order.
+            // Statements that change rows either know their ids, or find them in sort order.
             let changes = ["UPDATE ", "DELETE "]
                 .iter()
                 .any(|it| statement.contains(it));
-            // A table of few blocks may be read as a whole, where the planner sees how few they are.
+            // A table of only a few blocks may be scanned in full, if the planner knows that it is that small.
             let small = !changes && cost.blocks() < 2.0 * least.blocks() + 1.0;
-            // How much a look finds depends on how far the relays are. What went by the statistics has read all of a kind, and
-            // more than it reads with fresh ones.
+            // The number of rows that a query finds depends on the relays' progress. A plan that was misled by the statistics reads
+            // all rows of one kind, and more than it reads with fresh statistics.
             let all = changes
                 || cost.seen >= cost.calls * f64::max(ROWS as f64, 1.5 * least.seen / least.calls);
             let more_rows = cost.rows() > 3.0 * least.rows() + 5.0 && !small;
             let more_blocks = cost.blocks() > 3.0 * least.blocks() + 20.0;
             let is_dear = match statement.contains("SET leased_until = ") {
-                // A renewal looks up all of the ten rows in hand a few times, though it may return none: lanes have leases of their own.
+                // A renewal looks up all ten rows in flight a few times, although it may return none, because lanes have their own
+                // leases.
                 true => cost.seen > 100.0 * cost.calls,
                 false => all && (more_rows || more_blocks) || changes && cost.rows() > 15.0,
             };
@@ -114,13 +115,13 @@ async fn no_query_plan_depends_on_table_statistics(_: Db) {
     assert!(dear.is_empty(), "{}", dear.join("\n\n"));
 }
 
-/// What the calls of one statement have read.
+/// The rows and blocks read by all executions of one statement.
 #[derive(Debug, Default, Clone, Copy)]
 struct Cost {
     calls: f64,
-    /// Rows that it returned or changed.
+    /// Rows that the statement returned or changed.
     results: f64,
-    /// Rows of tables that it looked at, and pairs of rows that it compared.
+    /// Table rows that the statement examined, and pairs of rows that it compared.
     seen: f64,
     blocks: f64,
 }
@@ -159,7 +160,7 @@ impl Cost {
     }
 }
 
-/// How many rows the parts of a statement have deleted, which need not return them.
+/// The number of rows that the parts of a statement deleted, whether or not the statement returns them.
 fn deleted(plan: &Value) -> f64 {
     let parts = plan["Plans"].as_array().into_iter().flatten();
     let deletes = parts.filter(|part| part["Operation"] == "Delete");
@@ -170,7 +171,7 @@ fn number(node: &Value, name: &str) -> f64 {
     node[name].as_f64().unwrap_or(0.0)
 }
 
-/// Runs all that there is of statements through a burst, and tells what each has read.
+/// Runs every kind of statement during a burst, and returns how much each one read.
 async fn costs(server: &Server, statistics: Statistics) -> (Statistics, BTreeMap<String, Cost>) {
     let db = Db::on(server).await;
     db.execute("ALTER TABLE outbox SET (autovacuum_enabled = false)")
@@ -189,7 +190,7 @@ async fn costs(server: &Server, statistics: Statistics) -> (Statistics, BTreeMap
         }
         Statistics::Fresh | Statistics::Absent => {}
     }
-    // One connection, which keeps the plans that it has made.
+    // Use a single connection, which caches its plans.
     let application = db.another_pool(1).await;
     let relays = [
         relay!(db, TASKS, recorder(); lease(secs(2)), concurrency(10), window(10)).spawn(),
@@ -198,7 +199,7 @@ async fn costs(server: &Server, statistics: Statistics) -> (Statistics, BTreeMap
         relay!(db, ACCOUNTS, judge(); lease(secs(2)), concurrency(10), window(10)).spawn(),
         relay!(db, SHARED, (); concurrency(10), window(10)).spawn(),
     ];
-    // All plans are made while there is next to nothing.
+    // Have all plans cached while the table is almost empty.
     for round in 0..7 {
         fill(&db, &format!("warm-{round}"), 20, "").await;
         operate(&application, &format!("warm-{round}")).await;
@@ -228,7 +229,7 @@ async fn stop(relays: [RelayHandle; 4]) {
     }
 }
 
-/// Some handlers fail, some fail for good, and one takes so long that its lease is renewed.
+/// Some handlers fail, some fail permanently, and one takes so long that its lease is renewed.
 fn recorder() -> Recorder {
     Recorder::new(|call| async move {
         match call.number {
@@ -243,7 +244,7 @@ fn recorder() -> Recorder {
     })
 }
 
-/// Some accounts are held up for a while, and one until the end.
+/// Some accounts are blocked for a while, and one stays blocked until the end.
 fn judge() -> Judge {
     Judge::new(millis(0), |account, number, attempt| {
         match (account, number % 10, attempt) {
@@ -254,7 +255,7 @@ fn judge() -> Judge {
     })
 }
 
-/// Inserts so many rows of each kind in one transaction. Nobody serves the topics `kept` and `lab.order`.
+/// Inserts `rows` rows of each kind in one transaction. No relay serves the topics `kept` and `lab.order`.
 async fn fill(db: &Db, name: &str, rows: usize, analyze: &str) {
     let task = r#"'{"name":"task","number":' || n || '}'"#;
     db.execute(&format!(
@@ -283,7 +284,7 @@ async fn fill(db: &Db, name: &str, rows: usize, analyze: &str) {
     .await;
 }
 
-/// What publishers and operators do.
+/// Runs the operations of publishers and operators.
 async fn operate(db: &Db, name: &str) {
     let outbox = db.outbox();
     let order = Order { lines: Vec::new() };
@@ -330,7 +331,7 @@ async fn operate(db: &Db, name: &str) {
 async fn handled(db: &Db) {
     let left = "(topic IN ('lab.task', 'lab.errand') OR topic LIKE 'lab.shared%' OR topic LIKE 'lab.account%' AND key <> 'a1') \
                 AND state IN ('pending', 'processing')";
-    // To write down each plan takes a busy machine minutes. So the time limit is for each half of what is left.
+    // Logging every plan takes minutes on a busy machine, so the time limit restarts whenever the remaining rows have halved.
     let mut rows = db.count(left).await;
     while rows > 0 {
         rows = eventually(LONG * 2, || db.count(left), |now| *now <= rows / 2).await;
@@ -342,12 +343,12 @@ async fn log_size(db: &Db) -> i64 {
         .await
 }
 
-/// What the plans say that were written down since.
+/// Returns the costs of the plans that were logged since `began`.
 async fn logged(db: &Db, began: i64) -> BTreeMap<String, Cost> {
     let Db::Postgres(inner) = db else {
         unreachable!("this test is for Postgres")
     };
-    // The log is written in order: once this is there, all before it are.
+    // The log is written in order, so once this marker appears, all earlier entries are present.
     let end = log_size(db).await;
     let last = Uuid::new_v4().to_string();
     db.execute(&format!("SELECT '{last}'")).await;
@@ -374,7 +375,7 @@ async fn logged(db: &Db, began: i64) -> BTreeMap<String, Cost> {
         };
         let plan: Value = serde_json::from_str(plan).expect("a plan");
         let statement = plan["Query Text"].as_str().expect("a statement");
-        // Ours name tables in quotes, the test's own don't.
+        // The library's statements quote table names, and the test's own statements do not.
         if statement.contains(r#""public"."outbox"#) {
             let cost: &mut Cost = costs.entry(statement.to_owned()).or_default();
             cost.add(&plan["Plan"]);

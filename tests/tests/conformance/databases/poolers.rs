@@ -1,5 +1,5 @@
-//! Postgres through a pooler in transaction mode. The rest of the suite runs through it as well; here is
-//! what it takes, and what goes wrong without.
+//! Postgres behind a pooler in transaction mode. The rest of the suite also runs through the pooler. These tests cover the
+//! configuration that it requires, and what goes wrong without that configuration.
 
 use std::net::SocketAddr;
 
@@ -31,8 +31,7 @@ on_every_database! {
     ]
 }
 
-/// How many statements the sessions of the database hold prepared: asked on each of the connections
-/// that the pooler has to it, one after the other.
+/// Counts the prepared statements in the database's sessions, by querying each of the pooler's server connections in turn.
 async fn prepared(db: &Db) -> i64 {
     let mut prepared = 0;
     for _ in 0..20 {
@@ -50,12 +49,12 @@ async fn prepared_statements_are_not_cached_behind_a_pooler(db: Db) {
     let relay = relay!(db, TASKS, Recorder::succeeding()).spawn();
     delivered(&db, id).await;
     relay.shutdown().await.expect("stops");
-    // Directly, statements are kept for the next time.
+    // On a direct connection, prepared statements are cached for reuse.
     assert_eq!(prepared(&db).await > 0, !db.pooled());
 }
 
 async fn a_session_may_change_with_each_transaction(db: Db) {
-    // As many sessions as there are transactions at once; from then on they take turns.
+    // The pooler opens one session per concurrent transaction, and afterwards uses those sessions in rotation.
     let mut held = Vec::new();
     for _ in 0..outbox_tests::db::POOL {
         held.push(db.begin().await);
@@ -80,8 +79,8 @@ async fn a_session_may_change_with_each_transaction(db: Db) {
 
 async fn without_the_pooler_mode_statements_get_mixed_up(direct: Db) {
     let db = direct.through_the_pooler();
-    // Clients, one after the other, on whichever session is free: each counts the statements that it
-    // prepares for itself, and calls them by their numbers.
+    // Clients connect one after the other and get whichever session is free. Each client numbers its own prepared statements, and
+    // refers to them by those numbers.
     let publish = async |outbox: &Outbox| {
         let client = db.another_pool(1).await;
         let mut tx = client.begin().await;
@@ -156,15 +155,15 @@ async fn a_relay_behind_an_undeclared_pooler_does_not_start(direct: Db) {
     );
 }
 
-/// What Amazon's RDS Proxy says to a client whose first packet has the parameter `options`.
+/// The error that Amazon's RDS Proxy returns to a client whose startup packet has the parameter `options`.
 const REFUSAL: &str =
     "Feature not supported: RDS Proxy currently doesn\u{2019}t support command-line options.";
 
-/// Refuses a client as that proxy does, and hands all others on to the server.
+/// Rejects a client as that proxy does, and forwards all other clients to the server.
 async fn refuse_options(mut client: TcpStream, server: (String, u16)) -> std::io::Result<()> {
     let mut length = client.read_u32().await?;
     if length == 8 {
-        // The question for TLS, which there is none of.
+        // Decline the client's request for TLS.
         client.read_u32().await?;
         client.write_u8(b'N').await?;
         length = client.read_u32().await?;

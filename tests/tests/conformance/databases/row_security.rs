@@ -1,4 +1,4 @@
-//! Row-level security on the tables, and a schema that is closed: who is shown no rows gets no error from the server.
+//! Row-level security on the tables, and an inaccessible schema. A role whose rows are all hidden gets no error from the server.
 
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
@@ -19,7 +19,7 @@ on_every_database! {
     ]
 }
 
-/// A role with the rights of a relay and a publisher, to be removed by [`gone`].
+/// A role with the privileges of a relay and a publisher. Remove it with [`gone`].
 async fn role(db: &Db) -> String {
     let Db::Postgres(inner) = db else {
         unreachable!("these tests are for Postgres")
@@ -51,7 +51,7 @@ async fn tables_that_are_hidden_from_the_relay_are_an_error(db: Db) {
     let limited = db.as_role(&role);
     db.execute("ALTER TABLE outbox ENABLE ROW LEVEL SECURITY")
         .await;
-    // As it is done for publishers, which then work.
+    // Add the usual policy for publishers, which lets them publish.
     db.execute("CREATE POLICY publish ON outbox FOR INSERT WITH CHECK (true)")
         .await;
     let error =

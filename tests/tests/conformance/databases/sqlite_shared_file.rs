@@ -1,4 +1,4 @@
-//! Several processes on one SQLite file: they share nothing but the file.
+//! Several processes that use one SQLite file and share nothing else.
 
 use outbox_tests::{
     Db, eventually, on_every_database,
@@ -21,7 +21,7 @@ on_every_database! {
     ]
 }
 
-/// Of each publisher: of each of its two kinds of messages.
+/// How many messages of each of the two kinds each publisher publishes.
 const EACH: u32 = 60;
 const PUBLISHERS: i64 = 8;
 
@@ -36,7 +36,7 @@ async fn share(db: &Db) {
     let relays = [start("relay"), start("relay")];
     let mut publishers = [start("publish"), start("publish")];
     for publisher in &mut publishers {
-        // It fails at the first error, such as that the database is locked.
+        // A publisher exits at its first error, such as "database is locked".
         let status = publisher.ended(LONG * 2).await;
         assert!(status.success(), "{status}");
     }
@@ -69,7 +69,7 @@ async fn four_processes_share_a_file_with_a_rollback_journal(_: Db) {
     db.remove().await;
 }
 
-/// As a connection finds it that does not ask for any.
+/// The journal mode, as seen by a connection that does not set one.
 async fn journal(db: &Db) -> String {
     let mut other = other(db, secs(5)).await;
     sqlx::query_scalar("PRAGMA journal_mode")
@@ -78,7 +78,7 @@ async fn journal(db: &Db) -> String {
         .expect("it has one")
 }
 
-/// A connection that is none of the pool's.
+/// Opens a connection outside the pool.
 async fn other(db: &Db, patience: std::time::Duration) -> SqliteConnection {
     let address = db.address();
     let file = address.strip_prefix("sqlite://").expect("a file");
@@ -93,7 +93,7 @@ async fn other(db: &Db, patience: std::time::Duration) -> SqliteConnection {
 async fn a_relay_notices_commits_of_other_processes(db: Db) {
     let workers = Workers::new(env!("CARGO_BIN_EXE_worker"), &db);
     let settings = Settings {
-        // It would not look by itself before the test has failed.
+        // The poll interval is so long that the test would time out before the relay polled again.
         poll_interval: LONG * 10,
         ..Settings::default()
     };
@@ -107,7 +107,7 @@ async fn a_relay_notices_commits_of_other_processes(db: Db) {
             starts.iter().any(|entry| entry.name == name)
         })
     };
-    // The relay may find this one by its first look.
+    // The relay may find this message with its first poll.
     db.publish(&Task::named("first")).await;
     handled("first").await;
     for name in ["second", "third"] {
@@ -127,7 +127,7 @@ async fn a_transaction_with_a_stale_read_can_be_retried(db: Db) {
                 .fetch_all(&mut *tx)
                 .await
                 .expect("reads");
-            // Somebody else commits: what was read is old by now.
+            // Another connection commits, which makes the earlier read stale.
             db.publish(&Task::named("in between")).await;
         }
         let published = task.publish(&mut tx).await;

@@ -1,4 +1,4 @@
-//! Messages of one call that settle themselves in transactions of their handler's.
+//! Batch handlers that settle individual messages in their own transactions.
 
 use outbox::{Batch, HandlerError, Item, State};
 use outbox_tests::{Db, on_every_database, recorder::Task, relay};
@@ -16,7 +16,7 @@ fn effect(task: &Task) -> String {
     format!("INSERT INTO effects VALUES ('{}')", task.name)
 }
 
-/// How the transaction of a task ends at its first attempt, by its name.
+/// Task names, each of which determines how the transaction of the task's first attempt ends.
 const ENDS: [&str; 5] = [
     "commits",
     "forgets",
@@ -36,7 +36,7 @@ async fn act_each(tasks: Batch<Task>, State(db): State<Db>) -> Vec<Result<(), Ha
         }
         tx.execute(&effect(&message)).await;
         outcomes.push(match (&*message.name, delivery.attempt()) {
-            // Dropped, it is rolled back.
+            // Dropping the transaction rolls it back.
             ("forgets", 1) => Ok(()),
             ("rolls back", 1) => {
                 tx.rollback().await;
@@ -71,7 +71,7 @@ async fn act_together(tasks: Batch<Task>, State(db): State<Db>) -> Result<(), Ha
 static EACH: outbox::Router<Db> = outbox::router![act_each];
 static TOGETHER: outbox::Router<Db> = outbox::router![act_together];
 
-/// Delivers a task of each end; returns how many attempts failed.
+/// Delivers one task for each way of ending the transaction. Returns the number of failed attempts.
 async fn failed(db: &Db, router: &outbox::Router<Db>) -> u64 {
     db.execute(EFFECTS).await;
     db.publish_all(&ENDS.map(Task::named)).await;

@@ -1,4 +1,4 @@
-//! Handlers that take many messages: who gets company, and who answers for whom.
+//! Batch handlers: which messages are batched together, and which messages an outcome applies to.
 
 use std::collections::HashSet;
 
@@ -55,7 +55,7 @@ async fn one_failure_in_a_batch_does_not_affect_the_other_messages(db: Db) {
 async fn only_the_poison_message_of_a_batch_is_dead_lettered(db: Db) {
     db.publish_all(&Task::numbered(99)).await;
     let poison = db.publish(&Task::named("poison")).await.id;
-    // The whole call is refused for it, and for good.
+    // This message makes the whole call fail permanently.
     let crew = Crew::judging(|seen| match &*seen.task.name {
         "poison" => Err(HandlerError::dead_letter("refused")),
         _ => Ok(()),
@@ -81,7 +81,7 @@ async fn batches_are_still_large_after_an_outage(db: Db) {
     });
     let kit = Kit::new(relay!(db, TOGETHER, crew));
     assert_eq!(kit.drain().await.expect("drains").failed, 100);
-    // As the handler has said of all.
+    // The delay that the handler returned applies to every message of the call.
     kit.advance(secs(300)).await.expect("the clock moves");
     assert_eq!(kit.drain().await.expect("drains").delivered, 0);
     kit.advance(secs(300)).await.expect("the clock moves");
@@ -149,7 +149,7 @@ async fn only_the_undecodable_message_of_a_batch_is_dead_lettered(db: Db) {
 async fn messages_are_not_leased_while_a_batch_fills(db: Db) {
     let linger = secs(5);
     assert!(linger > SAFE_LEASE);
-    // A drain takes what is due.
+    // A drain delivers due messages without waiting for a batch to fill.
     db.publish(&Task::named("drained")).await;
     let drained = relay!(db, LATE, Crew::judging(|_| Ok(()))).drain().await;
     assert_eq!(drained.expect("drains").delivered, 1);
@@ -163,7 +163,7 @@ async fn messages_are_not_leased_while_a_batch_fills(db: Db) {
     let counts = relay.shutdown().await.expect("stops");
     assert_eq!((counts.delivered, counts.lease_lost), (30, 0), "{counts:?}");
     assert_eq!(counts.claimed, 30, "each was claimed once");
-    // However late the relay looks, the first message of a call has waited for so long. The clocks count milliseconds.
+    // However late the relay polls, the first message of a call has waited at least `linger`. The clocks have millisecond precision.
     for call in crew.calls() {
         let published = call.iter().map(|seen| seen.delivery.created_at()).min();
         let waited = published.and_then(|at| call[0].at.duration_since(at).ok());
@@ -248,7 +248,7 @@ async fn shutdown_finishes_or_abandons_a_batch_as_a_whole(db: Db) {
         let delivered = if grace == LONG { 5 } else { 0 };
         assert_eq!((counts.delivered, counts.failed), (delivered, 0));
     }
-    // All five are left to their leases.
+    // All five stay in flight until their leases expire.
     assert_eq!(db.count("state = 'processing' AND attempts = 1").await, 5);
 }
 
@@ -262,7 +262,7 @@ async fn an_outage_counts_no_attempt(db: Db) {
             true => Ok(()),
             false => unavailable(),
         });
-        // It has two attempts, and lacks its server more often.
+        // Each message has two attempts, but the handler reports its server as unavailable more often than that.
         let relay = relay!(db, router, crew; max_attempts(2), concurrency(1)).spawn();
         let calls = eventually(LONG, async || crew.sizes(), |calls| calls.len() > 3).await;
         assert_eq!(calls[1..], vec![1; calls.len() - 1], "one finds out");
@@ -301,7 +301,7 @@ async fn a_slow_handler_gets_large_batches(db: Db) {
         }
     });
     let relay = relay!(db, IN_TURN, crew).spawn();
-    // While the first call runs, the relay gets the next ones one by one.
+    // While the first call runs, the relay claims the next messages one by one.
     for claimed in 1..=11 {
         db.publish(&Task::named("early")).await;
         let running = || db.count("state = 'processing'");
@@ -318,10 +318,10 @@ async fn a_slow_handler_gets_large_batches(db: Db) {
 async fn a_failed_batch_is_retried_together(db: Db) {
     db.publish_all(&Task::numbered(100)).await;
     let crew = Crew::judging(|_| Err(HandlerError::retry("not now")));
-    // A long pause: SQLite counts in milliseconds, so that a short one has few times to choose from.
+    // Use a long backoff. SQLite has millisecond precision, so a short backoff would allow only a few distinct retry times.
     let relay = relay!(db, TOGETHER, crew; backoff(secs(600), secs(600)));
     assert_eq!(relay.drain().await.expect("drains").failed, 100);
-    // They were settled in few statements.
+    // The messages were settled with only a few statements.
     let times = "SELECT COUNT(DISTINCT available_at) FROM outbox";
     let times = db.scalar(times).await;
     assert!(times <= 10, "{times}");
@@ -342,7 +342,7 @@ async fn a_lost_lease_does_not_affect_the_rest_of_the_batch(db: Db) {
         db.uuid(*first)
     ))
     .await;
-    // The next renewal finds out.
+    // The next renewal detects the lost lease.
     let lost = async || relay.counts().lease_lost;
     eventually(LONG, lost, |lost| *lost > 0).await;
     gate.open();

@@ -1,5 +1,5 @@
-//! Windows in which a message is delivered twice, or published twice: exactly what the README says of them,
-//! and no more. Those of a crash, a pause and a stop stand with the tests of these.
+//! The cases in which a message is delivered or published twice: exactly those that the README describes. The cases caused by a crash,
+//! a pause or a shutdown are covered with the other tests of those events.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ async fn an_error_after_the_effect_runs_it_again(db: Db) {
                 match attempt {
                     1 => Err(outbox::HandlerError::retry("too late")),
                     2 => panic!("too late"),
-                    // Longer than its timeout.
+                    // Run for longer than the handler's timeout.
                     3 => std::future::pending().await,
                     _ => Ok(()),
                 }
@@ -133,7 +133,7 @@ async fn republishing_after_an_unacknowledged_commit_is_a_duplicate_by_id(db: Db
     unheard.expect_err("nobody answers");
     eventually(LONG, || db.row(order), Option::is_some).await;
 
-    // The publisher does not know that, and publishes again.
+    // The publisher does not know the outcome, and publishes again.
     let mut tx = db.begin().await;
     let again = within(LONG, publication.publish(&mut tx)).await;
     tx.commit().await;

@@ -43,7 +43,7 @@ async fn effects(db: &Db, name: &str) -> i64 {
     .await
 }
 
-/// The database, and where to tell the number of each attempt, with its error if there was one before.
+/// Holds the database and a channel that reports the number of each attempt, with the previous attempt's error, if any.
 #[derive(Clone)]
 struct Scene {
     db: Db,
@@ -106,7 +106,7 @@ async fn is_empty(db: &Db) {
 }
 
 async fn an_effect_is_applied_once_however_the_handler_ends(db: Db) {
-    /// How often each is started.
+    /// The name of each task, and how many times its handler is started.
     const ENDS: [(&str, u32); 11] = [
         ("commits", 1),
         ("forgets", 2),
@@ -124,7 +124,7 @@ async fn an_effect_is_applied_once_however_the_handler_ends(db: Db) {
     for (name, _) in ENDS {
         db.publish(&Task::named(name)).await;
     }
-    // SQLite has one writer: who hangs there has the file.
+    // SQLite has a single writer, so a handler that hangs in its transaction locks the whole file.
     let relay =
         relay!(db, ACT, scene; handler_timeout(SAFE_TIMEOUT), concurrency(1), lease(HARDLY_EVER));
     let relay = relay.spawn();
@@ -162,7 +162,7 @@ static LINGER: outbox::Router<Scene> = outbox::router![linger];
 
 async fn a_transaction_that_outlasts_several_leases_keeps_its_message(db: Db) {
     let (scene, mut told) = Scene::new(&db).await;
-    // On SQLite a lease that can't be renewed is kept for one more.
+    // On SQLite, a lease that cannot be renewed is kept for one more lease period.
     let lasts = if matches!(db, Db::Sqlite(_)) {
         SAFE_LEASE * 3 / 2
     } else {
@@ -176,7 +176,7 @@ async fn a_transaction_that_outlasts_several_leases_keeps_its_message(db: Db) {
     .await;
     let relays = [(); 2].map(|()| scene.clone());
     let [one, other] = relays;
-    // Both are built before the handler holds SQLite's file.
+    // Build both relays before the handler locks the SQLite file.
     let one = relay!(db, LINGER, one; lease(SAFE_LEASE));
     let other = relay!(db, LINGER, other; lease(SAFE_LEASE));
     let relays = [one.spawn(), other.spawn()];
@@ -217,7 +217,7 @@ async fn a_handler_can_commit_by_returning_its_transaction(db: Db) {
     assert_eq!(relay.drain().await.expect("drains").retried, 1);
     eventually(LONG, || relay_drains(&relay), |delivered| *delivered == 1).await;
     assert_eq!(effects(&db, "one").await, 1);
-    // The next message belongs to the same commit.
+    // The follow-up message was published in the same commit.
     assert_eq!(db.count("1 = 1").await, 1);
 }
 
@@ -246,7 +246,7 @@ async fn overtaken(
     delivery: Delivery,
 ) -> Result<(), HandlerError> {
     if delivery.attempt() == 1 {
-        // Another relay has claimed it meanwhile.
+        // Simulate another relay having reclaimed the message.
         let stolen = match scene.db {
             Db::Sqlite(_) => "UPDATE outbox SET token = 'another'",
             Db::Postgres(_) => "UPDATE outbox SET token = gen_random_uuid()",
@@ -257,7 +257,7 @@ async fn overtaken(
     let mut tx = scene.db.begin().await;
     let refused = delivery.settle_in(&mut tx).await.expect_err("is refused");
     assert!(refused.is_lease_lost(), "{refused}");
-    // The transaction is usable.
+    // The transaction is still usable.
     tx.execute(&effect(&task.name)).await;
     tx.rollback().await;
     let _ = scene
@@ -278,7 +278,7 @@ async fn a_commit_is_rejected_after_another_relay_reclaims_the_message(db: Db) {
     assert_eq!(effects(&db, "stolen").await, 0);
 }
 
-/// In the order of their key.
+/// A message that is delivered in order per key.
 #[outbox::message(topic = "scene.step", ordered)]
 #[derive(Debug, Clone)]
 struct Step {
@@ -337,14 +337,14 @@ async fn messages_that_are_started_twice_have_one_effect(db: Db) {
     db.execute("CREATE TABLE starts (what VARCHAR(40) NOT NULL)")
         .await;
     let mut tasks = Task::numbered(messages);
-    // Ten of them end their process when they are started first, and the others are rolled back.
+    // Ten of the tasks crash their process on the first attempt, which rolls back the other tasks in flight.
     for task in tasks.iter_mut().step_by(messages / 10) {
         POISON.clone_into(&mut task.name);
     }
     db.publish_all(&tasks).await;
     let workers = Workers::new(env!("CARGO_BIN_EXE_worker"), &db);
     let settings = Settings {
-        // Leases are meant to be lost here.
+        // This test loses leases on purpose.
         lease: secs(1),
         max_attempts: 100,
         concurrency: 4,
@@ -361,7 +361,7 @@ async fn messages_that_are_started_twice_have_one_effect(db: Db) {
                 *worker = start();
             }
         }
-        // One of them stands still for longer than its leases, ten times: what was lost so is tried alone.
+        // Suspend a worker for longer than its leases, ten times. The messages that it loses are retried in isolated runs.
         turn += 1;
         if turn <= 10 {
             running[turn % 2].pause();
@@ -399,7 +399,7 @@ async fn read_first(
     tx.scalar("SELECT COUNT(*) FROM effects").await;
     tx.execute(&effect(&task.name)).await;
     if delivery.attempt() == 1 {
-        // Its lease is renewed after the snapshot was taken.
+        // Wait until the lease has been renewed after the snapshot was taken.
         let leased_until = async || {
             crate::support::row(&scene.db, delivery.id())
                 .await
@@ -443,11 +443,11 @@ async fn swallow(
         return Err(HandlerError::dead_letter("a test for Postgres"));
     };
     let mut tx = delivery.begin(&db.pool).await?;
-    // Behind a pooler no statement may outlive its transaction.
+    // Behind a pooler, a prepared statement must not outlive its transaction.
     let insert = sqlx::query(sqlx::AssertSqlSafe(effect(&task.name))).persistent(false);
     insert.execute(&mut *tx).await?;
     if delivery.attempt() == 1 {
-        // It fails, and with it the transaction, which nobody looks at.
+        // This statement fails and aborts the transaction, but the handler ignores the error.
         let failing = sqlx::query("SELECT 1 / 0").persistent(false);
         let _ = failing.execute(&mut *tx).await;
     }

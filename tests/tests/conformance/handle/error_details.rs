@@ -23,17 +23,17 @@ on_every_database![
 
 const CARD: &str = "4929123456789012";
 
-/// A sink, a sink with an order, and a handler.
+/// A forward, a forward of an ordered topic, and a handler.
 static ROUTER: Router<Forwarding> =
     outbox::router![Task => Broker, AccountChanged => Broker, run_errand];
 
-/// The limit of 500 bytes falls into the middle of the card number.
+/// The 500-byte limit falls in the middle of the card number.
 fn refusal() -> HandlerError {
     let detail = format!("echo{}{CARD}{}", "x".repeat(488), "y".repeat(100));
     HandlerError::retry("refused").detail(detail)
 }
 
-/// Fails a message of each route twice. Returns the stored errors, and all that was logged or reported.
+/// Fails one message of each route twice. Returns the stored errors, and everything that was logged or reported.
 async fn fail_all(db: &Db, outbox: fn(&Db) -> Outbox) -> (Vec<String>, String) {
     let far = db.clone();
     let (reported, logged) = overheard(move || async move {

@@ -1,4 +1,4 @@
-//! What a handler's error says is masked before it is stored, logged or shown.
+//! The text of a handler's error is masked before it is stored, logged or shown.
 
 use std::sync::{Arc, Mutex};
 
@@ -26,7 +26,7 @@ fn mask(text: &str) -> String {
     text.replace(CARD, "****")
 }
 
-/// An errand fails until `was_seen` is open, and then for good.
+/// An errand fails with a retryable error until `was_seen` is open, and then fails permanently.
 fn errands(was_seen: &Gate) -> Recorder {
     let was_seen = was_seen.clone();
     Recorder::new(move |call: Call| {
@@ -43,7 +43,7 @@ fn errands(was_seen: &Gate) -> Recorder {
     })
 }
 
-/// A task is not taken until `was_seen` is open, each for another reason.
+/// The broker accepts no task until `was_seen` is open, and gives a different reason for each.
 fn broker(was_seen: &Gate) -> Broker {
     let was_seen = was_seen.clone();
     Broker::new(1, move |messages| {
@@ -112,7 +112,7 @@ async fn a_masked_error_text_never_appears_unmasked(db: Db) {
         assert!(text.contains("****"), "{text}");
         assert!(!text.contains(CARD), "{text}");
     }
-    // The mask has panicked, and the message goes on without the text.
+    // The masking function panicked, so the message is settled without the error text.
     let unforeseen = rows.iter().find(|row| row.payload.contains("unforeseen"));
     let texts = unforeseen.expect("its row").texts();
     assert!(texts[0].contains("error text omitted"), "{texts:?}");

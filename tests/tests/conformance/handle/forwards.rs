@@ -1,4 +1,4 @@
-//! Messages that leave the process by a sink: each answers for itself, and silence is a failure.
+//! Messages forwarded to a sink: each has its own outcome, and a message without a reported outcome counts as failed.
 
 use outbox::{HandlerError, Health, Outgoing};
 use outbox_tests::{
@@ -83,7 +83,7 @@ async fn a_slow_sink_gets_large_batches(db: Db) {
 
 async fn an_unacknowledged_message_is_sent_again(db: Db) {
     db.publish_all(&Task::numbered(10)).await;
-    // Of ten, one is in neither list of the broker's answer.
+    // One message in ten is missing from both lists in the broker's response.
     let broker = Broker::new(10, |messages| async {
         for message in messages {
             if message.payload().contains("\"number\":7") && message.attempt() == 1 {
@@ -208,7 +208,7 @@ async fn a_frozen_broker_costs_no_attempt(db: Db) {
             messages.into_iter().for_each(Outgoing::ack);
         }
     });
-    // It has two attempts, and finds the broker frozen more often.
+    // The message has two attempts, but finds the broker unresponsive more often than that.
     let relay = relay!(db, HURRIED, broker.state()).spawn();
     eventually(LONG, || async { broker.calls().len() }, |calls| *calls >= 6).await;
     thawed.open();
@@ -233,7 +233,7 @@ async fn a_message_that_hangs_the_broker_is_dead_lettered(db: Db) {
         }
     });
     let relay = relay!(db, HURRIED, broker.state()).spawn();
-    // The others are answered meanwhile, so that it is no fault of the broker's.
+    // The broker answers other messages meanwhile, so the failure cannot be attributed to an outage.
     let others = async {
         loop {
             db.publish(&Task::named("fine")).await;

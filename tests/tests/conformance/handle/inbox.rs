@@ -1,4 +1,4 @@
-//! Messages that come more than once, from elsewhere, and are handled once.
+//! The inbox: messages that arrive from another system more than once are handled once.
 
 use std::{
     sync::{
@@ -32,7 +32,7 @@ on_every_database! {
     postgres: [
         a_request_in_progress_is_reported_as_running,
     ],
-    // A pooler has one role.
+    // The pooler connects with a single role.
     direct: [
         a_relay_that_cannot_purge_the_inbox_reports_the_missing_privileges,
     ],
@@ -42,7 +42,7 @@ static BILLING: Inbox = Inbox::new("billing");
 static SHIPPING: Inbox = Inbox::new("shipping");
 
 async fn migrated(db: &Db) {
-    // Twice, since each start does it.
+    // Migrate twice, because an application does so on every start.
     for _ in 0..2 {
         each!(db, pool => db.outbox().migrate_inbox(pool).await).expect("there is an inbox");
     }
@@ -103,7 +103,7 @@ async fn messages_that_come_twice_have_one_effect(db: Db) {
     let messages = scaled(200, 10_000);
     migrated(&db).await;
     db.execute("CREATE TABLE effects (what INT NOT NULL)").await;
-    // Each comes at least twice, and some consumers roll back.
+    // Each message arrives at least twice, and some consumers roll back.
     let mut rng = Rng::from_env();
     let mut arrivals: Vec<_> = (0..messages).flat_map(|n| [n; 3]).collect();
     for n in (1..arrivals.len()).rev() {
@@ -119,7 +119,7 @@ async fn messages_that_come_twice_have_one_effect(db: Db) {
         );
         tokio::spawn(async move {
             while let Some(n) = arrivals.get(next.fetch_add(1, Ordering::Relaxed)) {
-                // A broker delivers again what was not acknowledged.
+                // A broker redelivers messages that were not acknowledged.
                 for is_last in [false, true] {
                     let mut tx = db.begin().await;
                     let received = BILLING.receive(format!("message-{n}"), &mut tx).await;
@@ -182,7 +182,7 @@ async fn a_request_in_progress_is_reported_as_running(db: Db) {
     let mut second = db.begin().await;
     let requested = BILLING.request("key").receive(&mut second).await;
     assert!(matches!(requested, Ok(Requested::Running)));
-    // That transaction is usable, and others are not held up.
+    // That transaction is still usable, and other requests are not blocked.
     let requested = BILLING.request("another").receive(&mut second).await;
     assert!(matches!(requested, Ok(Requested::First)));
 }
@@ -210,7 +210,7 @@ async fn an_id_that_is_none_is_refused(db: Db) {
     );
 }
 
-/// In the order of their key.
+/// A message that is delivered in order per key.
 #[outbox::message(topic = "lab.balance", ordered)]
 #[derive(Debug, Clone)]
 struct Balance {
@@ -251,13 +251,13 @@ async fn the_inbox_detects_an_older_message_of_a_key(db: Db) {
     relay.shutdown().await.expect("stops");
     let mut positions = positions.lock().expect("not poisoned").clone();
     assert_eq!(positions.len(), 30);
-    // A retry leaves it as it is, and they sort as the messages were published.
+    // A retry does not change a message's position, and positions sort in publish order.
     positions.dedup();
     let mut sorted = positions.clone();
     sorted.sort_by(|(_, one), (_, other)| one.cmp(other));
     assert_eq!(positions, sorted);
     assert!(positions.is_sorted_by(|(one, _), (other, _)| one < other));
-    // A broker hands them on in any order.
+    // A broker may deliver the messages in any order.
     let mut rng = Rng::from_env();
     let mut newest = 0;
     for _ in 0..60 {
@@ -277,7 +277,7 @@ async fn the_inbox_detects_an_older_message_of_a_key(db: Db) {
         );
         newest = newest.max(*number);
     }
-    // The keys are no messages.
+    // Keys do not collide with message ids in the inbox.
     let mut tx = db.begin().await;
     assert!(matches!(
         BILLING.receive("a", &mut tx).await,
@@ -310,7 +310,7 @@ async fn a_relay_purges_old_inbox_entries(db: Db) {
     let left = || db.scalar("SELECT COUNT(*) FROM outbox_inbox");
     let by_hand = each!(db, pool => db.outbox().purge(pool).inbox(secs(40 * 86_400)).run().await);
     assert_eq!(by_hand.expect("purges"), 0);
-    // Thirty days, unless something else is said; a relay that purges anyway does it at once.
+    // The inbox retention defaults to thirty days. A relay that has other rows to purge also purges the inbox right away.
     let retention = Retention::new().discarded(Duration::from_secs(1));
     let recorder = Recorder::succeeding();
     let relay = relay!(db, TASKS, recorder; retention(retention)).spawn();
@@ -322,7 +322,7 @@ async fn a_relay_purges_old_inbox_entries(db: Db) {
 
 async fn a_relay_that_cannot_purge_the_inbox_reports_the_missing_privileges(db: Db) {
     let role = format!("relay_{}", Uuid::new_v4().simple());
-    // As the released version needs them.
+    // Grant only the privileges that relays of format 2 need.
     db.execute(&format!(
         "CREATE ROLE {role} LOGIN; GRANT SELECT, UPDATE, DELETE ON outbox TO {role}; \
          GRANT SELECT ON outbox_history, outbox_paused TO {role}; \
@@ -335,14 +335,14 @@ async fn a_relay_that_cannot_purge_the_inbox_reports_the_missing_privileges(db: 
     migrated(&db).await;
     let refused = check().await.expect_err("it may not");
     assert!(refused.is_config(), "{refused}");
-    // What it says is all that is missing.
+    // The grants that the error lists are the only ones missing.
     let (_, grants) = refused
         .to_string()
         .split_once("run: ")
         .map(|(why, grants)| (why.to_owned(), grants.to_owned()))
         .expect("grants");
     assert!(grants.contains("outbox_inbox") && grants.contains("outbox_duties"));
-    // It delivers without.
+    // The relay delivers messages even without those privileges.
     db.publish(&Task::named("one")).await;
     let relay = relay!(limited, TASKS, Recorder::succeeding());
     assert_eq!(relay.drain().await.expect("drains").delivered, 1);

@@ -49,7 +49,7 @@ async fn is_first(db: &Db, id: &str) -> bool {
     received.is_first()
 }
 
-/// Writes a row as earlier releases did, with the id as it arrived.
+/// Writes a row as older builds do, with the id exactly as it arrived.
 async fn store(db: &Db, consumer: &str, id: &str, position: &str) {
     let (token, value) = match db {
         Db::Mysql(_) => (", token", ", UNHEX(REPEAT('ab', 16))"),
@@ -86,7 +86,7 @@ async fn the_spellings_of_a_uuid_are_one_message(db: Db) {
         );
     }
     tx.commit().await;
-    // An earlier release looks only for the text that arrived, and must find it during a rolling deploy.
+    // An older build looks only for the text that arrived, and must find it during a rolling deploy.
     for (spelling, rows) in [
         (first, 1),
         (id.to_string(), 1),

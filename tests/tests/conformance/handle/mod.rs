@@ -1,4 +1,4 @@
-//! Handlers and sinks: batches, effects that happen once, and unavailable dependencies.
+//! Handlers and sinks: batches, exactly-once effects, and unavailable dependencies.
 
 mod batch_effects;
 mod batches;

@@ -37,7 +37,7 @@ async fn resume(db: &Db) {
     eventually(LONG, resumed, |resumed| *resumed).await;
 }
 
-/// Starts two calls together, and fails one after the other. Later calls succeed.
+/// Starts two calls together, and fails them one after the other. Later calls succeed.
 async fn fail_in_turn(db: &Db, errors: [fn() -> HandlerError; 2]) -> RelayHandle {
     let gates = [Gate::closed(), Gate::closed()];
     let recorder = Recorder::new({

@@ -12,7 +12,7 @@ use outbox_tests::{
 
 use crate::support::drained;
 
-/// A sink that accepts every message, and whose check ends in the given way.
+/// A sink that accepts every message, and whose startup check has the given outcome.
 #[derive(Debug, Clone, Copy)]
 enum Checked {
     Never,

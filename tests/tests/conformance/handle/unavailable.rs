@@ -1,4 +1,4 @@
-//! What a handler needs is away: its messages wait without a loss, and others go on.
+//! When a handler's dependency is unavailable, its messages wait without using up attempts, and other topics continue.
 
 use outbox::{HandlerError, Health, ResultExt as _};
 use outbox_tests::{
@@ -19,7 +19,7 @@ on_every_database![
 
 const MESSAGES: usize = 100;
 
-/// Tasks find their mail server away until the gate opens.
+/// Reports the mail server as unavailable for tasks until the gate opens.
 fn without_mail_server(gate: &Gate) -> Recorder {
     let gate = gate.clone();
     Recorder::new(move |call: Call| {
@@ -38,7 +38,7 @@ async fn an_outage_costs_no_attempt_and_affects_no_other_topic(db: Db) {
     let recorder = without_mail_server(&gate);
     db.publish_all(&Task::numbered(MESSAGES)).await;
     let relay = relay!(db, ALL, recorder; max_attempts(2)).spawn();
-    // After three rests each has had more calls than attempts, if calls were attempts.
+    // If these calls counted as attempts, the messages would exceed their attempt limit after three cooldowns.
     let health = eventually(
         LONG,
         || async { relay.health() },
@@ -106,7 +106,7 @@ async fn a_drain_does_not_wait_for_an_outage_to_end(db: Db) {
 }
 
 async fn a_message_that_is_refused_ends_the_outage(db: Db) {
-    // The server is back, and refuses what it gets: that is an answer.
+    // The server is back but rejects the messages. A rejection is still a response, so it ends the outage.
     let calls = std::sync::atomic::AtomicUsize::new(0);
     let recorder = Recorder::new(move |_| {
         let call = calls.fetch_add(1, std::sync::atomic::Ordering::SeqCst);

@@ -1,4 +1,4 @@
-//! What a handler needs is unavailable until a time that it was told: all relays wait until then.
+//! When a handler reports that its dependency is unavailable until a given time, all relays wait until then.
 
 use std::time::{Duration, SystemTime};
 
@@ -29,7 +29,7 @@ on_every_database! {
     direct: [without_the_privilege_an_outage_wait_applies_to_one_relay_only]
 }
 
-/// Returns this error at first, and then succeeds.
+/// Returns this error on the first call, and succeeds afterwards.
 fn at_first(error: impl Fn() -> HandlerError + Send + Sync + 'static) -> Recorder {
     let first = std::sync::atomic::AtomicBool::new(true);
     Recorder::new(move |_| {
@@ -43,13 +43,13 @@ fn too_many(left: Duration) -> HandlerError {
     HandlerError::unavailable("429 too \"many\" requests").until(SystemTime::now() + left)
 }
 
-/// What statistics say of the topic.
+/// The topic's outage, as reported by the statistics.
 async fn unavailable(db: &Db) -> Option<Unavailable> {
     let stats = each!(db, pool => db.outbox().stats(pool).await).expect("counts");
     stats.routes.into_iter().find_map(|route| route.unavailable)
 }
 
-/// As if that time had come.
+/// Simulates reaching the end of the wait.
 async fn pass_the_time(db: &Db) {
     let passed = db.ago(secs(1));
     let sql =
@@ -90,7 +90,7 @@ async fn all_relays_wait_until_the_requested_retry_time(db: Db) {
     assert_eq!(drained(&relay!(db, TASKS, recorder)).await.delivered, 2);
 }
 
-/// The message that was tried comes back after a moment.
+/// Makes all messages due, because the message that was attempted is otherwise briefly delayed.
 async fn all_due(db: &Db) {
     db.execute(&format!(
         "UPDATE outbox SET available_at = {}",
@@ -101,7 +101,7 @@ async fn all_due(db: &Db) {
 
 async fn an_operator_can_end_an_outage_wait(db: Db) {
     let recorder = at_first(|| too_many(secs(600)));
-    // The wait may begin and end between two of its polls.
+    // The wait may begin and end between two of this relay's polls.
     let relay = relay!(db, TASKS, recorder; poll_interval(secs(1))).spawn();
     db.publish(&Task::named("one")).await;
     recorder.started(1).await;

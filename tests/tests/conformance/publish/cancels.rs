@@ -1,4 +1,4 @@
-//! Messages that still wait can be cancelled or put off, in the caller's own transaction.
+//! Pending messages can be cancelled or rescheduled in the caller's own transaction.
 
 use std::time::{Duration, SystemTime};
 
@@ -87,7 +87,7 @@ async fn a_cancel_commits_or_rolls_back_with_its_transaction(db: Db) {
     tx.rollback().await;
     assert_eq!(row(&db, id).await, before);
 
-    // Published and cancelled in one transaction: it never was.
+    // A message that is published and cancelled in one transaction leaves no trace.
     let mut tx = db.begin().await;
     let published = db.outbox().publish(&Task::named("never"), &mut tx).await;
     let published = published.expect("publishes");
@@ -120,10 +120,10 @@ async fn a_message_is_cancelled_by_its_dedup_key(db: Db) {
     assert_eq!(cancel(&db, by_type).await, Cancellation::Cancelled);
     assert!(db.row(gone.id).await.is_none());
     assert!(db.row(kept.id).await.is_some());
-    // The key is free again.
+    // The dedup key can be used again.
     let again = publish("inv-2").await;
     assert_eq!(again.fate, outbox::Fate::New);
-    // A duplicate names the message that is there.
+    // Publishing a duplicate identifies the message that is already stored.
     let duplicate = publish("inv-1").await;
     assert_ne!(duplicate.id, kept.id);
     assert_eq!(cancel(&db, &duplicate).await, Cancellation::Cancelled);
@@ -206,7 +206,7 @@ async fn a_message_can_be_delayed_and_brought_forward(db: Db) {
     assert!((3_599_000..3_700_000).contains(&away), "{away} ms");
     assert_eq!(recorder.calls().len(), 1);
 
-    // A time in the past is now.
+    // A time in the past makes the message due immediately.
     let mut tx = db.begin().await;
     let past = SystemTime::now() - secs(9_000);
     let outcome = db.outbox().reschedule_at(put_off, past, &mut tx).await;
@@ -236,7 +236,7 @@ async fn rescheduling_ends_a_backoff_immediately(db: Db) {
 }
 
 async fn a_released_message_can_be_postponed(db: Db) {
-    // A relay that died left it behind, and the next one stopped before it could start.
+    // A relay crashed while it held the message, and the next relay stopped before it could start the handler.
     let expired = db.ago(secs(1));
     let given_back = [
         ("unsettled", "1"),
@@ -267,7 +267,7 @@ async fn a_reschedule_out_of_range_is_rejected(db: Db) {
     let error = db.outbox().reschedule(id, Duration::MAX, &mut tx).await;
     let error = error.expect_err("more than a century");
     assert!(error.is_config(), "{error}");
-    // The transaction is still good.
+    // The transaction is still usable.
     let outcome = db.outbox().reschedule(id, secs(1), &mut tx).await;
     assert_eq!(outcome.expect("answers"), Rescheduling::Rescheduled);
     tx.rollback().await;

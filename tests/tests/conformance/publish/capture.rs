@@ -1,4 +1,4 @@
-//! What a reader of the stream of changes sees: each message once, and nothing of what relays do.
+//! Change data capture: a reader of the change stream sees each message once, and none of the changes that relays make.
 
 use outbox::Outbox;
 use outbox_tests::{
@@ -54,9 +54,9 @@ async fn captured_messages_are_not_claimed_by_relays(db: Db) {
         let settled = row.settled_at.expect("since they were written");
         assert_eq!((row.attempts, row.available_at <= settled), (0, true));
     }
-    // Rows are read in milliseconds; a batch's are a microsecond apart.
+    // Timestamps are read with millisecond precision, but the rows of a batch are a microsecond apart.
     assert_eq!(db.count("available_at > settled_at").await, 0);
-    // By plain SQL as well.
+    // The same holds for messages published with plain SQL.
     let told = each!(db, pool => outbox.plain_sql(pool)).expect("the statement");
     db.execute(&told).await;
     assert_eq!(
@@ -97,14 +97,14 @@ async fn a_captured_message_can_not_be_delayed(db: Db) {
     assert_eq!(db.count("1 = 1").await, 1);
 }
 
-/// A server that keeps a stream of changes, and one with an outbox on it.
+/// Starts a server with logical replication enabled, and returns it together with a database that has an outbox.
 async fn streaming() -> (Server, Db) {
     let server = Server::started_with(&["wal_level=logical"]);
     let db = Db::on(&server).await;
     (server, db)
 }
 
-/// Messages that are delivered, fail for good, and are rolled back; the ids of those that were committed.
+/// Publishes messages that are delivered, dead-lettered or rolled back. Returns the ids of the committed ones.
 async fn a_busy_life(db: &Db) -> Vec<Uuid> {
     let mut ids = db.publish_all(&Task::numbered(30)).await;
     let doomed = Task::named("doomed");
@@ -125,7 +125,7 @@ async fn a_busy_life(db: &Db) -> Vec<Uuid> {
     let relay = relay!(db, TASKS, recorder; keep_delivered(true));
     within(LONG, relay.drain()).await.expect("drains");
     eventually(LONG, || db.count("state = 'delivered'"), |n| *n == 30).await;
-    // One is redriven, discarded and purged away again: more changes of rows.
+    // Redriving, discarding and purging cause further row changes.
     let letters = each!(*db, pool => db.outbox().dead_letters(pool));
     letters.discard(ids[30], "seen").await.expect("runs");
     ids.sort();
@@ -157,7 +157,7 @@ async fn pgoutput_has_each_message_once(_: Db) {
         let data: Vec<u8> = change.get(0);
         match data[0] {
             b'I' => seen.push(first_column(&data)),
-            // The frame: begin, commit, and what the table looks like.
+            // Protocol framing: begin, commit, and descriptions of the table.
             b'B' | b'C' | b'R' | b'Y' => {}
             other => panic!("a change that is no INSERT: {}", char::from(other)),
         }
@@ -167,8 +167,8 @@ async fn pgoutput_has_each_message_once(_: Db) {
     db.remove().await;
 }
 
-/// The id of an inserted row, by the protocol of logical replication: `I`, the relation's number, `N`, the number of
-/// columns, and for each its kind, its length and its text.
+/// Extracts the id of an inserted row from a logical replication message. The layout is `I`, the relation's id, `N`, the number of
+/// columns, and then the kind, length and text of each column.
 fn first_column(insert: &[u8]) -> Uuid {
     assert_eq!((insert[5], insert[8]), (b'N', b't'));
     let length = u32::from_be_bytes(insert[9..13].try_into().expect("four bytes"));
@@ -179,13 +179,13 @@ fn first_column(insert: &[u8]) -> Uuid {
 
 async fn wal2json_has_each_message_once(_: Db) {
     let (_server, db) = streaming().await;
-    // One session, since each reads the server's settings again in its own time.
+    // Use a single session, because each session reloads the server's settings at a different time.
     let session = db.another_pool(1).await;
     let Db::Postgres(postgres) = &session else {
         panic!("a test of Postgres");
     };
     let pool = &postgres.pool;
-    // From 15.20 on, the server has a list of plugins that may run.
+    // Since 15.20, the server has a list of allowed output plugins.
     let listed = "SELECT count(*) FROM pg_settings WHERE name = 'output_plugin_libraries'";
     if session.scalar(listed).await == 1 {
         run(pool, "ALTER SYSTEM SET output_plugin_libraries = wal2json").await;

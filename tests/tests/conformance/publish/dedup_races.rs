@@ -1,4 +1,4 @@
-//! Two transactions that publish the same dedup keys at once. SQLite has one writer, and so no such race.
+//! Two transactions that publish the same dedup keys concurrently. SQLite has a single writer, so it has no such race.
 
 use outbox::Fate;
 use outbox_tests::{
@@ -50,13 +50,13 @@ async fn a_lost_race_is_retryable_at_repeatable_read(db: Db) {
     assert_eq!(db.count("dedup_key = 'once'").await, 1);
 }
 
-/// What takes a lock there reads what is, and not what the snapshot has.
+/// On these servers, a locking statement reads the current rows instead of the transaction's snapshot.
 async fn a_duplicate_is_reported_at_repeatable_read(db: Db) {
     let mut later = db.begin().await;
     later
         .execute("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         .await;
-    // The snapshot is taken here, before the first one's commit.
+    // The snapshot is taken here, before the first transaction commits.
     assert_eq!(later.scalar("SELECT count(*) FROM outbox").await, 0);
     let task = Task::named("first");
     let publication = task.publication().dedup_key("once").to(&db.outbox());
@@ -137,7 +137,7 @@ async fn two_dedup_keys_in_opposite_order_do_not_hang(db: Db) {
     let (mut first, mut second) = (db.begin().await, db.begin().await);
     with_key("a").publish(&mut first).await.expect("publishes");
     with_key("b").publish(&mut second).await.expect("publishes");
-    // Each now waits for the other, until the server picks one to fail.
+    // Each transaction waits for the other, until the server aborts one of them.
     let (one, other) = within(LONG, async {
         tokio::join!(
             with_key("b").publish(&mut first),

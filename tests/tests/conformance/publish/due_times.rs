@@ -1,4 +1,4 @@
-//! When a message is due: delays, times, and whose clock they are read from.
+//! When a message is due: delays, absolute times, and which clock they are measured by.
 
 use std::time::{Duration, SystemTime};
 
@@ -24,7 +24,7 @@ on_every_database! {
 async fn a_delay_counts_from_the_publish(db: Db) {
     let task = Task::named("later");
     let mut tx = db.begin().await;
-    // The transaction is older than the publish.
+    // Let the transaction start well before the publish.
     tx.scalar("SELECT count(*) FROM outbox").await;
     tokio::time::sleep(millis(300)).await;
     let now = format!("SELECT {}", db.as_millis(db.now()));

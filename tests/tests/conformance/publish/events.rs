@@ -11,7 +11,7 @@ use outbox_tests::{
 use crate::support::row;
 
 on_every_database! {
-    // The short forms publish to the default outbox, which knows of no pooler.
+    // The shorthand methods publish to the default outbox, which is not configured for a pooler.
     unpooled: [
     an_event_is_published_as_the_message_of_its_variant,
     a_batch_of_events_keeps_its_order,
@@ -97,7 +97,7 @@ async fn one_invalid_message_stops_a_batch_of_events(db: Db) {
         .await;
     let error = refused.expect_err("a task has a name");
     assert!(error.is_invalid(), "{error}");
-    // Nothing was sent, so that the transaction is as good as before.
+    // No SQL was sent, so the transaction is still usable.
     errand("b").publish(&mut tx).await.expect("publishes");
     tx.commit().await;
     assert_eq!(db.count("1 = 1").await, 1);

@@ -1,4 +1,4 @@
-//! What a call of the library's leaves on the application's connections, and what it takes from their options.
+//! The state that library calls leave on the application's connections, and how the connections' options affect those calls.
 
 use std::{
     future::{Future, poll_fn},
@@ -22,7 +22,7 @@ on_every_database! {
     mariadb: [results_do_not_depend_on_the_found_rows_option, topics_and_keys_are_compared_by_their_bytes],
 }
 
-/// Polls a future so many times and drops it, wherever it is then. Whether it has come to its end.
+/// Polls a future at most `times` times and then drops it. Returns whether it completed.
 async fn polled(times: usize, future: impl Future) -> bool {
     let mut future = Box::pin(future);
     let mut left = times;
@@ -39,7 +39,7 @@ async fn polled(times: usize, future: impl Future) -> bool {
 
 const CALLS: usize = 15;
 
-/// One of the calls that take a pool. None of them fails.
+/// Makes one of the calls that take a pool. All of them are expected to succeed.
 async fn call(db: &Db, n: usize, tables: &str, dead: uuid::Uuid) {
     let outbox = db.outbox();
     let gone = Duration::ZERO;
@@ -69,11 +69,11 @@ async fn call(db: &Db, n: usize, tables: &str, dead: uuid::Uuid) {
     });
 }
 
-/// Drops each call at each place where it waits.
+/// Drops each call at each of its await points.
 async fn writes_after_a_dropped_call_are_committed(db: Db) {
     db.execute("CREATE TABLE business (id integer PRIMARY KEY)")
         .await;
-    // The next statement of the application's goes to the connection that the call has had.
+    // With a single connection, the application's next statement uses the connection that the dropped call used.
     let app = db.another_pool(1).await;
     let mut written = 0;
     for n in 0..CALLS {
@@ -140,7 +140,7 @@ async fn results_do_not_depend_on_the_found_rows_option(db: Db) {
 }
 
 async fn topics_and_keys_are_compared_by_their_bytes(db: Db) {
-    // Each of them is the same as another one to some collation.
+    // Each of these keys equals another one under some collation.
     let keys = [
         "key",
         "Key",

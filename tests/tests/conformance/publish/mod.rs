@@ -1,4 +1,4 @@
-//! Publishing: what is stored, what is refused, and when a message is due.
+//! Publishing: which messages are stored, which are rejected, and when a message is due.
 
 mod cancels;
 mod capture;

@@ -1,4 +1,4 @@
-//! Options of publications, outboxes and handlers, each used once for real.
+//! Exercises each option of publications, outboxes and handlers once, end to end.
 
 use std::{sync::Arc, time::Duration};
 
@@ -125,7 +125,7 @@ async fn a_handler_can_be_called_from_a_test(_: Db) {
     assert!(!seen.cancellation().is_cancelled());
 }
 
-/// What a user may take from a delivery by an extractor of their own.
+/// A custom extractor, as a user might write one.
 struct Attempt(u32);
 
 impl<S> FromDelivery<S> for Attempt {
@@ -164,7 +164,7 @@ async fn a_dropped_run_stops_the_relay(db: Db) {
     let first = db.publish(&Task::named("before")).await.id;
     delivered(&db, first).await;
     running.abort();
-    // A relay that polls every 50 ms leaves nothing lying for ten polls.
+    // A relay that polls every 50 ms would claim the message within ten polls.
     let left_alone = || async {
         let id = db.publish(&Task::named("after")).await.id;
         tokio::time::sleep(millis(500)).await;
@@ -205,7 +205,7 @@ async fn a_strict_outbox_checks_with_the_server_that_a_transaction_is_open(db: D
         .publish(&task, &mut tx)
         .await
         .expect("a transaction is open");
-    // Behind the driver's back: it still believes that the transaction is open.
+    // Commit without the driver's knowledge, so it still believes that the transaction is open.
     tx.execute("COMMIT").await;
     let error = strict
         .publish(&task, &mut tx)
@@ -246,7 +246,7 @@ async fn a_schema_can_have_the_same_name_as_the_table(db: Db) {
 }
 
 async fn no_error_quotes_the_payload(db: Db) {
-    // The server's detail of a failed check quotes the whole row.
+    // When a CHECK constraint fails, the server's error detail quotes the whole row.
     let check = db.as_text("payload");
     db.execute(&format!(
         "ALTER TABLE outbox ADD CHECK ({check} NOT LIKE '%4711%')"

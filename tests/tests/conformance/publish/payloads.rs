@@ -1,4 +1,4 @@
-//! What a payload may hold: numbers and depth, as they were published or refused before any SQL.
+//! Numbers and nesting in payloads: they either arrive exactly as published, or are rejected before any SQL is sent.
 
 use std::{
     collections::BTreeMap,
@@ -28,7 +28,7 @@ on_every_database![
     legitimate_null_values_are_published,
 ];
 
-/// What handlers were given, one text a delivery.
+/// The values that handlers received, one string per delivery.
 type Seen = Arc<Mutex<Vec<String>>>;
 
 #[derive(Clone, Default, outbox::FromRef)]
@@ -57,7 +57,7 @@ struct Points {
     doubles: Vec<f64>,
     singles: Vec<f32>,
     by_name: BTreeMap<String, f64>,
-    // serde puts what is flattened into a value of its own first.
+    // serde buffers flattened fields in an intermediate value first.
     #[serde(flatten)]
     flat: Shallow,
     any: Value,
@@ -69,7 +69,7 @@ struct Shallow {
     longitude: Option<f64>,
 }
 
-/// As a program lifts a version without a type for each part of it.
+/// Upgrades the way a program would if it had no type for each part of the old version.
 impl From<earlier::Points> for Points {
     fn from(old: earlier::Points) -> Self {
         let mut value = serde_json::to_value(old).expect("it was read from JSON");
@@ -82,7 +82,7 @@ impl From<earlier::Points> for Points {
 }
 
 impl Points {
-    /// Any finite numbers at all: of random bits most are very small or very large.
+    /// Generates arbitrary finite numbers. Most random bit patterns are very small or very large numbers.
     fn random(rng: &mut Rng) -> Self {
         let mut double = || loop {
             let (high, low) = (
@@ -91,7 +91,7 @@ impl Points {
             );
             let number = match high % 2 {
                 0 => f64::from_bits(high << 32 | low),
-                // Coordinates, as most people have them.
+                // Coordinates, which are typical of real payloads.
                 _ => (low as f64 - high as f64) / 2_f64.powi(32) * 180.0,
             };
             if number.is_finite() {
@@ -112,7 +112,7 @@ impl Points {
         }
     }
 
-    /// Bit by bit; zeros and the ends of the range look alike otherwise.
+    /// Formats the exact bits. Otherwise, the two zeros and the values at the ends of the range would look alike.
     fn bits(&self) -> String {
         let double = |number: &f64| number.to_bits();
         let doubles: Vec<_> = self.doubles.iter().map(double).collect();
@@ -132,7 +132,7 @@ async fn points(it: Points, State(seen): State<Seen>) {
     seen.lock().expect("no panic").push(it.bits());
 }
 
-/// Whatever a payload can hold, as deep as the test wants.
+/// An arbitrary payload, nested as deeply as the test needs.
 #[outbox::message(topic = "payloads.deep")]
 #[derive(Debug)]
 struct Deep {
@@ -144,7 +144,7 @@ async fn deep(it: Deep, State(seen): State<Seen>) {
     seen.lock().expect("no panic").push(it.value.to_string());
 }
 
-/// A part of it is not read.
+/// A message with a part that is left unparsed.
 #[outbox::message(topic = "payloads.raw")]
 #[derive(Debug)]
 struct Raw {
@@ -174,7 +174,7 @@ async fn numbers_are_delivered_without_losing_precision(db: Db) {
     let mut all: Vec<_> = (0..scaled(10, 1_000))
         .map(|_| Points::random(&mut rng))
         .collect();
-    // The samples of the trade: the least and the greatest, halves between two, and what two roundings get wrong.
+    // Well-known hard cases: the smallest and largest values, halfway cases, and values that double rounding gets wrong.
     all.push(Points {
         doubles: vec![
             52.520_006_599_999_99,
@@ -254,11 +254,11 @@ async fn a_corrected_text_keeps_its_numbers(db: Db) {
     assert_eq!(notes.take(), [points.bits()]);
 }
 
-/// Numbers wherever serde puts them.
+/// Has a number in every kind of position that serde supports.
 #[outbox::message(topic = "payloads.places")]
 #[derive(Debug, Clone, Default)]
 struct Places {
-    // Without it the text `null` is nowhere.
+    // Without this field, the payload would not contain the text `null`.
     nothing: Option<f64>,
     plain: f64,
     single: f32,
@@ -316,7 +316,7 @@ fn halved<S: Serializer>(number: &f64, serializer: S) -> Result<S::Ok, S::Error>
     serializer.serialize_f64(number / 2.0)
 }
 
-/// A key that is a number is a text in JSON.
+/// JSON represents a numeric map key as a string.
 #[outbox::message(topic = "payloads.keys")]
 #[derive(Debug, Clone)]
 struct Keys {
@@ -345,7 +345,7 @@ mod keys {
     }
 }
 
-/// Publishes, and expects to be refused with this path; nothing is sent.
+/// Publishes the message and asserts that it is rejected with this path, without any SQL being sent.
 async fn refused<P: Publish>(db: &Db, tx: &mut Tx, message: &P, path: &str) {
     let error = db.outbox().publish(message, tx).await.expect_err(path);
     let fields: Vec<_> = error.invalid().expect(path).fields().collect();
@@ -371,7 +371,7 @@ async fn a_non_finite_number_is_rejected_with_its_path(db: Db) {
         ("by_name.length", |it| {
             it.by_name = BTreeMap::from([("a".into(), 1.0), ("length".into(), NAN)])
         }),
-        // A key that is no name may be anybody's.
+        // A map key that does not look like a field name may be personal data, so the path hides it.
         ("by_name.*", |it| {
             it.by_name = BTreeMap::from([("4111 1111".into(), NAN)])
         }),
@@ -406,7 +406,7 @@ async fn a_non_finite_number_is_rejected_with_its_path(db: Db) {
         by_number: vec![(1.5, 1), (INFINITE, 2)],
     };
     refused(&db, &mut tx, &keys, "by_number").await;
-    // One of many is enough, and nothing was sent: the transaction goes on.
+    // One invalid message rejects the whole batch. No SQL was sent, so the transaction remains usable.
     let many = [inner(1.0), inner(NAN)].map(|one| Places {
         list: vec![one],
         ..Places::default()

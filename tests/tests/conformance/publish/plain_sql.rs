@@ -1,4 +1,4 @@
-//! Publishing by plain SQL, from the databases' own command lines, as a program in any language would.
+//! Publishing with plain SQL from each database's command-line client, as a program in any language could.
 
 use std::process::Command;
 
@@ -24,10 +24,10 @@ on_every_database! {
     ],
 }
 
-/// The page that tells of them.
+/// The manual page that documents the statements.
 const PAGE: &str = include_str!("../../../../outbox/docs/publish/plain-sql.md");
 
-/// Runs SQL with the database's own program; what it says if it fails.
+/// Runs SQL with the database's command-line client. Returns the client's error output if it fails.
 pub(crate) fn run(db: &Db, sql: &str) -> Result<(), String> {
     let mut program = match db {
         Db::Postgres(_) => {
@@ -70,7 +70,7 @@ pub(crate) fn run(db: &Db, sql: &str) -> Result<(), String> {
     }
 }
 
-/// What the library says for this outbox.
+/// The statements that the library generates for this outbox.
 fn told(db: &Db) -> String {
     each!(db, pool => db.outbox().plain_sql(pool)).expect("the statements")
 }
@@ -166,10 +166,10 @@ async fn a_rollback_undoes_a_plain_sql_publish(db: Db) {
 
 async fn the_documented_statements_notify_a_relay(db: Db) {
     let recorder = Recorder::new(|_: Call| async { Ok(()) });
-    // By its polls it would not find the message before the test has failed.
+    // The poll interval is so long that the test would time out before a poll found the message.
     let relay =
         relay!(db, TASKS, recorder; poll_interval(LONG * 10), listener(db.url().as_str())).spawn();
-    // Once this is handled without a poll, the relay listens.
+    // Once this message is handled without a poll, the relay is known to be listening.
     db.publish(&Task::named("first")).await;
     recorder.started(1).await;
     let sql = told(&db)

@@ -1,4 +1,4 @@
-//! What is written, what is refused, and what a handler gets to see of it.
+//! What a publish writes, which messages it rejects, and what the handler receives.
 
 use std::time::SystemTime;
 
@@ -28,7 +28,7 @@ on_every_database! {
     duplicates_within_one_batch_are_detected,
     a_repeated_id_whose_first_use_was_a_duplicate_is_written,
     ],
-    // On MySQL and MariaDB a trigger can refuse a row, and can't skip it.
+    // On MySQL and MariaDB, a trigger can reject a row but cannot skip it.
     postgres: [a_row_that_a_trigger_skips_is_an_error],
     sqlite: [a_row_that_a_trigger_skips_is_an_error],
 }
@@ -120,7 +120,7 @@ async fn nul_characters_are_refused_before_any_sql(db: Db) {
         }
         .publish(&mut tx)
         .await,
-        // Not in its key, but in its payload alone.
+        // The NUL character is only in the payload, not in the key.
         OtherTask {
             name: "a\0b".to_owned(),
             number: 0,
@@ -155,7 +155,7 @@ async fn nul_characters_are_refused_before_any_sql(db: Db) {
             "{error}"
         );
     }
-    // An escaped backslash before `u0000` is no U+0000.
+    // An escaped backslash followed by `u0000` is not U+0000.
     let harmless = Task {
         name: "a\\u0000b".to_owned(),
         number: 0,
@@ -194,7 +194,7 @@ async fn keys_too_long_for_an_index_are_refused(db: Db) {
         let error = attempt.expect_err("1,024 bytes are the limit");
         assert!(error.is_invalid(), "{error}");
     }
-    // Text that does not compress, so that an index really has to hold all of it.
+    // Use incompressible text, so that the index has to store its full length.
     let longest: String = (0..32)
         .map(|_| Uuid::new_v4().simple().to_string())
         .collect();
@@ -277,7 +277,7 @@ async fn a_payload_of_ten_megabytes_arrives(db: Db) {
 }
 
 async fn many_messages_keep_their_order(db: Db) {
-    // Above every limit of bind parameters, whatever the number of columns.
+    // This count exceeds every database's limit on bind parameters, whatever the number of columns.
     let n = scaled(35_000, 100_000);
     let ids = db.publish_all(&Task::numbered(n)).await;
     assert_eq!(ids.len(), n);

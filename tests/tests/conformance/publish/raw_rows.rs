@@ -1,4 +1,4 @@
-//! Rows that somebody writes by plain SQL: delivered, dead with a reason, or refused by the table.
+//! Rows written with plain SQL are delivered, dead-lettered with a reason, or rejected by the table.
 
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
@@ -39,7 +39,7 @@ async fn the_table_rejects_rows_that_no_relay_could_read(db: Db) {
         ("version", "0"),
         ("state", "'waiting'"),
         ("payload", "'{'"),
-        // Sixteen bytes are an id, whatever they say.
+        // Any sixteen bytes are a valid id.
         (
             "id",
             db.pick("'NO-UUID'", "'NOT ONE OF SIXTEEN'", "'NO-UUID'"),
@@ -57,7 +57,7 @@ async fn the_table_rejects_rows_that_no_relay_could_read(db: Db) {
         let written = each!(db, pool => sqlx::raw_sql(sqlx::AssertSqlSafe(sql.clone())).execute(pool).await.is_ok());
         assert!(!written, "{sql}");
     }
-    // And so a relay has nothing to stumble over.
+    // As a result, the table has no malformed row that could break a relay.
     let good = insert(&db, "good", &[]).await;
     let recorder = Recorder::succeeding();
     within(LONG, relay!(db, TASKS, recorder).drain())
@@ -83,7 +83,7 @@ async fn a_row_with_non_string_headers_is_dead_lettered(db: Db) {
 }
 
 async fn a_row_with_no_attempts_left_is_dead_lettered(db: Db) {
-    // As if the limit had been lowered since it was last tried.
+    // Simulate an attempt limit that was lowered after the message's last attempt.
     let id = insert(&db, "tired", &[("attempts", "5")]).await;
     let recorder = Recorder::succeeding();
     let relay = relay!(db, TASKS, recorder; max_attempts(5));
@@ -93,7 +93,7 @@ async fn a_row_with_no_attempts_left_is_dead_lettered(db: Db) {
 }
 
 async fn a_refused_claim_does_not_stop_other_topics(db: Db) {
-    // As a trigger of the user might: no task can ever be claimed.
+    // Simulate a user's trigger that prevents every task from being claimed.
     db.refuse_updates("NEW.topic = 'lab.task'").await;
     insert(&db, "refused", &[]).await;
     let recorder = Recorder::succeeding();
@@ -115,7 +115,7 @@ async fn a_row_that_cannot_be_deleted_is_marked_delivered_and_frees_its_slot(db:
     let ids = db.publish_all(&Task::numbered(4)).await;
     let recorder = Recorder::succeeding();
     let running = relay!(db, TASKS, recorder; concurrency(2), window(2)).spawn();
-    // It is marked where it can't be deleted, so all four have their turn.
+    // A row that cannot be deleted is marked as delivered instead. That frees its slot, so all four messages are handled.
     for id in &ids {
         in_state(&db, *id, "delivered").await;
     }

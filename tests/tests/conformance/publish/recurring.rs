@@ -39,13 +39,13 @@ on_every_database! {
 
 const YEAR: Duration = secs(365 * 24 * 3_600);
 
-/// What is published by its topic.
+/// A message that is scheduled by its topic name.
 #[outbox::message(topic = "lab.yearly")]
 struct Yearly {
     at: Tick,
 }
 
-/// What is published by its type.
+/// A message that is scheduled by its type.
 #[outbox::message(topic = "lab.day")]
 struct Day {
     day: String,
@@ -59,7 +59,7 @@ impl From<Tick> for Day {
     }
 }
 
-/// Made by two relays at a time.
+/// A message that two relays construct at the same time.
 #[outbox::message(topic = "lab.meeting")]
 struct Meeting {}
 
@@ -68,7 +68,7 @@ static MEET: Barrier = Barrier::new(2);
 impl From<Tick> for Meeting {
     fn from(tick: Tick) -> Self {
         if tick.time() < SystemTime::now() {
-            // The other relay may need this thread to get here.
+            // The other relay may need this worker thread in order to reach this point.
             tokio::task::block_in_place(|| MEET.wait());
         }
         Self {}
@@ -80,13 +80,13 @@ struct Impossible {}
 
 impl From<Tick> for Impossible {
     fn from(tick: Tick) -> Self {
-        // When the relay is built, one that is to come can be made.
+        // Construction succeeds for a future tick, so building the relay does not fail.
         assert!(tick.time() > SystemTime::now(), "can't be made");
         Self {}
     }
 }
 
-/// Can't be made from the latest tick.
+/// Cannot be constructed from the latest tick.
 #[outbox::message(topic = "lab.day")]
 struct OldDay {
     day: String,
@@ -105,7 +105,7 @@ impl From<Tick> for OldDay {
     }
 }
 
-/// Not what the handler of its topic takes.
+/// Does not match the type that the handler of its topic takes.
 #[outbox::message(topic = "lab.day")]
 struct OtherDay {}
 
@@ -147,7 +147,7 @@ async fn note_meeting(
 
 static ROUTER: outbox::Router<Recorder> = outbox::router![note_yearly, note_day, note_meeting];
 
-/// The first schedule or the second: whose day of the year is months away, before now and after it.
+/// Returns whichever of the two schedules is months away from today, in both directions.
 fn far_away(january: Schedule, july: Schedule) -> Schedule {
     let days = SystemTime::UNIX_EPOCH.elapsed().expect("a time").as_secs() / (24 * 3_600);
     match (days * 4 % 1_461 / 4).abs_diff(183) < 91 {
@@ -189,7 +189,7 @@ async fn a_tick_is_not_published_again_after_it_was_delivered(db: Db) {
 }
 
 async fn concurrent_relays_publish_a_tick_once(db: Db) {
-    // Where tests share a process, as under `cargo test`, the relays of another database would meet these at `MEET`.
+    // When tests share a process, as under `cargo test`, another database's relays would otherwise wait at `MEET` together with these.
     static ALONE: Mutex<()> = Mutex::const_new(());
     let _alone = ALONE.lock().await;
     let schedule = || {
@@ -204,7 +204,7 @@ async fn concurrent_relays_publish_a_tick_once(db: Db) {
     drained(&first).await;
     let kit = Kit::new(first.clone());
     kit.advance(YEAR).await.expect("the clock moves");
-    // Each makes the message before it can know that the other does.
+    // Each relay constructs the message before it can know that the other is doing the same.
     tokio::join!(drained(&first), drained(&second));
     drained(&first).await;
     assert_eq!(recorder.calls().len(), 1);

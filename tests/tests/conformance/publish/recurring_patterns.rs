@@ -26,7 +26,7 @@ async fn report(_: Report) {}
 
 static ROUTER: outbox::Router = outbox::router![report];
 
-/// Two yearly patterns whose days are months away, so that no real tick comes during a test.
+/// Two yearly patterns whose dates are months away, so that no real tick occurs during a test.
 fn patterns() -> [Schedule; 2] {
     let days = SystemTime::UNIX_EPOCH.elapsed().expect("a time").as_secs() / 86_400;
     let is_near_july = (days * 4 % 1_461 / 4).abs_diff(183) < 91;
@@ -55,7 +55,7 @@ async fn let_years_pass(relay: &Relay<()>, years: u64) {
 
 async fn a_pattern_that_comes_back_does_not_catch_up_on_its_replacement(db: Db) {
     let [six, seven] = patterns();
-    // A pattern that comes back publishes its latest tick, and no earlier one.
+    // A pattern that is restored publishes its latest tick, but no earlier one.
     for (schedule, at_once) in [(&six, 0), (&seven, 0), (&six, 1), (&seven, 1)] {
         let relay = deploy(&db, schedule).await;
         assert_eq!(drained(&relay).await.delivered, at_once);
@@ -84,7 +84,7 @@ async fn upgrading_another_service_during_an_outage_loses_no_tick(db: Db) {
     for relay in &relays {
         assert_eq!(drained(relay).await.delivered, 0);
     }
-    // Earlier releases did not record when a pattern was enabled.
+    // Older relays do not record when a pattern was enabled.
     db.execute("DELETE FROM outbox_duties WHERE name LIKE '/enabled/%'")
         .await;
     let_years_pass(&relays[0], 3).await;

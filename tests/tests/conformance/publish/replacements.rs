@@ -1,4 +1,4 @@
-//! A message takes the place of one that was never tried, and of no other.
+//! A message can replace another only if that message has never been attempted.
 
 use std::collections::HashMap;
 
@@ -113,7 +113,7 @@ async fn a_message_that_was_tried_keeps_its_payload(db: Db) {
     let recorder = Recorder::new(|call| async move {
         match &*call.name {
             "failed" => Err(HandlerError::retry("not now")),
-            // It may have reached a broker, which then drops all else with this id.
+            // The message may have reached a broker, which would then drop any other message with the same id.
             "unavailable" => Err(HandlerError::unavailable("no answer")),
             "dead" | "redriven" => Err(HandlerError::dead_letter("never")),
             _ => Ok(()),

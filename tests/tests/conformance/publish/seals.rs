@@ -1,4 +1,4 @@
-//! Sealed payloads: the table has none in the clear, and a missing key costs no message.
+//! Sealed (encrypted) payloads: the table holds no plaintext payload, and a missing key loses no message.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ on_every_database! {
     sqlite: [a_message_that_cannot_be_sealed_is_rejected, a_seal_that_panics_costs_no_attempt],
 }
 
-/// A task with an order, and without rules.
+/// A task on an ordered topic, without validation rules.
 #[outbox::message(topic = "lab.task", ordered)]
 pub(crate) struct Step {
     pub(crate) name: String,
@@ -46,7 +46,7 @@ fn step(name: &str) -> Step {
     }
 }
 
-/// A task with a tenant, and without rules.
+/// A task with a tenant, without validation rules.
 #[outbox::message(topic = "lab.task")]
 struct Unchecked {
     name: String,
@@ -274,7 +274,7 @@ async fn a_sealed_topic_can_become_ordered_and_go_back(db: Db) {
     assert_eq!(names(&recorder), ["before", "ordered"]);
 }
 
-/// Whatever fields a customer has chosen.
+/// A message with arbitrary fields chosen by a customer.
 #[outbox::message(topic = "lab.fields", ordered)]
 struct Fields {
     #[serde(flatten)]

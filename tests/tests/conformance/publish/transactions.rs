@@ -21,9 +21,9 @@ on_every_database! {
         publishing_takes_no_second_connection,
         a_publish_that_gets_no_answer_times_out,
     ],
-    // The short forms publish to the default outbox, which knows of no pooler.
+    // The shorthand methods publish to the default outbox, which is not configured for a pooler.
     unpooled: [without_a_transaction_nothing_is_sent, every_way_to_pass_a_transaction_works],
-    // Neither MySQL nor MariaDB has anything that a commit could fail on.
+    // Neither MySQL nor MariaDB has deferred constraints that could make a commit fail.
     postgres: [a_commit_that_fails_leaves_no_message],
     sqlite: [a_commit_that_fails_leaves_no_message],
 }
@@ -105,7 +105,7 @@ async fn every_way_to_pass_a_transaction_works(db: Db) {
     assert_eq!(db.count("state = 'pending'").await, 7);
 }
 
-/// What web frameworks ask of a handler.
+/// Has the trait bounds that web frameworks require of a request handler.
 fn servable<F: Future<Output = ()> + Send + 'static>(
     handler: impl Fn(Db) -> F,
 ) -> impl Fn(Db) -> F {
@@ -128,7 +128,7 @@ async fn the_future_can_be_spawned(db: Db) {
 }
 
 async fn an_adapters_transaction_can_be_joined(db: Db) {
-    // `Tx` is not sqlx's type: this crate's `impl Enlist<Adapter> for Tx` makes it one to publish on.
+    // `Tx` is not an sqlx type. This crate's `impl Enlist<Adapter> for Tx` makes it usable for publishing.
     let mut tx = db.begin().await;
     let one = db
         .outbox()
@@ -300,7 +300,7 @@ async fn a_publish_that_gets_no_answer_times_out(db: Db) {
         .publish_timeout(outbox_tests::wait::millis(300))
         .build()
         .expect("the outbox's settings are right");
-    // Somebody else keeps the table (or the file) to himself.
+    // Another transaction holds an exclusive lock on the table (or on the SQLite file).
     let mut blocker = db.begin().await;
     blocker
         .execute(db.pick(

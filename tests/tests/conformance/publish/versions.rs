@@ -1,4 +1,4 @@
-//! Messages of several versions in one table: lifted by the newer build, left alone by the older one.
+//! Messages of several versions in one table: the newer build upgrades old ones, and the older build leaves new ones alone.
 
 use std::{
     collections::HashMap,
@@ -23,7 +23,7 @@ on_every_database![
     two_builds_side_by_side_lose_nothing,
 ];
 
-/// What a handler has seen.
+/// The messages that a handler has received.
 type Seen = Arc<Mutex<Vec<String>>>;
 
 #[derive(Clone, outbox::FromRef)]
@@ -100,7 +100,7 @@ mod third {
     ];
 }
 
-/// A build that says that no message of the versions before its own is stored.
+/// A build that declares that no messages of earlier versions are stored.
 mod fourth {
     use super::*;
 
@@ -116,7 +116,7 @@ mod fourth {
     pub(super) static ROUTER: outbox::Router<Notes> = outbox::router![parcel];
 }
 
-/// Delivers what is due by this router, and tells what its handler has seen.
+/// Delivers the due messages with this router, and returns what its handler received.
 async fn drained(db: &Db, router: &'static outbox::Router<Notes>) -> Vec<String> {
     let notes = Notes {
         seen: Seen::default(),
@@ -194,7 +194,7 @@ async fn an_unreadable_older_payload_is_dead_lettered(db: Db) {
         .collect();
     errors.sort();
     let expected = [
-        // By today's rules, though not by those of its time.
+        // Valid under the rules of its own version, but not under the current ones.
         "payload of version 1 is invalid as version 3: `kilos`: greater than 100",
         "payload can't be decoded: missing field `grams`",
         "payload is invalid: `grams`: lower than 1",
@@ -245,7 +245,7 @@ async fn two_builds_side_by_side_lose_nothing(db: Db) {
         let arguments = [build.to_owned(), log, EACH.to_string()];
         workers.start(role, &arguments)
     };
-    // The deploy begins: the old build runs, and the new one comes.
+    // The deploy begins: the new build starts while the old build is running.
     let old_relays = [start("relay", "old"), start("relay", "old")];
     let mut publishers = [start("publish", "old"), start("publish", "new")];
     let new_relays = [start("relay", "new")];
@@ -253,7 +253,7 @@ async fn two_builds_side_by_side_lose_nothing(db: Db) {
         let status = publisher.ended(LONG).await;
         assert!(status.success(), "{status}");
     }
-    // It ends: the old build goes.
+    // The deploy ends: the old build stops.
     let old_processes: Vec<_> = old_relays.iter().map(|relay| relay.process()).collect();
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
     drop(old_relays);

@@ -1,4 +1,4 @@
-//! How deeply a payload may be nested: as deeply as its relay reads and its database stores.
+//! Payload nesting is limited to the depth that the relay can parse and the database can store.
 
 use outbox_tests::{Db, on_every_database};
 use serde_json::{Value, value::RawValue};
@@ -13,18 +13,19 @@ on_every_database! {
         a_corrected_payload_has_the_same_limits,
         raw_payload_depth_is_limited_to_what_the_database_can_store,
     ],
-    // MariaDB stores no such row.
+    // MariaDB cannot store such a row.
     postgres: [a_row_nested_too_deeply_is_dead_lettered_with_the_reason],
     sqlite: [a_row_nested_too_deeply_is_dead_lettered_with_the_reason],
 }
 
-/// Lists in lists, this many.
+/// Returns JSON arrays nested `depth` levels deep.
 fn lists(depth: usize) -> String {
     format!("{}{}", "[".repeat(depth), "]".repeat(depth))
 }
 
 fn nested(depth: usize) -> Deep {
-    // The message itself is the first level. One list holds more than the next one, and texts that look like lists.
+    // The message itself is the first level. Each list holds other items besides the next list, including strings that look like
+    // lists.
     let mut value = Value::Null;
     for level in 1..depth {
         value = match level % 2 {
@@ -35,7 +36,7 @@ fn nested(depth: usize) -> Deep {
     Deep { value }
 }
 
-/// How deep a payload may be that a relay reads.
+/// The maximum depth of a payload that a relay can read.
 async fn deepest(db: &Db) -> usize {
     match db {
         Db::Postgres(_) | Db::Sqlite(_) => 127,
@@ -119,7 +120,7 @@ async fn raw_payload_depth_is_limited_to_what_the_database_can_store(db: Db) {
         _ => most.parse().expect("a number"),
     };
     let mut tx = db.begin().await;
-    // No reader minds what it does not read.
+    // The parser's depth limit does not apply to a part that is left unparsed.
     let kept = db
         .outbox()
         .publish(&raw(most), &mut tx)
