@@ -1,4 +1,4 @@
-//! Messages whose order matters, and a judge of it.
+//! Ordered messages, and a `Judge` that checks their order.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -19,31 +19,31 @@ use crate::{
 #[outbox::message(topic = "lab.account", ordered)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccountChanged {
-    /// Which account.
+    /// The account that changed.
     #[outbox(key)]
     pub account: String,
-    /// Which change of it.
+    /// The sequence number of the change.
     pub number: u32,
 }
 
-/// The same, where a dead letter lets the next one pass.
+/// An account change in a topic where a dead letter does not block its key.
 #[outbox::message(topic = "lab.passing", ordered(pass))]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Passing {
-    /// Which account.
+    /// The account that changed.
     #[outbox(key)]
     pub account: String,
-    /// Which change of it.
+    /// The sequence number of the change.
     pub number: u32,
 }
 
 /// The names of ten accounts.
 pub const ACCOUNTS_10: [&str; 10] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
 
-/// What the judge says to a call: by the account, the number and the attempt.
+/// Decides the result of a call from the account, the change number and the attempt.
 type Behaviour = dyn Fn(&str, u32, u32) -> Result<(), HandlerError> + Send + Sync;
 
-/// Sees each call, and whether it comes in its order.
+/// Records each call, and checks that calls arrive in order.
 #[derive(Clone)]
 pub struct Judge(Arc<Inner>);
 
@@ -56,18 +56,18 @@ struct Inner {
 
 #[derive(Default)]
 struct Seen {
-    /// The numbers of each account that were handled, in the order of their ends.
+    /// The handled change numbers of each account, in order of completion.
     done: BTreeMap<String, Vec<u32>>,
     running: HashMap<String, u32>,
-    /// The number of each account that started last.
+    /// The most recently started change number of each account.
     last: HashMap<String, u32>,
     violations: Vec<String>,
-    /// How many changes came together.
+    /// The size of each batch.
     calls: Vec<usize>,
 }
 
 impl Judge {
-    /// Lets each call end as `behaviour` says, after a pause.
+    /// Each call pauses, and then returns the result of `behaviour`.
     pub fn new(
         pause: Duration,
         behaviour: impl Fn(&str, u32, u32) -> Result<(), HandlerError> + Send + Sync + 'static,
@@ -101,25 +101,25 @@ impl Judge {
         self.0.seen.lock().expect("not poisoned")
     }
 
-    /// The numbers of each account, as they were handled.
+    /// The change numbers of each account, in the order in which they were handled.
     #[must_use]
     pub fn done(&self) -> BTreeMap<String, Vec<u32>> {
         self.seen().done.clone()
     }
 
-    /// How many were handled.
+    /// The number of changes handled.
     #[must_use]
     pub fn count(&self) -> usize {
         self.seen().done.values().map(Vec::len).sum()
     }
 
-    /// What came out of its order.
+    /// The order violations seen so far.
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
         self.seen().violations.clone()
     }
 
-    /// How many changes came together in each call that takes several.
+    /// The number of changes in each batch call.
     #[must_use]
     pub fn calls(&self) -> Vec<usize> {
         self.seen().calls.clone()
@@ -137,7 +137,7 @@ impl Judge {
                 let text = format!("{account}: {number} started while {other} ran");
                 seen.violations.push(text);
             }
-            // After a failure, a crash or a lost lease the last ones may come again, in their order.
+            // After a failure, a crash or a lost lease, the most recent changes may be redelivered, in order.
             let last = seen.last.insert(account.to_owned(), number);
             if last.is_some_and(|last| number > last + 1) {
                 let text = format!("{account}: {number} came after {last:?}");
@@ -165,7 +165,7 @@ impl Judge {
         result
     }
 
-    /// A broker that gets the changes, and answers as the behaviour says.
+    /// A broker that receives the changes, and responds according to the judge's behaviour.
     #[must_use]
     pub fn broker(&self, batch: usize) -> Broker {
         let judge = self.clone();
@@ -187,7 +187,7 @@ impl Judge {
     }
 }
 
-/// A call, until it ends or is dropped.
+/// Tracks a call until it returns or is dropped.
 struct Call<'j> {
     judge: &'j Judge,
     account: &'j str,
@@ -199,7 +199,7 @@ impl Drop for Call<'_> {
     }
 }
 
-/// Shows each change to the judge.
+/// Passes each change to the judge.
 #[outbox::handler]
 pub async fn follow(
     change: AccountChanged,
@@ -211,7 +211,7 @@ pub async fn follow(
         .await
 }
 
-/// The same with changes of up to five accounts at once.
+/// Passes batches to the judge, with changes of up to five accounts each.
 #[outbox::handler(batch = 5)]
 pub async fn follow_together(
     changes: Batch<AccountChanged>,
@@ -224,7 +224,7 @@ pub async fn follow_together(
     join_all(judged).await
 }
 
-/// The same where dead letters are passed.
+/// Passes each change to the judge, for the topic where dead letters do not block their key.
 #[outbox::handler]
 pub async fn follow_passing(
     change: Passing,
@@ -236,7 +236,7 @@ pub async fn follow_passing(
         .await
 }
 
-/// Handles both.
+/// Handles both topics.
 pub static ACCOUNTS: outbox::Router<Judge> = outbox::router![follow, follow_passing];
 
 /// Handles changes of several accounts together.
@@ -245,13 +245,13 @@ pub static ACCOUNTS_TOGETHER: outbox::Router<Judge> = outbox::router![follow_tog
 /// Forwards the changes.
 pub static ACCOUNTS_LEAVE: outbox::Router<Forwarding> = outbox::router![AccountChanged => Broker];
 
-/// How many changes relays have in hand.
+/// The number of changes in flight.
 pub async fn in_hand(db: &Db) -> u64 {
     let stats = each!(db, pool => db.outbox().stats(pool).await).expect("statistics");
     stats.routes.iter().map(|route| route.processing).sum()
 }
 
-/// How often the changes of an account that relays have in hand were claimed.
+/// How many times each in-flight change of an account has been claimed.
 pub async fn attempts_in_hand(db: &Db, account: &str) -> Vec<u32> {
     let found =
         each!(db, pool => db.outbox().find_by_key(pool, AccountChanged::TOPIC, account).await);
@@ -260,7 +260,7 @@ pub async fn attempts_in_hand(db: &Db, account: &str) -> Vec<u32> {
     running.map(|story| story.attempts).collect()
 }
 
-/// Publishes changes `from..=to` of each of these accounts, in turns.
+/// Publishes changes `from..=to` of each of these accounts, interleaving the accounts.
 pub async fn change(db: &Db, accounts: &[&str], numbers: std::ops::RangeInclusive<u32>) {
     let changes: Vec<_> = numbers
         .flat_map(|number| {

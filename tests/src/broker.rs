@@ -1,4 +1,4 @@
-//! A broker that does what the test wants with each batch, and a router that forwards to it.
+//! A mock broker whose response to each batch is set by the test, and routers that forward to it.
 
 use std::{
     collections::BTreeMap,
@@ -19,20 +19,20 @@ pub static FORWARDS: outbox::Router<Forwarding> =
 /// Forwards messages that no type describes.
 pub static UNTYPED: outbox::Router<Forwarding> = outbox::router!["legacy.invoice-made" => Broker];
 
-/// Forwards [`Task`] with little time.
+/// Forwards [`Task`] with a short timeout.
 pub static HURRIED: outbox::Router<Forwarding> =
     outbox::router![Task => Broker(timeout = "200ms", max_attempts = 2, batch = 5)];
 
 /// The state of a relay that forwards.
 #[derive(Debug, Clone, outbox::FromRef)]
 pub struct Forwarding {
-    /// Where tasks go.
+    /// The sink for tasks.
     pub broker: Broker,
-    /// What its handlers do.
+    /// The state of the relay's handlers.
     pub recorder: Recorder,
 }
 
-/// A sink that a test plays.
+/// A mock sink that the test controls.
 #[derive(Clone)]
 pub struct Broker(Arc<Inner>);
 
@@ -43,7 +43,7 @@ struct Inner {
     calls: Mutex<Vec<Vec<Sent>>>,
 }
 
-/// A message as it left.
+/// A message as the sink received it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sent {
     /// See [`Outgoing::id`].
@@ -63,7 +63,7 @@ pub struct Sent {
 }
 
 impl Broker {
-    /// Takes up to `batch` messages at once, and does with them what `behaviour` says.
+    /// Accepts up to `batch` messages per call, and passes them to `behaviour`.
     pub fn new<F>(
         batch: usize,
         behaviour: impl Fn(Vec<Outgoing>) -> F + Send + Sync + 'static,
@@ -87,7 +87,7 @@ impl Broker {
         })
     }
 
-    /// Says at the start that a destination is missing.
+    /// Reports at startup that a destination is missing.
     #[must_use]
     pub fn without(topic: &'static str) -> Self {
         Self(Arc::new(Inner {
@@ -98,13 +98,13 @@ impl Broker {
         }))
     }
 
-    /// What it got, by calls.
+    /// The received messages, grouped by call.
     #[must_use]
     pub fn calls(&self) -> Vec<Vec<Sent>> {
         self.0.calls.lock().expect("not poisoned").clone()
     }
 
-    /// What it got.
+    /// All received messages.
     #[must_use]
     pub fn sent(&self) -> Vec<Sent> {
         self.calls().concat()

@@ -6,7 +6,7 @@ use outbox::Delivery;
 
 use crate::log::{self, Entry};
 
-/// Writes down that a handler has got a message, and how it looked to it.
+/// Logs that a handler received a message, and what the message contained.
 fn note(log: &Path, delivery: &Delivery, name: String) {
     let entry = Entry {
         start: true,
@@ -26,7 +26,7 @@ pub struct Book {
     pub log: PathBuf,
 }
 
-/// The build that goes.
+/// The build that the deploy replaces.
 pub mod old {
     use std::path::PathBuf;
 
@@ -44,13 +44,13 @@ pub mod old {
         pub price: u32,
     }
 
-    /// Has a field that the next build has no use for.
+    /// Has a field that the new build drops.
     #[outbox::message(topic = "deploy.mailed")]
     #[derive(Debug, Clone)]
     pub struct Mailed {
         /// Its number.
         pub number: u32,
-        /// Goes.
+        /// Removed in the new build.
         pub note: Option<String>,
     }
 
@@ -68,7 +68,7 @@ pub mod old {
     pub static ROUTER: outbox::Router<Book> = outbox::router![ordered, mailed];
 }
 
-/// The build that comes.
+/// The build that the deploy introduces.
 pub mod new {
     use std::path::PathBuf;
 
@@ -84,7 +84,7 @@ pub mod new {
         pub number: u32,
         /// What it costs, in hundredths.
         pub cents: u64,
-        /// Of what.
+        /// The currency of the price.
         pub currency: String,
     }
 
@@ -98,15 +98,15 @@ pub mod new {
         }
     }
 
-    /// Has lost an optional field and won two that may be left out: old and new read each other's.
+    /// Drops one optional field and adds two, so each build can read the other's messages.
     #[outbox::message(topic = "deploy.mailed")]
     #[derive(Debug, Clone)]
     pub struct Mailed {
         /// Its number.
         pub number: u32,
-        /// Comes.
+        /// Added in this build.
         pub subject: Option<String>,
-        /// Comes as well.
+        /// Also added in this build.
         #[serde(default)]
         pub copies: u32,
     }

@@ -1,4 +1,4 @@
-//! Handlers that take many tasks at once, and do with them what the test wants.
+//! Batch handlers whose behaviour is set by the test.
 
 use std::{
     fmt,
@@ -11,10 +11,10 @@ use outbox::{Batch, Delivery, HandlerError, Item, State};
 
 use crate::{Gate, recorder::Task};
 
-/// What becomes of each task of a call.
+/// The outcome of each task in a call.
 pub type Outcomes = Vec<Result<(), HandlerError>>;
 
-/// The state of handlers that take many.
+/// The state of the batch handlers.
 #[derive(Clone)]
 pub struct Crew(Arc<Inner>);
 
@@ -38,12 +38,12 @@ pub struct Seen {
     pub delivery: Delivery,
     /// When the call started.
     pub at: SystemTime,
-    /// How many calls ran then, this one included.
+    /// How many calls were running at that time, including this one.
     pub running: usize,
 }
 
 impl Crew {
-    /// Each call does what `behaviour` says.
+    /// Each call runs `behaviour`.
     pub fn new<F>(behaviour: impl Fn(Vec<Seen>) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Outcomes> + Send + 'static,
@@ -54,7 +54,7 @@ impl Crew {
         }))
     }
 
-    /// Each task comes to what `behaviour` says, at once.
+    /// Each call returns at once, with the outcome that `behaviour` gives for each task.
     pub fn judging(
         behaviour: impl Fn(&Seen) -> Result<(), HandlerError> + Send + Sync + 'static,
     ) -> Self {
@@ -113,7 +113,7 @@ impl Crew {
     }
 }
 
-/// A call, until it ends or is dropped.
+/// Tracks a call until it returns or is dropped.
 struct Running<'c>(&'c Crew);
 
 impl Drop for Running<'_> {
@@ -128,25 +128,25 @@ impl fmt::Debug for Crew {
     }
 }
 
-/// Says of each of its ten tasks what became of it.
+/// Takes up to ten tasks, and returns an outcome for each.
 #[outbox::handler(batch = 10)]
 async fn run_each(tasks: Batch<Task>, State(crew): State<Crew>) -> Outcomes {
     crew.run(tasks).await
 }
 
-/// Says of a hundred tasks together what became of them: what it was told of the first one that failed.
+/// Takes up to a hundred tasks, and returns one outcome for all: the first error, if there is one.
 #[outbox::handler(batch = 100)]
 async fn run_all(tasks: Batch<Task>, State(crew): State<Crew>) -> Result<(), HandlerError> {
     crew.run(tasks).await.into_iter().collect()
 }
 
-/// Waits for others, for longer than a lease may last.
+/// Waits for the batch to fill, possibly for longer than a lease.
 #[outbox::handler(batch = 100, linger = "5s")]
 async fn run_late(tasks: Batch<Task>, State(crew): State<Crew>) -> Outcomes {
     crew.run(tasks).await
 }
 
-/// Takes little at a time.
+/// Limits each batch to a small number of bytes.
 #[outbox::handler(batch = 100, batch_bytes = "1KB")]
 async fn run_small(tasks: Batch<Task>, State(crew): State<Crew>) -> Outcomes {
     crew.run(tasks).await

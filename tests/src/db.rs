@@ -21,15 +21,15 @@ use crate::{Proxy, Server, Tx, each};
 /// A database with the outbox's tables and nothing else. Cheap to clone.
 #[derive(Debug, Clone)]
 pub enum Db {
-    /// A database of its own on the server that `OUTBOX_TEST_POSTGRES` names.
+    /// A private database on the server that `OUTBOX_TEST_POSTGRES` names.
     Postgres(PostgresDb),
-    /// A database of its own on the server that `OUTBOX_TEST_MARIADB` names.
+    /// A private database on the server that `OUTBOX_TEST_MARIADB` names.
     Mysql(MysqlDb),
-    /// A file of its own.
+    /// A private file.
     Sqlite(SqliteDb),
 }
 
-/// Stands before the address of a database that is used through a pooler.
+/// The prefix of the address of a database that is used through a pooler.
 const POOLED: &str = "pooled+";
 
 /// How many connections the application's pool may have.
@@ -41,8 +41,7 @@ impl Db {
         Self::Postgres(PostgresDb::fresh().await)
     }
 
-    /// A fresh Postgres database, whose outbox and relays go through a pooler. What the test itself
-    /// asks does not.
+    /// A fresh Postgres database, whose outbox and relays go through a pooler. The test's own queries bypass the pooler.
     pub async fn pooler() -> Self {
         Self::Postgres(PostgresDb::fresh().await.through_the_pooler())
     }
@@ -72,7 +71,7 @@ impl Db {
         Self::sqlite_with(SqliteJournalMode::Wal).await
     }
 
-    /// A fresh SQLite file that keeps its journal like this.
+    /// A fresh SQLite file with this journal mode.
     pub async fn sqlite_with(journal: SqliteJournalMode) -> Self {
         let db = SqliteDb::create(journal).await;
         outbox::migrate(&db.pool)
@@ -81,7 +80,7 @@ impl Db {
         Self::Sqlite(db)
     }
 
-    /// The outbox of this database: the default one, unless there is a pooler to tell it of.
+    /// The outbox of this database. It has the default settings, unless it has to be configured for a pooler.
     #[must_use]
     pub fn outbox(&self) -> Outbox {
         if self.pooled() {
@@ -96,7 +95,7 @@ impl Db {
         Outbox::builder().pooler(self.pooled())
     }
 
-    /// Whether a pooler stands before the database.
+    /// Whether the database is used through a pooler.
     #[must_use]
     pub fn pooled(&self) -> bool {
         matches!(self, Self::Postgres(db) if db.pooled)
@@ -115,7 +114,7 @@ impl Db {
         Self::Postgres(db.clone().through_the_pooler())
     }
 
-    /// The test's own way to the same database.
+    /// The same database through the direct pool, which the test uses for its own queries.
     fn direct(&self) -> Self {
         match self {
             Self::Postgres(db) => Self::Postgres(PostgresDb {
@@ -168,7 +167,7 @@ impl Db {
         }
     }
 
-    /// The same database through pools of the runtime that asks: a pool can't be used on two.
+    /// The same database through new pools on the calling runtime, because a pool can't be shared between runtimes.
     pub async fn reopened(&self) -> Self {
         match self {
             Self::Postgres(db) => {
@@ -193,7 +192,7 @@ impl Db {
         }
     }
 
-    /// The same database through another pool of so many connections.
+    /// The same database through another pool of this size.
     pub async fn another_pool(&self, connections: u32) -> Self {
         match self {
             Self::Postgres(db) => {
@@ -324,7 +323,7 @@ impl Db {
         }
     }
 
-    /// The direct address of this database, with the host in version 6 of the protocol, through such a proxy.
+    /// The direct address of this database through an IPv6 proxy, and that proxy.
     ///
     /// # Panics
     ///
@@ -355,7 +354,7 @@ impl Db {
         }
     }
 
-    /// What [`open`](Self::open) finds this database by, in another process.
+    /// The address that another process passes to [`open`](Self::open) to reach this database.
     #[must_use]
     pub fn address(&self) -> String {
         match self {
@@ -364,7 +363,7 @@ impl Db {
         }
     }
 
-    /// Drops the database at the end of a test that passed; that of a failed test stays to be looked at.
+    /// Drops the database at the end of a test that passed. A failed test's database is kept for inspection.
     pub async fn remove(self) {
         match self {
             Self::Postgres(db) => {
@@ -424,7 +423,7 @@ impl Db {
         published
     }
 
-    /// Publishes many and commits.
+    /// Publishes several messages and commits.
     pub async fn publish_all<P: Publish>(&self, messages: &[P]) -> Vec<Uuid> {
         let mut tx = self.begin().await;
         let published = self
@@ -436,14 +435,14 @@ impl Db {
         published.into_iter().map(|one| one.id).collect()
     }
 
-    /// Runs one or more statements; the number of rows that they changed.
+    /// Runs one or more statements, and returns the number of rows that they changed.
     pub async fn execute(&self, sql: &str) -> u64 {
         let run = each!(self.direct(), pool => sqlx::raw_sql(AssertSqlSafe(sql.to_owned())).execute(pool).await
             .map(|done| done.rows_affected()));
         run.unwrap_or_else(|error| panic!("{error}: {sql}"))
     }
 
-    /// The one value of a query.
+    /// Returns the single value of a query.
     pub async fn scalar(&self, sql: &str) -> i64 {
         let found = each!(self.direct(), pool => sqlx::query_scalar(AssertSqlSafe(sql.to_owned())).fetch_one(pool).await);
         found.unwrap_or_else(|error| panic!("{error}: {sql}"))
@@ -455,7 +454,7 @@ impl Db {
         found.unwrap_or_else(|error| panic!("{error}: {sql}"))
     }
 
-    /// How many rows of the outbox fulfil a condition.
+    /// Counts the rows of the outbox that satisfy a condition.
     pub async fn count(&self, condition: &str) -> i64 {
         self.scalar(&format!("SELECT count(*) FROM outbox WHERE {condition}"))
             .await

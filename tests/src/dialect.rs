@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::{Db, db::MysqlDb};
 
 impl Db {
-    /// One snippet or the other.
+    /// Picks the snippet for this database.
     #[must_use]
     pub fn pick<'s>(&self, postgres: &'s str, mysql: &'s str, sqlite: &'s str) -> &'s str {
         match self {
@@ -28,13 +28,13 @@ impl Db {
         }
     }
 
-    /// A time that lies ahead.
+    /// A time in the future.
     #[must_use]
     pub fn ahead(&self, by: Duration) -> String {
         self.shifted(i64::try_from(by.as_millis()).expect("a short time"))
     }
 
-    /// A time that lies back.
+    /// A time in the past.
     #[must_use]
     pub fn ago(&self, by: Duration) -> String {
         self.shifted(-i64::try_from(by.as_millis()).expect("a short time"))
@@ -51,7 +51,7 @@ impl Db {
         }
     }
 
-    /// A column of time as milliseconds since 1970.
+    /// A timestamp column as milliseconds since 1970.
     #[must_use]
     pub fn as_millis(&self, time: &str) -> String {
         match self {
@@ -122,7 +122,7 @@ impl Db {
         }
     }
 
-    /// The payload of the n-th task, made of a column.
+    /// The payload of the n-th task, built from a column.
     #[must_use]
     pub fn payload_of(&self, number: &str) -> String {
         let text = format!("'{{\"name\":\"task\",\"number\":' || {number} || '}}'");
@@ -151,8 +151,8 @@ impl Db {
         .await;
     }
 
-    /// Gives a task a payload of so many bytes and a few more, on SQLite. Published, its name would be its key as well,
-    /// which may not be so long.
+    /// Gives a task a payload of slightly more than `bytes` bytes, on SQLite. Such a task cannot be published, because its name is
+    /// also its key, and keys are limited in length.
     pub async fn enlarge_task(&self, id: Uuid, bytes: usize) {
         let name = format!("hex(zeroblob({}))", bytes / 2);
         let payload = format!("'{{\"name\":\"' || {name} || '\",\"number\":0}}'");
@@ -171,7 +171,8 @@ impl Db {
                 "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
             }
             Self::Mysql(_) => {
-                // InnoDB's own tables in MariaDB show nothing new to whoever looks often. Nothing else here takes so long.
+                // MariaDB does not refresh InnoDB's lock tables while they are polled frequently. No other statement here takes this
+                // long.
                 "SELECT /*!80001 COUNT(DISTINCT w.requesting_thread_id) FROM performance_schema.data_lock_waits AS w \
                  JOIN performance_schema.threads AS t ON t.thread_id = w.requesting_thread_id \
                  WHERE t.processlist_db = DATABASE() */ \
@@ -204,7 +205,7 @@ impl Db {
         }
     }
 
-    /// The sessions of MariaDB or MySQL whose `id`, `db` and `user` fulfil a condition.
+    /// The sessions of MariaDB or MySQL whose `id`, `db` and `user` satisfy a condition.
     pub async fn sessions(&self, condition: &str) -> Vec<i64> {
         // MySQL's processlist is an error while a statement with binary data runs.
         self.scalars(&format!(
@@ -216,7 +217,7 @@ impl Db {
         .await
     }
 
-    /// Ends all other sessions of this database; how many it were.
+    /// Terminates all other sessions of this database, and returns their number.
     pub async fn end_other_sessions(&self) -> i64 {
         match self {
             Self::Postgres(_) => {
@@ -253,7 +254,7 @@ impl Db {
         self.execute(sql).await;
     }
 
-    /// Makes each later statement that changes a row `WHEN` the condition on `NEW` fail.
+    /// Makes each later update of a row fail if `NEW` satisfies the condition.
     pub async fn refuse_updates(&self, condition: &str) {
         match self {
             Self::Postgres(_) => {

@@ -1,4 +1,4 @@
-//! What the tests of all sinks wait for, and how they end.
+//! Wait and shutdown helpers that the tests of all sinks share.
 
 use outbox::{Counts, Health, RelayHandle};
 
@@ -8,13 +8,13 @@ use crate::{
     wait::{LONG, secs},
 };
 
-/// Waits until the relay has delivered more than this.
+/// Waits until the relay has delivered more than `more_than` messages.
 pub async fn delivers(relay: &RelayHandle, more_than: u64) {
     let delivered = || async { relay.counts().delivered };
     eventually(LONG, delivered, |delivered| *delivered > more_than).await;
 }
 
-/// Waits until the relay says that the sink is unavailable, and this among the reasons.
+/// Waits until the relay reports that the sink is unavailable, with a reason that contains `why`.
 pub async fn unavailable(relay: &RelayHandle, why: &str) {
     let health = || async { relay.health() };
     eventually(LONG, health, |health| {
@@ -27,16 +27,16 @@ async fn left(db: &Db) -> i64 {
     db.count("state <> 'dead'").await
 }
 
-/// Waits until no message is left but dead ones.
+/// Waits until only dead letters are left.
 pub async fn forwarded(db: &Db) {
     eventually(LONG * 6, || left(db), |left| *left == 0).await;
 }
 
-/// Stops the relay once no message is left but dead ones, of which there have to be so many, as well as delivered ones.
+/// Stops the relay once only dead letters are left, and checks the numbers of delivered and dead-lettered messages.
 ///
 /// # Panics
 ///
-/// If it counts others.
+/// If the numbers differ from the expected ones.
 pub async fn ends(db: &Db, relay: RelayHandle, delivered: usize, dead: usize) -> Counts {
     let state = async || (left(db).await, relay.health(), relay.counts());
     eventually(LONG * 6, state, |(left, ..)| *left == 0).await;
@@ -49,8 +49,8 @@ pub async fn ends(db: &Db, relay: RelayHandle, delivered: usize, dead: usize) ->
     counts
 }
 
-/// Kills a relay that is sending, as soon as the broker has what it sends and before it can record that. Another relay
-/// may send the same again at once.
+/// Kills a relay after the broker has received its messages, but before the relay can settle them. Another relay may resend them at
+/// once.
 pub async fn killed_unrecorded(db: &Db, mut relay: Process, arrived: impl Future<Output = ()>) {
     // While this transaction is open, the relay can't write.
     let transaction = db.begin().await;

@@ -6,18 +6,18 @@ use outbox::{Outbox, Seal, SealError, Sealed};
 
 use crate::Db;
 
-/// The names of the keys that a process has; the last one seals. It inverts bits, which hides nothing from an attacker.
+/// The names of the keys that a process has. The last key seals. The cipher only inverts bits, so it provides no security.
 #[derive(Debug, Clone)]
 pub struct Keys(Arc<Mutex<Vec<String>>>);
 
 impl Keys {
-    /// One key of this name.
+    /// A seal with one key of this name.
     #[must_use]
     pub fn named(name: &str) -> Self {
         Self(Arc::new(Mutex::new(vec![name.to_owned()])))
     }
 
-    /// One more key.
+    /// Adds a key.
     pub fn add(&self, name: &str) {
         self.0.lock().expect("not poisoned").push(name.to_owned());
     }

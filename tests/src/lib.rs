@@ -139,7 +139,7 @@ macro_rules! each {
     };
 }
 
-/// Builds a relay that reacts fast, with the given settings on top:
+/// Builds a relay that reacts fast, with the given settings as overrides:
 /// `relay!(db, LAB, recorder; lease(secs(1)), concurrency(4))`.
 #[macro_export]
 macro_rules! relay {
@@ -148,7 +148,7 @@ macro_rules! relay {
     };
 }
 
-/// Like [`relay!`], for settings that may be refused.
+/// Like [`relay!`], for settings that may be rejected.
 #[macro_export]
 macro_rules! try_relay {
     ($db:expr, $router:expr, $state:expr $(; $($setting:ident($($value:expr),*)),* $(,)?)?) => {

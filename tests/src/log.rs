@@ -1,4 +1,4 @@
-//! What the handlers of child processes write down: one line per start and per finish.
+//! The log that the handlers of child processes write: one line per start and per finish.
 
 use std::{
     fs::OpenOptions,
@@ -30,7 +30,7 @@ pub struct Entry {
 ///
 /// # Panics
 ///
-/// If the clock stands before 1970.
+/// If the clock is set to a time before 1970.
 #[must_use]
 pub fn now() -> u64 {
     let since = SystemTime::UNIX_EPOCH
@@ -55,7 +55,7 @@ pub fn read(log: &Path) -> Vec<Entry> {
 }
 
 impl Entry {
-    /// Appends itself to a log: one write, so that lines of several processes don't mix.
+    /// Appends this line to a log in a single write, so that lines from several processes don't interleave.
     ///
     /// # Panics
     ///

@@ -1,4 +1,4 @@
-//! Publishers that go on through faults, and an account of each of their messages.
+//! Publishers that keep running through faults, and a tally of what happened to their messages.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,21 +32,21 @@ struct Shared {
     stop: AtomicBool,
 }
 
-/// What became of the orders, apart from those that are there and were handled once.
+/// A tally of the orders, and of those that were lost or not handled exactly once.
 #[derive(Debug)]
 pub struct Account {
     /// Orders in the database.
     pub there: usize,
-    /// Committed, as the publisher was told; neither there nor handled.
+    /// Orders whose commit was acknowledged to the publisher, but which are neither stored nor handled.
     pub lost_together: usize,
     /// Handled more than once.
     pub handled_again: usize,
-    /// Handled, although the order is not there.
+    /// Handled, although the order is not in the database.
     pub handled_without_order: usize,
 }
 
 impl Orders {
-    /// Makes the table, and starts a publisher for each of these ways to one database.
+    /// Creates the table, and starts a publisher for each of these handles to the same database.
     pub async fn start(ways: &[Db]) -> Self {
         ways[0]
             .execute("CREATE TABLE orders (number BIGINT PRIMARY KEY)")
@@ -59,7 +59,7 @@ impl Orders {
         Self { shared, publishers }
     }
 
-    /// Waits until so many more orders are committed.
+    /// Waits until `orders` more orders are committed.
     pub async fn more(&self, orders: usize) {
         let committed = async || self.shared.committed.lock().expect("not poisoned").len();
         let wanted = committed().await + orders;
@@ -70,11 +70,11 @@ impl Orders {
     ///
     /// # Panics
     ///
-    /// If an order is there whose message was not handled.
+    /// If a stored order's message was not handled.
     pub async fn account(self, db: &Db, recorder: &Recorder) -> Account {
         self.shared.stop.store(true, Relaxed);
         self.publishers.join_all().await;
-        // Another node of a cluster may have committed more: a write waits until this one has all of it.
+        // Another node of a cluster may have committed more. A write waits until this node has caught up.
         db.execute("INSERT INTO orders VALUES (-1); DELETE FROM orders WHERE number = -1")
             .await;
         eventually(secs(120), || db.count("1 = 1"), |left| *left == 0).await;

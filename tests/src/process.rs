@@ -1,4 +1,4 @@
-//! Servers of other kinds that a test starts for itself.
+//! Non-database servers that a test starts for itself.
 
 use std::{
     net::{TcpListener, UdpSocket},
@@ -8,21 +8,21 @@ use std::{
 
 use crate::Db;
 
-/// Tells a test that it runs in a process of its own, and with what.
+/// The variable that tells a test that it was restarted in a child process, and carries its arguments.
 const AGAIN: &str = "OUTBOX_TEST_AGAIN";
 
 /// A program that ends with its test.
 #[derive(Debug)]
 pub struct Process(Child);
 
-/// A port of loopback that nobody listens on. No connection and no other test gets it before a server has taken it.
+/// Reserves a free loopback port. No connection and no other test gets it before a server has bound it.
 ///
 /// # Panics
 ///
 /// If there is none.
 #[must_use]
 pub fn free_port() -> u16 {
-    // Below those that systems hand out by themselves.
+    // Below the range of ephemeral ports.
     const PORTS: std::ops::Range<u32> = 10_000..20_000;
     static ASKED: AtomicU32 = AtomicU32::new(0);
     let mut ports = PORTS.map(|_| {
@@ -42,34 +42,34 @@ pub fn free_port() -> u16 {
 }
 
 impl Process {
-    /// Starts the command without a word.
+    /// Starts the command with its output discarded.
     ///
     /// # Panics
     ///
-    /// If there is no such program: `scripts/setup` and `scripts/test` bring what the tests start.
+    /// If the program does not exist. `scripts/setup` and `scripts/test` provide the programs that the tests start.
     #[must_use]
     pub fn start(command: &mut Command) -> Self {
         let started = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         Self(started.unwrap_or_else(|error| panic!("{command:?}: {error}")))
     }
 
-    /// Its number.
+    /// The process id.
     #[must_use]
     pub fn id(&self) -> u32 {
         self.0.id()
     }
 
-    /// Stands still until [`thaw`](Self::thaw), with its connections open.
+    /// Suspends the process until [`thaw`](Self::thaw), leaving its connections open.
     pub fn freeze(&self) {
         self.signal("-STOP");
     }
 
-    /// Goes on.
+    /// Resumes the process.
     pub fn thaw(&self) {
         self.signal("-CONT");
     }
 
-    /// Reads its configuration again, as many servers do when they are told so.
+    /// Sends the signal that makes many servers reload their configuration.
     pub fn reload(&self) {
         self.signal("-HUP");
     }
@@ -80,15 +80,15 @@ impl Process {
         assert!(sent.expect("kill runs").success());
     }
 
-    /// Asks it to end, and waits until it has done so.
+    /// Asks the process to exit, and waits until it has.
     pub fn end(&mut self) {
         self.signal("-TERM");
         let _ = self.0.wait();
     }
 
-    /// Ends it at once, as a crash does.
+    /// Kills the process at once, to simulate a crash.
     pub fn kill(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -118,12 +118,12 @@ pub fn again(test: &str, db: &Db, port: u16) -> Process {
         Command::new(program)
             .args([test, "--exact"])
             .env(AGAIN, format!("{port} {}", db.address()))
-            // It ends when this pipe does, should the test end without a chance to kill it.
+            // The child exits when this pipe closes, in case the test ends without a chance to kill it.
             .stdin(Stdio::piped()),
     )
 }
 
-/// What [`again`] was given that started this process; nothing in a test that was started as usual.
+/// The arguments of the [`again`] call that started this process, or `None` in a test that was started normally.
 ///
 /// # Panics
 ///
@@ -131,7 +131,7 @@ pub fn again(test: &str, db: &Db, port: u16) -> Process {
 pub async fn told() -> Option<(Db, u16)> {
     let told = std::env::var(AGAIN).ok()?;
     std::thread::spawn(|| {
-        // The test never writes to it. An error means the same as the end.
+        // The test never writes to standard input. Treat an error as end of input.
         let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
         std::process::exit(1);
     });
@@ -143,17 +143,17 @@ pub async fn told() -> Option<(Db, u16)> {
 ///
 /// # Panics
 ///
-/// If `scripts/test` has not said where it is.
+/// If `scripts/test` has not provided the server's location.
 #[must_use]
 pub fn aws(port: u16) -> Process {
     aws_with(port, &[])
 }
 
-/// The same with settings of its own.
+/// The same server, with custom settings.
 ///
 /// # Panics
 ///
-/// If `scripts/test` has not said where it is.
+/// If `scripts/test` has not provided the server's location.
 #[must_use]
 pub fn aws_with(port: u16, settings: &[(&str, &str)]) -> Process {
     let packages = std::env::var("OUTBOX_TEST_MINISTACK").expect("run this by scripts/test");

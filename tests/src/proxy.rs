@@ -1,4 +1,4 @@
-//! A proxy between a client and its server, with the faults of a network.
+//! A proxy between a client and its server that injects network faults.
 
 use std::{
     io,
@@ -20,7 +20,7 @@ use tokio::{
     task::JoinHandle,
 };
 
-/// Listens on a free port and hands on what it gets, until it is told otherwise.
+/// Listens on a free port and forwards traffic until a fault is injected.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
@@ -34,24 +34,24 @@ struct State {
     faults: watch::Sender<Faults>,
     accepted: AtomicUsize,
     open: AtomicUsize,
-    /// The server's.
+    /// The server's port.
     port: AtomicU16,
 }
 
-/// What happens to which connections, by their number from 1.
+/// The faults that apply to each connection. Connections are numbered from 1.
 #[derive(Debug, Clone, Copy, Default)]
 struct Faults {
-    /// Up to this one nothing gets through any more, and nobody is told.
+    /// Connections up to this number silently stop passing traffic.
     swallowed: usize,
-    /// Up to this one no answer gets through any more.
+    /// Connections up to this number stop passing responses.
     muted: usize,
-    /// Up to this one they are closed.
+    /// Connections up to this number are closed.
     cut: usize,
-    /// Up to this one they are reset: what is under way is thrown away.
+    /// Connections up to this number are reset, which discards data in transit.
     reset: usize,
     /// New connections are closed at once.
     refusing: bool,
-    /// How long everything is under way.
+    /// The latency added to all traffic.
     delay: Duration,
 }
 
@@ -87,7 +87,7 @@ impl Proxy {
         }
     }
 
-    /// Where it listens, on 127.0.0.1 unless it was told otherwise.
+    /// The port on which the proxy listens. The host is 127.0.0.1 by default.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.address.port()
@@ -105,7 +105,7 @@ impl Proxy {
         self.state.open.load(Ordering::SeqCst)
     }
 
-    /// From now on nothing passes on the connections there are, in either direction; they stay open.
+    /// Stops all traffic on existing connections, in both directions, but leaves them open.
     pub fn swallow(&self) {
         let up_to = self.accepted();
         self.state
@@ -113,44 +113,44 @@ impl Proxy {
             .send_modify(|faults| faults.swallowed = up_to);
     }
 
-    /// From now on nothing passes at all, on new connections either, as if the server's process were stopped.
+    /// Stops all traffic, including on new connections, as if the server's process were suspended.
     pub fn silence(&self) {
         self.state
             .faults
             .send_modify(|faults| faults.swallowed = usize::MAX);
     }
 
-    /// From now on everything takes so long to get through, in either direction.
+    /// Delays all further traffic by `delay`, in both directions.
     pub fn delay(&self, delay: Duration) {
         self.state.faults.send_modify(|faults| faults.delay = delay);
     }
 
-    /// From now on the server gets what is sent on the connections there are, and its answers are lost.
+    /// Drops the server's responses on existing connections. The server still receives requests.
     pub fn mute(&self) {
         let up_to = self.accepted();
         self.state.faults.send_modify(|faults| faults.muted = up_to);
     }
 
-    /// Closes the connections on which nothing passes any more.
+    /// Closes the connections whose traffic has been stopped.
     pub fn close_swallowed(&self) {
         self.state
             .faults
             .send_modify(|faults| faults.cut = faults.cut.max(faults.swallowed));
     }
 
-    /// Closes the connections there are.
+    /// Closes the existing connections.
     pub fn cut(&self) {
         let up_to = self.accepted();
         self.state.faults.send_modify(|faults| faults.cut = up_to);
     }
 
-    /// Resets the connections there are, as a router does that has forgotten them.
+    /// Resets the existing connections, like a router that has lost their state.
     pub fn reset(&self) {
         let up_to = self.accepted();
         self.state.faults.send_modify(|faults| faults.reset = up_to);
     }
 
-    /// Closes the connections there are, and each new one, until [`admit`](Self::admit).
+    /// Closes the existing connections, and each new one, until [`admit`](Self::admit).
     pub fn refuse(&self) {
         self.refuse_new();
         self.cut();
@@ -163,7 +163,7 @@ impl Proxy {
             .send_modify(|faults| faults.refusing = true);
     }
 
-    /// Closes the connections there are, and leads new ones to the server at this port.
+    /// Closes the existing connections, and directs new ones to the server at this port.
     pub fn move_to(&self, port: u16) {
         self.state.port.store(port, Ordering::SeqCst);
         self.cut();
@@ -197,7 +197,7 @@ async fn accept(listener: TcpListener, host: String, state: Arc<State>) {
         let state = Arc::clone(&state);
         tokio::spawn(async move {
             state.open.fetch_add(1, Ordering::SeqCst);
-            // Either side may end it; the other one is told by its end of the connection.
+            // Either side may end the connection. The other side then sees its own connection close.
             let _ = connection(client, server, faults, number).await;
             state.open.fetch_sub(1, Ordering::SeqCst);
         });
@@ -232,7 +232,7 @@ async fn connection(
     Ok(())
 }
 
-/// Hands bytes on while they may pass; what is swallowed is read no more.
+/// Forwards bytes while the faults allow it. A swallowed connection is not read any further.
 async fn pump(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
@@ -252,16 +252,16 @@ async fn pump(
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
-        // What came after the fault does not pass, even if both are noticed at once.
+        // Data that arrived after the fault is not forwarded, even if both are noticed at the same time.
         until(&mut faults, |faults| passing(faults)).await;
         to.write_all(&buffer[..read]).await?;
     }
 }
 
-/// Waits for a fault; what watches is not held meanwhile.
+/// Waits for a fault, without keeping the watch channel borrowed.
 async fn until(faults: &mut watch::Receiver<Faults>, condition: impl Fn(&Faults) -> bool) {
     if faults.wait_for(condition).await.is_err() {
-        // The proxy is gone, and has cut all connections before.
+        // The proxy was dropped, and has already cut all connections.
         std::future::pending::<()>().await;
     }
 }

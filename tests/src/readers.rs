@@ -1,4 +1,4 @@
-//! Several subscribers to a topic whose order matters, each with a judge.
+//! Several subscribers to an ordered topic, each with a judge.
 
 use outbox::{Delivery, HandlerError, State};
 
@@ -24,7 +24,7 @@ pub struct Audit(pub Judge);
 pub struct Books(pub Judge);
 
 impl Readers {
-    /// All of them succeed.
+    /// Subscribers whose handlers all succeed.
     #[must_use]
     pub fn content() -> Self {
         Self {
@@ -34,7 +34,7 @@ impl Readers {
         }
     }
 
-    /// `audit`, `books`, and the one without a name.
+    /// The judges of `audit`, `books` and the unnamed handler.
     #[must_use]
     pub fn judges(&self) -> [&Judge; 3] {
         [&self.audit.0, &self.books.0, &self.plain]
@@ -46,7 +46,7 @@ impl Readers {
         self.judges().map(Judge::count)
     }
 
-    /// What came out of its order, anywhere.
+    /// The order violations of all subscribers.
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
         self.judges().map(Judge::violations).concat()

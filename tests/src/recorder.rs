@@ -1,5 +1,5 @@
-//! The messages of the suite, and a state that does in a handler what the test wants and keeps a
-//! record of it. Each test has a state of its own, so parallel tests don't mix.
+//! The suite's message types, and a handler state that runs the test's behaviour and records each call. Each test has its own state,
+//! so parallel tests don't interfere.
 
 use std::{
     fmt,
@@ -20,15 +20,15 @@ pub const TASK: &str = "lab.task";
 /// The topic of [`OtherTask`].
 pub const OTHER_TASK: &str = "lab.errand";
 
-/// What most tests publish.
+/// The message that most tests publish.
 #[outbox::message(topic = "lab.task")]
 #[derive(Debug, Clone, PartialEq, Eq, garde::Validate)]
 pub struct Task {
-    /// What the test calls it; may not be empty.
+    /// The name that the test gives the task. It must not be empty.
     #[outbox(key)]
     #[garde(length(min = 1))]
     pub name: String,
-    /// Whatever the test needs.
+    /// A number for the test to use freely.
     #[garde(range(min = 0))]
     pub number: i64,
 }
@@ -59,14 +59,14 @@ impl Task {
 #[outbox::message(topic = "lab.errand")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OtherTask {
-    /// What the test calls it.
+    /// The name that the test gives the task.
     pub name: String,
-    /// Whatever the test needs.
+    /// A number for the test to use freely.
     #[serde(default)]
     pub number: i64,
 }
 
-/// A message with something inside, for the paths of its fields.
+/// A message with nested fields, for testing field paths.
 #[outbox::message(topic = "lab.order")]
 #[derive(Debug, Clone, PartialEq, Eq, garde::Validate)]
 pub struct Order {
@@ -104,7 +104,7 @@ pub static OTHER_TASKS: outbox::Router<Recorder> = outbox::router![run_errand];
 /// Serves everything above.
 pub static ALL: outbox::Router<Recorder> = outbox::router![run_task, run_errand, run_order];
 
-/// Does what the test said.
+/// Runs the test's behaviour.
 #[outbox::handler]
 pub async fn run_task(
     task: Task,
@@ -114,7 +114,7 @@ pub async fn run_task(
     recorder.run(task.name, task.number, delivery).await
 }
 
-/// Does what the test said.
+/// Runs the test's behaviour.
 #[outbox::handler]
 pub async fn run_errand(
     errand: OtherTask,
@@ -124,7 +124,7 @@ pub async fn run_errand(
     recorder.run(errand.name, errand.number, delivery).await
 }
 
-/// Does what the test said.
+/// Runs the test's behaviour.
 #[outbox::handler]
 pub async fn run_order(
     order: Order,
@@ -136,7 +136,7 @@ pub async fn run_order(
         .await
 }
 
-/// The state of the suite's relays: what handlers do, and what they did.
+/// The state of the suite's relays: the handlers' behaviour, and a record of their calls.
 #[derive(Clone)]
 pub struct Recorder(Arc<Inner>);
 
@@ -175,7 +175,7 @@ pub enum End {
 }
 
 impl Recorder {
-    /// Handlers do what `behaviour` says.
+    /// Handlers run `behaviour`.
     pub fn new<F>(behaviour: impl Fn(Call) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<(), HandlerError>> + Send + 'static,
@@ -183,7 +183,7 @@ impl Recorder {
         Self::with(behaviour, true)
     }
 
-    /// Like [`new`](Self::new), without a record of the calls, which would grow as long as it lives.
+    /// Like [`new`](Self::new), but without a record of the calls, which would grow without limit.
     pub fn forgetful<F>(behaviour: impl Fn(Call) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<(), HandlerError>> + Send + 'static,
@@ -208,11 +208,11 @@ impl Recorder {
         Self::new(|_| async { Ok(()) })
     }
 
-    /// Does what the lab is for, as the handlers of this crate do.
+    /// Records the call and runs the behaviour, as the handlers of this crate do.
     ///
     /// # Errors
     ///
-    /// Those that its behaviour returns.
+    /// Returns the behaviour's error.
     pub async fn run(
         self,
         name: String,
@@ -276,12 +276,12 @@ impl Recorder {
             .collect()
     }
 
-    /// Waits until handlers were started so often.
+    /// Waits until handlers have been started the given number of times.
     #[track_caller]
     pub fn started(&self, n: usize) -> impl Future<Output = Vec<Call>> + use<> {
         let recorder = self.clone();
         let inner = Arc::clone(&self.0);
-        // Copying thousands of calls at each look would slow the handlers down.
+        // Copying thousands of calls at each check would slow the handlers down.
         let count = move || {
             std::future::ready(
                 inner

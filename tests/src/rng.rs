@@ -1,4 +1,4 @@
-//! Randomness that can be had again.
+//! Reproducible randomness.
 
 /// The seed of every run that is not given another one.
 const DEFAULT_SEED: u64 = 1;
@@ -20,7 +20,7 @@ pub fn seed() -> u64 {
     seed
 }
 
-/// A stream of random numbers that its seed decides: splitmix64.
+/// A stream of random numbers that is determined by its seed (splitmix64).
 #[derive(Debug)]
 pub struct Rng(u64);
 
@@ -31,7 +31,7 @@ impl Rng {
         Self(seed())
     }
 
-    /// Dice of their own, for a task that throws beside the others.
+    /// Creates an independent generator, for a task that runs concurrently with others.
     #[must_use]
     pub fn split(&mut self) -> Self {
         Self(self.next())
@@ -42,7 +42,7 @@ impl Rng {
         least + self.next() % (most - least + 1)
     }
 
-    /// True once in `n` throws, on average.
+    /// Returns true once in `n` calls, on average.
     pub fn one_in(&mut self, n: u64) -> bool {
         self.between(1, n) == 1
     }
@@ -51,7 +51,7 @@ impl Rng {
     ///
     /// # Panics
     ///
-    /// If there is none.
+    /// If `length` is zero.
     pub fn index(&mut self, length: usize) -> usize {
         assert!(length > 0, "nothing to choose from");
         let most = u64::try_from(length - 1).expect("a small number");

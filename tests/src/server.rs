@@ -1,4 +1,4 @@
-//! A server of a test's own, which it may stop and start.
+//! A private database server, which a test may stop and start.
 
 use std::process::Command;
 
@@ -124,11 +124,11 @@ impl Server {
         })
     }
 
-    /// A database of the first node at each node, once all of them have it.
+    /// A handle to a database of the first node on each node, once all nodes have replicated it.
     pub async fn in_cluster(nodes: &[Self], db: &Db) -> Vec<Db> {
         let mut copies = Vec::new();
         for node in nodes {
-            // A change of the schema waits for all that came before it.
+            // A schema change waits for all earlier writes.
             let system = Db::open(&format!("{}/mysql", node.url())).await;
             system.execute("DROP DATABASE IF EXISTS nothing").await;
             copies.push(node.copy_of(db).await);
@@ -136,13 +136,13 @@ impl Server {
         copies
     }
 
-    /// Where it listens, on 127.0.0.1.
+    /// The port on which the server listens, on 127.0.0.1.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// A database of another server, as this one has replicated it.
+    /// This server's replica of another server's database.
     pub async fn copy_of(&self, db: &Db) -> Db {
         let (_, port) = db.server();
         Db::open(
@@ -170,7 +170,7 @@ impl Server {
         self.run("stop", &[]);
     }
 
-    /// The URL of a superuser's database, or on MariaDB of no database.
+    /// The superuser's URL. On MariaDB it names no database.
     #[must_use]
     pub fn url(&self) -> String {
         match self.kind {

@@ -1,4 +1,4 @@
-//! Several subscribers to one topic, each with a record of what it has got.
+//! Several subscribers to one topic, each with a record of the messages that it received.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::{
     recorder::{TASK, Task},
 };
 
-/// What a subscriber does, and what it has got.
+/// The behaviour of each subscriber, and the messages that it received.
 #[derive(Debug, Clone, outbox::FromRef)]
 pub struct Team {
     /// The subscriber `mailer`.
@@ -29,7 +29,7 @@ pub struct Mailer(pub Recorder);
 pub struct Search(pub Recorder);
 
 impl Team {
-    /// All of them succeed.
+    /// Subscribers whose handlers all succeed.
     #[must_use]
     pub fn succeeding() -> Self {
         Self {
@@ -52,7 +52,7 @@ impl Team {
     }
 }
 
-/// Each of these messages once.
+/// The expected counts if each of these messages was started once.
 #[must_use]
 pub fn once(names: &[&str]) -> BTreeMap<String, usize> {
     names.iter().map(|name| ((*name).to_owned(), 1)).collect()

@@ -1,4 +1,4 @@
-//! What the relay says through `tracing` about the messages of a test.
+//! Captures the relay's `tracing` output about the messages of a test.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +19,7 @@ use tracing_subscriber::{
 };
 use uuid::Uuid;
 
-/// A span that carries a watched id, or an event that does, or that stands inside such a span.
+/// A span or event that carries a watched id, or an event inside such a span.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// The span's name, or `event`.
@@ -30,8 +30,8 @@ pub struct Record {
     pub closed: bool,
 }
 
-/// Sets the process's subscriber, once. Without it, what another thread says first is switched off for a test that has a
-/// subscriber of its own as well: while there is one only, tracing asks that of the current thread, which has none.
+/// Sets the global subscriber, once. Without it, a callsite that another thread reaches first is disabled even for a test with its own
+/// subscriber: while only one subscriber exists, tracing asks the current thread's subscriber, and that thread has none.
 pub fn install() {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
@@ -40,13 +40,13 @@ pub fn install() {
     });
 }
 
-/// Records what is said about this message from now on.
+/// Starts recording the spans and events about this message.
 pub fn watch(id: Uuid) {
     install();
     watched().ids.insert(id.to_string());
 }
 
-/// What was said about this message.
+/// The spans and events recorded about this message.
 #[must_use]
 pub fn records(id: Uuid) -> Vec<Record> {
     let watched = watched();
@@ -54,12 +54,11 @@ pub fn records(id: Uuid) -> Vec<Record> {
     of.cloned().unwrap_or_default()
 }
 
-/// Runs a test on a thread of its own; what it returns, and what its relays said meanwhile,
-/// from `INFO` upwards.
+/// Runs a test on its own thread. Returns its result, and what its relays logged at `INFO` level and above.
 ///
 /// # Panics
 ///
-/// If the test does.
+/// If the test panics.
 pub async fn listened<T: Send + 'static, F: Future<Output = T>>(
     test: impl FnOnce() -> F + Send + 'static,
 ) -> (T, Vec<String>) {
@@ -69,12 +68,11 @@ pub async fn listened<T: Send + 'static, F: Future<Output = T>>(
     (returned, said.clone())
 }
 
-/// Runs a test on a thread of its own; what it returns, and all that anybody said meanwhile: each event and each span with
-/// all of its fields.
+/// Runs a test on its own thread. Returns its result, and every event and span that was emitted, with all their fields.
 ///
 /// # Panics
 ///
-/// If the test does.
+/// If the test panics.
 pub async fn overheard<T: Send + 'static, F: Future<Output = T>>(
     test: impl FnOnce() -> F + Send + 'static,
 ) -> (T, String) {
@@ -158,7 +156,7 @@ fn watched() -> MutexGuard<'static, Watched> {
 
 struct Recorder;
 
-/// A span's watched id and its place in the records; stands in the span's extensions.
+/// A span's watched id and its index in the records. It is stored in the span's extensions.
 struct Place {
     id: String,
     at: usize,

@@ -41,11 +41,11 @@ impl Tx {
         self.try_commit().await.expect("the transaction commits");
     }
 
-    /// Commits, if the database agrees.
+    /// Tries to commit.
     ///
     /// # Errors
     ///
-    /// The driver's.
+    /// Returns the driver's error.
     pub async fn try_commit(self) -> Result<(), sqlx::Error> {
         match self {
             Self::Postgres(tx) => tx.commit().await,
@@ -64,7 +64,7 @@ impl Tx {
         .expect("the transaction rolls back");
     }
 
-    /// Runs one or more statements; the number of rows that they changed.
+    /// Runs one or more statements, and returns the number of rows that they changed.
     pub async fn execute(&mut self, sql: &str) -> u64 {
         let sql = AssertSqlSafe(sql.to_owned());
         match self {
@@ -84,11 +84,11 @@ impl Tx {
         .expect("the statement runs")
     }
 
-    /// The one value of a query.
+    /// Returns the single value of a query.
     pub async fn scalar(&mut self, sql: &str) -> i64 {
         let sql = AssertSqlSafe(sql.to_owned());
         match self {
-            // A pooler lets no statement outlive its transaction.
+            // Behind a pooler, a prepared statement cannot outlive its transaction.
             Self::Postgres(tx) => {
                 sqlx::query_scalar(sql)
                     .persistent(false)

@@ -1,4 +1,4 @@
-//! Bounded waits: nothing here sleeps and hopes.
+//! Bounded waits for conditions, used instead of fixed sleeps.
 
 use std::{
     fmt::Debug,
@@ -8,23 +8,23 @@ use std::{
 
 use tokio::sync::watch;
 
-/// So many milliseconds.
+/// A duration in milliseconds.
 #[must_use]
 pub const fn millis(n: u64) -> Duration {
     Duration::from_millis(n)
 }
 
-/// So many seconds.
+/// A duration in seconds.
 #[must_use]
 pub const fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-/// Longer than anything takes that works, even on a loaded machine.
+/// Longer than any working operation takes, even on a loaded machine.
 pub const LONG: Duration = secs(30);
 
-/// The lease of a test that requires it to be kept. A renewal may have only three eighths of a lease and waits a quarter for its
-/// answer; with this one it is in time though the relay or its server does not get to run for a second.
+/// The lease for tests in which it must not be lost. A renewal may have only three eighths of a lease left, and waits a quarter of a
+/// lease for its response. With this lease, it is on time even if the relay or its server stalls for a second.
 pub const SAFE_LEASE: Duration = secs(4);
 
 /// A timeout that a test needs to fire for an operation that hangs, but not for one that is merely slow.
@@ -34,11 +34,11 @@ pub const SAFE_TIMEOUT: Duration = secs(3);
 /// of a lease, and wait for that outcome with [`LONG`].
 pub const HARDLY_EVER: Duration = secs(600);
 
-/// Waits until `probe` finds what `condition` asks for, and returns it.
+/// Waits until `probe` returns a value that satisfies `condition`, and returns that value.
 ///
 /// # Panics
 ///
-/// With what was found last, if that takes longer than `timeout`.
+/// If that takes longer than `timeout`. The panic message shows the last value.
 #[track_caller]
 pub fn eventually<T, P, F>(
     timeout: Duration,
@@ -87,7 +87,7 @@ pub fn quick_at_least_once<F: Future<Output = Duration>>(
 ///
 /// # Panics
 ///
-/// If it does.
+/// If the timeout elapses.
 #[track_caller]
 pub fn within<T>(timeout: Duration, future: impl Future<Output = T>) -> impl Future<Output = T> {
     let caller = std::panic::Location::caller();
@@ -99,7 +99,7 @@ pub fn within<T>(timeout: Duration, future: impl Future<Output = T>) -> impl Fut
     }
 }
 
-/// A gate that holds handlers until the test opens it, for good.
+/// A gate that blocks handlers until the test opens it. It then stays open.
 #[derive(Debug, Clone)]
 pub struct Gate(watch::Sender<bool>);
 
@@ -116,7 +116,7 @@ impl Gate {
         Self::default()
     }
 
-    /// Lets everybody through, now and later.
+    /// Lets all current and future waiters through.
     pub fn open(&self) {
         self.0.send_replace(true);
     }

@@ -22,14 +22,14 @@ pub struct Workers {
     binary: String,
     address: String,
     folder: tempfile::TempDir,
-    /// What their environment has on top.
+    /// Additional environment variables for the processes.
     variables: Vec<(String, String)>,
 }
 
 /// A running child process; killed when dropped.
 pub struct Worker(Child);
 
-/// What a relay in a child process is built with.
+/// The settings of a relay in a child process.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[expect(
     missing_docs,
@@ -42,7 +42,7 @@ pub struct Settings {
     pub window: usize,
     pub poll_interval: Duration,
     pub store_timeout: Duration,
-    /// Whether it listens.
+    /// Whether the relay listens for notifications.
     pub listener: bool,
 }
 
@@ -71,7 +71,7 @@ impl Workers {
     ///
     /// # Panics
     ///
-    /// If there can be no temporary folder.
+    /// If a temporary folder cannot be created.
     #[must_use]
     pub fn new(binary: &str, db: &Db) -> Self {
         Self::at(binary, db.address())
@@ -81,7 +81,7 @@ impl Workers {
     ///
     /// # Panics
     ///
-    /// If there can be no temporary folder.
+    /// If a temporary folder cannot be created.
     #[must_use]
     pub fn at(binary: &str, address: String) -> Self {
         let folder = tempfile::Builder::new()
@@ -96,7 +96,7 @@ impl Workers {
         }
     }
 
-    /// With a variable in their environment.
+    /// Adds a variable to the processes' environment.
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Self {
         self.variables.push((name.to_owned(), value.to_owned()));
@@ -119,13 +119,13 @@ impl Workers {
         let child = Command::new(program)
             .args(rest)
             .args(arguments)
-            // A process with another clock keeps its timers.
+            // A process with a fake clock keeps its real timers.
             .envs(self.variables.iter().map(|(name, value)| (name, value)))
             .env("DONT_FAKE_MONOTONIC", "1")
             .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
-            // It ends when this pipe does, should the test end without a chance to kill it.
+            // The child exits when this pipe closes, in case the test ends without a chance to kill it.
             .stdin(Stdio::piped())
-            // `faketime` starts the program as a child of its own: the group is what can be killed.
+            // `faketime` runs the program as its own child, so the whole process group has to be killed.
             .process_group(0)
             .spawn()
             .unwrap_or_else(|error| panic!("{program}: {error}"));
@@ -144,7 +144,7 @@ impl Workers {
         self.relay_with(&[], settings)
     }
 
-    /// A relay whose process believes that it is an hour later.
+    /// A relay whose process clock is one hour ahead.
     #[must_use]
     pub fn relay_an_hour_ahead(&self, settings: &Settings) -> Worker {
         self.relay_with(&["faketime", "-f", "+1h"], settings)
@@ -162,7 +162,7 @@ impl Workers {
         self.spawn(&[], "migrate", &[])
     }
 
-    /// A process that publishes one task and believes that it is an hour later.
+    /// A process that publishes one task, with its clock one hour ahead.
     #[must_use]
     pub fn publisher_an_hour_ahead(&self, name: &str, delay: Duration) -> Worker {
         self.spawn(
@@ -178,7 +178,7 @@ impl Workers {
         log::read(&self.log())
     }
 
-    /// The starts among them.
+    /// The log lines that record a handler's start.
     #[must_use]
     pub fn starts(&self) -> Vec<Entry> {
         self.entries()
@@ -189,7 +189,7 @@ impl Workers {
 }
 
 impl Worker {
-    /// The process, as the system knows it.
+    /// The process id.
     #[must_use]
     pub fn process(&self) -> u32 {
         self.0.id()
@@ -200,12 +200,12 @@ impl Worker {
         self.end();
     }
 
-    /// Stops it without its knowledge, as a pause of the machine would.
+    /// Suspends the process without warning, as a pause of the machine would.
     pub fn pause(&self) {
         self.signal("-STOP");
     }
 
-    /// Lets it go on.
+    /// Resumes the process.
     pub fn resume(&self) {
         self.signal("-CONT");
     }
@@ -214,7 +214,7 @@ impl Worker {
         signal(name, -i64::from(self.0.id()));
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     ///
     /// # Panics
     ///
@@ -233,11 +233,11 @@ impl Worker {
         }
     }
 
-    /// How much memory it has, in KiB.
+    /// The process's memory use, in KiB.
     ///
     /// # Panics
     ///
-    /// If the system can't tell.
+    /// If the system cannot report it.
     #[must_use]
     pub fn memory(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.id()))
@@ -253,7 +253,7 @@ impl Worker {
     ///
     /// # Panics
     ///
-    /// If the system can't tell.
+    /// If the system cannot report it.
     pub fn runs(&mut self) -> bool {
         self.0
             .try_wait()
@@ -262,12 +262,12 @@ impl Worker {
     }
 
     fn end(&mut self) {
-        // It may have ended by itself, which is what was wanted.
+        // The process may already have exited, which is fine.
         if self.runs() {
             self.signal("-KILL");
         }
         let _ = self.0.wait();
-        // `faketime` leaves these behind when it is killed, and would not start in another process of that number.
+        // `faketime` leaves these files behind when it is killed, and would then fail to start in a process with the same id.
         for name in ["sem.faketime_sem_", "faketime_shm_"] {
             let _ = std::fs::remove_file(format!("/dev/shm/{name}{}", self.0.id()));
         }
@@ -286,13 +286,13 @@ impl Drop for Worker {
     }
 }
 
-/// Sends a process a signal, or a group of them, which is written as a negative number.
+/// Sends a signal to a process, or to a process group if the number is negative.
 ///
 /// # Panics
 ///
 /// If there is no such process, or it is not ours.
 pub fn signal(name: &str, process: i64) {
-    // The shell's own: the program `kill` is not on every machine.
+    // Use the shell's builtin, because the `kill` program is not installed on every machine.
     let sent = Command::new("bash")
         .args(["-c", "kill \"$0\" -- \"$1\"", name])
         .arg(process.to_string())

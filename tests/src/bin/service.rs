@@ -79,7 +79,7 @@ async fn publish(db: &Db, message: &impl Publish) {
 
 /// The test holds the other end of the standard input and never writes to it.
 fn end_with_the_test() {
-    // An error means the same as the end.
+    // Treat an error as end of input.
     let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
     std::process::exit(1);
 }

@@ -56,7 +56,7 @@ async fn main() {
 }
 
 async fn relay(db: &Db, url: &str, log: PathBuf, settings: Settings) -> Relay<Recorder> {
-    // What it would remember is in the log.
+    // The log already records the calls.
     let recorder = Recorder::forgetful(move |call| handle(call, log.clone()));
     let builder = each!(db, pool => Relay::builder(pool, &ALL))
         .state(recorder)
@@ -84,7 +84,7 @@ async fn relay(db: &Db, url: &str, log: PathBuf, settings: Settings) -> Relay<Re
 
 static EFFECTS: outbox::Router<Db> = outbox::router![effect];
 
-/// Leaves one effect, though it never gets so far when it is started first: it is rolled back, or its process dies.
+/// Commits exactly one effect. The first attempt never commits: it is rolled back, or its process crashes.
 #[outbox::handler]
 async fn effect(task: Task, State(db): State<Db>, delivery: Delivery) -> Result<(), HandlerError> {
     let into = |table| format!("INSERT INTO {table} VALUES ('{}')", task.number);
@@ -105,7 +105,7 @@ async fn effect(task: Task, State(db): State<Db>, delivery: Delivery) -> Result<
 
 /// The test holds the other end of the standard input and never writes to it.
 fn end_with_the_test() {
-    // An error means the same as the end.
+    // Treat an error as end of input.
     let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
     std::process::exit(1);
 }
@@ -122,12 +122,12 @@ async fn handle(call: Call, file: PathBuf) -> Result<(), HandlerError> {
     entry(true).append(&file);
     match call.name.as_str() {
         POISON => {
-            // Its neighbours of the same batch get the time to start, so that they are in flight.
+            // Give the other messages of the same batch time to start, so that they are in flight.
             tokio::time::sleep(millis(20)).await;
             std::process::abort();
         }
         HOLD => std::future::pending().await,
-        // A task's number is how long it takes.
+        // A task's number is its duration in milliseconds.
         _ => tokio::time::sleep(Duration::from_millis(call.number.unsigned_abs())).await,
     }
     entry(false).append(&file);

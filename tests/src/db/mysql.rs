@@ -1,4 +1,4 @@
-//! A database of the test's own on the server that `OUTBOX_TEST_MARIADB` names, or on a MySQL.
+//! A private database on the MariaDB or MySQL server that `OUTBOX_TEST_MARIADB` names.
 
 use std::str::FromStr;
 
@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use super::POOL;
 
-/// Names stand in double quotes and texts are as they stand, as on the other databases, and
-/// [`Db::numbers`](super::Db::numbers) may count far. Each server reads one of the two comments.
+/// Makes double quotes delimit identifiers and turns off escapes in strings, as on the other databases, and lets
+/// [`Db::numbers`](super::Db::numbers) generate long sequences. Each server executes one of the two conditional comments.
 const SESSION: &str = "SET SESSION sql_mode = CONCAT(@@sql_mode, ',ANSI_QUOTES,NO_BACKSLASH_ESCAPES') \
     /*M!, max_recursive_iterations = 10000000 */ /*!80017 , cte_max_recursion_depth = 10000000 */";
 
@@ -20,7 +20,7 @@ const SESSION: &str = "SET SESSION sql_mode = CONCAT(@@sql_mode, ',ANSI_QUOTES,N
 pub struct MysqlDb {
     /// The application's pool.
     pub pool: MySqlPool,
-    /// The test's own way to the database.
+    /// The pool for the test's own queries.
     pub(super) direct: MySqlPool,
     pub(super) server: String,
     pub(super) name: String,
@@ -33,7 +33,7 @@ impl MysqlDb {
         Self::create_on(server).await
     }
 
-    /// A database whose default is an older character set, as many are.
+    /// Creates a database that defaults to a legacy character set, as many real databases do.
     pub(super) async fn create_on(server: String) -> Self {
         let name = format!("outbox_test_{}", Uuid::now_v7().simple());
         let mut admin = Self::admin(&server).await;
@@ -48,7 +48,7 @@ impl MysqlDb {
 
     pub(super) fn at(server: String, name: String) -> Self {
         let options = Self::options(&server).database(&name);
-        // Of its own, so that a test may do to the application's sessions what it likes.
+        // The direct pool is separate, so that a test can disrupt the application's sessions freely.
         Self {
             direct: Self::pool(options.clone(), POOL),
             pool: Self::pool(options, POOL),

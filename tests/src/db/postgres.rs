@@ -1,4 +1,4 @@
-//! A database of the test's own on the server that `OUTBOX_TEST_POSTGRES` names.
+//! A private database on the server that `OUTBOX_TEST_POSTGRES` names.
 
 use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
@@ -19,7 +19,7 @@ use super::POOL;
 pub struct PostgresDb {
     /// The application's pool.
     pub pool: PgPool,
-    /// The test's own way to the database.
+    /// The pool for the test's own queries.
     pub(super) direct: PgPool,
     /// The application's pool goes through a pooler in transaction mode.
     pub(super) pooled: bool,
@@ -49,7 +49,7 @@ impl PostgresDb {
                 .await;
             !rows.expect("the template is prepared").is_empty()
         };
-        // The lock ends with the connection.
+        // The lock is released when the connection closes.
         finds(format!("SELECT pg_advisory_lock(hashtext('{template}'))")).await;
         if !finds(format!(
             "SELECT 1 FROM pg_database WHERE datname = '{template}'"
@@ -81,7 +81,7 @@ impl PostgresDb {
     pub(super) fn through_the_pooler(self) -> Self {
         let options = PgConnectOptions::from_str(&self.url_of_the_pooler())
             .expect("a URL of Postgres")
-            // A parameter of the session, which PgBouncer refuses.
+            // PgBouncer rejects this session parameter.
             .extra_float_digits(None);
         Self {
             pool: Self::pool(options, POOL),

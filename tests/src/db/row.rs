@@ -1,4 +1,4 @@
-//! What stands in the outbox's table.
+//! Reads the rows of the outbox's table.
 
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Row as _};
@@ -55,7 +55,7 @@ impl Db {
         self.rows(&format!("id = {}", self.uuid(id))).await.pop()
     }
 
-    /// The rows of the outbox that fulfil a condition, by id.
+    /// The rows of the outbox that satisfy a condition, ordered by id.
     pub async fn rows(&self, condition: &str) -> Vec<Row> {
         let millis = |column| format!("{} AS {column}", self.as_millis(column));
         let sql = format!(

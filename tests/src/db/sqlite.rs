@@ -1,4 +1,4 @@
-//! A SQLite file of the test's own.
+//! A private SQLite file for one test.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -41,7 +41,7 @@ impl SqliteDb {
             .path()
     }
 
-    /// A file that is there already knows how it keeps its journal.
+    /// An existing file already stores its journal mode.
     pub(super) async fn pool(
         file: &str,
         connections: u32,

@@ -1,5 +1,5 @@
-//! Files that stand in the repository twice: a link in git is a text file to who clones it without links, as Git for
-//! Windows does by default.
+//! Files that are duplicated in the repository. They cannot be symlinks, because a symlink becomes a text file in a clone without
+//! symlink support, which is the default in Git for Windows.
 
 use std::{path::Path, process::Command};
 

@@ -1,15 +1,14 @@
-//! A recorder of metrics. It is one thread's, so that each test sees its own doings only: what is recorded runs on
-//! one thread.
+//! A metrics recorder. It is thread-local, so that each test sees only its own metrics. The code under test must therefore run on one
+//! thread.
 
 use std::collections::BTreeMap;
 
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 
-/// What was counted, by name and labels: counters and gauges by their value, histograms by how many
-/// values they have.
+/// The recorded metrics, by name and labels: the value of each counter and gauge, and the number of samples in each histogram.
 pub(crate) type Told = BTreeMap<String, f64>;
 
-/// Runs a test where its metrics are recorded; what it made of them in the end.
+/// Runs a test with its metrics recorded, and returns their final values.
 pub(crate) async fn recorded<F: Future<Output = ()>>(
     test: impl FnOnce() -> F + Send + 'static,
 ) -> Told {

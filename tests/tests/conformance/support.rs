@@ -1,4 +1,4 @@
-//! Waits that many tests share.
+//! Wait helpers that many tests share.
 
 use outbox::{Counts, Health, Inbox, Relay, RelayHandle};
 use outbox_tests::{
@@ -9,7 +9,7 @@ use outbox_tests::{
 };
 use uuid::Uuid;
 
-/// Waits until the row is gone, as a delivered one is.
+/// Waits until the row is deleted, which happens when it is delivered.
 pub(crate) async fn delivered(db: &Db, id: Uuid) {
     eventually(LONG, || db.row(id), Option::is_none).await;
 }
@@ -23,12 +23,12 @@ pub(crate) async fn all_delivered(db: &Db) {
     }
 }
 
-/// Waits until so many rows are left.
+/// Waits until `rows` rows are left.
 pub(crate) async fn rows_left(db: &Db, rows: i64) {
     eventually(LONG, || db.count("1 = 1"), |left| *left == rows).await;
 }
 
-/// Waits until so many rows have this topic, or stand at this place.
+/// Waits until `rows` rows have this topic, or this `topic@subscriber`.
 pub(crate) async fn rows_at(db: &Db, place: &str, rows: i64) {
     let condition = format!("topic = '{place}'");
     eventually(LONG, || db.count(&condition), |there| *there == rows).await;
@@ -45,7 +45,7 @@ pub(crate) async fn in_state(db: &Db, id: Uuid, state: &str) -> Row {
     until(db, id, |row| row.state == state).await
 }
 
-/// Waits until the row is as asked for.
+/// Waits until the row satisfies the condition.
 pub(crate) async fn until(db: &Db, id: Uuid, condition: impl Fn(&Row) -> bool) -> Row {
     let row = eventually(
         LONG,
@@ -56,7 +56,7 @@ pub(crate) async fn until(db: &Db, id: Uuid, condition: impl Fn(&Row) -> bool) -
     row.expect("the row is there, or the wait had not ended")
 }
 
-/// The row, which must be there.
+/// Returns the row, which must exist.
 pub(crate) async fn row(db: &Db, id: Uuid) -> Row {
     db.row(id).await.expect("the row is there")
 }
@@ -70,7 +70,7 @@ pub(crate) async fn expire_leases(db: &Db) {
     .await;
 }
 
-/// Inserts a task whose last two claims ended without a word.
+/// Inserts a task whose last two claims expired without being settled.
 pub(crate) async fn insert_expired(db: &Db, name: &str) -> Uuid {
     let (token, expired) = (db.uuid(Uuid::new_v4()), db.ago(secs(1)));
     let columns = [
@@ -83,7 +83,7 @@ pub(crate) async fn insert_expired(db: &Db, name: &str) -> Uuid {
     insert(db, name, &columns).await
 }
 
-/// Inserts a task by plain SQL, with these columns beside `payload`; its id.
+/// Inserts a task by plain SQL, with these columns in addition to `payload`, and returns its id.
 pub(crate) async fn insert(db: &Db, name: &str, columns: &[(&str, &str)]) -> Uuid {
     let id = Uuid::now_v7();
     let (mut names, mut values) = (String::new(), String::new());
@@ -103,8 +103,8 @@ pub(crate) async fn insert(db: &Db, name: &str, columns: &[(&str, &str)]) -> Uui
     id
 }
 
-/// Makes what a relay purges besides messages, of 1980: a note, an entry of the journal and one of the inbox. Returns the query
-/// that counts what is left of them.
+/// Inserts the other records that a relay purges, dated 1980: a discard note, a journal entry and an inbox entry. Returns the query
+/// that counts how many of them are left.
 pub(crate) async fn old_traces(db: &Db) -> &'static str {
     let dead = insert(db, "old", &[("state", "'dead'")]).await;
     let discarded = each!(db, pool => db.outbox().dead_letters(pool).discard(dead, "old").await);
@@ -125,7 +125,7 @@ pub(crate) async fn old_traces(db: &Db) -> &'static str {
      + (SELECT count(*) FROM outbox_inbox)"
 }
 
-/// Has a relay of the released version deliver one more task; the names of all tasks that it has started by then.
+/// Has a relay of the released version deliver one more task, and returns the names of all tasks that it has started by then.
 pub(crate) async fn released_relay_starts(db: &Db) -> Vec<String> {
     let last = db.publish(&Task::named("last")).await.id;
     let program = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it");
@@ -140,14 +140,14 @@ pub(crate) async fn released_relay_starts(db: &Db) -> Vec<String> {
     starts
 }
 
-/// The names of the messages that handlers have got, sorted.
+/// The names of the messages that handlers received, sorted.
 pub(crate) fn names(recorder: &Recorder) -> Vec<String> {
     let mut names: Vec<_> = recorder.calls().into_iter().map(|call| call.name).collect();
     names.sort();
     names
 }
 
-/// Waits until the relay's health names a trouble with this text.
+/// Waits until the relay's health reports a problem that contains this text.
 pub(crate) async fn troubled(relay: &RelayHandle, text: &str) {
     let says = |health: &Health| match health {
         Health::Degraded(troubles) => troubles

@@ -1,4 +1,4 @@
-//! Several subscribers to one topic: each has its messages for itself, and nobody loses any.
+//! Several subscribers to one topic: each receives its own copy of every message, and none is lost.
 
 use std::{
     collections::BTreeSet,
@@ -129,14 +129,14 @@ async fn an_unnamed_handler_continues_when_a_subscriber_joins(db: Db) {
     let there = relay!(db, PLAIN, first).spawn();
     let before = db.publish(&Task::named("before")).await.id;
     delivered(&db, before).await;
-    // Another service subscribes, and goes again. Its messages wait, and the first one goes on.
+    // Another service subscribes and then stops. Its messages wait, and the first service continues.
     drained(&relay!(db, MAILER, second)).await;
     db.publish(&Task::named("after")).await;
     rows_at(&db, "lab.task@mailer", 1).await;
     rows_left(&db, 1).await;
     there.shutdown().await.expect("stops");
     assert_eq!(first.starts()[2], once(&["before", "after"]));
-    // So does one that begins only now, and one that drains.
+    // The same holds for a relay that starts later, and for one that drains.
     db.publish(&Task::named("drained")).await;
     assert_eq!(drained(&relay!(db, PLAIN, first)).await.delivered, 1);
     let relay = relay!(db, PLAIN, first);
@@ -154,7 +154,7 @@ async fn an_unnamed_handler_continues_when_a_subscriber_joins(db: Db) {
 
 async fn an_unnamed_handler_misses_nothing_while_its_relay_is_stopped(db: Db) {
     let (first, second) = (Team::succeeding(), Team::succeeding());
-    // Its relay does not run, so it can't put itself on the list.
+    // This subscriber's relay is not running, so it cannot register itself.
     let other = relay!(db, MAILER, second);
     drained(&other).await;
     db.publish(&Task::named("meanwhile")).await;
@@ -188,7 +188,7 @@ async fn a_subscriber_that_joins_during_publishing_receives_the_messages(db: Db)
     let team = Team::succeeding();
     let (outbox, task) = (db.outbox(), Task::named("one"));
     let mut tx = match &db {
-        // One writer at a time: here it can't subscribe meanwhile.
+        // SQLite allows one writer at a time, so the relay cannot subscribe concurrently.
         Db::Sqlite(_) => None,
         _ => Some(db.begin().await),
     };
@@ -229,7 +229,7 @@ async fn a_dedup_key_applies_to_each_subscriber(db: Db) {
             mailer: Mailer(later()),
             ..Team::succeeding()
         },
-        // Who gets the messages themselves, where others get copies.
+        // The unnamed handler receives the original messages, whereas subscribers receive copies.
         Team {
             plain: later(),
             ..Team::succeeding()
@@ -248,7 +248,7 @@ async fn a_dedup_key_applies_to_each_subscriber(db: Db) {
         assert!(!publish("first").await.is_duplicate());
         assert!(publish("again").await.is_duplicate());
         drained(&relay).await;
-        // The slow one still has the first.
+        // The slow subscriber still has the first message.
         assert!(!publish("second").await.is_duplicate());
         drained(&relay).await;
         let mut expected = [(); 3].map(|()| once(&["first", "second"]));
@@ -332,7 +332,7 @@ async fn a_message_cannot_be_cancelled_after_fan_out(db: Db) {
 }
 
 async fn expired_leases_and_plain_sql_rows_are_fanned_out(db: Db) {
-    // As a released relay leaves it that was killed.
+    // A row in the state in which a killed relay of the released version leaves it.
     let expired = insert_expired(&db, "expired").await;
     let headers = [("headers", "' { } '")];
     insert(&db, "by hand", &headers).await;
@@ -362,7 +362,7 @@ async fn no_subscriber_misses_a_message_when_relays_are_killed(db: Db) {
         relays.remove(0).kill();
         relays.push(workers.relay(&Settings::default()));
     }
-    // They serve the handler without a name, and hand out for all.
+    // These relays serve the unnamed handler, and fan out for all subscribers.
     rows_at(&db, "lab.task@mailer", 1_200).await;
     rows_at(&db, "lab.task@search", 1_200).await;
     rows_left(&db, 2_400).await;
@@ -391,7 +391,7 @@ async fn the_test_kit_delivers_to_all_subscribers(db: Db) {
     assert_eq!((counts.delivered, counts.failed), (3, 1), "{counts:?}");
     let [mailer, search, plain] = team.starts();
     assert_eq!((mailer["one"], search["one"], plain["one"]), (1, 2, 1));
-    // One that is handed out can be delivered alone.
+    // A message that has been fanned out can be delivered individually.
     db.publish(&Task::named("two")).await;
     assert!(pause(&db, TASK).await);
     within(LONG, kit.drain()).await.expect("drains");
@@ -402,13 +402,13 @@ async fn the_test_kit_delivers_to_all_subscribers(db: Db) {
     assert_eq!(db.count("1 = 1").await, 2);
 }
 
-/// The only message of this topic.
+/// Returns the id of the only message of this topic.
 async fn id_of(db: &Db, topic: &str) -> Uuid {
     let find = async || {
         let found = each!(db, pool => db.outbox().some_messages(pool, topic).await);
         found.expect("finds").messages
     };
-    // A look ends after a while, whether it has found some or not.
+    // A search stops after a time limit, whether or not it has found anything.
     let found = eventually(LONG, find, |found| !found.is_empty()).await;
     found[0].id
 }

@@ -1,4 +1,4 @@
-//! Who subscribes to a topic: how one joins, is paused, takes over, leaves, and gets again what is kept.
+//! Managing the subscribers of a topic: subscribing, pausing, transferring, unsubscribing and replaying.
 
 use std::{collections::BTreeSet, time::SystemTime};
 
@@ -105,7 +105,7 @@ async fn a_running_relay_notices_when_the_fan_out_guard_replaces_a_pause(db: Db)
     let team = Team::succeeding();
     let there = relay!(db, PLAIN, team).spawn();
     assert!(pause(&db, TASK).await);
-    // It follows within a poll.
+    // The relay notices the change within one poll.
     tokio::time::sleep(millis(500)).await;
     drop(relay!(db, MAILER, team));
     assert!(resume(&db, TASK).await);
@@ -136,7 +136,7 @@ async fn an_unnamed_handler_can_join_named_subscribers(db: Db) {
     let team = Team::succeeding();
     drop(relay!(db, TEAMS, team));
     assert_eq!(subscribers(&db).await, ["lab.task@mailer"]);
-    // A build whose message does not ask for names yet.
+    // A build whose message type does not require named subscribers yet.
     let relay = relay!(db, PLAIN, team).spawn();
     eventually(
         LONG,
@@ -165,7 +165,7 @@ async fn messages_stay_pending_after_the_last_subscriber_is_removed(db: Db) {
     assert_eq!(in_state(&db, waits, "pending").await.attempts, 0);
     let stats = stats(&db).await;
     assert!(stats.routes[0].unrouted, "{stats:?}");
-    // It is for one handler again, whatever another relay looks for.
+    // The topic has a single handler again, regardless of which subscribers another relay polls for.
     let other = other.spawn();
     let plain = relay!(db, PLAIN, team).spawn();
     delivered(&db, waits).await;
@@ -184,7 +184,7 @@ async fn fan_out_ends_when_only_the_unnamed_handler_remains(db: Db) {
     assert_eq!(ended.expect("ends"), 0);
     assert_eq!(subscribers(&db).await, [""; 0]);
     assert_eq!(db.count("topic = 'lab.task'").await, 1);
-    // As a relay of version 0.1 finds it.
+    // The topic is back in the state that a relay of format 2 expects.
     drained(&relay!(db, TASKS, team.plain.clone())).await;
     assert_eq!(team.starts(), [once(&["one"]), once(&[]), once(&["one"])]);
 }
@@ -299,7 +299,7 @@ async fn the_released_relay_waits_during_fan_out_and_resumes_afterwards(db: Db) 
     all_delivered(&db).await;
     let team = Team::succeeding();
     let relay = relay!(db, MAILER, team).spawn();
-    // It follows within a poll.
+    // The relay notices the change within one poll.
     tokio::time::sleep(millis(500)).await;
     db.publish(&Task::named("between")).await;
     rows_at(&db, "lab.task@", 1).await;
@@ -339,7 +339,7 @@ async fn retained_messages_are_replayed_once(db: Db) {
     publish("keyed", 0).await;
     drained(&keeping).await;
     assert_eq!(db.count("state = 'delivered'").await, 12);
-    // Each of them has one of this key.
+    // Each subscriber has one message with this key.
     publish("repeated", 0).await;
     db.publish(&Task::named("waits")).await;
     assert!(pause(&db, "lab.task@search").await);
@@ -400,7 +400,8 @@ async fn the_error_names_the_privileges_that_subscribers_need(db: Db) {
     let text = error.to_string();
     assert!(text.contains("INSERT on"), "{text}");
     let grants = text.split("run: ").nth(1).expect("it says what helps");
-    // Others may subscribe to what it handles. It gets its messages, and leaves handing them out to those who may.
+    // Others may subscribe to this relay's topic. It still receives its messages, but leaves the fan-out to relays with the privileges
+    // for it.
     drop(relay!(db, MAILER, team));
     db.publish(&Task::named("one")).await;
     let drain = async |relay: outbox::Relay<Team>| drained(&relay).await.delivered;
@@ -413,7 +414,7 @@ async fn the_error_names_the_privileges_that_subscribers_need(db: Db) {
         .await;
 }
 
-/// A relay subscribes by a name, and an operator deals with that, each with its own rights.
+/// A relay registers a named subscriber and an operator manages it, each with only its own privileges.
 pub(crate) async fn rights_are_enough(relay: &Db, operator: &Db) {
     let team = Team::succeeding();
     let mailer = relay!(relay, MAILER, team);

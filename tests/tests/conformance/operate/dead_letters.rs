@@ -1,4 +1,4 @@
-//! Dead letters one by one: listed, told of, redriven.
+//! Individual dead letters: listing, reporting and redriving them.
 
 use std::{
     sync::{Arc, Mutex},
@@ -87,7 +87,7 @@ async fn each_dead_letter_is_reported_once(db: Db) {
     }
     in_state(&db, ids[1], "dead").await;
     in_state(&db, ids[2], "dead").await;
-    // One whose process died in its last attempt is dead at the claim.
+    // A message whose process crashed during its last attempt is dead-lettered when it is claimed.
     ids.push(insert_expired(&db, "expired").await);
     let all = || async { told.lock().expect("nobody panicked").clone() };
     let mut all = eventually(LONG, all, |all| all.len() == 3).await;
@@ -127,7 +127,7 @@ async fn a_redriven_message_is_delivered_and_keeps_its_history(db: Db) {
     let redrive = || async {
         each!(db, pool => db.outbox().dead_letters(pool).redrive(id).await).expect("redrives")
     };
-    // It dies again: its payload is as it was.
+    // The message is dead-lettered again, because its payload has not changed.
     assert!(redrive().await, "there is a dead row of this id");
     let again =
         crate::support::until(&db, id, |row| row.state == "dead" && row.errors.len() == 2).await;

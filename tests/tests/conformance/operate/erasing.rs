@@ -1,4 +1,4 @@
-//! A customer wants to be forgotten: nothing that is personal stays, and nothing of others goes.
+//! Erasing a customer's data: none of their personal data remains, and nobody else's data is removed.
 
 use outbox::{Erased, Standing};
 use outbox_tests::{
@@ -16,7 +16,7 @@ on_every_database![
     an_erased_dead_letter_reaches_no_handler,
 ];
 
-/// What must be nowhere.
+/// The text that must not remain anywhere.
 const SECRET: &str = "alice@example.com";
 
 async fn personal(db: &Db, state: &str) -> Uuid {
@@ -34,7 +34,7 @@ async fn personal(db: &Db, state: &str) -> Uuid {
     insert(db, SECRET, &columns).await
 }
 
-/// In how many rows of all tables the secret stands.
+/// Counts the rows, in all tables, that contain the secret.
 async fn secrets(db: &Db) -> i64 {
     let mut found = 0;
     for (table, columns) in [
@@ -74,7 +74,7 @@ async fn erase_removes_personal_data_and_keeps_the_rest(db: Db) {
         outbox.dead_letters(pool).discard(discarded, "no use").await.expect("discards");
         outbox.dead_letters(pool).redrive_with(corrected, &Task::named("right")).await.expect("redrives");
     });
-    // What operators chose by is personal, too.
+    // The filters that operators used are personal data too.
     let by_key = personal(&db, "dead").await;
     for by_its_key in [true, false] {
         let redriven = each!(db, pool => {

@@ -1,4 +1,4 @@
-//! The journal: each change by an operator, in the change's own transaction.
+//! The journal records each change by an operator, in the same transaction as the change.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ on_every_database! {
         a_change_whose_entry_fails_is_not_reported_as_made,
         the_journal_has_a_retention_of_its_own,
     ],
-    // A pooler has one role.
+    // The pooler uses one role for all connections.
     direct: [journaling_needs_only_the_insert_privilege]
 }
 
@@ -178,7 +178,7 @@ async fn a_change_that_can_not_be_journaled_is_not_made(db: Db) {
         assert_eq!(row(&db, id).await.state, "dead");
         assert!(outbox.stats(pool).await.expect("statistics").paused.is_empty());
 
-        // A program of before, which gives no name.
+        // An older program, which sets no operator name.
         let outbox = db.outbox();
         assert!(outbox.pause(pool, TASK, None).await.expect("pauses"));
         outbox.dead_letters(pool).inspect(id).await.expect("looks").expect("it is there");
@@ -187,7 +187,7 @@ async fn a_change_that_can_not_be_journaled_is_not_made(db: Db) {
     });
 }
 
-/// Only a journal that is closed to a program may lack its changes.
+/// A change may be missing from the journal only if the program has no access to the journal.
 async fn a_change_whose_entry_fails_is_not_reported_as_made(db: Db) {
     let id = dead(&db, "stays").await;
     let trigger = "CREATE TRIGGER fails BEFORE INSERT ON outbox_journal";

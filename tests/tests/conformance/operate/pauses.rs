@@ -1,4 +1,4 @@
-//! A paused topic waits: nothing is claimed from it, nothing is lost, and nobody else waits with it.
+//! Pausing a topic: none of its messages are claimed or lost, and other topics are not affected.
 
 use outbox_tests::{
     Call, Db, Gate, Recorder, each, eventually, on_every_database,
@@ -28,7 +28,7 @@ async fn resume(db: &Db, topic: &str) -> bool {
     each!(db, pool => db.outbox().resume(pool, topic).await).expect("resumes")
 }
 
-/// Long enough for a relay to look several times.
+/// Sleeps long enough for a relay to poll several times.
 async fn some_polls() {
     tokio::time::sleep(millis(300)).await;
 }

@@ -1,4 +1,4 @@
-//! All topics wait at once, around a release say; and what a person has paused by its name is left alone by that.
+//! Pausing all topics at once, for example during a release. This does not affect topics that an operator has paused by name.
 
 use outbox_tests::{
     Db, Recorder,
@@ -152,9 +152,9 @@ async fn a_released_relay_respects_pause_all(db: Db) {
     let mut old_relay = released.relay(&Settings::default());
     db.publish(&Task::named("before")).await;
     all_delivered(&db).await;
-    // Its topic has no messages now.
+    // The relay's topic has no messages at this point.
     assert!(pause_all(&db, None).await);
-    // It follows within a poll.
+    // The relay notices the change within one poll.
     tokio::time::sleep(millis(500)).await;
     db.publish(&Task::named("after")).await;
     tokio::time::sleep(millis(500)).await;
@@ -214,7 +214,8 @@ async fn reserved_pause_reasons_are_rejected(db: Db) {
     assert_eq!(reason.as_deref(), Some(r#"it's "1\2" {é}"#));
 }
 
-/// Another operator ends the pause of a topic that was passed over, since it had one: released relays would go on with it.
+/// Another operator resumes a topic that the global pause skipped because it was already paused. The topic must stay paused, or
+/// released relays would deliver its messages.
 async fn a_topic_resumed_concurrently_with_pause_all_stays_paused(db: Db) {
     db.publish(&errand()).await;
     db.publish(&Task::named("waits")).await;
@@ -225,7 +226,7 @@ async fn a_topic_resumed_concurrently_with_pause_all_stays_paused(db: Db) {
         .await;
     let operator = db.clone();
     let pausing = tokio::spawn(async move { pause_all(&operator, None).await });
-    // It comes to the topic that is held, after the other one.
+    // The global pause reaches the locked topic after it has passed the other one.
     tokio::time::sleep(millis(300)).await;
     let operator = db.clone();
     let resuming = tokio::spawn(async move { resume(&operator, OTHER_TASK).await });

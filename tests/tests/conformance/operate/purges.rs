@@ -1,4 +1,4 @@
-//! What has settled does not stay for ever, unless it is told to.
+//! Settled messages are eventually purged, unless the retention keeps them.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ async fn purged(bulk: Bulk) -> u64 {
     within(LONG, async { bulk.await }).await.expect("purges")
 }
 
-/// Inserts a row of this state that settled so long ago.
+/// Inserts a row in this state that was settled `ago` before now.
 async fn settled(db: &Db, state: &str, ago: Duration, columns: &[(&str, &str)]) -> Uuid {
     let (state, ago) = (format!("'{state}'"), db.ago(ago));
     let mut all = vec![("state", &*state), ("settled_at", &*ago)];
@@ -174,7 +174,7 @@ async fn delivered_rows_are_kept_for_the_retention_period(db: Db) {
     let id = db.publish(&Task::named("kept")).await.id;
     in_state(&db, id, "delivered").await;
     eventually(LONG, || db.row(old), Option::is_none).await;
-    // Had it not been kept for its age, it would have gone with the other.
+    // If its retention period did not protect this row, it would have been purged with the old one.
     assert_eq!(row(&db, id).await.state, "delivered");
     db.execute(&format!(
         "UPDATE outbox SET settled_at = {} WHERE id = {}",
@@ -200,7 +200,7 @@ async fn dead_letters_are_kept_unless_a_retention_is_set(db: Db) {
 }
 
 async fn one_relay_at_a_time_purges(db: Db) {
-    // It purges each second, and keeps the duty for three.
+    // The relay purges every second, and holds the maintenance lock for three seconds.
     let retention = Retention::new().delivered(secs(10));
     let holder = "SELECT count(DISTINCT holder) FROM outbox_duties WHERE name = 'purge'";
     let first = relay!(db, TASKS, Recorder::succeeding(); retention(retention)).spawn();
@@ -260,7 +260,7 @@ async fn a_stop_does_not_wait_for_a_purge(db: Db) {
 }
 
 async fn a_redriven_row_survives_a_purge_that_waited(db: Db) {
-    // The lock is taken by whoever redrives; the purge skips it, however long it takes.
+    // A redrive holds the row's lock. The purge skips the row, however long the lock is held.
     let id = settled(&db, "dead", secs(1_000), &[]).await;
     let mut tx = db.begin().await;
     tx.execute(&format!(

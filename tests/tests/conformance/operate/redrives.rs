@@ -1,4 +1,4 @@
-//! Dead letters by the thousand: chosen, redriven, corrected, discarded.
+//! Bulk operations on dead letters: filtering, redriving, correcting and discarding.
 
 use std::{
     sync::{Arc, Mutex},
@@ -37,7 +37,7 @@ on_every_database! {
     servers: [a_redriven_row_survives_a_discard_that_waited],
 }
 
-/// Inserts a dead letter that died `secs_ago` with this error.
+/// Inserts a message that was dead-lettered `secs_ago` with this error.
 async fn dead(db: &Db, name: &str, error: &str, secs_ago: u64, columns: &[(&str, &str)]) -> Uuid {
     let errors = format!("'[{{\"attempt\":3,\"at\":1000,\"text\":\"{error}\"}}]'");
     let died = db.ago(secs(secs_ago));
@@ -75,7 +75,7 @@ async fn the_dead_letter_list_matches_its_filters(db: Db) {
         (letters(&db).key("k1"), vec![old]),
         (letters(&db).error_contains("connection"), vec![new, old]),
         (letters(&db).error_contains("connection res"), vec![new]),
-        // A text is a text, and no pattern.
+        // The text is matched literally, not as a pattern.
         (letters(&db).error_contains("%"), vec![other]),
         (letters(&db).error_contains("_"), vec![other]),
         (letters(&db).error_contains("'; --"), vec![]),
@@ -100,7 +100,7 @@ async fn each_page_continues_where_the_previous_one_ended(db: Db) {
     for n in 0..7 {
         ids.push(dead(&db, "task", "no", 100 - n, &[]).await);
     }
-    // Three of them died at the same time, to the last digit.
+    // Three of them were dead-lettered at exactly the same time.
     for id in &ids[2..5] {
         db.execute(&format!(
             "UPDATE outbox SET settled_at = {} WHERE id = {}",
@@ -113,7 +113,7 @@ async fn each_page_continues_where_the_previous_one_ended(db: Db) {
         ))
         .await;
     }
-    // One that was made dead by hand, without the time.
+    // A row that was set to `dead` by hand, without a timestamp.
     ids.push(insert(&db, "by hand", &[("state", "'dead'")]).await);
     let mut seen = Vec::new();
     let mut page = letters(&db).limit(2).list().await.expect("lists");
@@ -223,7 +223,7 @@ async fn a_message_that_is_dead_lettered_again_is_not_redriven_twice(db: Db) {
     for n in 0..40 {
         dead(&db, "", "no", 100 + n, &[]).await;
     }
-    // Each is dead again at once, while the redrive goes on.
+    // Each message is dead-lettered again at once, while the redrive is still running.
     let relay = relay!(db, TASKS, Recorder::succeeding()).spawn();
     let redriven = within(LONG, async {
         letters(&db).redrive_all().per_second(40).await
@@ -254,7 +254,7 @@ async fn a_corrected_payload_is_validated_and_delivered(db: Db) {
     assert!(error.to_string().contains("name"), "{error}");
     assert_eq!(row(&db, id).await, dead, "nothing was written");
 
-    // Before the relay is done with it, the history can be seen in the call's own view.
+    // Redrive the dead letter with a corrected payload, which the relay then delivers.
     let corrected = letters(&db)
         .redrive_with(id, &Task::named("corrected"))
         .await;
@@ -404,7 +404,7 @@ async fn discarded_messages_are_recorded(db: Db) {
     let next = next.expect("lists");
     assert_eq!((next.len(), next[0].letter.id), (1, one));
 
-    // The same id may come again, and be discarded again.
+    // The same id may reappear and be discarded again.
     insert(&db, "again", &[]).await;
     db.execute(&format!(
         "UPDATE outbox SET id = {}, state = 'dead'",
@@ -467,7 +467,7 @@ async fn a_lost_connection_leaves_nothing_half_done(db: Db) {
     for n in 0..600 {
         dead(&db, "task", "no", 1_000 + n, &[]).await;
     }
-    // It is given up after its first chunk, as a program that dies gives it up.
+    // The operation is abandoned after its first chunk, as if the program had crashed.
     let told = Arc::new(Mutex::new(0));
     let tell = Arc::clone(&told);
     let (first, gone) = (outbox_tests::Gate::closed(), letters(&db));
@@ -509,7 +509,7 @@ async fn a_redriven_row_survives_a_discard_that_waited(db: Db) {
     });
     let waits = db.lock_waits();
     eventually(LONG, || db.scalar(waits), |waiting| *waiting == 1).await;
-    // A sweep does not wait for it.
+    // A bulk discard does not wait for the locked row.
     let swept = within(LONG, async { letters(&db).discard_all("no").await }).await;
     assert_eq!(swept.expect("asks"), 0);
     tx.commit().await;

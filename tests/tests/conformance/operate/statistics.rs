@@ -1,4 +1,4 @@
-//! What is in the table, and who serves it.
+//! Statistics about the messages in the table and the relays that serve them.
 
 use outbox::RouteStats;
 use outbox_tests::{
@@ -123,7 +123,7 @@ async fn the_oldest_due_message_has_an_age(db: Db) {
 }
 
 async fn stats_count_active_and_expired_leases(db: Db) {
-    // Left behind by a relay that died; one that was given back and waits to be reclaimed.
+    // One message left behind by a crashed relay, and one that was released and is waiting to be reclaimed.
     insert_expired(&db, "expired").await;
     let (ago, expired) = (db.ago(secs(100)), db.ago(secs(1)));
     let given_back = [
@@ -173,7 +173,7 @@ async fn counting_stops_at_a_limit(db: Db) {
 }
 
 async fn all_routes_are_found(db: Db) {
-    // Of each kind there are routes that the others have not.
+    // Each state has routes that the other states do not have.
     let mut expected = Vec::new();
     let lease = db.ahead(secs(60));
     for (n, state) in ["pending", "processing", "delivered", "dead"]

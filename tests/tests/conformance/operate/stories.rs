@@ -1,4 +1,4 @@
-//! The story of one message: where it stands, why, and how it is found.
+//! The message history: a message's status, the reason for it, and how to find the message.
 
 use std::time::{Duration, SystemTime};
 
@@ -48,7 +48,7 @@ async fn message_history_reports_the_current_state(db: Db) {
     let plain = db.publish(&Task::named("plain")).await.id;
     assert_eq!(standing(&db, plain).await, Standing::Unrouted);
 
-    // A relay that serves the topic, and takes nothing: what it would take is paused.
+    // A relay that serves the topic, but claims nothing more while its only handler is blocked.
     let gate = Gate::closed();
     let held = gate.clone();
     let recorder = Recorder::new(move |call: Call| {
@@ -69,7 +69,7 @@ async fn message_history_reports_the_current_state(db: Db) {
             .spawn();
     recorder.started(1).await;
     let due = db.publish(&Task::named("due")).await.id;
-    // The only place is taken. The relay may not have told yet that it is there.
+    // The relay's only slot is occupied. It may not have sent its first heartbeat yet.
     let is_routed = |standing: &Standing| *standing != Standing::Unrouted;
     let Standing::Due { since } = eventually(LONG, || standing(&db, due), is_routed).await else {
         panic!("{:?}", standing(&db, due).await);
@@ -143,7 +143,7 @@ async fn a_running_message_names_its_relay(db: Db) {
     let relay = relay!(db, TASKS, recorder).spawn();
     let id = db.publish(&Task::named("runs")).await.id;
     recorder.started(1).await;
-    // A relay claims before it has told that it lives.
+    // A relay can claim before it has sent its first heartbeat.
     let named = |standing: &Standing| matches!(standing, Standing::Running { relay: Some(_), .. });
     let running = eventually(LONG, || standing(&db, id), named).await;
     let Standing::Running {
@@ -226,7 +226,7 @@ async fn a_failing_handler_is_seen_in_the_stats(db: Db) {
     assert!(route.failing_since.is_some_and(is_about_now));
     relay.shutdown().await.expect("stops");
 
-    // What was written by hand may have any form.
+    // Errors that were written by hand may have any shape.
     for errors in ["'[{\"at\": \"noon\", \"text\": 7}]'", "'[1, \"\"]'", "'[]'"] {
         insert(
             &db,
@@ -272,7 +272,7 @@ async fn an_outage_appears_in_message_history_and_stats(db: Db) {
     let id = db.publish(&Task::named("waits")).await.id;
     let relay = relay!(db, TASKS, recorder).spawn();
     let lacks = |standing: &Standing| matches!(standing, Standing::Unavailable { .. });
-    // The relay says so with its next heartbeat.
+    // The relay reports this with its next heartbeat.
     let standing = eventually(secs(60), || standing(&db, id), lacks).await;
     let Standing::Unavailable { why, since, .. } = standing else {
         unreachable!("it was waited for");
@@ -328,7 +328,7 @@ async fn messages_are_found_by_their_key(db: Db) {
     assert!(story(&db, by("lab.errand")).await.is_none());
 }
 
-/// At its full size a million messages wait and a million are dead.
+/// The full-size test has a million pending messages and a million dead letters.
 async fn a_search_by_key_takes_bounded_time(db: Db) {
     let rows = match std::env::var_os("OUTBOX_TEST_FULL") {
         Some(_) => 1_000_000,
@@ -358,7 +358,7 @@ async fn a_search_by_key_takes_bounded_time(db: Db) {
             each!(db, pool => db.outbox().find_by_key(pool, TASK, "nobody").await).expect("looks");
         println!("looked at {} in {:?}", found.looked_at, began.elapsed());
         assert!(found.messages.is_empty());
-        // A look that is not over says so; its last statement may be late on a busy machine.
+        // An incomplete search reports that it is incomplete. Its last statement may be late on a busy machine.
         assert!(!found.complete || found.looked_at == 2 * rows as u64 + 1);
         began.elapsed()
     };
@@ -366,7 +366,7 @@ async fn a_search_by_key_takes_bounded_time(db: Db) {
 }
 
 async fn a_message_search_finds_messages_despite_network_latency(db: Db) {
-    // Those that were delivered are looked for last.
+    // Delivered messages are searched last.
     let id = insert(&db, "kept", &[("state", "'delivered'")]).await;
     let (far, proxy) = db.behind_a_proxy().await;
     proxy.delay(millis(10));

@@ -1,4 +1,4 @@
-//! What a relay has in hand of an ordered topic. On Postgres its row looks like one that waits, until it is settled.
+//! In-flight messages of an ordered topic. On Postgres, their rows look pending until they are settled.
 
 use std::{
     process::Command,
@@ -26,14 +26,14 @@ on_every_database! {
         the_table_can_be_rewritten_while_messages_are_in_flight,
         a_settle_does_not_delete_another_row_at_the_same_address,
     ],
-    // A pooler has one role for all.
+    // The pooler uses one role for all connections.
     direct: [stats_and_history_work_without_the_privilege_to_read_lanes],
 }
 
 #[derive(Debug, Clone)]
 struct Held {
     started: mpsc::UnboundedSender<Uuid>,
-    /// The one at which those stop that start now.
+    /// The gate at which newly started handlers wait.
     gate: Arc<Mutex<Arc<Gate>>>,
 }
 
@@ -42,7 +42,7 @@ impl Held {
         Arc::clone(&self.gate.lock().expect("not poisoned"))
     }
 
-    /// Lets those through that have started, and stops the next ones.
+    /// Lets the handlers that have started continue, and blocks the next ones.
     fn let_go(&self) {
         let next = Arc::new(Gate::closed());
         std::mem::replace(&mut *self.gate.lock().expect("not poisoned"), next).open();
@@ -90,7 +90,7 @@ async fn ordered_messages_in_flight_are_not_erased(db: Db) {
     let relay = relay!(db, HELD, held).spawn();
     change(&db, &["a"], 1..=1).await;
     let id = starts.recv().await.expect("its handler starts");
-    // The next one waits.
+    // The pause keeps the next message waiting.
     each!(db, pool => db.outbox().pause(pool, "lab.account", None).await).expect("pauses");
     change(&db, &["b"], 1..=1).await;
     let erase = async |key| {
@@ -106,7 +106,7 @@ async fn ordered_messages_in_flight_are_not_erased(db: Db) {
     assert!(starts.try_recv().is_err(), "what was erased was handled");
 }
 
-/// It stands before what is in hand, whose handlers take their time.
+/// The late message sorts before the messages in flight, whose handlers are slow.
 async fn a_late_commit_does_not_wait_for_other_keys_in_flight(db: Db) {
     let accounts: Vec<_> = (0..400).map(|n| n.to_string()).collect();
     let accounts: Vec<_> = accounts.iter().map(String::as_str).collect();
@@ -139,7 +139,7 @@ async fn a_late_commit_does_not_wait_for_other_keys_in_flight(db: Db) {
         eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
     }
     relay.shutdown().await.expect("stops");
-    // By polls it would take up to 3.3 s. The machine may be busy once or twice.
+    // Polling alone would take up to 3.3 s. Allow for one or two slow runs on a busy machine.
     took.sort();
     assert!(took.len() == 9 && took[6] < secs(1), "{took:?}");
 }
@@ -160,7 +160,7 @@ async fn stats_and_history_work_without_the_privilege_to_read_lanes(db: Db) {
         .await;
 }
 
-/// Its statement begins before the rows are gone, and sees them as they were.
+/// The claim statement starts before the rows are deleted, so its snapshot still contains them.
 async fn a_claim_does_not_return_messages_erased_concurrently(db: Db) {
     let judge = Judge::content();
     let relay = relay!(db, ACCOUNTS, judge).spawn();
@@ -168,7 +168,7 @@ async fn a_claim_does_not_return_messages_erased_concurrently(db: Db) {
     eventually(LONG, async || judge.count(), |count| *count == 1).await;
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
     let mut erases = db.begin().await;
-    // As an erasing operator does.
+    // Do what an operator's erase does.
     erases
         .execute("UPDATE outbox_duties SET held_until = held_until + interval '1 microsecond'")
         .await;
@@ -182,10 +182,10 @@ async fn a_claim_does_not_return_messages_erased_concurrently(db: Db) {
     assert_eq!(judge.done()["a"], [1, 3]);
 }
 
-/// Where the table has its rows in their page.
+/// A fingerprint of the rows' positions within their pages.
 const PLACES: &str = "SELECT sum((ctid::text::point)[1])::bigint FROM outbox";
 
-/// As `VACUUM FULL` does, and tools that need no lock for it.
+/// `VACUUM FULL` rewrites a table, and so do tools that work without a lock.
 async fn the_table_can_be_rewritten_while_messages_are_in_flight(db: Db) {
     let (held, mut starts) = held();
     change(&db, &["none"], 1..=1).await;

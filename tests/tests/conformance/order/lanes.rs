@@ -1,4 +1,4 @@
-//! Which relay has the lanes of an ordered topic.
+//! Which relay holds the lanes of an ordered topic.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -70,7 +70,7 @@ async fn lanes_and_blocked_keys_are_checked_between_infrequent_polls(db: Db) {
     eventually(LONG, async || judge.count(), |count| *count == 2).await;
 
     let second = relay!(db, ACCOUNTS, judge; poll_interval(HARDLY_EVER)).spawn();
-    // It has looked for lanes once, and found none.
+    // Wait until the relay has checked for lanes once and found none.
     eventually(
         LONG,
         || db.scalar("SELECT count(*) FROM outbox_relays"),
@@ -109,12 +109,12 @@ async fn lanes_of_a_relay_that_stops_are_taken_at_once(db: Db) {
         taken.push(began.elapsed());
     }
     relay.shutdown().await.expect("stops");
-    // By polls it would take up to 3.3 s. The machine may be busy once or twice.
+    // Polling alone would take up to 3.3 s. Allow for one or two slow runs on a busy machine.
     taken.sort();
     assert!(taken[6] < secs(1), "{taken:?}");
 }
 
-/// Claims don't read what was read before, but where something may still turn up.
+/// Claims skip the rows that they have already scanned, except where a late commit may still appear.
 async fn a_message_committed_late_keeps_its_order(db: Db) {
     let judge = Judge::content();
     let relay = relay!(db, ACCOUNTS, judge; poll_interval(HARDLY_EVER), listener(db.url())).spawn();
@@ -127,7 +127,7 @@ async fn a_message_committed_late_keeps_its_order(db: Db) {
         .publish(&late, &mut tx)
         .await
         .expect("is published");
-    // Some share its lane.
+    // Some of these keys share the late message's lane.
     let others: Vec<_> = (0..100).map(|n| format!("other {n}")).collect();
     let others: Vec<_> = others.iter().map(String::as_str).collect();
     for number in 1..=4 {
@@ -142,7 +142,8 @@ async fn a_message_committed_late_keeps_its_order(db: Db) {
     assert_eq!(judge.done()["late"], [1, 2]);
 }
 
-/// A snapshot does not list an open transaction that is younger than all which have ended. On a server of its own no other test ends one.
+/// A snapshot does not list an open transaction that is newer than every finished one. The test uses a private server, so that no
+/// other test finishes a transaction.
 async fn a_message_of_the_newest_open_transaction_keeps_its_order(_: Db) {
     let server = Server::started_with(&["autovacuum=off"]);
     let db = Db::on(&server).await;
@@ -153,10 +154,10 @@ async fn a_message_of_the_newest_open_transaction_keeps_its_order(_: Db) {
         number: 1,
     };
     let handled = async || eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
-    // A lane is read from its beginning every few seconds, which would hide a fault in one round.
+    // A lane is rescanned from the start every few seconds, which could hide a bug in a single round.
     for round in 0..5 {
         let late = format!("late {round}");
-        // Some share its lane.
+        // Some of these keys share the late message's lane.
         let others: Vec<_> = (0..64).map(|n| format!("other {round} {n}")).collect();
         let others: Vec<_> = others.iter().map(String::as_str).collect();
         let (mut older, mut youngest) = (db.begin().await, db.begin().await);
@@ -182,11 +183,11 @@ async fn a_message_of_the_newest_open_transaction_keeps_its_order(_: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-/// Two messages that a relay has in hand until that time, whose lane it holds no more; their token.
+/// Leaves two messages in flight, leased until `until` to a relay that has lost their lane. Returns their fencing token.
 async fn left_in_hand(db: &Db, until: &str) -> String {
     change(db, &["a"], 1..=2).await;
     let over = db.ago(secs(1));
-    // On Postgres the lane has the lease of all that is in hand.
+    // On Postgres, the lane holds the lease for all its messages in flight.
     let by_lane = matches!(db, Db::Postgres(_));
     let token = db.uuid(Uuid::from_u128(if by_lane { 0 } else { 1 }));
     let claimed = match by_lane {
@@ -212,14 +213,14 @@ async fn a_new_lane_holder_waits_for_the_previous_holders_leases(db: Db) {
     relay.shutdown().await.expect("stops");
 }
 
-/// Or a relay that is late would still settle its last messages, and the first ones would be handled again after them.
+/// Otherwise a slow relay could still settle its last messages, and the earlier ones would be handled again after them.
 async fn a_lane_in_which_a_lease_is_renewed_is_not_restored(db: Db) {
     let token = left_in_hand(&db, &db.ago(secs(1))).await;
     let (ahead, by_lane) = (db.ahead(secs(60)), matches!(db, Db::Postgres(_)));
     let mut renewal = db.begin().await;
     let relay = relay!(db, ACCOUNTS, Judge::content(); lease(secs(60)));
     let relay = if by_lane {
-        // The renewal comes when the lane is taken, which would wait for it, and not yet restored.
+        // Renew after the relay has taken the lane, but before it restores the lane. An earlier renewal would block taking the lane.
         let mut barrier = db.begin().await;
         barrier.execute("LOCK outbox IN SHARE MODE").await;
         let relay = relay.spawn();

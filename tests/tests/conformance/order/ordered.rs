@@ -1,4 +1,4 @@
-//! The messages of one key in an ordered topic: one after the other, whatever happens.
+//! Messages with the same key in an ordered topic are handled one at a time and in order, even after failures.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -61,7 +61,7 @@ async fn the_messages_of_a_key_are_handled_in_their_order(db: Db) {
     assert_eq!(relay.drain().await.expect("drains").delivered, 300);
     assert_eq!(judge.done(), in_order(&ACCOUNTS_10, 30));
     assert_eq!(judge.violations(), Vec::<String>::new());
-    // And while it runs.
+    // Also publish while the relay runs.
     let running = relay.spawn();
     for number in 31..=40 {
         change(&db, &ACCOUNTS_10, number..=number).await;
@@ -224,7 +224,7 @@ async fn an_operator_can_skip_the_dead_letter_that_blocks_a_key(db: Db) {
 
 async fn an_ordered_message_gets_all_its_attempts(db: Db) {
     change(&db, &["a"], 1..=1).await;
-    // More than there is room for in the list of its errors.
+    // More failures than the message's error list can hold.
     let judge = Judge::new(millis(0), |_, _, attempt| match attempt {
         1..20 => Err(HandlerError::retry("not now")),
         _ => Ok(()),
@@ -293,7 +293,7 @@ async fn messages_in_flight_in_a_killed_relay_without_lanes_are_redelivered(db: 
     relay.shutdown().await.expect("stops");
 }
 
-/// The message of a topic that the released program handles, in order.
+/// An ordered message type for a topic that the released program handles.
 #[outbox::message(topic = "lab.task", ordered)]
 struct OrderedTask {
     #[outbox(key)]
@@ -329,7 +329,7 @@ async fn the_released_relay_delivers_after_the_documented_rollback_sql(db: Db) {
     after_a_rollback(db, async |db| db.execute(&sql).await).await;
 }
 
-/// `unorder` tells how many messages have lost their order.
+/// `unorder` returns the number of messages that have lost their ordering.
 async fn after_a_rollback(db: Db, unorder: impl AsyncFn(&Db) -> u64) {
     let tasks = (0..6).map(|number| OrderedTask {
         name: ["dead", "late"][number % 2].to_owned(),
@@ -401,7 +401,7 @@ async fn a_slow_key_leaves_room_for_others(db: Db) {
             .sum()
     };
     eventually(LONG, others, |others: &usize| *others == 40).await;
-    // One after the other, they would take 40 s.
+    // Handled sequentially, these messages would take 40 s.
     assert!(judge.done()["a"].len() < 1_000, "{:?}", judge.done());
     relay.shutdown().await.expect("stops");
     assert_eq!(judge.violations(), Vec::<String>::new());
@@ -416,7 +416,7 @@ async fn an_open_transaction_does_not_block_other_ordered_messages(db: Db) {
         number: 1,
     };
     open.publish(&mut tx).await.expect("is published");
-    // More than there are lanes, so that some share that of the first one.
+    // More keys than lanes, so that some share the first key's lane.
     let others: Vec<_> = (0..100).map(|n| format!("other {n}")).collect();
     let others: Vec<_> = others.iter().map(String::as_str).collect();
     change(&db, &others, 1..=2).await;
@@ -464,7 +464,7 @@ async fn walk(step: Step, State(steps): State<Steps>) {
 
 static STEPS: outbox::Router<Steps> = outbox::router![walk];
 
-/// During a deploy, and with a relay that is some way from the database.
+/// Simulates a deploy, with network latency between the relay and the database.
 async fn publishers_of_two_versions_keep_the_order(db: Db) {
     let steps = Steps::default();
     let (far, proxy) = db.behind_a_proxy().await;

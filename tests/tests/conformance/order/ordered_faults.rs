@@ -1,4 +1,4 @@
-//! The order of keys while relays crash, stand still, lose their connections and come back, and an operator redrives.
+//! Per-key order while relays crash, stall, lose their connections and restart, and while an operator redrives.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -35,13 +35,13 @@ on_every_database! {
 
 const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
 
-/// What becomes of a relay.
+/// How a relay ends.
 #[derive(Debug, Clone, Copy)]
 enum End {
-    /// All its tasks are gone at once.
+    /// All its tasks stop at once.
     Crash,
     Stop,
-    /// Its connections say nothing for longer than a lease; then they end.
+    /// Its connections hang for longer than a lease, and then close.
     Silence,
 }
 
@@ -56,12 +56,12 @@ async fn no_fault_breaks_the_order_of_a_subscriber(db: Db) {
         books: Books(doubting()),
         plain: doubting(),
     };
-    // All of them are there before the first message.
+    // All subscribers are registered before the first message is published.
     drop(relay!(db, ALL, readers));
     under_faults(db, ALL, readers.clone(), &readers.judges()).await;
 }
 
-/// Fails now and then, and lets some die. Once redriven, those succeed.
+/// Fails occasionally, and dead-letters some messages, which succeed once they are redriven.
 fn doubting() -> Judge {
     let dead = std::sync::Mutex::new(HashSet::new());
     Judge::new(millis(1), move |account, number, attempt| {
@@ -92,9 +92,9 @@ async fn under_faults<S: Clone + Send + Sync + 'static>(
         tokio::task::spawn_blocking(move || disturbed(&db, router, &state, rng, end))
     });
     let relays: Vec<_> = relays.collect();
-    // Whoever changes an account has it locked, as by `SELECT … FOR UPDATE`.
+    // A publisher locks the account that it changes, as `SELECT … FOR UPDATE` would.
     let accounts: Arc<Vec<_>> = Arc::new(NAMES.iter().map(|_| Mutex::new(0_u32)).collect());
-    // Relays that crash all the time fall behind.
+    // Relays that crash constantly fall behind.
     let waits = Arc::new(AtomicBool::new(false));
     let publishers = (0..4).map(|_| {
         let (db, accounts, mut rng) = (db.clone(), Arc::clone(&accounts), rng.split());
@@ -143,7 +143,7 @@ async fn under_faults<S: Clone + Send + Sync + 'static>(
         redrive().await;
         (db.count("1 = 1").await, handled())
     };
-    // All that is left may be of one account.
+    // All remaining messages may belong to one account.
     eventually(secs(300), left, |(left, _)| *left == 0).await;
     relay.shutdown().await.expect("stops");
     are_kept();
@@ -189,7 +189,7 @@ async fn prefetched_messages_of_killed_relays_keep_their_attempts(db: Db) {
     assert_eq!(judge.done()["a"], [1, 2, 3]);
 }
 
-/// The numbers of the changes as they came, the way to the database, and the gate that starts the outage.
+/// The change numbers in order of arrival, the proxy in front of the database, and the gate that starts the outage.
 type Outage = (Arc<std::sync::Mutex<Vec<u32>>>, Arc<Proxy>, Gate);
 
 #[outbox::handler]
@@ -217,13 +217,13 @@ async fn a_message_whose_settle_is_lost_is_not_redelivered_after_its_successor(d
     let count = async || calls.lock().expect("not poisoned").len();
     change(&db, &["a"], 1..=1).await;
     eventually(LONG, count, |calls| *calls == 1).await;
-    // Its lease ends later than that of the first one.
+    // The second message's lease expires later than the first message's.
     tokio::time::sleep(millis(2_600)).await;
     change(&db, &["a"], 2..=2).await;
     eventually(LONG, || in_hand(&db), |changes| *changes == 2).await;
     gate.open();
     eventually(LONG, count, |calls| *calls == 2).await;
-    // The outage ends in between.
+    // The outage ends after the first lease has expired and before the second one does.
     tokio::time::sleep(millis(3_800)).await;
     proxy.admit();
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
@@ -236,7 +236,7 @@ async fn unorder_is_rejected_while_a_killed_relay_has_messages_in_flight(db: Db)
     change(&db, &["a"], 1..=3).await;
     let other = db.reopened().await;
     let killed = tokio::task::spawn_blocking(move || {
-        // On one thread no task sees the end of another, as in a process that is killed.
+        // With a single thread, no task sees another task end, as in a process that is killed.
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build().expect("a runtime");
         runtime.block_on(async {
@@ -260,7 +260,7 @@ async fn unorder_is_rejected_while_a_killed_relay_has_messages_in_flight(db: Db)
     );
 }
 
-/// Runs relays one after the other, each of them to another end.
+/// Runs relays one after another, and ends each in a different way.
 fn disturbed<S: Clone + Send + Sync + 'static>(
     db: &Db,
     router: Router<S>,
@@ -299,7 +299,7 @@ async fn once<S: Clone + Send + Sync + 'static>(
     };
     let relay = try_relay!(db, router, state; lease(millis(800)), store_timeout(millis(400)),
         max_attempts(20), backoff(millis(20), millis(200)));
-    // SQLite's file may be locked for longer than it has to answer.
+    // The SQLite file may stay locked for longer than the store timeout.
     let Ok(relay) = relay else {
         return;
     };

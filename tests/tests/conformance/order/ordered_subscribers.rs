@@ -1,4 +1,4 @@
-//! Several subscribers to an ordered topic: each has the messages of a key one after the other.
+//! Several subscribers to an ordered topic: each receives the messages of a key in order.
 
 use std::{
     sync::{
@@ -48,13 +48,13 @@ on_every_database! {
     direct: [ordered_subscribers_work_with_the_privileges_of_the_first_release]
 }
 
-/// Waits until each has handled so many changes.
+/// Waits until each subscriber has handled the expected number of changes.
 async fn handled(readers: &Readers, expected: [usize; 3]) {
     let counts = async || readers.counts();
     eventually(LONG, counts, |counts| *counts == expected).await;
 }
 
-/// Gives up the second change of `a` when it comes first.
+/// Dead-letters the second change of `a` the first time it is delivered.
 fn dying_once() -> Judge {
     let dies = AtomicBool::new(true);
     Judge::new(millis(0), move |account, number, _| {
@@ -119,7 +119,7 @@ async fn a_blocked_key_stays_blocked_when_a_subscriber_joins(db: Db) {
     all_delivered(&db).await;
     there.shutdown().await.expect("stops");
     new.shutdown().await.expect("stops");
-    // The new one has what was handed out from then on.
+    // The new subscriber receives the messages that were fanned out after it subscribed.
     let done = readers.audit.0.done();
     assert_eq!(
         (&*done["a"], &*done["b"]),
@@ -238,7 +238,7 @@ static NEWER: outbox::Router<Seen> = outbox::router![read_both];
 
 async fn a_newer_relay_gets_the_versions_that_the_lane_holder_cannot_read(db: Db) {
     let readers = Readers::content();
-    // It has all lanes, and does not know of the next version.
+    // This relay holds all lanes, and does not know the next version.
     let there = relay!(db, AUDIT, readers).spawn();
     change(&db, &["a"], 1..=1).await;
     handled(&readers, [1, 0, 0]).await;
@@ -294,7 +294,7 @@ async fn a_transfer_includes_blocked_keys_and_their_queues(db: Db) {
     let relay = relay!(db, AUDIT, readers);
     change(&db, &["a", "b", "c"], 1..=5).await;
     drained(&relay).await;
-    // The next ones have still to go behind those that failed.
+    // The later messages still have to be queued behind those that failed.
     drained(&relay).await;
     assert_eq!(readers.counts(), [7, 0, 0]);
     drop(relay);
@@ -322,7 +322,7 @@ async fn the_last_remaining_ordered_subscriber_keeps_its_subscription(db: Db) {
     let audit = "lab.account@audit";
     let ended = each!(db, pool => db.outbox().unsubscribe(pool, audit).await);
     assert_eq!(ended.expect("ends"), 2);
-    // It may have some in hand, which come first.
+    // The relay may have some messages in flight, which come first.
     assert_eq!(subscribers(&db).await, ["lab.account@"]);
     change(&db, &["a"], 3..=4).await;
     all_delivered(&db).await;
@@ -357,7 +357,7 @@ async fn order_is_kept_after_the_last_subscriber_is_removed(db: Db) {
     drained(&plain).await;
     assert_eq!(readers.counts(), [0, 0, 14]);
     assert_eq!(readers.violations(), Vec::<String>::new());
-    // As relays of version 0.1 find it.
+    // The topic is back in the state that relays of format 2 expect.
     change(&db, &["a", "b"], 8..=9).await;
     let moved = each!(db, pool => outbox.unorder(pool, "lab.account").await);
     assert_eq!(moved.expect("moves"), 4);
@@ -368,7 +368,7 @@ async fn retained_messages_are_replayed_in_order(db: Db) {
     let readers = Readers::content();
     let keeping = Retention::new().delivered(secs(86_400));
     let relay = relay!(db, ALL, readers; retention(keeping));
-    // More than are copied at a time.
+    // More messages than are copied in one chunk.
     change(&db, &["a", "b", "c"], 1..=300).await;
     drained(&relay).await;
     let since = SystemTime::now() - secs(3_600);
@@ -382,7 +382,7 @@ async fn retained_messages_are_replayed_in_order(db: Db) {
     eventually(LONG, relays, |relays| *relays == 1).await;
     let refused = replay().await.expect_err("a relay is at work");
     assert!(refused.to_string().contains("stop it"), "{refused}");
-    // Nor is a pause enough that the relay may not have followed.
+    // A pause is not enough either while the relay may not have noticed it yet.
     assert!(pause(&db, "lab.account@books").await);
     assert!(replay().await.is_err());
     db.execute(&format!(

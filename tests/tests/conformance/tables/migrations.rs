@@ -1,4 +1,4 @@
-//! The tables: how they come, who else migrates, and which versions go together.
+//! Creating the tables, coexisting with other migrators, and compatibility between table formats.
 
 use outbox_tests::{
     Db, Recorder, each, on_every_database,
@@ -18,7 +18,7 @@ on_every_database! {
         newer_tables_are_used_while_they_are_compatible,
         newer_tables_are_rejected_once_they_are_incompatible,
     ],
-    // sqlx's own migrator prepares statements for longer than a transaction.
+    // sqlx's own migrator uses prepared statements that outlive a transaction.
     unpooled: [the_applications_own_migrations_are_left_alone]
 }
 

@@ -1,4 +1,4 @@
-//! What released versions have written, and released programs that run beside those of today.
+//! Data written by released versions, and released programs that run alongside the current build.
 
 use std::{
     collections::HashSet,
@@ -22,7 +22,7 @@ use crate::{publish::plain_sql::run, support::all_delivered};
 on_every_database! {
     all: [released_programs_work_alongside_current_ones],
     unpooled: [released_tables_open_whole],
-    // A pooler has one role for all.
+    // The pooler uses one role for all connections.
     direct: [the_released_privileges_are_sufficient_after_the_upgrade]
 }
 
@@ -43,7 +43,7 @@ struct CrashIt {
     id: u32,
 }
 
-/// What the handlers have got, and at which attempt.
+/// The messages that the handlers received, with their attempt numbers.
 #[derive(Clone, Default)]
 struct Seen(Arc<Mutex<Vec<(String, u32)>>>);
 
@@ -90,7 +90,7 @@ async fn crash(it: CrashIt, State(seen): State<Seen>, delivery: Delivery) {
 
 static ROUTER: outbox::Router<App> = outbox::router![place, mail, crash];
 
-/// A database with the tables of the released version, as it has written them.
+/// A database with the tables and rows that the released version wrote.
 async fn released(db: &Db) -> Db {
     let tables = concat!(env!("CARGO_MANIFEST_DIR"), "/released/340e23e");
     let db = db.empty().await;
@@ -107,7 +107,7 @@ async fn released_tables_open_whole(db: Db) {
     let db = released(&db).await;
     each!(db, pool => outbox::migrate(pool).await).expect("migrates");
 
-    // Delivered ones stay, with what they are known by.
+    // Delivered messages are kept, along with their dedup keys.
     let delivered = "state = 'delivered' AND topic = 'orders.placed'";
     assert_eq!(db.count(delivered).await, 2);
     let mut tx = db.begin().await;
@@ -130,7 +130,7 @@ async fn released_tables_open_whole(db: Db) {
     }
     tx.commit().await;
 
-    // What is due, and what its relay has left behind; neither what waits nor what is paused.
+    // Due messages and those left behind by the old relay are delivered. Delayed and paused messages are not.
     let seen = Seen::default();
     let app = App { seen: seen.clone() };
     let relay = each!(db, pool => {
@@ -234,7 +234,7 @@ async fn released_programs_work_alongside_current_ones(db: Db) {
         ..Settings::default()
     };
     assert!(old.migrator().ended(LONG).await.success(), "tables of old");
-    // This process opens the file before it is busy: SQLite does not wait to change how a journal is kept.
+    // Open the file before it is busy, because SQLite does not wait for a lock when it changes the journal mode.
     assert_eq!(db.count("1 = 1").await, 0);
 
     let mut old_relay = old.relay(&settings);
@@ -246,7 +246,7 @@ async fn released_programs_work_alongside_current_ones(db: Db) {
     )
     .await;
 
-    // The tables change under a relay and publishers of the released version.
+    // Migrate the tables while a relay and publishers of the released version are running.
     let (publishing, migrating) = tokio::join!(publish(&old, "meanwhile"), async {
         let mut migrator = today.migrator();
         migrator.ended(LONG * 2).await
@@ -268,7 +268,7 @@ async fn released_programs_work_alongside_current_ones(db: Db) {
     eventually(LONG, both, |handled| *handled == 4 * TASKS).await;
     assert!(old_relay.runs() && new_relay.runs());
 
-    // A rollback: the released version starts on the new tables. Nothing is on its way when the relays are killed.
+    // A rollback: the released version starts on the new tables. No message is in flight when the relays are killed.
     all_delivered(&db).await;
     old_relay.kill();
     new_relay.kill();

@@ -1,4 +1,4 @@
-//! From one version of the tables to the next, by the library or by hand, while others work.
+//! Upgrading from one table format to the next, by the library or by hand, while the outbox is in use.
 
 use std::{
     sync::{
@@ -43,7 +43,7 @@ async fn run(db: &Db, scripts: &[MigrationScript]) {
     }
 }
 
-/// A database whose tables are at the first version.
+/// A database whose tables have the first table format.
 async fn first_version(db: &Db) -> Db {
     let old = db.empty().await;
     run(&old, &scripts(&old, &old.outbox())[..1]).await;
@@ -137,7 +137,7 @@ async fn messages_are_published_while_a_migration_runs(db: Db) {
             let (old, stop) = (old.clone(), Arc::clone(&stop));
             let published = Arc::clone(&published);
             tokio::spawn(async move {
-                // A publisher knows of no versions.
+                // A publisher does not check the table format.
                 while !stop.load(Ordering::Relaxed) {
                     old.publish(&Task::named("meanwhile")).await;
                     published.fetch_add(1, Ordering::Relaxed);
@@ -175,7 +175,7 @@ async fn an_open_transaction_blocks_only_the_migration(db: Db) {
             tokio::spawn(async move { each!(old, pool => old.outbox().migrate(pool).await) })
         })
         .collect();
-    // Meanwhile others publish, and wait for none of them.
+    // Publishers continue in the meantime, and are not blocked by either migrator.
     let mut longest = millis(0);
     while began.elapsed() < secs(8) {
         let began = Instant::now();
@@ -207,7 +207,7 @@ async fn a_migration_that_is_killed_can_be_run_again(db: Db) {
         let old = old.clone();
         async move { each!(old, pool => old.outbox().migrate(pool).await) }
     });
-    // In the middle: it waits for the table that it is about to change.
+    // Kill the migration midway, while it waits for a lock on the table that it is about to change.
     let killed = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
                   WHERE datname = current_database() AND wait_event_type = 'Lock' AND query LIKE '%INDEX%'";
     eventually(LONG, || old.scalar(killed), |killed| *killed > 0).await;
@@ -257,9 +257,9 @@ async fn a_hand_written_outbox_can_be_migrated(db: Db) {
     write(1, "NULL").await;
     write(2, "NULL").await;
     db.execute(script).await;
-    // An old writer goes on meanwhile.
+    // An old writer continues in the meantime.
     write(3, "NULL").await;
-    // Run again, by whoever is not sure.
+    // Run the script again, as someone might who is unsure whether it ran.
     db.execute(script).await;
     let left = "SELECT count(*) FROM my_outbox WHERE published_at IS NULL";
     assert_eq!(db.scalar(left).await, 0, "the old relay finds nothing");
@@ -280,7 +280,7 @@ async fn a_hand_written_outbox_can_be_migrated(db: Db) {
         [(ids[1], 1), (ids[2], 2), (ids[3], 3)],
         "under their own ids"
     );
-    // What was taken over is not taken over twice.
+    // Rows that were already imported are not imported again.
     db.execute(script).await;
     assert_eq!(db.count("1 = 1").await, 0);
 }
