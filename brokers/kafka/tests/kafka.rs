@@ -322,7 +322,8 @@ async fn lose_answers(settings: &[(&str, &str)]) {
     forwarded(&db).await;
     proxy.mute();
     db.publish_all(&Task::numbered(20)).await;
-    assert_eq!(distinct(&broker.received("lab.task", 21)), 21);
+    // The producer limits its unanswered requests, so only some of the records may reach the broker before the cut.
+    assert!(distinct(&broker.received("lab.task", 2)) >= 2);
     proxy.cut();
     ends(&db, relay, 21, 0).await;
     let received = broker.received("lab.task", 21);
