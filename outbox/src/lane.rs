@@ -1,8 +1,7 @@
-//! The names under which the messages of an ordered topic are stored.
+//! The keys of ordered topics.
 //!
-//! Each key belongs to one of 16 lanes, such as `accounts.changed/07`. A key that is blocked by a failed message gets its own queue
-//! (`line` in the code), named after its lane: `accounts.changed/07k0123456789abcdef`. A topic can't contain `/`, so these names never
-//! collide with a topic, and older relays that don't support lanes ignore them.
+//! Each key belongs to one of 16 lanes. A key that is blocked by a failed message gets its own queue within its lane (`line` in the
+//! code): its rows have the key's hash in the column `blocked_key`.
 
 use crate::fnv::hash_64;
 
@@ -20,9 +19,6 @@ pub enum Order {
 /// The number of lanes of a topic. It must never change, or keys would move to other lanes while their messages are pending.
 pub(crate) const LANES: usize = 16;
 
-/// The maximum length of an ordered topic's name. The names of its keys' queues must fit into the column.
-pub(crate) const LONGEST: usize = 255 - "/00k0123456789abcdef".len();
-
 /// A key of an ordered topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct LaneKey(u64);
@@ -30,50 +26,28 @@ pub(crate) struct LaneKey(u64);
 impl LaneKey {
     /// Hashes a key. The result must be the same in every release and on every platform. A missing key counts as the empty key.
     pub(crate) fn of(key: Option<&str>) -> Self {
-        Self(hash_64(key.unwrap_or_default()))
+        match hash_64(key.unwrap_or_default()) {
+            // In `blocked_key`, 0 means that the key is not blocked. This hash belongs to the same lane.
+            0 => Self(0x10),
+            hash => Self(hash),
+        }
     }
 
-    /// The number of the key's lane.
+    /// The index of the key's lane, from 0 to 15.
     pub(crate) fn lane(self) -> usize {
         // The hash's low bits depend only on the low bits of the key's bytes, so mix in the high half.
         ((self.0 >> 32 ^ self.0) & 0xf) as usize
     }
 
-    /// The name of the queue in which the key's messages wait while the key is blocked.
-    pub(crate) fn line(self, topic: &str) -> String {
-        format!("{}k{:016x}", lane(topic, self.lane()), self.0)
+    /// The value of the `blocked_key` column while this key is blocked.
+    pub(crate) fn column(self) -> i64 {
+        self.0.cast_signed()
     }
 
-    /// Returns the key that this queue belongs to, or `None` if the name is not that of a queue.
-    pub(crate) fn of_line(line: &str) -> Option<Self> {
-        let (_, hash) = line.split_once('/')?.1.split_once('k')?;
-        u64::from_str_radix(hash, 16).ok().map(Self)
+    /// Reads the `blocked_key` column.
+    pub(crate) fn of_column(column: i64) -> Option<Self> {
+        (column != 0).then_some(Self(column.cast_unsigned()))
     }
-}
-
-/// The name of the topic's lane with this number.
-pub(crate) fn lane(topic: &str, number: usize) -> String {
-    format!("{topic}/{number:02}")
-}
-
-/// Whether this names a lane or a key's queue, rather than a topic.
-pub(crate) fn is_in_order(place: &str) -> bool {
-    place.contains('/')
-}
-
-/// Whether this names a lane, rather than a key's queue or a topic.
-pub(crate) fn is_lane(place: &str) -> bool {
-    is_in_order(place) && LaneKey::of_line(place).is_none()
-}
-
-/// The lane number in the name of a lane or of a key's queue.
-pub(crate) fn number_at(place: &str) -> Option<&str> {
-    place.split_once('/')?.1.get(..2)
-}
-
-/// Strips the suffix of a lane or a key's queue from a name.
-pub(crate) fn topic_of(place: &str) -> &str {
-    place.split_once('/').map_or(place, |(topic, _)| topic)
 }
 
 #[cfg(test)]
@@ -82,17 +56,15 @@ mod tests {
 
     #[test]
     fn the_lane_of_a_key_never_changes() {
-        for (key, lane, line) in [
-            (None, 1, "a/01kcbf29ce484222325"),
-            (Some("a"), 0, "a/00kaf63dc4c8601ec8c"),
-            (Some("42"), 4, "a/04k07ee7e07b4b19223"),
-            (Some("Zoë"), 1, "a/01k17a3b76d1a6f5cbc"),
+        for (key, lane, hash) in [
+            (None, 1, 0xcbf2_9ce4_8422_2325),
+            (Some("a"), 0, 0xaf63_dc4c_8601_ec8c),
+            (Some("42"), 4, 0x07ee_7e07_b4b1_9223),
+            (Some("Zoë"), 1, 0x17a3_b76d_1a6f_5cbc),
         ] {
             let key = LaneKey::of(key);
-            assert_eq!((key.lane(), &*key.line("a")), (lane, line));
-            assert_eq!(LaneKey::of_line(&key.line("a.b")), Some(key));
-            assert_eq!(topic_of(&key.line("a.b")), "a.b");
-            assert_eq!(number_at(line), Some(&line[2..4]));
+            assert_eq!((key.lane(), key.0), (lane, hash));
+            assert_eq!(LaneKey::of_column(key.column()), Some(key));
         }
     }
 

@@ -29,7 +29,6 @@ mod version;
 mod drivers;
 pub mod publish;
 mod store;
-mod subscriber;
 
 mod expiry;
 mod fnv;
@@ -41,6 +40,7 @@ pub mod seal;
 
 mod handler;
 pub mod inbox;
+mod route;
 mod router;
 pub mod sink;
 

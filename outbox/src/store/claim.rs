@@ -5,10 +5,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{Address, DbTime, MessageVersion, row::Columns};
-use crate::lifecycle::Retry;
+use super::{Address, DbTime, row::Columns};
+use crate::{
+    expiry::{OnExpiry, StoredExpiry},
+    lifecycle::Retry,
+    route::Route,
+};
 
-/// The operations of the connection on which a relay claims.
+/// The operations of the connection on which a relay claims. Their routes are never in a lane.
 #[async_trait]
 pub(crate) trait Claims {
     /// Reads the database's clock.
@@ -38,17 +42,12 @@ pub(crate) trait Claims {
     ) -> Result<Reclaimed, sqlx::Error>;
 }
 
-/// A topic and a version that a relay serves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Route {
-    pub(crate) topic: &'static str,
-    pub(crate) version: MessageVersion,
-}
-
 /// The parameters of a claim.
 #[derive(Debug, Clone)]
 pub(crate) struct Claim {
     pub(crate) route: Route,
+    /// The id of the relay, for the column `claimed_by`.
+    pub(crate) relay: Uuid,
     /// At least 1.
     pub(crate) limit: u32,
     /// The fencing token. It is chosen at random for each call, so that no row gets the same token twice.
@@ -84,41 +83,55 @@ pub(crate) struct Probe {
     pub(crate) due: Vec<(usize, DbTime)>,
     /// Routes that have leased rows, each with its earliest lease deadline.
     pub(crate) leased: Vec<(usize, DbTime)>,
-    /// Routes of paused topics. They are left out of `due`, `leased` and `next`.
-    pub(crate) paused: Vec<usize>,
+    /// Routes from which the relay must not claim, each with the reason. They are left out of `due`, `leased` and `next`.
+    pub(crate) withheld: Vec<Withheld>,
     /// Routes whose handlers are unavailable until a known time, each with the remaining wait.
     pub(crate) waits: Vec<(usize, Duration)>,
-    /// The earliest due time and lease deadline of each paused route, kept for `despite_pauses`.
-    withheld: Vec<(usize, Option<DbTime>, Option<DbTime>)>,
     /// How long until the next row is due or the next lease expires.
     pub(crate) next: Option<Duration>,
 }
 
+/// A route from which a relay must not claim. At least one of the reasons applies.
+#[derive(Debug)]
+pub(crate) struct Withheld {
+    pub(crate) route: usize,
+    /// An operator has paused the route's queue, its topic, or all topics.
+    pub(crate) is_paused: bool,
+    /// The route holds published messages, and their topic has subscribers.
+    pub(crate) has_subscribers: bool,
+    /// Another relay holds a lane of the route's queue, and sorts the route's rows into lanes.
+    pub(crate) is_ordered: bool,
+    pending: Option<DbTime>,
+    lease: Option<DbTime>,
+}
+
 impl Probe {
-    /// Reads one row per route. Its columns are the current time, the earliest due time, the earliest lease deadline, whether the
-    /// topic is paused, and the time until which its handlers are unavailable.
-    pub(super) fn read(
-        rows: &[impl Columns],
-        paused: impl Fn(usize) -> Result<bool, sqlx::Error>,
-    ) -> Result<Self, sqlx::Error> {
+    /// Reads one row per route. Its columns are the current time, the earliest due time, the earliest lease deadline, the time until
+    /// which the queue's handlers are unavailable, and the three reasons of [`Withheld`].
+    pub(super) fn read(rows: &[impl Columns]) -> Result<Self, sqlx::Error> {
         let mut probe = Self::default();
         for (route, row) in rows.iter().enumerate() {
             probe.now = row.time(0)?;
             let (pending, lease) = (row.maybe_time(1)?, row.maybe_time(2)?);
-            if let Some(until) = row.maybe_time(4)?.filter(|until| *until > probe.now) {
+            if let Some(until) = row.maybe_time(3)?.filter(|until| *until > probe.now) {
                 probe.waits.push((route, until.since(probe.now)));
             }
-            if paused(route)? {
-                probe.paused.push(route);
-                probe.withheld.push((route, pending, lease));
-            } else {
-                probe.add(route, pending, lease);
+            match (row.flag(4)?, row.flag(5)?, row.flag(6)?) {
+                (false, false, false) => probe.add(route, pending, lease),
+                (is_paused, has_subscribers, is_ordered) => probe.withheld.push(Withheld {
+                    route,
+                    is_paused,
+                    has_subscribers,
+                    is_ordered,
+                    pending,
+                    lease,
+                }),
             }
         }
         Ok(probe)
     }
 
-    /// Whether this route has due rows. Do not use it for lanes, because `wait_in_lanes` leaves `due` unsorted.
+    /// Whether this route has due rows.
     pub(crate) fn is_due(&self, route: usize) -> bool {
         self.due
             .binary_search_by_key(&route, |(due, _)| *due)
@@ -131,11 +144,12 @@ impl Probe {
         waits.next().map(|(_, left)| *left)
     }
 
-    /// Returns the probe as it would be if no topic were paused.
-    pub(crate) fn despite_pauses(mut self) -> Self {
-        self.paused.clear();
-        for (route, pending, lease) in std::mem::take(&mut self.withheld) {
-            self.add(route, pending, lease);
+    /// Returns the probe for a fan-out, which continues while a topic is paused.
+    pub(crate) fn for_fan_out(mut self) -> Self {
+        for withheld in std::mem::take(&mut self.withheld) {
+            if !withheld.is_ordered {
+                self.add(withheld.route, withheld.pending, withheld.lease);
+            }
         }
         self
     }
@@ -169,14 +183,6 @@ impl Probe {
         later.into_iter().for_each(|at| self.expect(Some(at)));
     }
 
-    /// Treats the routes at index `from` and later as lanes. A row in a lane can be stored as leased while it waits, with its due time
-    /// in `leased_until`, so a deadline in the past makes the route due.
-    pub(crate) fn wait_in_lanes(&mut self, from: usize) {
-        let waiting = self.leased.iter().copied();
-        let waiting = waiting.filter(|(route, at)| *route >= from && *at <= self.now);
-        self.due.extend(waiting);
-    }
-
     /// Routes with expired leases.
     pub(crate) fn expired(&self) -> impl Iterator<Item = usize> {
         let expired = self
@@ -191,6 +197,9 @@ impl Probe {
 #[derive(Debug)]
 pub(crate) struct Claimed {
     pub(crate) id: Uuid,
+    /// The id of the published message, if the row is a subscriber's copy.
+    pub(crate) message_id: Option<Uuid>,
+    pub(crate) expiry: Option<Box<StoredExpiry>>,
     pub(crate) key: Option<String>,
     pub(crate) payload: String,
     pub(crate) headers: Option<String>,
@@ -210,12 +219,16 @@ pub(crate) struct Claimed {
 }
 
 impl Claimed {
-    /// Reads claimed rows and sorts them into claim order, which RETURNING does not preserve. The columns are id, key, payload,
-    /// headers, attempts, creation time, due time and the current time.
+    /// The index of the column with the current time.
+    pub(super) const NOW: usize = 11;
+
+    /// Reads claimed rows and sorts them into claim order, which RETURNING does not preserve. The columns are `id`, `key`,
+    /// `payload`, `headers`, `attempts`, `created_at`, `available_at`, `message_id`, `expires_from`, `expires_after_ms`, `on_expiry`, and
+    /// the current time.
     pub(super) fn read(rows: &[impl Columns]) -> Result<Vec<Self>, sqlx::Error> {
         let mut claimed = Vec::with_capacity(rows.len());
         for row in rows {
-            claimed.push(Self::of(row, row.time(7)?)?);
+            claimed.push(Self::of(row, row.time(Self::NOW)?)?);
         }
         claimed.sort_by_key(Self::place);
         Ok(claimed)
@@ -230,8 +243,15 @@ impl Claimed {
     pub(super) fn of(row: &impl Columns, claimed_at: DbTime) -> Result<Self, sqlx::Error> {
         let (key, payload, headers) = (row.whole_text(1)?, row.whole_text(2)?, row.whole_text(3)?);
         let unreadable = key.is_err() || payload.is_err() || headers.is_err();
+        let expiry = StoredExpiry {
+            from: row.maybe_time(8)?,
+            after: row.maybe_big(9)?.map(StoredExpiry::duration),
+            then: row.maybe_text(10)?.as_deref().map(OnExpiry::of_column),
+        };
         Ok(Self {
             id: row.id(0)?,
+            message_id: row.maybe_id(7)?,
+            expiry: (expiry != StoredExpiry::default()).then(|| Box::new(expiry)),
             key: key.unwrap_or_default(),
             payload: payload.ok().flatten().unwrap_or_default(),
             headers: headers.unwrap_or_default(),

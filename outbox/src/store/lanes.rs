@@ -1,8 +1,10 @@
-//! The lanes of ordered topics: which relay holds each lane, and the operations that only apply to lanes. See [`lane`](crate::lane)
-//! for their names. In identifiers, a *line* is the queue of a blocked key.
+//! The lanes of ordered topics: which relay holds each lane, and the operations that only apply to lanes. In identifiers, a *line* is
+//! the queue of a blocked key.
 //!
-//! Only the holder of a lane claims from it and from the queues of its keys. Those claims lock the lane's row in `outbox_duties`. A
+//! Only the holder of a lane claims from it and from the queues of its keys. Those claims lock the lane's row in `outbox_lanes`. A
 //! relay that takes the lane therefore waits for a running claim, and later claims of the previous holder find the row changed.
+//!
+//! The order within a lane is `available_at`, then `seq`, then `id`, regardless of the rows' versions and seals.
 
 use std::{
     ops::{Range, RangeInclusive},
@@ -13,61 +15,119 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{Claimed, DbTime, Entry, row::Columns};
-use crate::lane::LaneKey;
+use crate::{lane::LaneKey, route::Queue};
 
-/// The operations of the connection on which a relay claims from lanes.
+/// The operations of the connection on which a relay claims from lanes. Lanes are identified by their index, from 0 to 15.
 #[async_trait]
 pub(crate) trait Lanes {
     /// Takes each of these lanes that no other relay holds, for `hold` from now. Returns the lanes that were taken.
     async fn take_lanes(
         &mut self,
         relay: Uuid,
-        lanes: &[String],
+        queue: Queue<&str>,
+        lanes: &[usize],
         hold: Duration,
-    ) -> Result<Vec<String>, sqlx::Error>;
+    ) -> Result<Vec<usize>, sqlx::Error>;
 
-    /// Renews these lanes for `hold` from now, and returns those that were renewed. Any other lane has expired. A relay that takes it
-    /// again must start from scratch, because another relay may have held it in between.
+    /// Renews these lanes for `hold` from now, and returns the positions in `lanes` of those that were renewed. Any other lane has
+    /// expired. A relay that takes it again must start from scratch, because another relay may have held it in between.
     async fn keep_lanes(
         &mut self,
         relay: Uuid,
         lanes: &[KeptLane],
         hold: Duration,
-    ) -> Result<Vec<String>, sqlx::Error>;
+    ) -> Result<Vec<usize>, sqlx::Error>;
 
     /// Releases these lanes, so that other relays can take them.
-    async fn leave_lanes(&mut self, relay: Uuid, lanes: &[String]) -> Result<(), sqlx::Error>;
+    async fn leave_lanes(
+        &mut self,
+        relay: Uuid,
+        queue: Queue<&str>,
+        lanes: &[usize],
+    ) -> Result<(), sqlx::Error>;
 
     /// Restores a lane: returns the rows that earlier claims left in the lane and in its keys' queues to their positions in the order.
     /// All rows are restored at once, and none is restored while any of their leases is still valid.
-    async fn restore_lane(&mut self, lane: &str, by: Restorer) -> Result<Restored, sqlx::Error>;
+    async fn restore_lane(
+        &mut self,
+        queue: Queue<&str>,
+        lane: usize,
+        by: Restorer,
+    ) -> Result<Restored, sqlx::Error>;
 
-    /// Lists the queues of a topic's blocked keys that hold a pending message or a dead letter.
-    async fn lines(&mut self, topic: &str) -> Result<Vec<Line>, sqlx::Error>;
+    /// Lists the blocked keys whose queues hold a pending message or a dead letter.
+    async fn lines(&mut self, queue: Queue<&str>) -> Result<Vec<Line>, sqlx::Error>;
 
-    /// Claims due rows in order, across versions, and waits for a row that is locked. Within each lane or queue, the claim stops at a
-    /// row whose version the relay does not read, at a row whose retry is not due yet, and at a dead letter in a queue.
+    /// Finds out which of these lanes have rows to claim. Each lane comes with the watermark of its unwritten rows. `cutoff` replaces
+    /// the clock as in [`Claims::probe`](super::Claims::probe).
+    async fn probe_lanes(
+        &mut self,
+        queue: Queue<&str>,
+        lanes: &[(usize, Option<DbTime>)],
+        cutoff: Option<DbTime>,
+    ) -> Result<LaneProbe, sqlx::Error>;
+
+    /// Claims due rows in order, and waits for a row that is locked. Within each lane or key's queue, the claim stops at a row whose
+    /// version the relay does not read, at a row whose retry is not due yet, and at a dead letter in a key's queue.
+    ///
+    /// It also takes no row that comes after a due row of the queue that is in no lane yet, because that row may have the same key.
     async fn claim_in_order(
         &mut self,
         claim: &OrderedClaim,
     ) -> Result<Vec<OrderedRow>, sqlx::Error>;
 
-    /// Moves due rows into their lanes from the topic itself, where plain SQL and older publishers write. Returns the number of rows.
-    async fn spread(&mut self, topic: &'static str, limit: u32) -> Result<u64, sqlx::Error>;
+    /// Assigns lanes to the earliest due rows that have none, such as those from plain SQL, whatever their variant. First makes such
+    /// rows pending again if their lease has expired. Skips locked rows. Returns the number of rows that got a lane.
+    async fn spread(&mut self, queue: Queue<&str>, limit: u32) -> Result<u64, sqlx::Error>;
 
-    /// Returns the first message in a key's queue: its dead letter if it has one, otherwise the message that waits for a retry.
-    async fn first_in_line(&mut self, line: &str) -> Result<Option<FirstInLine>, sqlx::Error>;
+    /// Returns the first message in a key's queue: its dead letter if it has one, otherwise the first pending message in the order.
+    async fn first_in_line(
+        &mut self,
+        queue: Queue<&str>,
+        key: LaneKey,
+    ) -> Result<Option<FirstInLine>, sqlx::Error>;
 
     /// Moves the dead letters in a key's queue to its lane, where they block nothing. Returns the number of rows.
     async fn pass_over(
         &mut self,
-        line: &str,
-        lane: &str,
+        queue: Queue<&str>,
+        key: LaneKey,
         entry: &Entry,
     ) -> Result<u64, sqlx::Error>;
 
-    /// Moves rows from lanes and queues back to the topic itself, except for rows in flight. Returns the number of rows.
-    async fn gather(&mut self, topic: &str, limit: u32, entry: &Entry) -> Result<u64, sqlx::Error>;
+    /// Takes rows out of their lanes and keys' queues, except for rows in flight. Returns the number of rows.
+    async fn gather(
+        &mut self,
+        queue: Queue<&str>,
+        limit: u32,
+        entry: &Entry,
+    ) -> Result<u64, sqlx::Error>;
+}
+
+/// The result of probing lanes.
+#[derive(Debug, Default)]
+pub(crate) struct LaneProbe {
+    /// The time up to which rows count as due.
+    pub(crate) now: DbTime,
+    /// An operator has paused the queue, its topic, or all topics.
+    pub(crate) is_paused: bool,
+    /// The queue holds published messages, and their topic has subscribers.
+    pub(crate) has_subscribers: bool,
+    /// The time until which the queue's handlers are unavailable. It may be in the past.
+    pub(crate) unavailable_until: Option<DbTime>,
+    /// The earliest time at which a row without a lane is due, or its lease expires.
+    pub(crate) unsorted: Option<DbTime>,
+    /// One entry for each lane that was probed, in the same order.
+    pub(crate) lanes: Vec<FirstInLane>,
+}
+
+/// The earliest due times of the pending rows of a lane, apart from the queues of its blocked keys.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct FirstInLane {
+    /// Among the rows that a claim has to update.
+    pub(crate) written: Option<DbTime>,
+    /// Among the rows that a claim only reads, from the watermark on. Only Postgres has such rows.
+    pub(crate) unwritten: Option<DbTime>,
 }
 
 /// The message that blocks a key.
@@ -113,7 +173,8 @@ pub(crate) struct Snapshot {
 /// A lane that a relay wants to renew.
 #[derive(Debug)]
 pub(crate) struct KeptLane {
-    pub(crate) name: String,
+    pub(crate) queue: Queue,
+    pub(crate) lane: usize,
     /// The token with which the lane was restored, or `None` until it has been restored.
     #[cfg_attr(
         not(feature = "postgres"),
@@ -166,13 +227,13 @@ pub(crate) struct Line {
 
 #[cfg(any(feature = "postgres", feature = "sqlite"))]
 impl Line {
-    /// Reads the name, whether the queue has a dead letter, and the wait. Returns `None` if the name is that of a lane.
+    /// Reads `blocked_key`, whether the key's queue has a dead letter, and the wait. Returns `None` if `blocked_key` is 0.
     pub(super) fn read(row: &impl Columns) -> Result<Option<Self>, sqlx::Error> {
-        let key = LaneKey::of_line(&row.text(0)?);
+        let key = row.maybe_big(0)?.and_then(LaneKey::of_column);
         key.map(|key| {
             Ok(Self {
                 key,
-                is_dead: row.int(1)? > 0,
+                is_dead: row.flag(1)?,
                 wait: row.maybe_age(2)?.unwrap_or_default(),
             })
         })
@@ -184,6 +245,7 @@ impl Line {
 #[derive(Debug)]
 pub(crate) struct OrderedClaim {
     pub(crate) relay: Uuid,
+    pub(crate) queue: Queue,
     pub(crate) places: Vec<Place>,
     /// Upper limit on the rows from all `places` together, at least 1. The rows that were published first are taken.
     pub(crate) limit: u32,
@@ -224,15 +286,13 @@ pub(crate) struct Hand {
 }
 
 impl OrderedClaim {
-    /// Whether the claim reads a single version, only from lanes whose rows are unchanged since they were published, and has room for
+    /// Whether the claim reads only from lanes whose rows are unchanged since they were published, and has room for
     /// every row that it finds.
     #[cfg(feature = "postgres")]
     pub(super) fn is_simple(&self) -> bool {
         let all = self.places.iter().map(|place| place.limit).sum::<u32>();
         let is_simple = |place: &Place| !place.was_written && !place.is_line();
-        self.versions.start() == self.versions.end()
-            && all <= self.limit
-            && self.places.iter().all(is_simple)
+        all <= self.limit && self.places.iter().all(is_simple)
     }
 }
 
@@ -247,18 +307,17 @@ pub(crate) struct Place {
     pub(crate) was_written: bool,
     /// Where the scan starts. Apart from the rows of `was_written`, no row waits before this time.
     pub(crate) watermark: Option<DbTime>,
-    /// The number of the lane.
+    /// The index of the lane.
     pub(crate) number: usize,
-    pub(crate) lane: String,
-    /// The name of the lane itself, or of the queue of one of its keys.
-    pub(crate) name: String,
+    /// Set if the rows come from the queue of this key, rather than from the lane itself.
+    pub(crate) blocked_key: Option<LaneKey>,
     /// At least 1.
     pub(crate) limit: u32,
 }
 
 impl Place {
     pub(super) fn is_line(&self) -> bool {
-        self.name != self.lane
+        self.blocked_key.is_some()
     }
 }
 
@@ -268,8 +327,9 @@ pub(crate) struct OrderedRow {
     pub(crate) version: u32,
     /// The last attempt that is known to have failed, or 0 if there is none.
     pub(crate) failed: u32,
-    /// Orders rows with the same due time, on databases where the id does not.
-    pub(crate) place: i64,
+    pub(crate) sealed: bool,
+    /// Orders rows with the same due time.
+    pub(crate) seq: i64,
     /// The fencing token with which the row is settled.
     pub(crate) token: Uuid,
     /// The claim's snapshot, if it scanned its lanes from their watermarks.
@@ -278,25 +338,31 @@ pub(crate) struct OrderedRow {
 }
 
 impl OrderedRow {
-    /// Reads the columns of [`Claimed::read`], followed by the version and the last failed attempt. `token` returns the fencing token
-    /// of the row at an index.
+    /// Reads the columns of [`Claimed::read`], followed by `version`, the last failed attempt, `sealed` and `seq`, and sorts the rows.
+    /// `token` returns the fencing token of the row at an index.
     pub(super) fn read(
         rows: &[impl Columns],
         token: impl Fn(usize) -> Result<Uuid, sqlx::Error>,
     ) -> Result<Vec<Self>, sqlx::Error> {
         let rows = rows.iter().enumerate().map(|(n, row)| {
             Ok(Self {
-                version: row.version(8)?.number(),
-                failed: row.count(9)?,
-                place: 0,
+                version: row.count(Claimed::NOW + 1)?,
+                failed: row.count(Claimed::NOW + 2)?,
+                sealed: row.flag(Claimed::NOW + 3)?,
+                seq: row.maybe_big(Claimed::NOW + 4)?.unwrap_or_default(),
                 token: token(n)?,
                 snapshot: None,
-                row: Claimed::of(row, row.time(7)?)?,
+                row: Claimed::of(row, row.time(Claimed::NOW)?)?,
             })
         });
         let mut rows = rows.collect::<Result<Vec<_>, sqlx::Error>>()?;
-        rows.sort_by_cached_key(|row| row.row.place());
+        rows.sort_by_cached_key(Self::position);
         Ok(rows)
+    }
+
+    /// The sort key for the order within a lane.
+    pub(super) fn position(&self) -> (DbTime, i64, Uuid) {
+        (self.row.due_at, self.seq, self.row.id)
     }
 
     /// The number of claims since the last failure that ended without an outcome.

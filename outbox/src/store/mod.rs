@@ -31,7 +31,6 @@ mod lanes;
 mod lent;
 mod listed;
 mod listener;
-mod message_version;
 mod migrate;
 #[cfg(feature = "mysql")]
 mod mysql;
@@ -43,7 +42,6 @@ mod prepared;
 mod publish;
 #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
 mod reclaim;
-pub(crate) mod relay_id;
 mod retry;
 mod row;
 mod session;
@@ -87,7 +85,7 @@ pub(crate) use self::{
         ASKING_THE_INBOX, Handled, Predecessor, advance, free_dedup_key, handled, is_free,
         keep_result, predecessor, receive, replace, settle, stored_spellings,
     },
-    claim::{Claim, Claimed, Claims, Probe, Reclaimed, Route, Watermark},
+    claim::{Claim, Claimed, Claims, Probe, Reclaimed, Watermark, Withheld},
     depth::{Depth, DepthLimit, exceeded as depth_exceeded},
     driver::{Foreign, Open},
     fault::{
@@ -95,11 +93,10 @@ pub(crate) use self::{
         is_read_only, is_replica, is_retryable, is_stale_statement,
     },
     lanes::{
-        COUNTED, FirstInLine, Hand, KeptLane, Lanes, Line, OrderedClaim, OrderedRow, Place,
+        COUNTED, FirstInLane, FirstInLine, Hand, KeptLane, LaneProbe, Lanes, Line, OrderedClaim, OrderedRow, Place,
         Restored, Restorer, Snapshot,
     },
     listed::ListedClaims,
-    message_version::{MessageVersion, Tag},
     migrate::{Version, compatible},
     notify::{Listener, ListenerFactory, Notification, NotifyGate},
     pool::{Handle, connect_briefly},

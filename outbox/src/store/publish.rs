@@ -1,7 +1,6 @@
 //! Publishing: writes envelopes in chunks inside the caller's transaction, and finds out which of them are duplicates.
 
 use std::{
-    borrow::Cow,
     collections::{HashMap, HashSet},
     time::{Duration, SystemTime},
 };
@@ -9,8 +8,8 @@ use std::{
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{Depth, Foreign, MessageVersion, Prepared, row::Columns, time::micros};
-use crate::{Error, MessageState, error::Kind, lane, meter};
+use super::{Depth, Foreign, Prepared, row::Columns, time::micros};
+use crate::{Error, MessageState, error::Kind, expiry::Expires, meter, route::Variant};
 
 /// A connection on which a publisher's transaction is open.
 #[derive(Debug)]
@@ -44,9 +43,9 @@ impl On<'_> {
 pub(crate) struct Envelope {
     pub(crate) id: Uuid,
     pub(crate) topic: &'static str,
-    /// The value of the `topic` column: the topic itself, or a lane of an ordered topic.
-    pub(crate) place: Cow<'static, str>,
-    pub(crate) version: MessageVersion,
+    /// The value of the `lane` column, which is 0 unless the topic is ordered.
+    pub(crate) lane: i16,
+    pub(crate) variant: Variant,
     pub(crate) key: Option<String>,
     pub(crate) payload: String,
     pub(crate) depth: Depth,
@@ -54,11 +53,26 @@ pub(crate) struct Envelope {
     pub(crate) headers: Option<String>,
     pub(crate) due: Due,
     pub(crate) dedup_key: Option<String>,
+    /// Counts from the due time, which is also written to `expires_from`.
+    pub(crate) expires: Option<Expires>,
+    /// Whether the message is published by `replace`. Its `late_replacements` then starts at 0, and is NULL otherwise.
+    pub(crate) replaces: bool,
+    /// Whether the publisher chose the id. Such a message is also a duplicate if a subscriber's copy has it as its `message_id`.
+    pub(crate) has_own_id: bool,
     /// Whether the message cannot be a duplicate, because its id was just generated and it has no dedup key.
     pub(crate) fresh: bool,
 }
 
 impl Envelope {
+    /// The values of the columns `expires_after_ms`, `on_expiry` and `late_replacements`.
+    pub(super) fn options(&self) -> (Option<i64>, Option<&'static str>, Option<i32>) {
+        (
+            self.expires.map(Expires::millis),
+            self.expires.map(|expires| expires.then().column()),
+            self.replaces.then_some(0),
+        )
+    }
+
     /// The total length of the payload, key, headers and dedup key.
     pub(super) fn bytes(&self) -> usize {
         let texts = [&self.key, &self.headers, &self.dedup_key];
@@ -91,31 +105,6 @@ impl Due {
         let millis = |micros| super::DbTime::from_micros(micros).ceil_millis();
         (delay.map(millis), at.map(millis))
     }
-}
-
-/// Rewrites a Postgres INSERT for rows in lanes. They are inserted as `processing`, so that a claim does not have to update them. See
-/// `sql/lanes.sql`.
-pub(super) fn in_lanes(insert: &str) -> String {
-    const LAST: &str = "state, settled_at)";
-    // Relays rely on the transaction having its id before the message's due time is read from the clock.
-    const NUMBERED: &str =
-        "COALESCE(CASE WHEN pg_current_xact_id() IS NOT NULL THEN clock_timestamp() END";
-    let insert = insert.replace("COALESCE(clock_timestamp()", NUMBERED);
-    let (begin, rest) = insert.split_once(LAST).unwrap_or_default();
-    let end = ["ON CONFLICT", "RETURNING"].map(|end| rest.find(end));
-    let end = end.into_iter().flatten().min().unwrap_or(rest.len());
-    let (rows, end) = rest.split_at(end);
-    format!(
-        "{begin}state, unsettled, token, leased_until) \
-         SELECT id, topic, version, key, payload, headers, available_at, dedup_key, \
-         'processing', 1, '00000000-0000-0000-0000-000000000000'::uuid, available_at FROM ({rows}) AS waiting \
-         (id, topic, version, key, payload, headers, available_at, dedup_key, {LAST} {end}"
-    )
-}
-
-/// Whether all of these rows are inserted as waiting rows of lanes.
-pub(super) fn wait_in_lanes(outbox: &Prepared, chunk: &[&Envelope]) -> bool {
-    !outbox.settings().captured && chunk.iter().all(|row| lane::is_in_order(&row.place))
 }
 
 /// The result of publishing a message.
@@ -188,7 +177,7 @@ pub(super) trait Writer: Send {
         Ok(CHUNK_BYTES)
     }
 
-    /// Runs one INSERT that skips rows whose id or dedup key is taken. Returns the ids that were written.
+    /// Runs one INSERT that skips rows whose id or dedup key is taken; see [`Envelope::has_own_id`]. Returns the ids that were written.
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error>;
 
     /// Runs one INSERT of rows that cannot be duplicates. Returns the number of rows written.
@@ -196,7 +185,8 @@ pub(super) trait Writer: Send {
         Ok(self.insert(chunk).await?.len())
     }
 
-    /// Returns the rows that have the id or the dedup key of one of these envelopes.
+    /// Returns the published rows that have the id or the dedup key of one of these envelopes, and the copies that have such an id
+    /// as their `id` or `message_id`. For the latter, [`Existing::id`] is the envelope's id, and the dedup key is `None`.
     async fn existing(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error>;
 }
 

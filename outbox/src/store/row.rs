@@ -4,7 +4,11 @@ use std::{string::FromUtf8Error, time::Duration};
 
 use uuid::Uuid;
 
-use super::{DbTime, MessageVersion};
+use super::DbTime;
+use crate::{
+    lane::LaneKey,
+    route::{Queue, Route, Variant, lane_of_column},
+};
 
 /// A row, read column by column in the types that all databases have in common.
 pub(super) trait Columns {
@@ -25,6 +29,12 @@ pub(super) trait Columns {
 
     /// Reads a counter or a version: an `INTEGER`, which has 32 bits on databases that distinguish sizes.
     fn int(&self, column: usize) -> Result<i32, sqlx::Error>;
+
+    /// Reads a `SMALLINT`, such as `lane` or `share`.
+    fn small(&self, column: usize) -> Result<i16, sqlx::Error>;
+
+    /// Reads a `BOOLEAN` or the result of a comparison, which is an integer on MySQL and SQLite. NULL counts as false.
+    fn flag(&self, column: usize) -> Result<bool, sqlx::Error>;
 
     /// Reads a 64-bit integer, such as the result of arithmetic or of `count(*)`.
     fn maybe_big(&self, column: usize) -> Result<Option<i64>, sqlx::Error>;
@@ -59,8 +69,31 @@ pub(super) trait Columns {
         Ok(micros.map(|micros| Duration::from_micros(micros.max(0).unsigned_abs())))
     }
 
-    fn version(&self, column: usize) -> Result<MessageVersion, sqlx::Error> {
-        self.int(column).map(MessageVersion::of_column)
+    /// Reads `topic` and `subscriber`.
+    fn queue(&self, first: usize) -> Result<Queue<String>, sqlx::Error> {
+        Ok(Queue {
+            topic: self.text(first)?,
+            subscriber: self.text(first + 1)?,
+        })
+    }
+
+    /// Reads `version`, `sealed` and `share`.
+    fn variant(&self, first: usize) -> Result<Variant, sqlx::Error> {
+        Ok(Variant {
+            version: self.int(first)?,
+            sealed: self.flag(first + 1)?,
+            share: self.small(first + 2)?,
+        })
+    }
+
+    /// Reads the seven columns of a route.
+    fn route(&self, first: usize) -> Result<Route<String>, sqlx::Error> {
+        Ok(Route {
+            queue: self.queue(first)?,
+            lane: lane_of_column(self.small(first + 2)?),
+            blocked_key: self.maybe_big(first + 3)?.and_then(LaneKey::of_column),
+            variant: self.variant(first + 4)?,
+        })
     }
 }
 
@@ -89,6 +122,8 @@ impl Columns for Row {
         maybe_text -> Option<String>,
         whole_text -> Result<Option<String>, FromUtf8Error>,
         int -> i32,
+        small -> i16,
+        flag -> bool,
         maybe_big -> Option<i64>,
         maybe_time -> Option<DbTime>,
         maybe_age -> Option<Duration>,
@@ -111,12 +146,13 @@ pub(super) fn stored(count: u32) -> i32 {
     i32::try_from(count).map_or(MAX_COUNT, |count| count.min(MAX_COUNT))
 }
 
-/// Encodes routes as a statement parameter: `[["topic", version], ...]`.
-pub(super) fn routes_json(routes: &[super::Route]) -> String {
-    let routes: Vec<_> = routes
-        .iter()
-        .map(|route| (route.topic, route.version))
-        .collect();
+/// Encodes routes outside the lanes as a statement parameter: `[["topic", "subscriber", version, sealed, share], ...]`, where
+/// `sealed` is 0 or 1.
+pub(super) fn routes_json(routes: &[Route]) -> String {
+    let columns = |&Route { queue, variant, .. }: &Route| {
+        let (version, sealed) = (variant.version, u8::from(variant.sealed));
+        (queue.topic, queue.subscriber, version, sealed, variant.share)
+    };
     // Strings and numbers always serialize.
-    serde_json::to_string(&routes).unwrap_or_default()
+    serde_json::to_string(&Vec::from_iter(routes.iter().map(columns))).unwrap_or_default()
 }

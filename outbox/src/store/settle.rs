@@ -17,7 +17,7 @@ pub(crate) trait Settles {
     /// Moves the deadline of these leases to `lease` from now.
     async fn renew(&mut self, leases: &[LeaseId], lease: Duration) -> Result<Renewed, sqlx::Error>;
 
-    /// Settles a batch, in which no row may occur twice. A row is only settled if it is still `processing` under its token. Returns
+    /// Settles a batch, in which no row may occur twice. A row is only settled if it still has the claim's fencing token. Returns
     /// the ids that were settled. The leases of the other rows are lost.
     async fn settle(&mut self, batch: &[Settlement]) -> Result<Vec<Uuid>, sqlx::Error>;
 }
@@ -139,13 +139,16 @@ pub(crate) enum Verdict {
     Release { attempts: u32, unsettled: u32 },
     /// A message of an ordered topic failed. It becomes the first message in its key's queue, and blocks the key.
     HeldUp {
-        line: String,
+        key: LaneKey,
         delay: Duration,
         text: FailureText,
     },
-    /// A message of an ordered topic failed permanently. If `line` names its key's queue, it blocks the key until an operator acts. If
-    /// `line` names its lane, because dead letters are skipped, it blocks nothing.
-    DeadInLine { line: String, text: FailureText },
+    /// A message of an ordered topic failed permanently. It blocks the key in `blocks` until an operator acts. If dead letters are
+    /// skipped, `blocks` is `None`, and the row leaves its key's queue if it was in it.
+    DeadInLine {
+        blocks: Option<LaneKey>,
+        text: FailureText,
+    },
     /// A message of an ordered topic never started, because its key is blocked. It moves to the key's queue.
-    Behind { line: String, attempts: u32 },
+    Behind { key: LaneKey, attempts: u32 },
 }

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::store::{DbTime, Dialect, MessageVersion, Prepared, Table, sql::find, wake::Signals};
+use crate::{
+    route::{Queue, Route},
+    store::{DbTime, Dialect, Prepared, Table, sql::find, wake::Signals},
+};
 
 /// The `.sql` files of one name, one for each database.
 #[derive(Debug)]
@@ -67,6 +70,22 @@ impl Statement {
         self
     }
 
+    /// Binds two parameters: `topic` and `subscriber`.
+    pub(super) fn bind_queue(self, queue: &Queue<impl AsRef<str>>) -> Self {
+        let Queue { topic, subscriber } = queue.borrowed();
+        self.bind(topic).bind(subscriber)
+    }
+
+    /// Binds seven parameters: the columns of the route.
+    pub(super) fn bind_route(self, route: &Route<impl AsRef<str>>) -> Self {
+        self.bind_queue(&route.queue)
+            .bind(route.lane_column())
+            .bind(route.blocked_key_column())
+            .bind(route.variant.version)
+            .bind(route.variant.sealed)
+            .bind(route.variant.share)
+    }
+
     /// Makes Postgres notify listening relays at the commit. The statement must return the column `id`.
     pub(super) fn waking(self) -> Self {
         Self {
@@ -105,6 +124,8 @@ pub(in crate::store) enum Value {
     /// Lists are arrays on Postgres, and JSON on the other databases.
     Ids(Vec<Uuid>),
     Int(Option<i32>),
+    /// A 64-bit integer that is not a count, such as `blocked_key`.
+    Big(Option<i64>),
     Bool(bool),
     /// A number of rows. `None` means no limit.
     Count(Option<u64>),
@@ -136,8 +157,8 @@ values! {
     Option<Uuid> => Self::Id,
     &[Uuid] => |ids| Self::Ids(ids.to_vec()),
     i32 => |number| Self::Int(Some(number)),
-    MessageVersion => |version| Self::Int(Some(version.column())),
-    Option<MessageVersion> => |version| Self::Int(version.map(MessageVersion::column)),
+    i16 => |number| Self::Int(Some(number.into())),
+    i64 => |number| Self::Big(Some(number)),
     bool => Self::Bool,
     u32 => |rows| Self::Count(Some(rows.into())),
     u64 => |rows| Self::Count(Some(rows)),

@@ -2,7 +2,7 @@
 -- Binds `[[id, topic, version, key, payload, headers, delay, at, dedup_key, token], ...]`. The clock does not advance during a
 -- statement, so the rows are spaced one microsecond apart to keep their order.
 INSERT INTO `outbox`
-    (id, topic, version, `key`, payload, headers, created_at, available_at, dedup_key, token, state,
+    (id, topic, version, `key`, payload, headers, created_at, available_at, dedup_key, fencing_token, state,
         settled_at)
 SELECT UNHEX(message.m_id), message.m_topic, message.m_version, message.m_key, message.m_payload,
     message.m_headers,
@@ -24,16 +24,16 @@ ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 -- name: written
 -- Binds `[[id, token], ...]`. The token distinguishes the inserted rows from existing rows that conflicted with them.
 SELECT LOWER(HEX(o.id)) AS answer
-FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', token CHAR(32) PATH '$[1]')) AS listed
+FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
-WHERE o.token = UNHEX(listed.token);
+WHERE o.fencing_token = UNHEX(listed.fencing_token);
 
 -- name: untoken
 -- Binds `[[id, token], ...]`.
-UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', token CHAR(32) PATH '$[1]')) AS listed
+UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
-SET o.token = NULL
-WHERE o.token = UNHEX(listed.token);
+SET o.fencing_token = NULL
+WHERE o.fencing_token = UNHEX(listed.fencing_token);
 
 -- name: existing
 -- Binds `[[id, topic, dedup_key], ...]`. The locking read returns the current rows, regardless of the transaction's snapshot. At
@@ -154,24 +154,24 @@ FROM (SELECT ? AS nothing) AS asked;
 -- name: leased
 -- Binds `[id, token]`. Locks the row first, because the statement that settles it does not report whether it found the row.
 SELECT LOWER(HEX(o.id)) AS answer
-FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', token CHAR(32) PATH '$[1]')) AS asked
+FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
-WHERE o.token = UNHEX(asked.token) AND o.state = 'processing'
+WHERE o.fencing_token = UNHEX(asked.fencing_token) AND o.state = 'processing'
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 
 -- name: settle
 -- Binds `[id, token]`.
-DELETE o FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', token CHAR(32) PATH '$[1]')) AS asked
+DELETE o FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
-WHERE o.token = UNHEX(asked.token) AND o.state = 'processing';
+WHERE o.fencing_token = UNHEX(asked.fencing_token) AND o.state = 'processing';
 
 -- name: settle_and_keep
 -- Binds `[id, token]`.
-UPDATE JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', token CHAR(32) PATH '$[1]')) AS asked
+UPDATE JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
-SET o.token = NULL, o.state = 'delivered', o.unsettled = 0, o.leased_until = NULL,
+SET o.fencing_token = NULL, o.state = 'delivered', o.unsettled = 0, o.leased_until = NULL,
     o.settled_at = UTC_TIMESTAMP(6)
-WHERE o.token = UNHEX(asked.token) AND o.state = 'processing';
+WHERE o.fencing_token = UNHEX(asked.fencing_token) AND o.state = 'processing';
 
 -- name: stored_spellings
 -- Binds `[consumer, [message, ...]]`. Returns the messages that have a row. A locking read would lock the gaps into which other
@@ -185,7 +185,7 @@ STRAIGHT_JOIN `outbox_inbox` AS i FORCE INDEX (PRIMARY)
 
 -- name: receive
 -- Binds `[consumer, message, fingerprint, token]`. Waits for any other transaction that is handling the same message.
-INSERT INTO `outbox_inbox` (consumer, message, fingerprint, token)
+INSERT INTO `outbox_inbox` (consumer, message, fingerprint, fencing_token)
 SELECT asked.m_consumer, CAST(asked.m_message AS BINARY), asked.m_fingerprint, UNHEX(asked.m_token)
 FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
     m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', m_fingerprint VARCHAR(255) PATH '$[2]',
@@ -195,7 +195,7 @@ ON DUPLICATE KEY UPDATE `outbox_inbox`.consumer = `outbox_inbox`.consumer;
 -- name: received
 -- Binds the same as `receive`. Returns `[1 if the token matches, fingerprint, result]` from the current row, regardless of the
 -- transaction's snapshot.
-SELECT CAST(JSON_ARRAY(IF(i.token = UNHEX(asked.m_token), 1, 0), i.fingerprint, i.result) AS CHAR) AS answer
+SELECT CAST(JSON_ARRAY(IF(i.fencing_token = UNHEX(asked.m_token), 1, 0), i.fingerprint, i.result) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
     m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', m_token CHAR(32) PATH '$[3]')) AS asked
 STRAIGHT_JOIN `outbox_inbox` AS i FORCE INDEX (PRIMARY)
@@ -216,13 +216,13 @@ SET i.result = asked.m_result;
 -- name: advance
 -- Binds `[consumer, message, position, token]`. The token is written only if this position is beyond the stored one. The session's SQL
 -- mode decides whether an assignment sees the result of an earlier one, so the position is assigned last.
-INSERT INTO `outbox_inbox` (consumer, message, position, token)
+INSERT INTO `outbox_inbox` (consumer, message, position, fencing_token)
 SELECT asked.m_consumer, CAST(asked.m_message AS BINARY), asked.m_position, UNHEX(asked.m_token)
 FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
     m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', m_position VARCHAR(255) PATH '$[2]',
     m_token CHAR(32) PATH '$[3]')) AS asked
 ON DUPLICATE KEY UPDATE
-    `outbox_inbox`.token = IF(`outbox_inbox`.position < VALUES(position), VALUES(token), `outbox_inbox`.token),
+    `outbox_inbox`.fencing_token = IF(`outbox_inbox`.position < VALUES(position), VALUES(fencing_token), `outbox_inbox`.fencing_token),
     `outbox_inbox`.handled_at = IF(`outbox_inbox`.position < VALUES(position), UTC_TIMESTAMP(6), `outbox_inbox`.handled_at),
     `outbox_inbox`.position = GREATEST(`outbox_inbox`.position, VALUES(position));
 

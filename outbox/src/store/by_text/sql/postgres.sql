@@ -15,7 +15,7 @@ ORDER BY n ON CONFLICT DO NOTHING RETURNING id::text AS answer;
 -- as `processing` with the nil token, and is reported as `pending`.
 SELECT json_build_array(o.id, o.topic, o.dedup_key, o.state)::text AS answer
 FROM jsonb_array_elements($1::text::jsonb) AS message (row), LATERAL (
-    SELECT id, topic, dedup_key, CASE WHEN token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE state END AS state
+    SELECT id, topic, dedup_key, CASE WHEN fencing_token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE state END AS state
     FROM "public"."outbox" WHERE id = (row->>0)::uuid LIMIT 1
 ) AS o
 UNION ALL
@@ -102,15 +102,15 @@ ORDER BY o.created_at, o.id;
 -- name: settle
 -- Binds `[id, token]`.
 DELETE FROM "public"."outbox"
-WHERE id = ($1::text::json->>0)::uuid AND token = ($1::text::json->>1)::uuid AND state = 'processing'
+WHERE id = ($1::text::json->>0)::uuid AND fencing_token = ($1::text::json->>1)::uuid AND state = 'processing'
 RETURNING id::text AS answer;
 
 -- name: settle_and_keep
 -- Binds `[id, token]`.
 UPDATE "public"."outbox"
-SET state = 'delivered', attempts = LEAST(attempts + (token = '00000000-0000-0000-0000-000000000000')::int, 2000000000),
-    unsettled = 0, token = NULL, leased_until = NULL, settled_at = statement_timestamp()
-WHERE id = ($1::text::json->>0)::uuid AND token = ($1::text::json->>1)::uuid AND state = 'processing'
+SET state = 'delivered', attempts = LEAST(attempts + (fencing_token = '00000000-0000-0000-0000-000000000000')::int, 2000000000),
+    unsettled = 0, fencing_token = NULL, leased_until = NULL, settled_at = statement_timestamp()
+WHERE id = ($1::text::json->>0)::uuid AND fencing_token = ($1::text::json->>1)::uuid AND state = 'processing'
 RETURNING id::text AS answer;
 
 -- name: stored_spellings
@@ -224,10 +224,10 @@ RETURNING o.id::text AS answer;
 UPDATE "public"."outbox" AS o SET topic = (SELECT $1::text::json->>0), dedup_key = CASE
     WHEN o.dedup_key IS NULL OR (SELECT last.id FROM "public"."outbox" AS last WHERE last.topic = (SELECT $1::text::json->>0) COLLATE "C"
         AND last.dedup_key = o.dedup_key COLLATE "C" LIMIT 1) IS NOT NULL THEN NULL ELSE o.dedup_key END,
-    state = CASE WHEN o.token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE o.state END,
-    unsettled = CASE WHEN o.token = '00000000-0000-0000-0000-000000000000' THEN 0 ELSE o.unsettled END,
-    token = nullif(o.token, '00000000-0000-0000-0000-000000000000'),
-    leased_until = CASE WHEN o.token = '00000000-0000-0000-0000-000000000000' THEN NULL ELSE o.leased_until END
+    state = CASE WHEN o.fencing_token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE o.state END,
+    unsettled = CASE WHEN o.fencing_token = '00000000-0000-0000-0000-000000000000' THEN 0 ELSE o.unsettled END,
+    fencing_token = nullif(o.fencing_token, '00000000-0000-0000-0000-000000000000'),
+    leased_until = CASE WHEN o.fencing_token = '00000000-0000-0000-0000-000000000000' THEN NULL ELSE o.leased_until END
 WHERE o.id = ANY(ARRAY(SELECT value::uuid FROM json_array_elements_text($1::text::json->1)))
     AND (o.state <> 'processing' OR o.leased_until <= statement_timestamp())
 RETURNING o.id::text AS answer;

@@ -95,15 +95,15 @@ ORDER BY rowid;
 -- name: settle
 -- Binds `[id, token]`.
 DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-WHERE id = ?1->>0 AND token = ?1->>1 AND state = 'processing'
+WHERE id = ?1->>0 AND fencing_token = ?1->>1 AND state = 'processing'
 RETURNING id AS answer;
 
 -- name: settle_and_keep
 -- Binds `[id, token]`.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET token = NULL, state = 'delivered', unsettled = 0, leased_until = NULL,
+SET fencing_token = NULL, state = 'delivered', unsettled = 0, leased_until = NULL,
     settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
-WHERE id = ?1->>0 AND token = ?1->>1 AND state = 'processing'
+WHERE id = ?1->>0 AND fencing_token = ?1->>1 AND state = 'processing'
 RETURNING id AS answer;
 
 -- name: stored_spellings

@@ -41,7 +41,7 @@ FOR UPDATE SKIP LOCKED;
 -- name: claim
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
-SET o.state = 'processing', o.attempts = LEAST(o.attempts + 1, 2000000000), o.unsettled = 1, o.token = ?,
+SET o.state = 'processing', o.attempts = LEAST(o.attempts + 1, 2000000000), o.unsettled = 1, o.fencing_token = ?,
     o.leased_until = (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)
 WHERE o.state = 'pending' AND o.unsettled = 0;
 
@@ -59,7 +59,7 @@ FOR UPDATE SKIP LOCKED;
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', unsettled INT PATH '$[1]')) AS taken
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(taken.id)
 SET o.state = 'processing', o.attempts = LEAST(o.attempts + 1, 2000000000),
-    o.unsettled = LEAST(taken.unsettled, 2000000000), o.token = ?,
+    o.unsettled = LEAST(taken.unsettled, 2000000000), o.fencing_token = ?,
     o.leased_until = (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)
 WHERE o.unsettled > 0 AND o.state IN ('pending', 'processing') AND o.leased_until <= UTC_TIMESTAMP(6);
 
@@ -71,7 +71,7 @@ SELECT o.id, o.`key`, o.payload, o.headers, o.attempts,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
-WHERE o.token = ? AND o.state = 'processing';
+WHERE o.fencing_token = ? AND o.state = 'processing';
 
 -- name: held
 -- Of the rows that this transaction has already locked, returns those that may be dead-lettered.
@@ -83,7 +83,7 @@ FOR UPDATE /*!80001 OF o */;
 -- name: dead_letter
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
-SET o.state = 'dead', o.unsettled = 0, o.token = NULL, o.leased_until = NULL, o.settled_at = UTC_TIMESTAMP(6),
+SET o.state = 'dead', o.unsettled = 0, o.fencing_token = NULL, o.leased_until = NULL, o.settled_at = UTC_TIMESTAMP(6),
     o.errors = JSON_ARRAY_APPEND(
         JSON_REMOVE(o.errors, IF(JSON_LENGTH(o.errors) >= 10, '$[0]', '$[10]')), '$',
         JSON_OBJECT('attempt', o.attempts, 'at',

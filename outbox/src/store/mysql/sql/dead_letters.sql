@@ -66,7 +66,7 @@ FOR UPDATE;
 UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 SET o.state = 'pending', o.attempts = 0, o.unsettled = 0, o.redrives = LEAST(o.redrives + 1, 2000000000),
-    o.token = NULL,
+    o.fencing_token = NULL,
     o.payload = IFNULL(?2, o.payload), o.version = IFNULL(?4, o.version),
     o.headers = IF(INSTR(o.headers, '"outbox-expires"') > 0,
         CONVERT(JSON_REPLACE(o.headers, '$."outbox-expires"', 'never') USING utf8mb4) COLLATE utf8mb4_bin, o.headers),

@@ -25,7 +25,7 @@ FOR UPDATE;
 
 -- name: restore
 UPDATE `outbox` AS o FORCE INDEX (phase)
-SET o.state = 'pending', o.unsettled = 0, o.token = NULL, o.leased_until = NULL
+SET o.state = 'pending', o.unsettled = 0, o.fencing_token = NULL, o.leased_until = NULL
 WHERE o.topic = ? AND o.version = ? AND o.phase = 'leased' AND o.phase_at <= UTC_TIMESTAMP(6);
 
 -- name: line

@@ -2,7 +2,7 @@
 -- A delay counts from this statement. A due time in the past becomes the current time. The no-op update leaves a conflicting row
 -- unchanged. INSERT IGNORE would do that too, but it would also hide errors in the new row.
 INSERT INTO `outbox`
-    (id, topic, version, `key`, payload, headers, available_at, dedup_key, token, state, settled_at)
+    (id, topic, version, `key`, payload, headers, available_at, dedup_key, fencing_token, state, settled_at)
 VALUES (?, ?, ?, ?, ?, ?,
     IFNULL((UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND),
         GREATEST(UTC_TIMESTAMP(6), (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND))), ?, ?,
@@ -12,7 +12,7 @@ ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 -- name: many
 -- The clock does not advance within a statement, so the rows get times one microsecond apart to preserve their order.
 INSERT INTO `outbox`
-    (id, topic, version, `key`, payload, headers, created_at, available_at, dedup_key, token, state,
+    (id, topic, version, `key`, payload, headers, created_at, available_at, dedup_key, fencing_token, state,
         settled_at)
 SELECT UNHEX(message.m_id), message.m_topic, message.m_version, message.m_key, message.m_payload,
     message.m_headers,
@@ -33,7 +33,7 @@ ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 
 -- name: one_fresh
 INSERT INTO `outbox`
-    (id, topic, version, `key`, payload, headers, available_at, dedup_key, token, state, settled_at)
+    (id, topic, version, `key`, payload, headers, available_at, dedup_key, fencing_token, state, settled_at)
 VALUES (?, ?, ?, ?, ?, ?,
     IFNULL((UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND),
         GREATEST(UTC_TIMESTAMP(6), (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND))), ?, ?,
@@ -47,7 +47,7 @@ SELECT ?, ?, ?, ?, ?, ?, 'pending', NULL FROM DUAL WHERE /*M! @@in_transaction O
 
 -- name: many_fresh
 INSERT INTO `outbox`
-    (id, topic, version, `key`, payload, headers, created_at, available_at, dedup_key, token, state,
+    (id, topic, version, `key`, payload, headers, created_at, available_at, dedup_key, fencing_token, state,
         settled_at)
 SELECT UNHEX(message.m_id), message.m_topic, message.m_version, message.m_key, message.m_payload,
     message.m_headers,
@@ -70,13 +70,13 @@ ORDER BY message.n;
 -- `untoken` removes.
 SELECT o.id FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
-WHERE o.token = ?;
+WHERE o.fencing_token = ?;
 
 -- name: untoken
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
-SET o.token = NULL
-WHERE o.token = ?;
+SET o.fencing_token = NULL
+WHERE o.fencing_token = ?;
 
 -- name: by_id
 -- A locking read, so that it returns the current rows instead of the transaction's snapshot.

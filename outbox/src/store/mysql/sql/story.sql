@@ -1,7 +1,7 @@
 -- name: by_id
 SELECT o.id, o.topic, o.version, o.`key`, o.dedup_key, o.state, o.attempts, o.redrives, o.errors,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at),
-    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.leased_until), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.settled_at), o.token,
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.leased_until), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.settled_at), o.fencing_token,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 FROM `outbox` AS o
 WHERE o.id = ?1;
@@ -9,7 +9,7 @@ WHERE o.id = ?1;
 -- name: by_dedup_key
 SELECT o.id, o.topic, o.version, o.`key`, o.dedup_key, o.state, o.attempts, o.redrives, o.errors,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at),
-    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.leased_until), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.settled_at), o.token,
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.leased_until), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.settled_at), o.fencing_token,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 FROM `outbox` AS o
 WHERE o.topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin

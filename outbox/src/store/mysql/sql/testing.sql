@@ -27,7 +27,7 @@ WHERE id = ? AND unsettled > 0 AND state IN ('pending', 'processing') AND leased
 
 -- name: expire
 UPDATE `outbox`
-SET token = ?2, leased_until = UTC_TIMESTAMP(6) + INTERVAL 1000 MICROSECOND
+SET fencing_token = ?2, leased_until = UTC_TIMESTAMP(6) + INTERVAL 1000 MICROSECOND
 WHERE id = ?1 AND unsettled > 0 AND state = 'processing';
 
 -- name: advance_messages

@@ -39,7 +39,7 @@ ORDER BY route.n;
 -- Concurrent claims have to scan past each other's locked rows. To limit their number, a claim with `gives_way` must get one of its
 -- route's four advisory locks. $8 is the second half of the lock keys, and the first halves spell "outd" to "outg".
 UPDATE "public"."outbox" AS o
-SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, token = $4,
+SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $4,
     leased_until = statement_timestamp() + $5 * interval '1 microsecond'
 WHERE o.ctid = ANY(ARRAY(
         SELECT ctid FROM "public"."outbox"
@@ -70,7 +70,7 @@ FOR UPDATE SKIP LOCKED;
 -- Comparing with an array prevents a hash join or merge join, either of which may start by reading the whole table.
 UPDATE "public"."outbox" AS o
 SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = taken.unsettled,
-    token = $3,
+    fencing_token = $3,
     leased_until = statement_timestamp() + $4 * interval '1 microsecond'
 FROM unnest($1::uuid[], $2::int[]) AS taken (id, unsettled)
 WHERE o.id = ANY(ARRAY[taken.id]) AND o.unsettled + 0 > 0 AND o.state IN ('pending', 'processing')
@@ -79,7 +79,7 @@ RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.availab
 
 -- name: dead_letter
 UPDATE "public"."outbox" AS o
-SET state = 'dead', unsettled = 0, token = NULL, leased_until = NULL, settled_at = statement_timestamp(),
+SET state = 'dead', unsettled = 0, fencing_token = NULL, leased_until = NULL, settled_at = statement_timestamp(),
     errors = (CASE WHEN jsonb_array_length(o.errors) >= 10 THEN o.errors - 0 ELSE o.errors END)
         || jsonb_build_array(jsonb_build_object('attempt', o.attempts,
             'at', (extract(epoch FROM statement_timestamp()) * 1000)::bigint, 'text', $2::text))

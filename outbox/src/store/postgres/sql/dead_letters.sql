@@ -67,7 +67,7 @@ FOR UPDATE;
 -- because `jsonb` rejects \u0000.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', attempts = 0, unsettled = 0, redrives = LEAST(o.redrives + 1, 2000000000),
-    token = NULL,
+    fencing_token = NULL,
     payload = coalesce($2::json, o.payload), version = coalesce($4::int, o.version),
     headers = CASE WHEN strpos(o.headers::text, '"outbox-expires"') > 0
         THEN regexp_replace(o.headers::text, '([{,]\s*"outbox-expires"\s*:\s*")([^"\\]|\\.)*', '\1never')::json ELSE o.headers END,

@@ -7,7 +7,7 @@ SET payload = $3::json, headers = NULL, key = NULL, dedup_key = NULL, errors = '
 WHERE o.id = ANY($1::uuid[]) AND o.state || '' IN ('dead', 'delivered') AND o.key = $2;
 
 -- name: lanes
-SELECT DISTINCT topic FROM "public"."outbox" WHERE id = ANY($1::uuid[]) AND token = '00000000-0000-0000-0000-000000000000';
+SELECT DISTINCT topic FROM "public"."outbox" WHERE id = ANY($1::uuid[]) AND fencing_token = '00000000-0000-0000-0000-000000000000';
 
 -- name: from_lanes
 -- Turns the given rows of these lanes into ordinary pending rows, unless they are in flight. Locking the lanes' rows in
@@ -17,8 +17,8 @@ WITH lanes AS (
     WHERE name = ANY($2)
     RETURNING in_hand
 )
-UPDATE "public"."outbox" AS o SET state = 'pending', unsettled = 0, token = NULL, leased_until = NULL
-WHERE o.id = ANY($1::uuid[]) AND o.token = '00000000-0000-0000-0000-000000000000'
+UPDATE "public"."outbox" AS o SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL
+WHERE o.id = ANY($1::uuid[]) AND o.fencing_token = '00000000-0000-0000-0000-000000000000'
     AND o.id <> ALL(ARRAY(SELECT unnest(in_hand) FROM lanes));
 
 -- name: waiting

@@ -15,9 +15,9 @@ RETURNING duty.name;
 -- meantime, and this relay has lost it.
 UPDATE "public"."outbox_duties" AS duty
 SET held_until = statement_timestamp() + $3 * interval '1 microsecond'
-FROM unnest($1::text[], $4::uuid[]) AS kept (name, token)
+FROM unnest($1::text[], $4::uuid[]) AS kept (name, fencing_token)
 WHERE duty.name = kept.name AND duty.holder = $2 AND duty.held_until > statement_timestamp()
-    AND duty.token IS NOT DISTINCT FROM coalesce(kept.token, duty.token)
+    AND duty.fencing_token IS NOT DISTINCT FROM coalesce(kept.fencing_token, duty.fencing_token)
 RETURNING duty.name;
 
 -- name: leave
@@ -36,11 +36,11 @@ RETURNING duty.name;
 -- caller itself held the lane with token $3 and has nothing in flight. Restored rows are ordinary pending rows, so a late settle
 -- matches none of them.
 WITH duty AS MATERIALIZED (
-    SELECT in_hand, CASE WHEN token = $3 THEN NULL ELSE leased_until END AS leased_until
+    SELECT in_hand, CASE WHEN fencing_token = $3 THEN NULL ELSE leased_until END AS leased_until
     FROM "public"."outbox_duties" WHERE name = $1
     FOR NO KEY UPDATE
 ), left_over AS MATERIALIZED (
-    SELECT o.id, CASE WHEN o.token = '00000000-0000-0000-0000-000000000000'
+    SELECT o.id, CASE WHEN o.fencing_token = '00000000-0000-0000-0000-000000000000'
         THEN (SELECT leased_until FROM duty) ELSE o.leased_until END AS leased_until
     FROM "public"."outbox" AS o
     WHERE o.id = ANY(ARRAY(
@@ -55,13 +55,13 @@ WITH duty AS MATERIALIZED (
     SELECT max(leased_until) AS until FROM left_over WHERE leased_until > statement_timestamp()
 ), restored AS (
     UPDATE "public"."outbox" AS o
-    SET state = 'pending', attempts = CASE WHEN o.token = '00000000-0000-0000-0000-000000000000'
+    SET state = 'pending', attempts = CASE WHEN o.fencing_token = '00000000-0000-0000-0000-000000000000'
         THEN LEAST(o.attempts + 1, 2000000000) ELSE o.attempts END,
-        unsettled = 0, token = NULL, leased_until = NULL
+        unsettled = 0, fencing_token = NULL, leased_until = NULL
     WHERE o.id = ANY(ARRAY(SELECT id FROM left_over)) AND (SELECT until FROM live) IS NULL
     RETURNING o.id
 ), in_order AS (
-    UPDATE "public"."outbox_duties" SET token = $2, in_hand = NULL, leased_until = NULL
+    UPDATE "public"."outbox_duties" SET fencing_token = $2, in_hand = NULL, leased_until = NULL
     WHERE name = $1 AND (SELECT until FROM live) IS NULL
 )
 SELECT (extract(epoch FROM (SELECT until FROM live) - statement_timestamp()) * 1000000)::bigint,
@@ -114,7 +114,7 @@ WITH held AS MATERIALIZED (
         LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond') AS now
     FROM unnest($1::text[], $3::text[], $4::bigint[], $6::bigint[]) AS asked (lane, place, most, watermark),
         "public"."outbox_duties" AS duty, "public"."outbox_duties" AS seen
-    WHERE duty.name = asked.lane AND duty.holder = $2 AND duty.token = $5 AND duty.held_until > statement_timestamp()
+    WHERE duty.name = asked.lane AND duty.holder = $2 AND duty.fencing_token = $5 AND duty.held_until > statement_timestamp()
         AND seen.name = asked.lane AND seen.held_until = duty.held_until
     ORDER BY duty.name
     FOR NO KEY UPDATE OF duty
@@ -146,7 +146,7 @@ WITH held AS MATERIALIZED (
             CASE WHEN o.attempts > 0 THEN (o.errors->-1->'attempt')::bigint END AS failed
         FROM "public"."outbox" AS o
         WHERE o.topic = places.lane COLLATE "C" AND o.version = $8 AND o.unsettled > 0
-            AND o.token = '00000000-0000-0000-0000-000000000000'
+            AND o.fencing_token = '00000000-0000-0000-0000-000000000000'
             AND o.leased_until >= places.watermark AND o.leased_until < places.unread AND o.leased_until <= places.now
             AND o.id NOT IN (SELECT unnest($16::uuid[]))
         ORDER BY o.leased_until, o.id
@@ -175,7 +175,7 @@ WITH held AS MATERIALIZED (
             (SELECT o.id, o.ctid, o.leased_until, NULL, false
             FROM "public"."outbox" AS o
             WHERE NOT places.is_line AND o.topic = places.place COLLATE "C" AND o.version = read.version
-                AND o.unsettled > 0 AND o.token = '00000000-0000-0000-0000-000000000000'
+                AND o.unsettled > 0 AND o.fencing_token = '00000000-0000-0000-0000-000000000000'
                 AND o.leased_until < places.unread AND o.leased_until <= places.now
                 AND o.id NOT IN (SELECT unnest($11::uuid[]))
             ORDER BY o.leased_until, o.id
@@ -220,17 +220,17 @@ WHERE EXISTS (SELECT FROM first);
 -- let the next message of its key overtake it.
 , written AS (
     UPDATE "public"."outbox" AS o
-    SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, token = $15,
+    SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $15,
         leased_until = statement_timestamp() + $14 * interval '1 microsecond'
     WHERE o.id = ANY(ARRAY(SELECT id FROM first WHERE is_written))
         AND o.state || '' = 'pending' AND o.unsettled + 0 = 0
     RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, statement_timestamp(), o.version,
-        coalesce((o.errors->-1->'attempt')::int, 0), o.token
+        coalesce((o.errors->-1->'attempt')::int, 0), o.fencing_token
 )
 SELECT * FROM written
 UNION ALL
 SELECT o.id, o.key, o.payload, o.headers, LEAST(o.attempts + 1, 2000000000), o.created_at, o.leased_until,
-    statement_timestamp(), o.version, coalesce((o.errors->-1->'attempt')::int, 0), o.token
+    statement_timestamp(), o.version, coalesce((o.errors->-1->'attempt')::int, 0), o.fencing_token
 FROM "public"."outbox" AS o
 WHERE o.ctid = ANY(ARRAY(SELECT row FROM first WHERE NOT is_written));
 
@@ -238,13 +238,13 @@ WHERE o.ctid = ANY(ARRAY(SELECT row FROM first WHERE NOT is_written));
 -- Checks the topic again, because a transaction that had the rows locked may have moved them.
 SELECT o.id, o.key FROM "public"."outbox" AS o
 WHERE o.id = ANY(ARRAY(SELECT id FROM first)) AND o.topic || '' = ANY($3)
-    AND (o.state || '' = 'pending' AND o.unsettled + 0 = 0 OR o.token = '00000000-0000-0000-0000-000000000000')
+    AND (o.state || '' = 'pending' AND o.unsettled + 0 = 0 OR o.fencing_token = '00000000-0000-0000-0000-000000000000')
 FOR UPDATE;
 
 -- name: settled
 -- Makes rows with expired leases pending again, where older relays that do not support lanes left them under the plain topic.
 UPDATE "public"."outbox" AS o
-SET state = 'pending', unsettled = 0, token = NULL, leased_until = NULL
+SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL
 WHERE o.topic = $1 COLLATE "C" AND o.unsettled > 0 AND o.state IN ('pending', 'processing')
     AND o.leased_until <= statement_timestamp()
 RETURNING o.id;
@@ -291,9 +291,9 @@ RETURNING o.id;
 -- name: gather
 -- Adds the version tag that a sealed row needs outside a lane; see `message_version.rs`.
 UPDATE "public"."outbox" AS o
-SET topic = $1, state = CASE WHEN o.token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE o.state END,
+SET topic = $1, state = CASE WHEN o.fencing_token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE o.state END,
     version = CASE WHEN o.version < 10000 AND substr(o.payload::text, 1, 17) = '{"outbox-sealed":' THEN o.version + 2141000000 ELSE o.version END,
-    unsettled = 0, token = NULL, leased_until = NULL
+    unsettled = 0, fencing_token = NULL, leased_until = NULL
 WHERE o.id = ANY(ARRAY(
         (SELECT id FROM "public"."outbox" WHERE state = 'pending' AND unsettled = 0
             AND topic COLLATE "C" >= $1 || '/' AND topic COLLATE "C" < $1 || '0'
@@ -307,8 +307,8 @@ WHERE o.id = ANY(ARRAY(
             AND topic COLLATE "C" >= $1 || '/' AND topic COLLATE "C" < $1 || '0'
             ORDER BY topic COLLATE "C", version LIMIT $2)
         UNION ALL
-        (SELECT id FROM "public"."outbox" WHERE unsettled > 0 AND token = '00000000-0000-0000-0000-000000000000'
+        (SELECT id FROM "public"."outbox" WHERE unsettled > 0 AND fencing_token = '00000000-0000-0000-0000-000000000000'
             AND topic COLLATE "C" >= $1 || '/' AND topic COLLATE "C" < $1 || '0'
             ORDER BY topic COLLATE "C", version LIMIT $2)))
-    AND (o.state <> 'processing' AND o.unsettled + 0 = 0 OR o.token = '00000000-0000-0000-0000-000000000000')
+    AND (o.state <> 'processing' AND o.unsettled + 0 = 0 OR o.fencing_token = '00000000-0000-0000-0000-000000000000')
 RETURNING o.id;

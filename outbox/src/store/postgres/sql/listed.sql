@@ -16,7 +16,7 @@ LIMIT $3;
 -- name: claim
 -- `unsettled + 0` matches no partial index, which forces a lookup by id.
 UPDATE "public"."outbox" AS o
-SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, token = $2,
+SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $2,
     leased_until = statement_timestamp() + $3 * interval '1 microsecond'
 WHERE o.id = ANY(ARRAY(SELECT id FROM "public"."outbox" WHERE id = ANY($1::uuid[]) FOR UPDATE SKIP LOCKED))
     AND o.state = 'pending' AND o.unsettled + 0 = 0 AND o.available_at <= statement_timestamp()

@@ -57,7 +57,7 @@ FROM (SELECT unnest($1::uuid[]), unnest($4::text[]), unnest($5::json[])) AS row 
 -- name: existing
 -- The LIMIT makes the planner look up each key separately. A row that waits in a lane is stored as `processing`, and reported as
 -- `pending`.
-SELECT id, topic, dedup_key, CASE WHEN token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE state END
+SELECT id, topic, dedup_key, CASE WHEN fencing_token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE state END
 FROM "public"."outbox" WHERE id = ANY($1::uuid[])
 UNION ALL
 SELECT o.id, o.topic, o.dedup_key, o.state

@@ -118,7 +118,7 @@ FROM unnest($1::text[], $2::int[]) WITH ORDINALITY AS lane (topic, version, n), 
         count(*) FILTER (WHERE o.leased_until <= statement_timestamp() - interval '1 minute') AS for_one,
         count(*) FILTER (WHERE o.leased_until <= statement_timestamp() - interval '10 minutes') AS for_ten,
         count(*) FILTER (WHERE o.leased_until <= statement_timestamp() - interval '1 hour') AS for_hour,
-        count(*) FILTER (WHERE statement_timestamp() >= CASE WHEN o.token = '00000000-0000-0000-0000-000000000000'
+        count(*) FILTER (WHERE statement_timestamp() >= CASE WHEN o.fencing_token = '00000000-0000-0000-0000-000000000000'
             THEN (SELECT leased_until FROM "public"."outbox_duties" WHERE name = lane.topic)
             ELSE o.leased_until END) AS expired
     FROM "public"."outbox" AS o

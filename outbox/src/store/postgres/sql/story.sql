@@ -1,18 +1,18 @@
 -- name: by_id
 SELECT o.id, o.topic, o.version, o.key, o.dedup_key, o.state, o.attempts, o.redrives, o.errors::text, o.created_at,
-    o.available_at, o.leased_until, o.settled_at, o.token, statement_timestamp()
+    o.available_at, o.leased_until, o.settled_at, o.fencing_token, statement_timestamp()
 FROM "public"."outbox" AS o
 WHERE o.id = $1;
 
 -- name: by_dedup_key
 SELECT o.id, o.topic, o.version, o.key, o.dedup_key, o.state, o.attempts, o.redrives, o.errors::text, o.created_at,
-    o.available_at, o.leased_until, o.settled_at, o.token, statement_timestamp()
+    o.available_at, o.leased_until, o.settled_at, o.fencing_token, statement_timestamp()
 FROM "public"."outbox" AS o
 WHERE o.topic = $1 COLLATE "C" AND o.dedup_key = $2 COLLATE "C";
 
 -- name: lane
 -- Waiting and in-flight rows of a lane look the same, and only the lane's row in `outbox_duties` distinguishes them.
-SELECT ($2::uuid = ANY(in_hand))::int::bigint, leased_until, token FROM "public"."outbox_duties" WHERE name = $1;
+SELECT ($2::uuid = ANY(in_hand))::int::bigint, leased_until, fencing_token FROM "public"."outbox_duties" WHERE name = $1;
 
 -- name: discarded
 SELECT o.id, o.topic, o.version, o.key, o.attempts, o.redrives, o.errors::text, o.created_at, o.died_at, o.reason,
@@ -70,7 +70,7 @@ SELECT id, at, found::int::bigint, n FROM (
         LIMIT $6)
         UNION ALL
         (SELECT o.id, o.leased_until, o.key FROM "public"."outbox" AS o
-        WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.unsettled > 0 AND o.token = '00000000-0000-0000-0000-000000000000'
+        WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.unsettled > 0 AND o.fencing_token = '00000000-0000-0000-0000-000000000000'
             AND o.id <> ALL(ARRAY(SELECT unnest(in_hand) FROM "public"."outbox_duties" WHERE name = $1))
             AND o.leased_until <= coalesce(timestamptz 'epoch' + $4 * interval '1 microsecond', 'infinity')
             AND ($4::bigint IS NULL

@@ -22,9 +22,9 @@ ON CONFLICT DO NOTHING;
 
 -- name: move_to
 -- Moves the original rows to a subscriber, which must not already have any of their dedup keys.
-UPDATE "public"."outbox" AS o SET topic = $1, state = 'pending', unsettled = 0, token = NULL, leased_until = NULL
+UPDATE "public"."outbox" AS o SET topic = $1, state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL
 WHERE o.id = ANY(ARRAY(SELECT unnest($2::uuid[])))
-    AND (o.state || '' = 'pending' AND o.unsettled + 0 = 0 OR o.token = '00000000-0000-0000-0000-000000000000')
+    AND (o.state || '' = 'pending' AND o.unsettled + 0 = 0 OR o.fencing_token = '00000000-0000-0000-0000-000000000000')
 RETURNING o.id;
 
 -- name: list

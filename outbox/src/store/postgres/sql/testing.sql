@@ -13,16 +13,16 @@ SELECT topic, version, CASE WHEN waits THEN 'pending' ELSE state END, CASE WHEN 
     (extract(epoch FROM available_at - statement_timestamp()) * 1000000)::bigint,
     (extract(epoch FROM CASE WHEN waits THEN NULL ELSE leased_until END - statement_timestamp()) * 1000000)::bigint,
     errors::text
-FROM (SELECT *, token = '00000000-0000-0000-0000-000000000000' AS waits FROM "public"."outbox") AS o
+FROM (SELECT *, fencing_token = '00000000-0000-0000-0000-000000000000' AS waits FROM "public"."outbox") AS o
 WHERE id = $1;
 
 -- name: claim
 -- Skips a locked row, as a relay's claim does.
 UPDATE "public"."outbox" AS o
-SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, token = $2,
+SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $2,
     leased_until = statement_timestamp() + $3 * interval '1 microsecond'
 WHERE o.id = ANY(ARRAY(SELECT id FROM "public"."outbox" WHERE id = $1 FOR UPDATE SKIP LOCKED))
-    AND (o.state = 'pending' AND o.unsettled + 0 = 0 OR o.token = '00000000-0000-0000-0000-000000000000')
+    AND (o.state = 'pending' AND o.unsettled + 0 = 0 OR o.fencing_token = '00000000-0000-0000-0000-000000000000')
     AND o.available_at <= statement_timestamp()
 RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, statement_timestamp();
 
@@ -34,7 +34,7 @@ FOR UPDATE SKIP LOCKED;
 
 -- name: expire
 UPDATE "public"."outbox"
-SET token = $2, leased_until = statement_timestamp() + interval '1 millisecond'
+SET fencing_token = $2, leased_until = statement_timestamp() + interval '1 millisecond'
 WHERE id = $1 AND unsettled + 0 > 0 AND state = 'processing';
 
 -- name: advance_messages

@@ -19,7 +19,7 @@ ORDER BY route.key;
 
 -- name: claim
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, token = ?3, leased_until = ?4
+SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?3, leased_until = ?4
 WHERE id IN (
         SELECT id FROM "main"."outbox" INDEXED BY "outbox_claim"
         WHERE topic = ?1 AND version = ?2 AND state = 'pending' AND unsettled = 0 AND available_at <= ?5
@@ -30,14 +30,14 @@ WHERE id IN (
 -- name: claimed
 SELECT id, key, payload, headers, attempts, created_at, available_at
 FROM "main"."outbox" INDEXED BY "outbox_lease"
-WHERE topic = ?1 AND version = ?2 AND unsettled > 0 AND token = ?3 AND leased_until = ?4;
+WHERE topic = ?1 AND version = ?2 AND unsettled > 0 AND fencing_token = ?3 AND leased_until = ?4;
 
 -- name: claimed_at_once
 -- Returns the small claimed rows as one JSON text. Otherwise each value passes separately from SQLite's thread to the relay's, which
 -- costs as much as the claim itself.
 SELECT json_group_array(json_array(id, key, payload, headers, attempts, created_at, available_at)), count(*)
 FROM "main"."outbox" INDEXED BY "outbox_lease"
-WHERE topic = ?1 AND version = ?2 AND unsettled > 0 AND token = ?3 AND leased_until = ?4
+WHERE topic = ?1 AND version = ?2 AND unsettled > 0 AND fencing_token = ?3 AND leased_until = ?4
     AND length(payload) + ifnull(length(headers), 0) + ifnull(length(key), 0) <= 2000;
 
 -- name: expired
@@ -52,7 +52,7 @@ LIMIT ?3;
 -- Binds a JSON object that maps each id to its new `unsettled` value.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET state = 'processing', attempts = min(attempts + 1, 2000000000),
-    unsettled = min(json_extract(?1, '$."' || id || '"'), 2000000000), token = ?2,
+    unsettled = min(json_extract(?1, '$."' || id || '"'), 2000000000), fencing_token = ?2,
     leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
 WHERE id IN (SELECT key FROM json_each(?1)) AND unsettled > 0 AND state IN ('pending', 'processing')
     AND leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
@@ -61,7 +61,7 @@ RETURNING id, key, payload, headers, attempts, created_at, available_at,
 
 -- name: dead_letter
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET state = 'dead', unsettled = 0, token = NULL, leased_until = NULL,
+SET state = 'dead', unsettled = 0, fencing_token = NULL, leased_until = NULL,
     settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER),
     errors = json_insert(CASE WHEN json_array_length(errors) >= 10 THEN json_remove(errors, '$[0]')
         ELSE errors END,

@@ -50,7 +50,7 @@ WHERE o.id = ?1 AND o.state = 'dead';
 -- name: redrive
 -- A message of an ordered topic returns to its original position. A redriven message never expires.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET state = 'pending', attempts = 0, unsettled = 0, redrives = min(redrives + 1, 2000000000), token = NULL,
+SET state = 'pending', attempts = 0, unsettled = 0, redrives = min(redrives + 1, 2000000000), fencing_token = NULL,
     payload = ifnull(?2, payload), version = ifnull(?4, version),
     headers = iif(instr(headers, '"outbox-expires"') > 0, json_replace(headers, '$."outbox-expires"', 'never'), headers),
     available_at = iif(instr(topic, '/') > 0, available_at, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)),

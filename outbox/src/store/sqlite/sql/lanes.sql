@@ -29,7 +29,7 @@ WHERE topic >= ?1 AND topic < ?1 || 'l' AND unsettled > 0 AND state = 'processin
 
 -- name: restore
 UPDATE "main"."outbox" INDEXED BY "outbox_lease"
-SET state = 'pending', unsettled = 0, token = NULL, leased_until = NULL
+SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL
 WHERE topic >= ?1 AND topic < ?1 || 'l' AND unsettled > 0 AND state IN ('pending', 'processing')
     AND leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
@@ -87,7 +87,7 @@ LIMIT ?5;
 
 -- name: claim
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, token = ?2,
+SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?2,
     leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
 WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0
 RETURNING id, key, payload, headers, attempts, created_at, available_at,
@@ -97,7 +97,7 @@ RETURNING id, key, payload, headers, attempts, created_at, available_at,
 -- name: settled
 -- Makes rows with expired leases pending again, where older relays that do not support lanes left them under the plain topic.
 UPDATE "main"."outbox" INDEXED BY "outbox_lease"
-SET state = 'pending', unsettled = 0, token = NULL, leased_until = NULL
+SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL
 WHERE topic = ?1 AND unsettled > 0 AND state IN ('pending', 'processing')
     AND leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 

@@ -17,7 +17,7 @@ LIMIT ?3;
 
 -- name: claim
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, token = ?2,
+SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?2,
     leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
 WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0
     AND available_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)

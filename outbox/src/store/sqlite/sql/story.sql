@@ -1,12 +1,12 @@
 -- name: by_id
 SELECT o.id, o.topic, o.version, o.key, o.dedup_key, o.state, o.attempts, o.redrives, o.errors, o.created_at,
-    o.available_at, o.leased_until, o.settled_at, o.token, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+    o.available_at, o.leased_until, o.settled_at, o.fencing_token, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 FROM "main"."outbox" AS o
 WHERE o.id = ?1;
 
 -- name: by_dedup_key
 SELECT o.id, o.topic, o.version, o.key, o.dedup_key, o.state, o.attempts, o.redrives, o.errors, o.created_at,
-    o.available_at, o.leased_until, o.settled_at, o.token, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+    o.available_at, o.leased_until, o.settled_at, o.fencing_token, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 FROM "main"."outbox" AS o INDEXED BY "outbox_dedup"
 WHERE o.topic = ?1 AND o.dedup_key = ?2;
 

@@ -16,7 +16,7 @@ WHERE id = ?1;
 
 -- name: claim
 UPDATE "main"."outbox"
-SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, token = ?2,
+SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?2,
     leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
 WHERE id = ?1 AND state = 'pending' AND unsettled = 0
     AND available_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
@@ -30,7 +30,7 @@ WHERE id = ?1 AND unsettled > 0 AND state IN ('pending', 'processing')
 
 -- name: expire
 UPDATE "main"."outbox"
-SET token = ?2, leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + 1
+SET fencing_token = ?2, leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + 1
 WHERE id = ?1 AND unsettled > 0 AND state = 'processing';
 
 -- name: advance_messages
