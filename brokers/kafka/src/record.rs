@@ -44,6 +44,7 @@ pub(crate) fn headers(message: &Outgoing, source: Option<&str>) -> OwnedHeaders 
             ]
         }
     };
+    own.push(("outbox-message-id", message.message_id().to_string()));
     if let Some(key) = message.key().filter(|_| source.is_some()) {
         own.push(("ce_partitionkey", key.to_owned()));
     }

@@ -199,6 +199,7 @@ async fn a_record_has_the_key_payload_and_headers_of_the_message() {
         );
         assert_eq!(headers[topic_header], TASK);
         assert_eq!(headers["topic"], "billing");
+        assert_eq!(headers["outbox-message-id"], headers[id_header]);
     }
     db.remove().await;
 }

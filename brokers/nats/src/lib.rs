@@ -28,6 +28,9 @@ const NOT_CONNECTED: &str = "NATS is unreachable, or rejected the client's crede
 /// The header that carries the message's topic.
 const TOPIC: &str = "outbox-topic";
 
+/// The header that carries the published id, which is the same for all subscribers.
+const MESSAGE_ID: &str = "outbox-message-id";
+
 /// A sink that sends messages to NATS JetStream. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Nats {
@@ -198,6 +201,7 @@ fn headers(message: &Outgoing) -> HeaderMap {
     for (name, value) in message.headers() {
         // Some clients look up headers case-insensitively.
         let is_reserved = name.eq_ignore_ascii_case(TOPIC)
+            || name.eq_ignore_ascii_case(MESSAGE_ID)
             || name
                 .get(..5)
                 .is_some_and(|start| start.eq_ignore_ascii_case("nats-"));
@@ -208,6 +212,7 @@ fn headers(message: &Outgoing) -> HeaderMap {
         }
     }
     headers.insert(NATS_MESSAGE_ID, message.id().to_string());
+    headers.insert(MESSAGE_ID, message.message_id().to_string());
     headers.insert(TOPIC, one_line(message.topic()));
     headers.insert("version", message.version().to_string());
     if let Some(key) = message.key() {

@@ -320,6 +320,8 @@ async fn a_message_arrives_through_an_exchange_with_its_properties_and_headers(s
     assert_eq!(headers["tenant"], AMQPValue::LongString("a".into()));
     assert_eq!(headers["key"], AMQPValue::LongString("Grüße".into()));
     // Older Go and Node.js clients can't decode an unsigned integer.
+    let id = properties.message_id().as_ref().expect("an id").as_str();
+    assert_eq!(headers["outbox-message-id"], AMQPValue::LongString(id.into()));
     assert_eq!(headers["version"], AMQPValue::LongLongInt(1));
     db.remove().await;
 }
@@ -386,7 +388,7 @@ async fn headers_that_exceed_a_frame_are_dead_lettered_and_disturb_no_other_mess
         .await;
     };
     // The default `frame_max`, minus the size of the rest of a task's header frame.
-    let largest = 131_072 - 139;
+    let largest = 131_072 - 198;
     set_header(5, largest).await;
     set_header(10, largest + 1).await;
     set_header(15, 200_000).await;

@@ -126,6 +126,10 @@ impl Redis {
         for (name, value) in message.headers() {
             add.arg(format!("header:{name}")).arg(value);
         }
+        // A subscriber's copy has this header already.
+        if !message.headers().contains_key("outbox-message-id") {
+            add.arg("header:outbox-message-id").arg(message.message_id().to_string());
+        }
         add
     }
 }

@@ -131,6 +131,7 @@ async fn an_entry_has_all_fields_of_the_message() {
         ("version", "1"),
         ("key", "Grüße"),
         ("payload", r#"{"name":"Grüße","number":0}"#),
+        ("header:outbox-message-id", &*id.to_string()),
         ("header:tenant", "a\r\nb"),
         ("header:payload", "theirs"),
         ("header:topic", "theirs"),

@@ -9,6 +9,9 @@ use sha2::{Digest as _, Sha256};
 /// subscriptions may filter on it.
 const TOPIC: &str = "outbox-topic";
 
+/// The attribute that carries the published id, which is the same for all subscribers.
+const MESSAGE_ID: &str = "outbox-message-id";
+
 /// Maximum number of attributes. SNS does not deliver a message with more to a queue that uses raw message delivery.
 const MOST_ATTRIBUTES: usize = 10;
 
@@ -44,18 +47,25 @@ impl Entry {
             message,
         };
         entry.add_topic(call_bytes);
+        // A subscriber's copy has this attribute already, or has it in `headers`.
+        let published = entry.message.message_id().to_string();
+        entry.add_if_room(MESSAGE_ID, &published, call_bytes);
         entry
     }
 
-    /// Adds the attribute `outbox-topic` if there is room. It never displaces a header's attribute, which the filter of a
-    /// subscription may depend on, and never makes the entry exceed a size limit that it would otherwise meet.
+    /// Adds the attribute `outbox-topic` if there is room.
     fn add_topic(&mut self, call_bytes: usize) {
         // Headers have their own attributes only if the `headers` attribute is unused, so this overwrites nothing.
         if let Some(header) = self.attributes.remove(TOPIC) {
             let together = serde_json::json!({ TOPIC: header }).to_string();
             self.attributes.insert("headers".to_owned(), together);
         }
-        let topic = self.message.topic();
+        self.add_if_room(TOPIC, self.message.topic(), call_bytes);
+    }
+
+    /// Adds an optional attribute. It never displaces a header's attribute, which the filter of a subscription may depend on, and
+    /// never makes the entry exceed a size limit that it would otherwise meet.
+    fn add_if_room(&mut self, name: &str, value: &str, call_bytes: usize) {
         let without = self.bytes();
         let limit = if without <= call_bytes {
             call_bytes
@@ -63,9 +73,9 @@ impl Entry {
             LARGEST
         };
         if self.attributes.len() < MOST_ATTRIBUTES
-            && without + attribute_bytes(TOPIC, topic) <= limit
+            && without + attribute_bytes(name, value) <= limit
         {
-            self.attributes.insert(TOPIC.to_owned(), topic.to_owned());
+            self.attributes.insert(name.to_owned(), value.to_owned());
         }
     }
 
