@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
-use sqlx::{MySqlConnection, Row as _};
+use sqlx::MySqlConnection;
 use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Route, Watermark, micros,
+        Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Watermark, micros,
         reclaim::{Expired, ExpiredRows, Run, reclaim},
         retry::retry,
         row::{Columns as _, MAX_COUNT, routes_json, stored},
@@ -17,9 +17,9 @@ use super::{
     },
     Query, ended,
     session::Connected,
-    values::{hex, ids_json},
+    values::{BindRange as _, hex, ids_json},
 };
-use crate::lifecycle::Retry;
+use crate::{lifecycle::Retry, route::Route};
 
 statements!("sql/claim.sql":
     now, probe, due, claim, expired, reclaim, rows, held, dead_letter,
@@ -48,7 +48,7 @@ impl Claims for Connected {
             .bind(cutoff.map(DbTime::micros))
             .bind(routes_json(routes));
         let rows = query.fetch_all(self.connection()).await?;
-        Probe::read(&rows, |route| rows[route].try_get(3))
+        Probe::read(&rows)
     }
 
     async fn claim(&mut self, claim: &Claim) -> Result<Vec<Claimed>, sqlx::Error> {
@@ -74,8 +74,7 @@ impl Connected {
         let outbox = self.outbox.clone();
         let statements = &outbox.mysql().claim;
         let due = super::query(&statements.due)
-            .bind(claim.route.topic)
-            .bind(claim.route.version.column())
+            .bind_route(&claim.route)
             .bind(claim.cutoff.map(DbTime::micros))
             .bind(claim.watermark.due.map(DbTime::micros))
             .bind(claim.limit);
@@ -92,8 +91,7 @@ impl Connected {
     ) -> Result<Reclaimed, sqlx::Error> {
         let outbox = self.outbox.clone();
         let expired = super::query(&outbox.mysql().claim.expired)
-            .bind(claim.route.topic)
-            .bind(claim.route.version.column())
+            .bind_route(&claim.route)
             .bind(claim.cutoff.map(DbTime::micros))
             .bind(claim.limit);
         let mut tx = self.begin().await?;
@@ -120,6 +118,7 @@ pub(super) async fn claim_due(
     super::query(sql)
         .bind(ids_json(rows.iter().map(|row| row.id)))
         .bind(claim.token)
+        .bind(claim.relay)
         .bind(micros(claim.lease))
         .execute(tx)
         .await?;
@@ -167,6 +166,7 @@ impl ExpiredRows for Rows<'_> {
         super::query(&statements.reclaim)
             .bind(Value::from_iter(unsettled).to_string())
             .bind(self.claim.token)
+            .bind(self.claim.relay)
             .bind(micros(self.claim.lease))
             .execute(&mut *self.tx)
             .await?;

@@ -1,6 +1,6 @@
-//! Lanes of ordered topics.
+//! Lanes of ordered topics. The claim itself is in [`in_order`].
 //!
-//! The statements do not search the index by a range of topics. Each lane and each key's queue is found with its own index descent.
+//! The statements do not scan a range of routes. Each route is found with its own index descent.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -11,21 +11,24 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        COUNTED, Entry, Executor, FirstInLine, KeptLane, Lanes, Line, MessageVersion, On,
-        OrderedClaim, OrderedRow, Place, Prepared, Restored, Restorer, micros,
-        retry::retry,
-        row::{Columns as _, MAX_COUNT},
-        sql::statements,
+        COUNTED, DbTime, Entry, Executor, FirstInLane, FirstInLine, KeptLane, LaneProbe, Lanes,
+        Line, On, OrderedClaim, OrderedRow, Prepared, Restored, Restorer, micros, retry::retry,
+        row::Columns as _, sql::statements,
     },
     Query, ended,
+    in_order::{self, position},
     session::Connected,
-    values::{hex, ids_json},
+    values::{BindRange as _, hex},
+    variants::{for_routes, survey},
 };
-use crate::lane::{LaneKey, lane};
+use crate::{
+    lane::LaneKey,
+    route::{Queue, Route, lane_column},
+};
 
 statements!("sql/lanes.sql":
-    holders, take, keep, leave, live, restore, line, held, dead, unread, due, plain, spread,
-    first, pass_over, gather,
+    holders, take, keep, leave, survey, heads, lines, next_key, live, restore, due, lock, unsorted, spread,
+    waiting, first, pass_over, gather,
 );
 
 #[async_trait]
@@ -33,25 +36,24 @@ impl Lanes for Connected {
     async fn take_lanes(
         &mut self,
         relay: Uuid,
-        lanes: &[String],
+        queue: Queue<&str>,
+        lanes: &[usize],
         hold: Duration,
-    ) -> Result<Vec<String>, sqlx::Error> {
-        let outbox = self.outbox.clone();
-        let statements = &outbox.mysql().lanes;
+    ) -> Result<Vec<usize>, sqlx::Error> {
         let mut taken = Vec::new();
-        for lane in lanes {
+        for &lane in lanes {
             // Read first, because a write to a lane that another relay holds would wait for that relay's claims.
-            let mut holder = self.holder(&outbox, lane).await?;
+            let mut holder = self.holder(queue, lane).await?;
             if holder.is_none() {
-                let take = super::query(&statements.take)
+                let take = super::query(&self.outbox.mysql().lanes.take)
                     .bind(relay)
                     .bind(micros(hold))
-                    .bind(lane.clone());
+                    .bind_lane(queue, Some(lane));
                 take.execute(self.connection()).await?;
-                holder = self.holder(&outbox, lane).await?;
+                holder = self.holder(queue, lane).await?;
             }
             if holder == Some(relay) {
-                taken.push(lane.clone());
+                taken.push(lane);
             }
         }
         Ok(taken)
@@ -62,60 +64,88 @@ impl Lanes for Connected {
         relay: Uuid,
         lanes: &[KeptLane],
         hold: Duration,
-    ) -> Result<Vec<String>, sqlx::Error> {
-        let outbox = self.outbox.clone();
+    ) -> Result<Vec<usize>, sqlx::Error> {
         let mut kept = Vec::new();
-        for KeptLane { name, .. } in lanes {
-            let keep = super::query(&outbox.mysql().lanes.keep)
+        for (n, &KeptLane { queue, lane, .. }) in lanes.iter().enumerate() {
+            let keep = super::query(&self.outbox.mysql().lanes.keep)
                 .bind(micros(hold))
-                .bind(name.clone())
+                .bind_lane(queue, Some(lane))
                 .bind(relay);
             keep.execute(self.connection()).await?;
-            if self.holder(&outbox, name).await? == Some(relay) {
-                kept.push(name.clone());
+            if self.holder(queue, lane).await? == Some(relay) {
+                kept.push(n);
             }
         }
         Ok(kept)
     }
 
-    async fn leave_lanes(&mut self, relay: Uuid, lanes: &[String]) -> Result<(), sqlx::Error> {
-        let outbox = self.outbox.clone();
-        for lane in lanes {
-            let leave = super::query(&outbox.mysql().lanes.leave)
-                .bind(lane.clone())
+    async fn leave_lanes(
+        &mut self,
+        relay: Uuid,
+        queue: Queue<&str>,
+        lanes: &[usize],
+    ) -> Result<(), sqlx::Error> {
+        for &lane in lanes {
+            let leave = super::query(&self.outbox.mysql().lanes.leave)
+                .bind_lane(queue, Some(lane))
                 .bind(relay);
             leave.execute(self.connection()).await?;
         }
         Ok(())
     }
 
-    async fn restore_lane(&mut self, lane: &str, _by: Restorer) -> Result<Restored, sqlx::Error> {
-        retry!(self.patience, "claim", self.try_restore(lane))
+    async fn restore_lane(
+        &mut self,
+        queue: Queue<&str>,
+        lane: usize,
+        _by: Restorer,
+    ) -> Result<Restored, sqlx::Error> {
+        retry!(self.patience, "claim", self.try_restore(queue, lane))
     }
 
-    async fn lines(&mut self, topic: &str) -> Result<Vec<Line>, sqlx::Error> {
+    async fn lines(&mut self, queue: Queue<&str>) -> Result<Vec<Line>, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let statements = outbox.mysql();
-        let (first, end) = (format!("{topic}/"), format!("{topic}0"));
-        let routes = routes(&outbox, self.connection(), &first, &end).await?;
+        let all = self.routes_of(queue).await?;
+        let mut routes: Vec<_> = all.iter().map(Route::borrowed).collect();
+        routes.retain(|route| route.blocked_key.is_some());
+        let rows = for_routes(&outbox.mysql().lanes.lines, self.connection(), &routes).await?;
         let mut lines: HashMap<LaneKey, Line> = HashMap::new();
-        for (place, version) in routes {
-            let Some(key) = LaneKey::of_line(&place) else {
+        for (route, row) in routes.iter().zip(&rows) {
+            let (is_dead, wait) = (row.flag(0)?, row.maybe_age(1)?);
+            let Some(key) = route.blocked_key.filter(|_| is_dead || wait.is_some()) else {
                 continue;
             };
-            let line = super::query(&statements.lanes.line)
-                .bind(place)
-                .bind(version.column());
-            let row = line.fetch_one(self.connection()).await?;
-            let is_dead = row.maybe_big(0)? == Some(1);
-            if !is_dead && row.maybe_big(2)? != Some(1) {
-                continue;
-            }
-            let wait = row.maybe_age(1)?.unwrap_or_default();
+            let wait = wait.unwrap_or_default();
             let line = lines.entry(key).or_insert(Line { key, is_dead, wait });
             (line.is_dead, line.wait) = (line.is_dead || is_dead, line.wait.max(wait));
         }
         Ok(lines.into_values().collect())
+    }
+
+    /// Ignores the watermarks, which apply only to unwritten rows.
+    async fn probe_lanes(
+        &mut self,
+        queue: Queue<&str>,
+        lanes: &[(usize, Option<DbTime>)],
+        cutoff: Option<DbTime>,
+    ) -> Result<LaneProbe, sqlx::Error> {
+        let outbox = self.outbox.clone();
+        let mut parts = vec![(None, None)];
+        parts.extend(lanes.iter().map(|(lane, _)| (Some(*lane), None)));
+        let (mut probe, routes) = survey(&outbox, self.connection(), queue, &parts, cutoff).await?;
+        let heads = for_routes(&outbox.mysql().lanes.heads, self.connection(), &routes).await?;
+        probe.lanes = vec![FirstInLane::default(); lanes.len()];
+        for (route, head) in routes.iter().zip(&heads) {
+            let (due, lease) = (head.maybe_time(0)?, head.maybe_time(1)?);
+            match lanes.iter().position(|(lane, _)| route.lane == Some(*lane)) {
+                Some(n) => {
+                    let first = &mut probe.lanes[n];
+                    first.written = first.written.into_iter().chain(due).min();
+                }
+                None => probe.unsorted = [probe.unsorted, due, lease].into_iter().flatten().min(),
+            }
+        }
+        Ok(probe)
     }
 
     async fn claim_in_order(
@@ -125,25 +155,39 @@ impl Lanes for Connected {
         retry!(self.patience, "claim", self.try_claim_in_order(claim))
     }
 
-    async fn spread(&mut self, topic: &'static str, limit: u32) -> Result<u64, sqlx::Error> {
-        retry!(self.patience, "claim", self.try_spread(topic, limit))
+    async fn spread(&mut self, queue: Queue<&str>, limit: u32) -> Result<u64, sqlx::Error> {
+        retry!(self.patience, "claim", self.try_spread(queue, limit))
     }
 
-    async fn first_in_line(&mut self, line: &str) -> Result<Option<FirstInLine>, sqlx::Error> {
+    async fn first_in_line(
+        &mut self,
+        queue: Queue<&str>,
+        key: LaneKey,
+    ) -> Result<Option<FirstInLine>, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let versions = self.versions(&outbox, line).await?;
+        let statements = &outbox.mysql().lanes;
+        let line = [(Some(key.lane()), Some(key))];
+        let (_, routes) = survey(&outbox, self.connection(), queue, &line, None).await?;
+        let mut waiting = 0;
+        for route in &routes {
+            let count = super::query(&statements.waiting)
+                .bind_route(route)
+                .bind(u64::from(COUNTED) - waiting);
+            waiting += count.fetch_one(self.connection()).await?.rows(0)?;
+        }
         for phase in ["dead", "pending"] {
-            for version in &versions {
-                let first = super::query(&outbox.mysql().lanes.first)
-                    .bind(line.to_owned())
-                    .bind(version.column())
-                    .bind(COUNTED)
-                    .bind(line.to_owned())
-                    .bind(version.column())
+            let mut found = Vec::new();
+            for route in &routes {
+                let first = super::query(&statements.first)
+                    .bind(waiting)
+                    .bind_route(route)
                     .bind(phase);
                 if let Some(row) = first.fetch_optional(self.connection()).await? {
-                    return FirstInLine::read(&row).map(Some);
+                    found.push((position(&row, 5)?, FirstInLine::read(&row)?));
                 }
+            }
+            if let Some((_, first)) = found.into_iter().min_by_key(|(position, _)| *position) {
+                return Ok(Some(first));
             }
         }
         Ok(None)
@@ -151,34 +195,34 @@ impl Lanes for Connected {
 
     async fn pass_over(
         &mut self,
-        line: &str,
-        lane: &str,
+        queue: Queue<&str>,
+        key: LaneKey,
         entry: &Entry,
     ) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let versions = self.versions(&outbox, line).await?;
-        let changes = versions.into_iter().map(|version| {
-            super::query(&outbox.mysql().lanes.pass_over)
-                .bind(lane.to_owned())
-                .bind(line.to_owned())
-                .bind(version.column())
-        });
-        self.change(changes.collect(), entry).await
+        let line = [(Some(key.lane()), Some(key))];
+        let (_, routes) = survey(&outbox, self.connection(), queue, &line, None).await?;
+        let mut changes = Vec::new();
+        for route in &routes {
+            changes.push(super::query(&outbox.mysql().lanes.pass_over).bind_route(route));
+        }
+        self.change(changes, entry).await
     }
 
-    async fn gather(&mut self, topic: &str, limit: u32, entry: &Entry) -> Result<u64, sqlx::Error> {
-        let outbox = self.outbox.clone();
-        let statements = outbox.mysql();
-        let (first, end) = (format!("{topic}/"), format!("{topic}0"));
-        let routes = routes(&outbox, self.connection(), &first, &end).await?;
-        let changes = routes.into_iter().map(|(place, version)| {
-            super::query(&statements.lanes.gather)
-                .bind(topic.to_owned())
-                .bind(place)
-                .bind(version.column())
-                .bind(limit)
-        });
-        self.change(changes.collect(), entry).await
+    async fn gather(
+        &mut self,
+        queue: Queue<&str>,
+        limit: u32,
+        entry: &Entry,
+    ) -> Result<u64, sqlx::Error> {
+        let mut changes = Vec::new();
+        for route in self.routes_of(queue).await? {
+            if route.lane.is_some() {
+                let gather = super::query(&self.outbox.mysql().lanes.gather);
+                changes.push(gather.bind_route(&route).bind(limit));
+            }
+        }
+        self.change(changes, entry).await
     }
 }
 
@@ -201,17 +245,20 @@ impl Connected {
         ended(tx, changed).await
     }
 
-    /// Returns the versions that have rows in this lane, key's queue or topic.
-    async fn versions(
-        &mut self,
-        outbox: &Prepared,
-        place: &str,
-    ) -> Result<Vec<MessageVersion>, sqlx::Error> {
-        versions(outbox, self.connection(), place).await
+    /// Returns all routes of the queue that have rows.
+    async fn routes_of(&mut self, queue: Queue<&str>) -> Result<Vec<Route<String>>, sqlx::Error> {
+        let outbox = self.outbox.clone();
+        Executor::borrowing(&outbox, On::Mysql(self.connection()))
+            .routes(Some(queue))
+            .await
     }
 
-    async fn holder(&mut self, outbox: &Prepared, lane: &str) -> Result<Option<Uuid>, sqlx::Error> {
-        let holder = super::query(&outbox.mysql().lanes.holders).bind(lane.to_owned());
+    async fn holder(
+        &mut self,
+        queue: Queue<&str>,
+        lane: usize,
+    ) -> Result<Option<Uuid>, sqlx::Error> {
+        let holder = super::query(&self.outbox.mysql().lanes.holders).bind_lane(queue, Some(lane));
         let holder = holder.fetch_optional(self.connection()).await?;
         holder.map(|row| row.id(0)).transpose()
     }
@@ -221,155 +268,56 @@ impl Connected {
         claim: &OrderedClaim,
     ) -> Result<Vec<OrderedRow>, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let mut tx = self.begin().await?;
-        let claimed = claim_in_order(&outbox, &mut tx, claim).await;
+        let mut tx = self.begin_snapshot().await?;
+        let claimed = in_order::claim(&outbox, &mut tx, claim).await;
         ended(tx, claimed).await
     }
 
-    async fn try_restore(&mut self, lane: &str) -> Result<Restored, sqlx::Error> {
+    async fn try_restore(
+        &mut self,
+        queue: Queue<&str>,
+        lane: usize,
+    ) -> Result<Restored, sqlx::Error> {
         let outbox = self.outbox.clone();
-        // For lane `07`, the range covers `07` and its keys' queues `07k...`, and nothing from `07l` on.
-        let end = format!("{lane}l");
-        let routes = routes(&outbox, self.connection(), lane, &end).await?;
+        let (mut parts, mut from) = (Vec::new(), Some(i64::MIN));
+        while let Some(lowest) = from {
+            let next = super::query(&outbox.mysql().lanes.next_key)
+                .bind_lane(queue, Some(lane))
+                .bind(lowest);
+            let Some(row) = next.fetch_optional(self.connection()).await? else {
+                break;
+            };
+            let key = row.maybe_big(0)?.unwrap_or_default();
+            parts.push((Some(lane), LaneKey::of_column(key)));
+            from = key.checked_add(1);
+        }
+        if parts.is_empty() {
+            return Ok(Restored::Rows(0));
+        }
+        let (_, routes) = survey(&outbox, self.connection(), queue, &parts, None).await?;
         let mut tx = self.begin().await?;
         let restored = restore(&outbox, &mut tx, &routes).await;
         ended(tx, restored).await
     }
 
-    async fn try_spread(&mut self, topic: &'static str, limit: u32) -> Result<u64, sqlx::Error> {
+    async fn try_spread(&mut self, queue: Queue<&str>, limit: u32) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let versions = self.versions(&outbox, topic).await?;
         let mut tx = self.begin().await?;
-        let moved = spread(&outbox, &mut tx, topic, &versions, limit).await;
+        let moved = spread(&outbox, &mut tx, queue, limit).await;
         ended(tx, moved).await
     }
-}
-
-async fn versions(
-    outbox: &Prepared,
-    connection: &mut MySqlConnection,
-    place: &str,
-) -> Result<Vec<MessageVersion>, sqlx::Error> {
-    let end = format!("{place}\0");
-    let routes = routes(outbox, connection, place, &end).await?;
-    Ok(routes.into_iter().map(|(_, version)| version).collect())
-}
-
-async fn claim_in_order(
-    outbox: &Prepared,
-    tx: &mut MySqlConnection,
-    claim: &OrderedClaim,
-) -> Result<Vec<OrderedRow>, sqlx::Error> {
-    let mut rows = next(outbox, &mut *tx, claim).await?;
-    for found in &mut rows {
-        found.row.attempts = (found.row.attempts + 1).min(MAX_COUNT.unsigned_abs());
-    }
-    if !rows.is_empty() {
-        super::query(&outbox.mysql().claim.claim)
-            .bind(ids_json(rows.iter().map(|found| found.row.id)))
-            .bind(claim.token)
-            .bind(micros(claim.lease))
-            .execute(tx)
-            .await?;
-    }
-    Ok(rows)
-}
-
-/// Locks and returns the next rows across all places of the claim.
-pub(super) async fn next(
-    outbox: &Prepared,
-    tx: &mut MySqlConnection,
-    claim: &OrderedClaim,
-) -> Result<Vec<OrderedRow>, sqlx::Error> {
-    let mut rows = Vec::new();
-    for place in &claim.places {
-        rows.append(&mut due(outbox, &mut *tx, claim, place).await?);
-    }
-    rows.sort_by_key(|found| (found.row.due_at, found.row.id));
-    rows.truncate(claim.limit as usize);
-    Ok(rows)
-}
-
-/// Returns the rows to claim from one lane or key's queue, in order.
-async fn due(
-    outbox: &Prepared,
-    tx: &mut MySqlConnection,
-    claim: &OrderedClaim,
-    place: &Place,
-) -> Result<Vec<OrderedRow>, sqlx::Error> {
-    let statements = &outbox.mysql().lanes;
-    let held = super::query(&statements.held)
-        .bind(place.lane.clone())
-        .bind(claim.relay);
-    let Some(held) = held.fetch_optional(&mut *tx).await? else {
-        return Ok(Vec::new());
-    };
-    // Claim only up to this time. A later row could follow a row of the same key that one of the statements below ran too early to
-    // see.
-    let now = held.time(0)?;
-    let until = claim.cutoff.map_or(now, |cutoff| cutoff.min(now));
-    let versions = versions(outbox, &mut *tx, &place.name).await?;
-    let at = |sql, version: &MessageVersion| {
-        super::query(sql)
-            .bind(place.name.clone())
-            .bind(version.column())
-    };
-    let mut unread = None::<i64>;
-    for version in &versions {
-        if place.is_line() {
-            let dead = at(&statements.dead, version).fetch_optional(&mut *tx);
-            if dead.await?.is_some() {
-                return Ok(Vec::new());
-            }
-        }
-        if !claim.versions.contains(&version.column()) {
-            let first = at(&statements.unread, version).fetch_optional(&mut *tx);
-            let first = first
-                .await?
-                .map(|row| row.maybe_big(0))
-                .transpose()?
-                .flatten();
-            unread = unread.into_iter().chain(first).min();
-        }
-    }
-    let (mut rows, mut waits) = (Vec::new(), Vec::new());
-    for version in &versions {
-        if !claim.versions.contains(&version.column()) {
-            continue;
-        }
-        let due = at(&statements.due, version)
-            .bind(until.micros())
-            .bind(unread)
-            .bind(place.limit)
-            .bind(place.name.clone());
-        let due = due.fetch_all(&mut *tx).await?;
-        for row in &due {
-            if row.maybe_big(10)? == Some(1) {
-                waits.push(row.id(0)?);
-            }
-        }
-        rows.extend(OrderedRow::read(&due, |_| Ok(claim.token))?);
-    }
-    rows.sort_by_key(|found| (found.row.due_at, found.row.id));
-    rows.truncate(place.limit as usize);
-    if rows.iter().any(|found| waits.contains(&found.row.id)) {
-        return Ok(Vec::new());
-    }
-    Ok(rows)
 }
 
 async fn restore(
     outbox: &Prepared,
     tx: &mut MySqlConnection,
-    routes: &[(String, MessageVersion)],
+    routes: &[Route<&str>],
 ) -> Result<Restored, sqlx::Error> {
     let statements = &outbox.mysql().lanes;
-    let of = |sql, (topic, version): &(String, MessageVersion)| {
-        super::query(sql).bind(topic.clone()).bind(version.column())
-    };
     let mut longest = Duration::ZERO;
     for route in routes {
-        let live = of(&statements.live, route).fetch_one(&mut *tx).await?;
+        let live = super::query(&statements.live).bind_route(route);
+        let live = live.fetch_one(&mut *tx).await?;
         longest = longest.max(live.maybe_age(0)?.unwrap_or_default());
     }
     if !longest.is_zero() {
@@ -377,8 +325,8 @@ async fn restore(
     }
     let mut restored = 0;
     for route in routes {
-        let restore = of(&statements.restore, route).execute(&mut *tx);
-        restored += restore.await?.rows_affected();
+        let restore = super::query(&statements.restore).bind_route(route);
+        restored += restore.execute(&mut *tx).await?.rows_affected();
     }
     Ok(Restored::Rows(restored))
 }
@@ -386,43 +334,37 @@ async fn restore(
 async fn spread(
     outbox: &Prepared,
     tx: &mut MySqlConnection,
-    topic: &'static str,
-    versions: &[MessageVersion],
+    queue: Queue<&str>,
     limit: u32,
 ) -> Result<u64, sqlx::Error> {
     let statements = &outbox.mysql().lanes;
-    let mut lanes = Vec::new();
-    for version in versions {
-        // Restore rows that older relays, which do not support lanes, left unsettled under the plain topic.
-        let restore = super::query(&statements.restore)
-            .bind(topic)
-            .bind(version.column());
-        restore.execute(&mut *tx).await?;
-        let plain = super::query(&statements.plain)
-            .bind(topic)
-            .bind(version.column())
+    let (probe, routes) = survey(outbox, &mut *tx, queue, &[(None, None)], None).await?;
+    let heads = for_routes(&statements.heads, &mut *tx, &routes).await?;
+    let mut rows = Vec::new();
+    for (route, head) in routes.iter().zip(&heads) {
+        // A relay that delivers the topic without an order may have left rows unsettled.
+        let has_expired = head.maybe_time(1)?.is_some_and(|at| at <= probe.now);
+        if has_expired {
+            let restore = super::query(&statements.restore).bind_route(route);
+            restore.execute(&mut *tx).await?;
+        } else if head.maybe_time(0)?.is_none() {
+            continue;
+        }
+        let unsorted = super::query(&statements.unsorted)
+            .bind_route(route)
             .bind(limit);
-        for row in plain.fetch_all(&mut *tx).await? {
-            let key = LaneKey::of(row.maybe_text(1)?.as_deref());
-            lanes.push(json!([hex(row.id(0)?), lane(topic, key.lane())]));
+        for row in unsorted.fetch_all(&mut *tx).await? {
+            let key = LaneKey::of(row.maybe_text(3)?.as_deref());
+            rows.push((position(&row, 0)?, lane_column(Some(key.lane()))));
         }
     }
-    let moved = lanes.len() as u64;
-    if moved > 0 {
-        let spread = super::query(&statements.spread).bind(Value::from(lanes).to_string());
+    rows.sort_unstable();
+    rows.truncate(limit as usize);
+    if !rows.is_empty() {
+        let lanes = rows.iter().map(|((_, _, id), lane)| json!([hex(*id), lane]));
+        let lanes = Value::from_iter(lanes).to_string();
+        let spread = super::query(&statements.spread).bind(lanes);
         spread.execute(tx).await?;
     }
-    Ok(moved)
-}
-
-/// The routes whose topic is at least `first` and less than `end`.
-async fn routes(
-    outbox: &Prepared,
-    connection: &mut MySqlConnection,
-    first: &str,
-    end: &str,
-) -> Result<Vec<(String, MessageVersion)>, sqlx::Error> {
-    Executor::borrowing(outbox, On::Mysql(connection))
-        .routes(first, Some(end))
-        .await
+    Ok(rows.len() as u64)
 }

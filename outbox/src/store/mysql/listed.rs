@@ -11,7 +11,7 @@ use super::{
     claim::{Rows, claim_due},
     ended,
     session::Connected,
-    values::ids_json,
+    values::{BindRange as _, ids_json},
 };
 use crate::lifecycle::Retry;
 
@@ -26,8 +26,7 @@ impl ListedClaims for Connected {
             true => &statements.expired,
         };
         let query = super::query(sql)
-            .bind(claim.route.topic)
-            .bind(claim.route.version.column())
+            .bind_route(&claim.route)
             .bind(claim.cutoff.map(DbTime::micros))
             .bind(claim.limit);
         let rows = query.fetch_all(self.connection()).await?;

@@ -1,7 +1,7 @@
 //! The INSERT that joins the caller's transaction.
 
 use std::{
-    collections::HashSet,
+    collections::{HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -40,7 +40,9 @@ pub(super) struct Statements {
     many_fresh: Arc<str>,
     written: Arc<str>,
     untoken: Arc<str>,
+    seen: Arc<str>,
     by_id: Arc<str>,
+    by_message_id: Arc<str>,
     by_key: Arc<str>,
 }
 
@@ -71,7 +73,9 @@ impl Statements {
             many_fresh: many(block!("sql/publish.sql", many_fresh)),
             written: render(block!("sql/publish.sql", written)),
             untoken: render(block!("sql/publish.sql", untoken)),
+            seen: render(block!("sql/publish.sql", seen)),
             by_id: render(block!("sql/publish.sql", by_id)),
+            by_message_id: render(block!("sql/publish.sql", by_message_id)),
             by_key: render(block!("sql/publish.sql", by_key)),
         }
     }
@@ -108,6 +112,8 @@ pub(crate) async fn insert(
         outbox,
         connection,
         has_to_verify: outbox.settings().strict.unwrap_or(true),
+        seen: HashMap::new(),
+        freed: HashSet::new(),
     };
     if !matches!(envelopes, [row] if inserts.may_verify_itself(row)) {
         inserts.verify_transaction().await?;
@@ -122,6 +128,16 @@ struct Inserts<'a> {
     connection: &'a mut MySqlConnection,
     /// The server has not yet confirmed that a transaction is open.
     has_to_verify: bool,
+    /// The ids that the publisher chose for the current INSERT and that are already taken.
+    seen: HashMap<Uuid, Seen>,
+    /// Ids that are taken in the transaction's snapshot, but not any more.
+    freed: HashSet<Uuid>,
+}
+
+/// A message that was found by its id, in the transaction's snapshot.
+struct Seen {
+    existing: Existing,
+    is_fanned_out: bool,
 }
 
 /// Statements below this size are sent without checking the server's `max_allowed_packet`.
@@ -162,13 +178,7 @@ impl Inserts<'_> {
     /// server does not support that check.
     async fn write_in_transaction(&mut self, row: &Envelope) -> Result<bool, Error> {
         let statements = &self.outbox.mysql().publish;
-        let query = super::query(&statements.one_in_transaction)
-            .bind(row.id)
-            .bind(&*row.place)
-            .bind(row.version.column())
-            .bind(row.key.as_deref())
-            .bind(row.payload.as_str())
-            .bind(row.headers.as_deref());
+        let query = Self::of_row(&statements.one_in_transaction, row).bind(row.expires.is_some());
         let done = query.execute(&mut *self.connection).await;
         if done.context(PUBLISHING)?.rows_affected() > 0 {
             return Ok(true);
@@ -206,17 +216,29 @@ impl Inserts<'_> {
         Ok(())
     }
 
+    /// Binds the parameters with which every INSERT of a single row begins.
+    fn of_row(sql: &Arc<str>, row: &Envelope) -> Query {
+        let (expires_after, on_expiry, late_replacements) = row.options();
+        super::query(sql)
+            .bind(row.id)
+            .bind(row.topic)
+            .bind(row.lane)
+            .bind(row.variant.version)
+            .bind(row.variant.sealed)
+            .bind(row.variant.share)
+            .bind(row.key.as_deref())
+            .bind(row.payload.as_str())
+            .bind(row.headers.as_deref())
+            .bind(expires_after)
+            .bind(on_expiry)
+            .bind(late_replacements)
+    }
+
     fn bound(chunk: &[&Envelope], one: &Arc<str>, many: &Arc<str>, token: Option<Uuid>) -> Query {
         match chunk {
             [row] => {
                 let (delay, at) = row.due.micros();
-                super::query(one)
-                    .bind(row.id)
-                    .bind(row.place.clone())
-                    .bind(row.version.column())
-                    .bind(row.key.clone())
-                    .bind(row.payload.clone())
-                    .bind(row.headers.clone())
+                Self::of_row(one, row)
                     .bind(delay)
                     .bind(at)
                     .bind(row.dedup_key.clone().map(String::into_bytes))
@@ -225,16 +247,23 @@ impl Inserts<'_> {
             rows => {
                 let rows = rows.iter().map(|row| {
                     let (delay, at) = row.due.micros();
+                    let (expires_after, on_expiry, late_replacements) = row.options();
                     json!([
                         hex(row.id),
-                        row.place,
-                        row.version,
+                        row.topic,
+                        row.variant.version,
                         row.key,
                         row.payload,
                         row.headers,
                         delay,
                         at,
-                        row.dedup_key
+                        row.dedup_key,
+                        row.lane,
+                        u8::from(row.variant.sealed),
+                        row.variant.share,
+                        expires_after,
+                        on_expiry,
+                        late_replacements
                     ])
                 });
                 super::query(many)
@@ -246,6 +275,34 @@ impl Inserts<'_> {
 
     async fn found(&mut self, query: Query) -> Result<Vec<Existing>, sqlx::Error> {
         Existing::read(&query.fetch_all(&mut *self.connection).await?)
+    }
+
+    /// Fills `seen`. The primary key alone cannot detect these duplicates, because a subscriber's copy has an id of its own.
+    async fn look_for_own_ids(&mut self, chunk: &[&Envelope]) -> Result<(), sqlx::Error> {
+        self.seen.clear();
+        let own = chunk.iter().filter(|row| row.has_own_id);
+        let mut own: Vec<_> = own.map(|row| row.id).collect();
+        own.retain(|id| !self.freed.contains(id));
+        if own.is_empty() {
+            return Ok(());
+        }
+        let ids = ids_json(own);
+        let query = super::query(&self.outbox.mysql().publish.seen)
+            .bind(ids.as_str())
+            .bind(ids.as_str());
+        let rows = query.fetch_all(&mut *self.connection).await?;
+        for (existing, row) in Existing::read(&rows)?.into_iter().zip(&rows) {
+            // Among several copies, report one that is still waiting, if there is one.
+            let known = self.seen.get(&existing.id);
+            if known.is_none_or(|known| existing.state < known.existing.state) {
+                let seen = Seen {
+                    existing,
+                    is_fanned_out: row.flag(4)?,
+                };
+                self.seen.insert(seen.existing.id, seen);
+            }
+        }
+        Ok(())
     }
 
     /// Returns the ids of the chunk's rows that were inserted. They are identified by their temporary token, which is then removed.
@@ -298,11 +355,17 @@ impl Writer for Inserts<'_> {
     }
 
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
+        self.look_for_own_ids(chunk).await.context(PUBLISHING)?;
+        let mut chunk = chunk.to_vec();
+        chunk.retain(|row| !self.seen.contains_key(&row.id));
+        if chunk.is_empty() {
+            return Ok(HashSet::new());
+        }
         let statements = &self.outbox.mysql().publish;
         let token = Uuid::new_v4();
-        self.write(chunk, &statements.one, &statements.many, Some(token))
+        self.write(&chunk, &statements.one, &statements.many, Some(token))
             .await?;
-        self.written(token, chunk).await.context(PUBLISHING)
+        self.written(token, &chunk).await.context(PUBLISHING)
     }
 
     async fn insert_fresh(&mut self, chunk: &[&Envelope]) -> Result<usize, Error> {
@@ -323,8 +386,10 @@ impl Writer for Inserts<'_> {
     async fn existing(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {
         const OPERATION: &str = "looking for duplicates";
         let statements = &self.outbox.mysql().publish;
+        let seen = std::mem::take(&mut self.seen);
         let keyed = chunk
             .iter()
+            .filter(|row| !seen.contains_key(&row.id))
             .filter_map(|row| Some(json!([row.topic, row.dedup_key.as_deref()?])));
         let keyed: Vec<_> = keyed.collect();
         let mut existing = Vec::new();
@@ -340,12 +405,33 @@ impl Writer for Inserts<'_> {
         };
         let others = chunk
             .iter()
-            .filter(|row| row.dedup_key.is_none() || !taken(row))
+            .filter(|row| match seen.get(&row.id) {
+                Some(seen) => !seen.is_fanned_out,
+                None => row.dedup_key.is_none() || !taken(row),
+            })
             .map(|row| row.id);
         let others: Vec<_> = others.collect();
         if !others.is_empty() {
             let query = super::query(&statements.by_id).bind(ids_json(others));
             existing.extend(self.found(query).await.context(OPERATION)?);
+        }
+        let found: HashSet<Uuid> = existing.iter().map(|row| row.id).collect();
+        let mut deleted = Vec::new();
+        for (id, seen) in seen {
+            match (found.contains(&id), seen.is_fanned_out) {
+                (true, _) => {}
+                (false, true) => existing.push(seen.existing),
+                (false, false) => deleted.push(id),
+            }
+        }
+        if !deleted.is_empty() {
+            // These messages were fanned out, delivered or cancelled after the snapshot. The next round inserts those without copies.
+            let query =
+                super::query(&statements.by_message_id).bind(ids_json(deleted.iter().copied()));
+            let copies = self.found(query).await.context(OPERATION)?;
+            deleted.retain(|id| copies.iter().all(|copy| copy.id != *id));
+            self.freed.extend(deleted);
+            existing.extend(copies);
         }
         Ok(existing)
     }

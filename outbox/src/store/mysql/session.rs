@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use sqlx::{
-    AssertSqlSafe, ConnectOptions as _, Connection as _, MySqlConnection, Transaction,
-    mysql::MySqlConnectOptions,
+    AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, MySqlConnection,
+    Transaction, mysql::MySqlConnectOptions,
 };
 
 use super::{
@@ -49,6 +49,19 @@ impl Connected {
     pub(super) async fn begin(&mut self) -> Result<Transaction<'_, sqlx::MySql>, sqlx::Error> {
         self.connection.begin().await
     }
+
+    /// Begins a transaction in which all reads without locks see the same snapshot. Call [`leave_snapshot`] before you lock a row.
+    pub(super) async fn begin_snapshot(
+        &mut self,
+    ) -> Result<Transaction<'_, sqlx::MySql>, sqlx::Error> {
+        const BEGIN: &str = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; BEGIN";
+        self.connection.begin_with(BEGIN).await
+    }
+}
+
+/// Replaces the transaction of [`Connected::begin_snapshot`] by one at the session's READ COMMITTED, which locks no gaps.
+pub(super) async fn leave_snapshot(tx: &mut MySqlConnection) -> Result<(), sqlx::Error> {
+    tx.execute("COMMIT; BEGIN").await.map(drop)
 }
 
 #[async_trait]

@@ -22,6 +22,7 @@ use super::{
     session::Connected,
     values::hex,
 };
+use crate::lane::LaneKey;
 
 statements!("sql/settle.sql":
     free, held, renew, lock, delete, keep, retry, dead, postpone, release, held_up, dead_in_line, behind,
@@ -155,16 +156,17 @@ impl Sorted {
                 stored(*attempts),
                 stored(*unsettled)
             ])),
-            Verdict::HeldUp { line, delay, text } => {
-                let row = json!([id, token, text.stored(), micros(*delay), null, line]);
+            Verdict::HeldUp { key, delay, text } => {
+                let row = json!([id, token, text.stored(), micros(*delay), null, key.column()]);
                 self.held_up.push(row);
             }
-            Verdict::DeadInLine { line, text } => {
-                let row = json!([id, token, text.stored(), null, null, line]);
+            Verdict::DeadInLine { blocks, text } => {
+                let blocked_key = blocks.map_or(0, LaneKey::column);
+                let row = json!([id, token, text.stored(), null, null, blocked_key]);
                 self.dead_in_line.push(row);
             }
-            Verdict::Behind { line, attempts } => {
-                let row = json!([id, token, null, null, stored(*attempts), line]);
+            Verdict::Behind { key, attempts } => {
+                let row = json!([id, token, null, null, stored(*attempts), key.column()]);
                 self.behind.push(row);
             }
         }

@@ -5,14 +5,15 @@ use sqlx::MySqlConnection;
 
 use super::{
     super::{
-        DbTime, HandOut, HandOutInOrder, HandsOut, On, Prepared, by_text, retry::retry,
-        sql::statements, subscribers::InOrder,
+        DbTime, Executor, HandOut, HandOutInOrder, HandsOut, On, Prepared, retry::retry,
+        row::Columns as _, sql::statements,
     },
-    ended, lanes,
+    ended, in_order,
     session::Connected,
+    values::BindRange as _,
 };
 
-statements!("sql/subscribers.sql": fresh);
+statements!("sql/fan_out.sql": fresh, lock);
 
 #[async_trait]
 impl HandsOut for Connected {
@@ -33,7 +34,9 @@ impl Connected {
     async fn try_hand_out(&mut self, hand_out: &mut HandOut) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();
         let mut tx = self.begin().await?;
-        let messages = next(&outbox, &mut tx, hand_out).await;
+        let Some(messages) = next(&outbox, &mut tx, hand_out).await.transpose() else {
+            return tx.rollback().await.map(|()| 0);
+        };
         let handed_out = ended(tx, messages).await;
         handed_out.inspect(|messages| tell(&outbox, *messages))
     }
@@ -43,7 +46,7 @@ impl Connected {
         hand_out: &HandOutInOrder,
     ) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let mut tx = self.begin().await?;
+        let mut tx = self.begin_snapshot().await?;
         let messages = next_in_order(&outbox, &mut tx, hand_out).await;
         let handed_out = ended(tx, messages).await;
         handed_out.inspect(|messages| tell(&outbox, *messages))
@@ -62,35 +65,40 @@ async fn next_in_order(
     tx: &mut MySqlConnection,
     hand_out: &HandOutInOrder,
 ) -> Result<u64, sqlx::Error> {
-    let rows = lanes::next(outbox, &mut *tx, &hand_out.next)
-        .await?
-        .into_iter();
-    let rows = rows.map(|found| (found.row.id, found.row.key));
-    let next = InOrder::of(hand_out, rows);
-    by_text::hand_out_in_order(outbox, &mut On::Mysql(tx), next).await
+    let lock = &outbox.mysql().subscribers.lock;
+    let mut rows = Vec::new();
+    for row in in_order::lock_next(outbox, &mut *tx, &hand_out.next, lock).await? {
+        rows.push(((row.id(0)?, row.flag(1)?), row.maybe_text(2)?));
+    }
+    if rows.is_empty() {
+        return Ok(0);
+    }
+    Executor::borrowing(outbox, On::Mysql(tx))
+        .fan_out_in_order(hand_out, rows)
+        .await
 }
 
+/// Returns `None` if the topic has no subscribers.
 async fn next(
     outbox: &Prepared,
     tx: &mut MySqlConnection,
     hand_out: &mut HandOut,
-) -> Result<u64, sqlx::Error> {
+) -> Result<Option<u64>, sqlx::Error> {
     let (statements, route) = (outbox.mysql(), hand_out.route);
     let fresh = super::query(&statements.subscribers.fresh)
-        .bind(route.topic)
-        .bind(route.version.column())
+        .bind_route(&route)
         .bind(hand_out.watermark.due.map(DbTime::micros))
         .bind(hand_out.asked());
     let fresh = hand_out.begins(&fresh.fetch_all(&mut *tx).await?)?;
-    let on = &mut On::Mysql(&mut *tx);
-    let Some(mut messages) = by_text::hand_out(outbox, on, route.topic, &fresh).await? else {
-        return Ok(0);
+    let messages = Executor::borrowing(outbox, On::Mysql(&mut *tx))
+        .fan_out(route.queue.topic, &fresh)
+        .await?;
+    let Some(mut messages) = messages else {
+        return Ok(None);
     };
     if hand_out.expired {
-        let restore = super::query(&statements.lanes.restore)
-            .bind(route.topic)
-            .bind(route.version.column());
+        let restore = super::query(&statements.lanes.restore).bind_route(&route);
         messages += restore.execute(tx).await?.rows_affected();
     }
-    Ok(messages)
+    Ok(Some(messages))
 }

@@ -15,6 +15,7 @@ use super::{
     },
     Query,
 };
+use crate::route::{Queue, Route, lane_column};
 
 impl Columns for MySqlRow {
     fn id(&self, column: usize) -> Result<Uuid, sqlx::Error> {
@@ -42,12 +43,45 @@ impl Columns for MySqlRow {
         self.try_get(column)
     }
 
+    fn small(&self, column: usize) -> Result<i16, sqlx::Error> {
+        self.try_get(column)
+    }
+
+    fn flag(&self, column: usize) -> Result<bool, sqlx::Error> {
+        Ok(self.try_get::<Option<bool>, _>(column)?.unwrap_or(false))
+    }
+
     fn maybe_big(&self, column: usize) -> Result<Option<i64>, sqlx::Error> {
         self.try_get(column)
     }
 
     fn maybe_time(&self, column: usize) -> Result<Option<DbTime>, sqlx::Error> {
         Ok(self.maybe_big(column)?.map(DbTime::from_micros))
+    }
+}
+
+/// Binds the parameters that select a range of an index.
+pub(super) trait BindRange {
+    /// Binds `topic`, `subscriber` and `lane`.
+    fn bind_lane(self, queue: Queue<&str>, lane: Option<usize>) -> Self;
+
+    /// Binds the seven columns of a route.
+    fn bind_route(self, route: &Route<impl AsRef<str>>) -> Self;
+}
+
+impl BindRange for Query {
+    fn bind_lane(self, queue: Queue<&str>, lane: Option<usize>) -> Self {
+        self.bind(queue.topic)
+            .bind(queue.subscriber)
+            .bind(lane_column(lane))
+    }
+
+    fn bind_route(self, route: &Route<impl AsRef<str>>) -> Self {
+        self.bind_lane(route.queue.borrowed(), route.lane)
+            .bind(route.blocked_key_column())
+            .bind(route.variant.version)
+            .bind(route.variant.sealed)
+            .bind(route.variant.share)
     }
 }
 
@@ -81,6 +115,7 @@ pub(in crate::store) fn bind(Sql { text, values }: Sql) -> Query {
             Parameter::Id(id) => query.bind(id),
             Parameter::Ids(ids) => query.bind(ids_json(ids)),
             Parameter::Int(number) => query.bind(number),
+            Parameter::Big(number) => query.bind(number),
             Parameter::Bool(flag) => query.bind(flag),
             Parameter::Count(rows) => query.bind(rows.unwrap_or(u64::MAX)),
             Parameter::Time(time) | Parameter::Since(time) => query.bind(time.map(DbTime::micros)),

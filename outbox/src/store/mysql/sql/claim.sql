@@ -2,25 +2,31 @@
 SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6));
 
 -- name: probe
--- Needs two index descents per route. On MySQL, ORDER BY must list all columns of the index: with only the last one, MySQL sorts all
--- pending rows. On MariaDB, it must list only the last one: with all of them, MariaDB reads all pending rows.
+-- Needs two descents of the message index per route. On MySQL, ORDER BY must list the index's columns from the first one: with only
+-- `phase_at`, MySQL sorts all pending rows. On MariaDB, it must start at `phase_at`: with all columns, MariaDB reads all pending rows.
 SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01',
     LEAST(UTC_TIMESTAMP(6),
         IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), UTC_TIMESTAMP(6)))),
-    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = CONVERT(CONVERT(route.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
-        AND o.version = route.version AND o.phase = 'pending'
-        ORDER BY /*!80001 o.topic, o.version, o.phase, */ o.phase_at LIMIT 1)),
-    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = CONVERT(CONVERT(route.topic USING utf8mb4) USING ascii) COLLATE ascii_bin
-        AND o.version = route.version AND o.phase = 'leased'
-        ORDER BY /*!80001 o.topic, o.version, o.phase, */ o.phase_at LIMIT 1)),
-    EXISTS (SELECT 1 FROM `outbox_paused` AS paused
-        WHERE paused.topic IN (CONVERT(CONVERT(route.topic USING utf8mb4) USING ascii) COLLATE ascii_bin, '*')),
-    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', (SELECT wait.paused_at FROM `outbox_paused` AS wait
-        WHERE wait.topic = CONVERT(CONVERT(CONCAT(route.topic, '/until') USING utf8mb4) USING ascii) COLLATE ascii_bin))
-FROM JSON_TABLE(?, '$[*]' COLUMNS (
-    n FOR ORDINALITY, topic VARCHAR(255) PATH '$[0]', version INT PATH '$[1]')) AS route
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (route)
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (route.topic, route.subscriber, 0, 0)
+            AND (o.version, o.sealed, o.share, o.phase) = (route.version, route.sealed, route.share, 'pending')
+        ORDER BY /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.phase, */ o.phase_at LIMIT 1)),
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (route)
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (route.topic, route.subscriber, 0, 0)
+            AND (o.version, o.sealed, o.share, o.phase) = (route.version, route.sealed, route.share, 'leased')
+        ORDER BY /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.phase, */ o.phase_at LIMIT 1)),
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', (SELECT outage.until FROM `outbox_outages` AS outage
+        WHERE outage.topic = route.topic AND outage.subscriber = IF(route.subscriber = '(unnamed)', '', route.subscriber))),
+    EXISTS (SELECT 1 FROM `outbox_pauses` AS pause
+        WHERE pause.topic IN (route.topic, '*') AND pause.subscriber IN (route.subscriber, '')),
+    route.subscriber = '' AND (SELECT 1 FROM `outbox_subscribers` AS s WHERE s.topic = route.topic LIMIT 1),
+    (SELECT 1 FROM `outbox_lanes` AS l
+        WHERE l.topic = route.topic AND l.subscriber = route.subscriber AND l.held_until > UTC_TIMESTAMP(6) LIMIT 1)
+FROM (SELECT listed.n, CONVERT(CONVERT(listed.topic USING utf8mb4) USING ascii) COLLATE ascii_bin AS topic,
+        CONVERT(CONVERT(listed.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin AS subscriber,
+        listed.version, listed.sealed, listed.share
+    FROM JSON_TABLE(?, '$[*]' COLUMNS (n FOR ORDINALITY, topic VARCHAR(255) PATH '$[0]', subscriber VARCHAR(255) PATH '$[1]',
+        version INT PATH '$[2]', sealed INT PATH '$[3]', share INT PATH '$[4]')) AS listed) AS route
 ORDER BY route.n;
 
 -- name: due
@@ -28,13 +34,14 @@ ORDER BY route.n;
 SELECT o.id, o.`key`, o.payload, o.headers, o.attempts,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at),
+    o.message_id, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.expires_from), o.expires_after_ms, o.on_expiry,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
-FROM `outbox` AS o FORCE INDEX (phase)
-WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending'
+FROM `outbox` AS o FORCE INDEX (route)
+WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'pending'
     AND o.phase_at <= LEAST(UTC_TIMESTAMP(6),
         IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), UTC_TIMESTAMP(6)))
-            AND o.phase_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '1970-01-01')
-ORDER BY o.phase_at, o.id
+    AND o.phase_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '1970-01-01')
+ORDER BY /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.phase, */ o.phase_at, o.seq, o.id
 LIMIT ?
 FOR UPDATE SKIP LOCKED;
 
@@ -42,16 +49,16 @@ FOR UPDATE SKIP LOCKED;
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 SET o.state = 'processing', o.attempts = LEAST(o.attempts + 1, 2000000000), o.unsettled = 1, o.fencing_token = ?,
-    o.leased_until = (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)
+    o.claimed_by = ?, o.retry_at = NULL, o.leased_until = (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)
 WHERE o.state = 'pending' AND o.unsettled = 0;
 
 -- name: expired
 SELECT o.id, o.attempts, o.unsettled
-FROM `outbox` AS o FORCE INDEX (phase)
-WHERE o.topic = ? AND o.version = ? AND o.phase = 'leased'
+FROM `outbox` AS o FORCE INDEX (route)
+WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'leased'
     AND o.phase_at <= LEAST(UTC_TIMESTAMP(6),
         IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), UTC_TIMESTAMP(6)))
-ORDER BY o.phase_at, o.id
+ORDER BY /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.phase, */ o.phase_at, o.seq, o.id
 LIMIT ?
 FOR UPDATE SKIP LOCKED;
 
@@ -60,7 +67,7 @@ UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', unsettled INT PATH
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(taken.id)
 SET o.state = 'processing', o.attempts = LEAST(o.attempts + 1, 2000000000),
     o.unsettled = LEAST(taken.unsettled, 2000000000), o.fencing_token = ?,
-    o.leased_until = (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)
+    o.claimed_by = ?, o.retry_at = NULL, o.leased_until = (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)
 WHERE o.unsettled > 0 AND o.state IN ('pending', 'processing') AND o.leased_until <= UTC_TIMESTAMP(6);
 
 -- name: rows
@@ -68,6 +75,7 @@ WHERE o.unsettled > 0 AND o.state IN ('pending', 'processing') AND o.leased_unti
 SELECT o.id, o.`key`, o.payload, o.headers, o.attempts,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at),
+    o.message_id, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.expires_from), o.expires_after_ms, o.on_expiry,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)

@@ -1,112 +1,170 @@
 -- name: holders
 -- Returns the lane's current holder, or no row if the hold has expired.
-SELECT holder FROM `outbox_duties` WHERE name = ? AND held_until > UTC_TIMESTAMP(6);
+SELECT holder FROM `outbox_lanes` WHERE topic = ? AND subscriber = ? AND lane = ? AND held_until > UTC_TIMESTAMP(6);
 
 -- name: take
 -- The second assignment sees the result of the first.
-INSERT INTO `outbox_duties` (holder, held_until, name) VALUES (?, (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND), ?)
+INSERT INTO `outbox_lanes` (holder, held_until, topic, subscriber, lane)
+VALUES (?, (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND), ?, ?, ?)
 ON DUPLICATE KEY UPDATE
     holder = IF(held_until <= UTC_TIMESTAMP(6), VALUES(holder), holder),
     held_until = IF(holder = VALUES(holder), VALUES(held_until), held_until);
 
 -- name: keep
-UPDATE `outbox_duties` SET held_until = (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)
-WHERE name = ? AND holder = ? AND held_until > UTC_TIMESTAMP(6);
+UPDATE `outbox_lanes` SET held_until = (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)
+WHERE topic = ? AND subscriber = ? AND lane = ? AND holder = ? AND held_until > UTC_TIMESTAMP(6);
 
 -- name: leave
-UPDATE `outbox_duties` SET held_until = UTC_TIMESTAMP(6) WHERE name = ? AND holder = ?;
+UPDATE `outbox_lanes` SET held_until = UTC_TIMESTAMP(6) WHERE topic = ? AND subscriber = ? AND lane = ? AND holder = ?;
+
+-- name: survey
+-- Binds the cutoff, and a JSON array of `[topic, subscriber, lane, blocked_key]`. For each, returns the current time, the lowest and
+-- the highest variant that has rows, and the queue's outage, pause and subscribers. See `probe` in `claim.sql` for the ORDER BY.
+SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01',
+    LEAST(UTC_TIMESTAMP(6),
+        IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), UTC_TIMESTAMP(6)))),
+    (SELECT o.version * 64 + o.sealed * 32 + o.share FROM `outbox` AS o FORCE INDEX (route)
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (place.topic, place.subscriber, place.lane, place.blocked_key)
+        ORDER BY /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, */ o.version, o.sealed, o.share LIMIT 1),
+    (SELECT o.version * 64 + o.sealed * 32 + o.share FROM `outbox` AS o FORCE INDEX (route)
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (place.topic, place.subscriber, place.lane, place.blocked_key)
+        ORDER BY /*!80001 o.topic DESC, o.subscriber DESC, o.lane DESC, o.blocked_key DESC, */
+            o.version DESC, o.sealed DESC, o.share DESC LIMIT 1),
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', (SELECT outage.until FROM `outbox_outages` AS outage
+        WHERE outage.topic = place.topic AND outage.subscriber = IF(place.subscriber = '(unnamed)', '', place.subscriber))),
+    EXISTS (SELECT 1 FROM `outbox_pauses` AS pause
+        WHERE pause.topic IN (place.topic, '*') AND pause.subscriber IN (place.subscriber, '')),
+    place.subscriber = '' AND (SELECT 1 FROM `outbox_subscribers` AS s WHERE s.topic = place.topic LIMIT 1)
+FROM (SELECT listed.n, CONVERT(CONVERT(listed.topic USING utf8mb4) USING ascii) COLLATE ascii_bin AS topic,
+        CONVERT(CONVERT(listed.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin AS subscriber,
+        listed.lane, listed.blocked_key
+    FROM JSON_TABLE(?, '$[*]' COLUMNS (n FOR ORDINALITY, topic VARCHAR(255) PATH '$[0]', subscriber VARCHAR(255) PATH '$[1]',
+        lane INT PATH '$[2]', blocked_key BIGINT PATH '$[3]')) AS listed) AS place
+ORDER BY place.n;
+
+-- name: heads
+-- Binds a JSON array of routes. For each, returns the earliest due time and the earliest lease deadline.
+SELECT
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (route)
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (route.topic, route.subscriber, route.lane, route.blocked_key)
+            AND (o.version, o.sealed, o.share, o.phase) = (route.version, route.sealed, route.share, 'pending')
+        ORDER BY /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.phase, */ o.phase_at LIMIT 1)),
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (route)
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (route.topic, route.subscriber, route.lane, route.blocked_key)
+            AND (o.version, o.sealed, o.share, o.phase) = (route.version, route.sealed, route.share, 'leased')
+        ORDER BY /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.phase, */ o.phase_at LIMIT 1))
+FROM (SELECT listed.n, CONVERT(CONVERT(listed.topic USING utf8mb4) USING ascii) COLLATE ascii_bin AS topic,
+        CONVERT(CONVERT(listed.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin AS subscriber,
+        listed.lane, listed.blocked_key, listed.version, listed.sealed, listed.share
+    FROM JSON_TABLE(?, '$[*]' COLUMNS (n FOR ORDINALITY, topic VARCHAR(255) PATH '$[0]', subscriber VARCHAR(255) PATH '$[1]',
+        lane INT PATH '$[2]', blocked_key BIGINT PATH '$[3]', version INT PATH '$[4]',
+        sealed INT PATH '$[5]', share INT PATH '$[6]')) AS listed) AS route
+ORDER BY route.n;
+
+-- name: lines
+-- Binds a JSON array of routes in keys' queues. For each, returns whether it has a dead letter, and the time until its first pending
+-- message is retried. That time is NULL if no message is pending.
+SELECT (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (route.topic, route.subscriber, route.lane, route.blocked_key)
+            AND (o.version, o.sealed, o.share, o.phase) = (route.version, route.sealed, route.share, 'dead') LIMIT 1),
+    (SELECT IFNULL(TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), o.retry_at), 0) FROM `outbox` AS o FORCE INDEX (route)
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (route.topic, route.subscriber, route.lane, route.blocked_key)
+            AND (o.version, o.sealed, o.share, o.phase) = (route.version, route.sealed, route.share, 'pending')
+        ORDER BY /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.phase, */
+            o.phase_at, o.seq, o.id LIMIT 1)
+FROM (SELECT listed.n, CONVERT(CONVERT(listed.topic USING utf8mb4) USING ascii) COLLATE ascii_bin AS topic,
+        CONVERT(CONVERT(listed.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin AS subscriber,
+        listed.lane, listed.blocked_key, listed.version, listed.sealed, listed.share
+    FROM JSON_TABLE(?, '$[*]' COLUMNS (n FOR ORDINALITY, topic VARCHAR(255) PATH '$[0]', subscriber VARCHAR(255) PATH '$[1]',
+        lane INT PATH '$[2]', blocked_key BIGINT PATH '$[3]', version INT PATH '$[4]',
+        sealed INT PATH '$[5]', share INT PATH '$[6]')) AS listed) AS route
+ORDER BY route.n;
+
+-- name: next_key
+-- Returns the lowest `blocked_key` in a lane, from the given one on.
+SELECT o.blocked_key FROM `outbox` AS o FORCE INDEX (route)
+WHERE (o.topic, o.subscriber, o.lane) = (?, ?, ?) AND o.blocked_key >= ?
+ORDER BY /*!80001 o.topic, o.subscriber, o.lane, */ o.blocked_key LIMIT 1;
 
 -- name: live
 -- Returns the time left on the longest lease. Locks the rows, so that none is renewed or settled while others are restored.
 SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), MAX(o.leased_until))
-FROM `outbox` AS o FORCE INDEX (phase)
-WHERE o.topic = ? AND o.version = ? AND o.phase = 'leased'
+FROM `outbox` AS o FORCE INDEX (route)
+WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'leased'
 FOR UPDATE;
 
 -- name: restore
-UPDATE `outbox` AS o FORCE INDEX (phase)
+-- The UPDATEs in this file compare each column separately. With a row value, MariaDB's UPDATE reads the whole table.
+UPDATE `outbox` AS o FORCE INDEX (route)
 SET o.state = 'pending', o.unsettled = 0, o.fencing_token = NULL, o.leased_until = NULL
-WHERE o.topic = ? AND o.version = ? AND o.phase = 'leased' AND o.phase_at <= UTC_TIMESTAMP(6);
-
--- name: line
--- For one key's queue, returns whether it has a dead letter, the time until its first message is retried, and whether any message is
--- pending.
-SELECT CAST(EXISTS (SELECT 1 FROM `outbox` AS dead FORCE INDEX (phase)
-        WHERE dead.topic = place.topic AND dead.version = place.version AND dead.phase = 'dead') AS SIGNED),
-    (SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), o.leased_until) FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = place.topic AND o.version = place.version AND o.phase = 'pending'
-        ORDER BY /*!80001 o.topic, o.version, o.phase, */ o.phase_at, o.id LIMIT 1),
-    CAST(EXISTS (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = place.topic AND o.version = place.version AND o.phase = 'pending') AS SIGNED)
-FROM (SELECT CONVERT(CONVERT(? USING utf8mb4) USING ascii) COLLATE ascii_bin AS topic, ? AS version) AS place;
-
--- name: held
--- Locks the lane's row, so that a relay that takes the lane has to wait for this transaction. Also returns the time up to which the
--- transaction claims. It needs a fixed time, because each statement sees more rows than the previous one.
-SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) FROM `outbox_duties` AS duty
-WHERE duty.name = ? AND duty.holder = ? AND duty.held_until > UTC_TIMESTAMP(6)
-/*!80001 FOR SHARE */ /*M! LOCK IN SHARE MODE */;
-
--- name: dead
-SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-WHERE o.topic = ? AND o.version = ? AND o.phase = 'dead' LIMIT 1;
-
--- name: unread
--- Returns the due time of the first row with a version that this relay cannot read. Rows after it have to wait.
-SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.phase_at) FROM `outbox` AS o FORCE INDEX (phase)
-WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending'
-ORDER BY /*!80001 o.topic, o.version, o.phase, */ o.phase_at LIMIT 1;
+WHERE o.topic = ? AND o.subscriber = ? AND o.lane = ? AND o.blocked_key = ? AND o.version = ? AND o.sealed = ? AND o.share = ?
+    AND o.phase = 'leased' AND o.phase_at <= UTC_TIMESTAMP(6);
 
 -- name: due
--- Waits for a locked row, because skipping it would let the next message of its key overtake it. Does not wait for uncommitted rows,
--- because the non-locking subquery does not see them.
+-- Returns the positions of a route's first due rows. Takes no locks, so it does not wait for uncommitted rows.
+SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.phase_at), o.seq, o.id FROM `outbox` AS o FORCE INDEX (route)
+WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'pending'
+    AND o.phase_at <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND)
+ORDER BY /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.phase, */ o.phase_at, o.seq, o.id
+LIMIT ?;
+
+-- name: lock
+-- Locks the listed rows if the relay holds their lane. The last column says whether the row's retry is still in the future.
+-- Waits for a locked row, because skipping it would let the next message of its key overtake it. Also locks the lane's row, so that a
+-- relay that takes the lane has to wait for this transaction.
 SELECT o.id, o.`key`, o.payload, o.headers, o.attempts,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at),
+    o.message_id, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.expires_from), o.expires_after_ms, o.on_expiry,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)), o.version,
     CAST(IFNULL(JSON_EXTRACT(o.errors, CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].attempt')), 0) AS SIGNED),
-    CAST(IFNULL(o.leased_until > UTC_TIMESTAMP(6), 0) AS SIGNED)
-FROM (SELECT few.id FROM `outbox` AS few FORCE INDEX (phase)
-    WHERE few.topic = ? AND few.version = ? AND few.phase = 'pending'
-        AND few.phase_at <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND)
-        AND few.phase_at < IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '9999-12-31')
-    ORDER BY few.phase_at, few.id
-    LIMIT ?) AS due
-STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = due.id
-WHERE o.topic = ? AND o.state = 'pending' AND o.unsettled = 0
-FOR UPDATE;
+    o.sealed, o.seq, o.retry_at > UTC_TIMESTAMP(6)
+FROM `outbox_lanes` AS l
+STRAIGHT_JOIN JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
+WHERE (l.topic, l.subscriber, l.lane) = (?, ?, ?) AND l.holder = ? AND l.held_until > UTC_TIMESTAMP(6)
+    AND (o.topic, o.subscriber, o.lane, o.blocked_key) = (l.topic, l.subscriber, l.lane, ?)
+    AND o.state = 'pending' AND o.unsettled = 0
+FOR UPDATE /*!80001 OF l, o */;
 
--- name: plain
-SELECT o.id, o.`key` FROM `outbox` AS o FORCE INDEX (phase)
-WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
-ORDER BY o.phase_at, o.id
+-- name: unsorted
+-- Locks a route's first due rows, and returns their positions and keys.
+SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.phase_at), o.seq, o.id, o.`key` FROM `outbox` AS o FORCE INDEX (route)
+WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'pending'
+    AND o.phase_at <= UTC_TIMESTAMP(6)
+ORDER BY /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.phase, */ o.phase_at, o.seq, o.id
 LIMIT ?
-FOR UPDATE;
+FOR UPDATE SKIP LOCKED;
 
 -- name: spread
--- Binds a JSON array of `[id, lane]` pairs. Removes the version tag, because rows in a lane have none; see `message_version.rs`.
--- Clears the dedup key, which would only be unique within one lane.
-UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', lane VARCHAR(255) PATH '$[1]')) AS moved
+-- Binds a JSON array of `[id, lane]` pairs.
+UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', lane INT PATH '$[1]')) AS moved
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(moved.id)
-SET o.topic = moved.lane, o.dedup_key = NULL,
-    o.version = CASE WHEN o.version BETWEEN 2140010000 AND 2141169999 THEN o.version % 10000 ELSE o.version END
-WHERE o.state = 'pending' AND o.unsettled = 0;
+SET o.lane = moved.lane, o.share = 0
+WHERE o.lane = 0 AND o.state = 'pending' AND o.unsettled = 0;
+
+-- name: waiting
+SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+    WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'pending'
+    LIMIT ?) AS few;
 
 -- name: first
-SELECT o.id, o.`key`, IF(o.state = 'dead', 1, 0), o.errors,
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS w FORCE INDEX (phase)
-        WHERE w.topic = ? AND w.version = ? AND w.phase = 'pending' LIMIT ?) AS few)
-FROM `outbox` AS o FORCE INDEX (phase)
-WHERE o.topic = ? AND o.version = ? AND o.phase = ?
-ORDER BY /*!80001 o.topic, o.version, o.phase, */ o.phase_at, o.id LIMIT 1;
+-- Returns a route's first row in a phase: the columns of `FirstInLine::read`, and then the row's position. The first parameter is
+-- the number of waiting messages.
+SELECT o.id, o.`key`, IF(o.state = 'dead', 1, 0), o.errors, CAST(? AS SIGNED),
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at), o.seq, o.id
+FROM `outbox` AS o FORCE INDEX (route)
+WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = ?
+ORDER BY /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.phase, */ o.phase_at, o.seq, o.id
+LIMIT 1;
 
 -- name: pass_over
-UPDATE `outbox` AS o FORCE INDEX (phase) SET o.topic = ?
-WHERE o.topic = ? AND o.version = ? AND o.phase = 'dead';
+UPDATE `outbox` AS o FORCE INDEX (route) SET o.blocked_key = 0, o.retry_at = NULL
+WHERE o.topic = ? AND o.subscriber = ? AND o.lane = ? AND o.blocked_key = ? AND o.version = ? AND o.sealed = ? AND o.share = ?
+    AND o.phase = 'dead';
 
 -- name: gather
--- Adds the version tag that a sealed row needs outside a lane; see `message_version.rs`.
-UPDATE `outbox` SET topic = ?, leased_until = NULL,
-    version = CASE WHEN version < 10000 AND substr(payload, 1, 17) = '{"outbox-sealed":' THEN version + 2141000000 ELSE version END
-WHERE topic = ? AND version = ? AND phase IN ('pending', 'delivered', 'dead')
+UPDATE `outbox` AS o FORCE INDEX (route) SET o.lane = 0, o.blocked_key = 0, o.retry_at = NULL
+WHERE o.topic = ? AND o.subscriber = ? AND o.lane = ? AND o.blocked_key = ? AND o.version = ? AND o.sealed = ? AND o.share = ?
+    AND o.phase IN ('pending', 'delivered', 'dead')
 LIMIT ?;

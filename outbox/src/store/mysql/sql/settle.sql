@@ -43,13 +43,14 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(lease.id)
 WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';
 
 -- name: keep
+-- A delivered row leaves its key's queue, so that the key no longer counts as blocked.
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]',
     text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', delay BIGINT PATH '$[3]',
     attempts INT PATH '$[4]', unsettled INT PATH '$[5]')) AS lease
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(lease.id)
 SET o.fencing_token = NULL, o.state = 'delivered', o.unsettled = 0, o.leased_until = NULL,
-    o.settled_at = UTC_TIMESTAMP(6)
+    o.settled_at = UTC_TIMESTAMP(6), o.blocked_key = 0
 WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';
 
 -- name: retry
@@ -102,14 +103,14 @@ SET o.fencing_token = NULL, o.state = 'pending', o.attempts = lease.attempts, o.
 WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';
 
 -- name: held_up
--- Moves a failed message to its key's queue, keeping its position. `leased_until` of the queue's first row is the time of the retry.
+-- Moves a failed message to its key's queue, keeping its position. `retry_at` is the time of its next attempt.
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]',
     text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', delay BIGINT PATH '$[3]',
-    attempts INT PATH '$[4]', line VARCHAR(255) PATH '$[5]')) AS lease
+    attempts INT PATH '$[4]', blocked_key BIGINT PATH '$[5]')) AS lease
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(lease.id)
-SET o.fencing_token = NULL, o.state = 'pending', o.topic = lease.line, o.unsettled = 0,
-    o.leased_until = UTC_TIMESTAMP(6) + INTERVAL lease.delay MICROSECOND, o.errors = JSON_ARRAY_APPEND(
+SET o.fencing_token = NULL, o.state = 'pending', o.blocked_key = lease.blocked_key, o.unsettled = 0, o.leased_until = NULL,
+    o.retry_at = UTC_TIMESTAMP(6) + INTERVAL lease.delay MICROSECOND, o.errors = JSON_ARRAY_APPEND(
         JSON_REMOVE(o.errors, IF(JSON_LENGTH(o.errors) >= 10, '$[0]', '$[10]')), '$',
         JSON_OBJECT('attempt', o.attempts, 'at',
             TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) DIV 1000, 'text', lease.text))
@@ -119,9 +120,9 @@ WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]',
     text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', delay BIGINT PATH '$[3]',
-    attempts INT PATH '$[4]', line VARCHAR(255) PATH '$[5]')) AS lease
+    attempts INT PATH '$[4]', blocked_key BIGINT PATH '$[5]')) AS lease
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(lease.id)
-SET o.fencing_token = NULL, o.state = 'dead', o.topic = lease.line, o.unsettled = 0, o.leased_until = NULL,
+SET o.fencing_token = NULL, o.state = 'dead', o.blocked_key = lease.blocked_key, o.unsettled = 0, o.leased_until = NULL,
     o.settled_at = UTC_TIMESTAMP(6), o.errors = JSON_ARRAY_APPEND(
         JSON_REMOVE(o.errors, IF(JSON_LENGTH(o.errors) >= 10, '$[0]', '$[10]')), '$',
         JSON_OBJECT('attempt', o.attempts, 'at',
@@ -133,8 +134,8 @@ WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]',
     text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', delay BIGINT PATH '$[3]',
-    attempts INT PATH '$[4]', line VARCHAR(255) PATH '$[5]')) AS lease
+    attempts INT PATH '$[4]', blocked_key BIGINT PATH '$[5]')) AS lease
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(lease.id)
-SET o.fencing_token = NULL, o.state = 'pending', o.topic = lease.line, o.attempts = lease.attempts, o.unsettled = 0,
+SET o.fencing_token = NULL, o.state = 'pending', o.blocked_key = lease.blocked_key, o.attempts = lease.attempts, o.unsettled = 0,
     o.leased_until = NULL
 WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';

@@ -1,0 +1,135 @@
+//! Claims the next rows of a lane or a key's queue.
+//!
+//! The next rows can be in several routes, and each route needs its own statement. Those statements read one snapshot. Otherwise a
+//! transaction could commit between two of them, and the claim would see its later message but not its earlier one. The selected rows
+//! are then locked by id.
+
+use std::{collections::HashMap, sync::Arc};
+
+use sqlx::{MySqlConnection, Row as _, mysql::MySqlRow};
+use uuid::Uuid;
+
+use super::{
+    super::{
+        DbTime, OrderedClaim, OrderedRow, Place, Prepared, micros,
+        row::{Columns as _, MAX_COUNT},
+    },
+    session::leave_snapshot,
+    values::{BindRange as _, ids_json},
+    variants::{for_routes, survey},
+};
+use crate::lane::LaneKey;
+
+/// A row's place in the order: `available_at`, `seq` and `id`.
+pub(super) type Position = (DbTime, i64, Uuid);
+
+/// Reads the three columns of a position.
+pub(super) fn position(row: &MySqlRow, first: usize) -> Result<Position, sqlx::Error> {
+    let seq = row.maybe_big(first + 1)?.unwrap_or_default();
+    Ok((row.time(first)?, seq, row.id(first + 2)?))
+}
+
+/// Claims the next rows. `tx` must come from `begin_snapshot`.
+pub(super) async fn claim(
+    outbox: &Prepared,
+    tx: &mut MySqlConnection,
+    claim: &OrderedClaim,
+) -> Result<Vec<OrderedRow>, sqlx::Error> {
+    let statements = outbox.mysql();
+    let locked = lock_next(outbox, &mut *tx, claim, &statements.lanes.lock).await?;
+    let mut rows = OrderedRow::read(&locked, |_| Ok(claim.token))?;
+    for found in &mut rows {
+        found.row.attempts = (found.row.attempts + 1).min(MAX_COUNT.unsigned_abs());
+    }
+    if !rows.is_empty() {
+        let update = super::query(&statements.claim.claim)
+            .bind(ids_json(rows.iter().map(|found| found.row.id)))
+            .bind(claim.token)
+            .bind(claim.relay)
+            .bind(micros(claim.lease));
+        update.execute(tx).await?;
+    }
+    Ok(rows)
+}
+
+/// Locks the next rows across all places of the claim with the statement `lock`, and returns them in order. The statement's first
+/// column is the id, and its last column says whether the row still waits for its retry. `tx` must come from `begin_snapshot`.
+pub(super) async fn lock_next(
+    outbox: &Prepared,
+    tx: &mut MySqlConnection,
+    claim: &OrderedClaim,
+    lock: &Arc<str>,
+) -> Result<Vec<MySqlRow>, sqlx::Error> {
+    let mut selected = Vec::new();
+    for place in &claim.places {
+        let due = due(outbox, &mut *tx, claim, place).await?;
+        if !due.is_empty() {
+            selected.push((place, due));
+        }
+    }
+    if selected.is_empty() {
+        return Ok(Vec::new());
+    }
+    leave_snapshot(&mut *tx).await?;
+    let mut rows = Vec::new();
+    for (place, due) in selected {
+        let query = super::query(lock)
+            .bind(ids_json(due.iter().map(|(_, _, id)| *id)))
+            .bind_lane(claim.queue, Some(place.number))
+            .bind(claim.relay)
+            .bind(place.blocked_key.map_or(0, LaneKey::column));
+        let mut locked = HashMap::new();
+        for row in query.fetch_all(&mut *tx).await? {
+            locked.insert(row.id(0)?, row);
+        }
+        for position in due {
+            // A row can be cancelled or erased after the snapshot.
+            let Some(row) = locked.remove(&position.2) else {
+                continue;
+            };
+            if row.flag(row.len() - 1)? {
+                break;
+            }
+            rows.push((position, row));
+        }
+    }
+    rows.sort_by_key(|(position, _)| *position);
+    rows.truncate(claim.limit as usize);
+    Ok(rows.into_iter().map(|(_, row)| row).collect())
+}
+
+/// Returns the positions of the rows to claim from one lane or key's queue, in order.
+async fn due(
+    outbox: &Prepared,
+    tx: &mut MySqlConnection,
+    claim: &OrderedClaim,
+    place: &Place,
+) -> Result<Vec<Position>, sqlx::Error> {
+    let statements = &outbox.mysql().lanes;
+    let parts = [(None, None), (Some(place.number), place.blocked_key)];
+    let (probe, routes) = survey(outbox, &mut *tx, claim.queue, &parts, claim.cutoff).await?;
+    if place.is_line() {
+        let lines = for_routes(&statements.lines, &mut *tx, &routes).await?;
+        for (route, line) in routes.iter().zip(&lines) {
+            if route.lane.is_some() && line.flag(0)? {
+                return Ok(Vec::new());
+            }
+        }
+    }
+    let mut rows = Vec::new();
+    for route in &routes {
+        // The claim stops at the first row that is in no lane yet, or whose version the relay does not read.
+        let stops = route.lane.is_none() || !claim.versions.contains(&route.variant.version);
+        let due = super::query(&statements.due)
+            .bind_route(route)
+            .bind(probe.now.micros())
+            .bind(if stops { 1 } else { place.limit });
+        for row in due.fetch_all(&mut *tx).await? {
+            rows.push((position(&row, 0)?, stops));
+        }
+    }
+    rows.sort_unstable();
+    rows.truncate(place.limit.min(claim.limit) as usize);
+    let rows = rows.into_iter().take_while(|(_, stops)| !stops);
+    Ok(rows.map(|(position, _)| position).collect())
+}
