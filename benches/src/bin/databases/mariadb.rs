@@ -89,7 +89,7 @@ async fn drain(pool: &MySqlPool) -> Result<u64, Failure> {
         }
         handled += ids.len() as u64;
         let sql = format!(
-            "DELETE FROM outbox WHERE id IN ({}) AND token = x'{}' AND state = 'processing'",
+            "DELETE FROM outbox WHERE id IN ({}) AND fencing_token = x'{}' AND state = 'processing'",
             ids.join(", "),
             token.simple()
         );
@@ -102,9 +102,10 @@ async fn drain(pool: &MySqlPool) -> Result<u64, Failure> {
 async fn claim(connection: &mut MySqlConnection, token: Uuid) -> Result<Vec<String>, sqlx::Error> {
     let mut tx = connection.begin().await?;
     let rows = sqlx::query(
-        "SELECT id, payload FROM outbox FORCE INDEX (phase) \
-         WHERE topic = 'orders.placed' AND version = 1 AND phase = 'pending' AND phase_at <= UTC_TIMESTAMP(6) \
-         ORDER BY phase_at, id LIMIT 500 FOR UPDATE SKIP LOCKED",
+        "SELECT id, payload FROM outbox FORCE INDEX (route) \
+         WHERE topic = 'orders.placed' AND subscriber = '' AND lane = 0 AND blocked_key = 0 AND version = 1 \
+         AND sealed = 0 AND share = 0 AND phase = 'pending' AND phase_at <= UTC_TIMESTAMP(6) \
+         ORDER BY phase_at, seq, id LIMIT 500 FOR UPDATE SKIP LOCKED",
     )
     .fetch_all(&mut *tx)
     .await?;
@@ -114,7 +115,7 @@ async fn claim(connection: &mut MySqlConnection, token: Uuid) -> Result<Vec<Stri
         .collect();
     if !ids.is_empty() {
         let sql = format!(
-            "UPDATE outbox SET state = 'processing', attempts = attempts + 1, unsettled = 1, token = x'{}', \
+            "UPDATE outbox SET state = 'processing', attempts = attempts + 1, unsettled = 1, fencing_token = x'{}', \
              leased_until = UTC_TIMESTAMP(6) + INTERVAL 30 SECOND WHERE id IN ({}) AND state = 'pending'",
             token.simple(),
             ids.join(", ")

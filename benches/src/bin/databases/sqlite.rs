@@ -11,14 +11,15 @@ use uuid::Uuid;
 use super::{Failure, MESSAGES, OrderPlaced, Rates, TRANSACTIONS, complete, drained, per_second};
 
 /// One claim, by hand; the rows are leased, and their token is the fence of the DELETE.
-const CLAIM: &str = "UPDATE outbox SET state = 'processing', attempts = attempts + 1, unsettled = 1, token = ?1, \
+const CLAIM: &str = "UPDATE outbox SET state = 'processing', attempts = attempts + 1, unsettled = 1, fencing_token = ?1, \
         leased_until = CAST(unixepoch('subsec') * 1000 AS INTEGER) + 30000 \
-    WHERE id IN (SELECT id FROM outbox WHERE topic = 'orders.placed' AND version = 1 AND state = 'pending' \
+    WHERE id IN (SELECT id FROM outbox WHERE topic = 'orders.placed' AND subscriber = '' AND lane = 0 AND blocked_key = 0 \
+        AND version = 1 AND sealed = 0 AND share = 0 AND state = 'pending' \
         AND unsettled = 0 AND available_at <= CAST(unixepoch('subsec') * 1000 AS INTEGER) \
         ORDER BY available_at, id LIMIT 500) \
     RETURNING id, payload";
 
-const SETTLE: &str = "DELETE FROM outbox WHERE id IN (SELECT value FROM json_each(?1)) AND token = ?2 \
+const SETTLE: &str = "DELETE FROM outbox WHERE id IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2 \
     AND state = 'processing'";
 
 pub(super) async fn round(by_hand: bool) -> Result<Rates, Failure> {

@@ -88,14 +88,23 @@ macro_rules! story {
             assert_eq!(names, [TEXT, "keyed", "task", "task", "task"]);
             assert_eq!((seen[1].dedup_key.as_deref(), seen[1].key.as_deref()), (Some(TEXT), Some("keyed")));
             assert!(seen[1].delay > AN_HOUR / 2, "{:?}", seen[1].delay);
-            let expires = &seen[1].headers["outbox-expires"];
-            assert!(expires.starts_with("3600.") && expires.ends_with("+3600"), "{expires}");
+            assert!(seen[1].headers.is_empty(), "{:?}", seen[1].headers);
             let cancelled = $ask!(tx, |tx| outbox.cancel(first.id, tx));
             assert_eq!(cancelled.expect("cancels"), Cancellation::Cancelled);
             let cancelled = $ask!(tx, |tx| outbox.cancel(first.id, tx));
             assert_eq!(cancelled.expect("answers"), Cancellation::Gone);
         });
         assert_eq!(rows(&db).await, (2, 4));
+
+        // The expiry of a rescheduled message counts from its new due time.
+        $in_tx!(&db, true, |tx| {
+            let expiring = $ask!(tx, |tx| task.publication().expires_in(AN_HOUR).publish(tx));
+            let id = expiring.expect("publishes").id;
+            $ask!(tx, |tx| outbox.reschedule(id, AN_HOUR, tx)).expect("reschedules");
+        });
+        let moved = "expires_after_ms = 3600000 AND expires_from = available_at AND available_at > created_at";
+        assert_eq!(db.count(moved).await, 1);
+        db.execute(&format!("DELETE FROM outbox WHERE {moved}")).await;
 
         // A relay that hardly ever polls hears of the commit.
         let recorder = Recorder::succeeding();

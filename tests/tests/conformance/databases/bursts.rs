@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use outbox::{Fate, MessageRef};
 use outbox_tests::{
-    Db, Recorder, Server, each, on_every_database,
+    Db, Recorder, Server,
+    accounts::{ACCOUNTS, Judge, change},
+    each, on_every_database,
     recorder::{TASK, TASKS, Task},
     relay, scaled,
     wait::{LONG, secs, within},
@@ -16,7 +18,7 @@ use crate::support::insert;
 on_every_database! {
     all: [a_burst_after_a_quiet_hour_is_drained, what_a_burst_leaves_is_purged],
     // SQLite's query plans are checked statement by statement, in the tests next to the store.
-    mariadb: [no_operation_scans_all_rows_of_a_burst],
+    mariadb: [no_operation_scans_all_rows_of_a_burst, an_ordered_topic_scans_no_retained_rows],
 }
 
 /// A statement that scans the whole burst takes many times longer than this allows. The extra second allows for a busy machine.
@@ -149,6 +151,27 @@ async fn no_operation_scans_all_rows_of_a_burst(_: Db) {
     each!(db, pool => outbox.stats(pool).await).expect("counts");
     let read = reads(&db).await - before;
     assert!(read < 80_000, "statistics have read {read} rows");
+}
+
+async fn an_ordered_topic_scans_no_retained_rows(_: Db) {
+    const RETAINED: usize = 32_000;
+    let server = Server::mariadb(&[]);
+    let db = Db::on(&server).await;
+    analyze(&db).await;
+    // Two versions, in every lane and outside the lanes.
+    db.execute(&format!(
+        "INSERT INTO outbox (topic, lane, version, payload, state) \
+         SELECT 'lab.account', number % 17, 1 + number % 2, '{{}}', 'delivered' FROM {}",
+        db.numbers(RETAINED)
+    ))
+    .await;
+    change(&db, &["ann", "bob", "cy"], 1..=3).await;
+    let relay = relay!(db, ACCOUNTS, Judge::content());
+    let before = reads(&db).await;
+    let counts = within(LONG, relay.drain()).await.expect("drains");
+    assert_eq!(counts.delivered, 9);
+    let read = reads(&db).await - before;
+    assert!(read < 16_000, "the drain has read {read} rows");
 }
 
 /// How many rows the server has read so far.

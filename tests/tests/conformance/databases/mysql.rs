@@ -10,7 +10,7 @@ use outbox_tests::{
     wait::{LONG, millis, secs, within},
 };
 
-use sqlx::mysql::MySqlSslMode;
+use sqlx::{Connection as _, mysql::MySqlSslMode};
 
 use crate::{
     fan_out::subscriptions,
@@ -254,9 +254,10 @@ fn statements(db: &Db) -> Vec<String> {
         .lines()
         .filter(|line| !line.trim_start().starts_with("--"));
     let sql: Vec<_> = lines.collect();
-    let sql = sql.join("\n");
-    let statements = sql.split(';').map(|statement| statement.trim().to_owned());
+    let sql = sql.join("\n") + "\n";
+    let statements = sql.split(";\n");
     statements
+        .map(|statement| statement.trim().to_owned())
         .filter(|statement| !statement.is_empty())
         .collect()
 }
@@ -266,9 +267,16 @@ async fn a_migration_interrupted_at_any_point_can_be_completed(db: Db) {
     assert!(all.len() >= 8, "{all:#?}");
     for done in 0..=all.len() {
         let cut = db.empty().await;
+        let Db::Mysql(inner) = &cut else {
+            unreachable!("a MariaDB or MySQL")
+        };
+        // The scripts use session variables and transactions, which are lost with the connection.
+        let mut session = inner.pool.acquire().await.expect("connects").detach();
         for statement in &all[..done] {
-            cut.execute(statement).await;
+            let run = sqlx::raw_sql(sqlx::AssertSqlSafe(statement.clone()));
+            run.execute(&mut session).await.expect(statement);
         }
+        session.close().await.expect("closes");
         let migrators: Vec<_> = (0..3)
             .map(|_| {
                 let cut = cut.clone();
@@ -319,9 +327,13 @@ async fn a_relay_needs_no_ddl_privileges(_: Db) {
     db.execute(
         "CREATE USER app@'127.0.0.1'; GRANT SELECT, INSERT, UPDATE ON outbox TO app@'127.0.0.1'; \
          GRANT SELECT, INSERT, UPDATE ON outbox_relays TO app@'127.0.0.1'; \
-         GRANT SELECT ON outbox_history TO app@'127.0.0.1'",
+         GRANT SELECT, INSERT, UPDATE ON outbox_topics TO app@'127.0.0.1'",
     )
     .await;
+    for table in ["history", "outages", "settings", "subscribers", "lanes"] {
+        let grant = format!("GRANT SELECT ON outbox_{table} TO app@'127.0.0.1'");
+        db.execute(&grant).await;
+    }
     let limited = Db::open(&db.url().replace("root@", "app@")).await;
     let error =
         try_relay!(limited, TASKS, Recorder::succeeding()).expect_err("it could never settle");
@@ -329,7 +341,7 @@ async fn a_relay_needs_no_ddl_privileges(_: Db) {
     let text = error.to_string();
     let (says, grants) = text.split_once("run: ").expect("what to do");
     assert!(
-        says.contains("lacks privileges: DELETE on `outbox`, DELETE on `outbox_relays`, SELECT on `outbox_paused`;"),
+        says.contains("lacks privileges: DELETE on `outbox`, DELETE on `outbox_relays`, SELECT on `outbox_pauses`;"),
         "{says}"
     );
     db.execute(grants).await;

@@ -289,7 +289,7 @@ async fn a_hundred_lost_leases_do_not_flood_the_log(db: Db) {
         recorder.started(100).await;
         // Simulate another relay reclaiming all the messages.
         db.execute(&format!(
-            "UPDATE outbox SET token = {}",
+            "UPDATE outbox SET fencing_token = {}",
             db.uuid(uuid::Uuid::new_v4())
         ))
         .await;

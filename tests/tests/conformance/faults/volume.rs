@@ -148,8 +148,9 @@ async fn deleted_rows_kept_by_an_old_snapshot_are_scanned_only_once(db: Db) {
     // Judging by their lease expiry times, the deleted rows appear to this relay to have been claimed long ago.
     let one_look = drain(0, secs(600)).await;
     let due = format!(
-        "SELECT available_at FROM outbox WHERE topic = '{TASK}' AND version = 1 AND state = 'pending' \
-         AND unsettled = 0 ORDER BY available_at LIMIT 1"
+        "SELECT available_at FROM outbox WHERE topic = '{TASK}' AND subscriber = '' AND lane = 0 AND blocked_key = 0 \
+         AND version = 1 AND NOT sealed AND share = 0 AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL \
+         ORDER BY available_at LIMIT 1"
     );
     db.execute(&due).await;
     let due_alone = db

@@ -1,4 +1,4 @@
-//! Two transactions that publish the same dedup keys concurrently. SQLite has a single writer, so it has no such race.
+//! Two transactions that publish the same dedup keys or ids concurrently. SQLite has a single writer, so it has no such race.
 
 use outbox::Fate;
 use outbox_tests::{
@@ -7,12 +7,18 @@ use outbox_tests::{
     wait::{LONG, within},
 };
 use sqlx::AssertSqlSafe;
+use uuid::Uuid;
 
 on_every_database! {
     all: [],
     servers: [a_dedup_race_is_decided_by_the_first_transactions_outcome, two_dedup_keys_in_opposite_order_do_not_hang],
     postgres: [a_lost_race_is_retryable_at_repeatable_read],
-    mariadb: [a_duplicate_is_reported_at_repeatable_read]
+    mariadb: [
+        a_duplicate_is_reported_at_repeatable_read,
+        publishing_with_an_own_id_locks_no_gap,
+        an_id_is_a_duplicate_while_its_message_is_fanned_out,
+        an_id_that_was_freed_after_the_snapshot_can_be_published_again,
+    ]
 }
 
 async fn a_lost_race_is_retryable_at_repeatable_read(db: Db) {
@@ -70,6 +76,71 @@ async fn a_duplicate_is_reported_at_repeatable_read(db: Db) {
     let state = outbox::MessageState::Pending;
     assert_eq!(again.fate, Fate::Duplicate { id, state });
     assert_eq!(db.count("dedup_key = 'once'").await, 1);
+}
+
+/// The INSERT with which a fan-out gives a subscriber its copy of a message.
+fn copy_of(db: &Db, id: Uuid) -> String {
+    format!(
+        "INSERT INTO outbox (topic, subscriber, message_id, payload) VALUES ('lab.task', 'mailer', {}, '{{}}')",
+        db.uuid(id)
+    )
+}
+
+async fn publishing_with_an_own_id_locks_no_gap(db: Db) {
+    let task = Task::named("own");
+    let with_id = || task.publication().id(Uuid::now_v7()).to(&db.outbox());
+    let (mut first, mut second) = (db.begin().await, db.begin().await);
+    for _ in 0..2 {
+        for tx in [&mut first, &mut second] {
+            let published = within(LONG, with_id().publish(tx)).await;
+            assert_eq!(published.expect("publishes").fate, Fate::New);
+        }
+    }
+    within(LONG, db.execute(&copy_of(&db, Uuid::now_v7()))).await;
+    first.commit().await;
+    second.commit().await;
+    assert_eq!(db.count("1 = 1").await, 5);
+}
+
+async fn an_id_is_a_duplicate_while_its_message_is_fanned_out(db: Db) {
+    let (task, id) = (Task::named("own"), Uuid::now_v7());
+    db.publish(&task.publication().id(id)).await;
+    let mut fan_out = db.begin().await;
+    fan_out.execute(&copy_of(&db, id)).await;
+    let delete = format!("DELETE FROM outbox WHERE id = {}", db.uuid(id));
+    fan_out.execute(&delete).await;
+
+    let again = tokio::spawn({
+        let db = db.clone();
+        async move {
+            let mut tx = db.begin().await;
+            let again = task.publication().id(id).to(&db.outbox());
+            let published = again.publish(&mut tx).await;
+            tx.commit().await;
+            published
+        }
+    });
+    let blocked = db.lock_waits();
+    outbox_tests::eventually(LONG, || db.scalar(blocked), |waiting| *waiting > 0).await;
+    fan_out.commit().await;
+
+    let again = within(LONG, again).await.expect("the task ends");
+    let state = outbox::MessageState::Pending;
+    assert_eq!(again.expect("answers").fate, Fate::Duplicate { id, state });
+    assert_eq!(db.count("subscriber = ''").await, 0);
+}
+
+async fn an_id_that_was_freed_after_the_snapshot_can_be_published_again(db: Db) {
+    let (task, id) = (Task::named("own"), Uuid::now_v7());
+    let publication = task.publication().id(id).to(&db.outbox());
+    db.publish(&publication).await;
+    let mut later = db.begin().await;
+    assert_eq!(later.scalar("SELECT count(*) FROM outbox").await, 1);
+    db.execute("DELETE FROM outbox").await;
+    let again = publication.publish(&mut later).await.expect("publishes");
+    later.commit().await;
+    assert_eq!(again.fate, Fate::New);
+    assert_eq!(db.count("1 = 1").await, 1);
 }
 
 async fn a_dedup_race_is_decided_by_the_first_transactions_outcome(db: Db) {

@@ -161,7 +161,7 @@ async fn topics_and_keys_are_compared_by_their_bytes(db: Db) {
     }
     let other = [("topic", "'LAB.TASK'"), ("dedup_key", "'key'")];
     let other = insert(&db, "other", &other).await;
-    db.execute("INSERT INTO outbox_paused (topic) VALUES ('LAB.TASK')")
+    db.execute("INSERT INTO outbox_pauses (topic) VALUES ('LAB.TASK')")
         .await;
     let drained = within(LONG, relay!(db, TASKS, Recorder::succeeding()).drain()).await;
     assert_eq!(drained.expect("drains").delivered, keys.len() as u64);
