@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use crate::{
-    lane::{LaneKey, topic_of},
+    route::Queue,
     store::{Entry, PurgeKind, PurgeTarget, Session, Settled},
-    subscriber::is_of_topic,
 };
 
 /// How long settled messages are kept in the table. A row's age counts from when it was settled.
@@ -170,16 +169,15 @@ impl Purging {
             (Settled::Dead, ages.dead),
         ] {
             let Some(age) = age else { continue };
-            for (found, version) in session.settled_routes(settled).await? {
+            for route in session.settled_routes(settled).await? {
                 // A dead letter in a key's queue blocks that key, so it is left for an operator to resolve.
-                let holds_up = settled == Settled::Dead && LaneKey::of_line(&found).is_some();
-                if !holds_up && topic.is_none_or(|topic| is_of_topic(topic, topic_of(&found))) {
+                let blocks_key = settled == Settled::Dead && route.blocked_key.is_some();
+                // Plain SQL can write any topic, even one that contains `@`.
+                let is_named =
+                    |name: &str| name == route.queue.topic || Queue::parse(name).includes(&route.queue);
+                if !blocks_key && topic.is_none_or(is_named) {
                     left.push(PurgeTarget {
-                        kind: PurgeKind::Rows {
-                            settled,
-                            topic: found,
-                            version,
-                        },
+                        kind: PurgeKind::Rows { settled, route },
                         until: now.ago(age),
                     });
                 }

@@ -122,6 +122,7 @@ pub(crate) struct Show {
 Examples:
   outbox dead redrive 01890a5d-ac96-774b-bcce-b302099a8057
   outbox dead redrive 01890a5d-ac96-774b-bcce-b302099a8057 --payload corrected.json
+  outbox dead redrive 01890a5d-ac96-774b-bcce-b302099a8057 --set-topic orders.placed
   outbox dead redrive --topic orders.placed --error timeout --dry-run
   outbox dead redrive --topic orders.placed --error timeout --per-second 50 --yes")]
 pub(crate) struct Redrive {
@@ -142,6 +143,22 @@ pub(crate) struct Redrive {
         help_heading = "Execution options"
     )]
     pub(crate) payload: Option<PathBuf>,
+    /// Replace all headers with the JSON object of strings in FILE, or in standard input if FILE is `-`. Requires exactly one id
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "ids",
+        help_heading = "Execution options"
+    )]
+    pub(crate) headers: Option<PathBuf>,
+    /// Move the messages to TOPIC, if they were published with a wrong topic. Requires ids
+    #[arg(
+        long,
+        value_name = "TOPIC",
+        requires = "ids",
+        help_heading = "Execution options"
+    )]
+    pub(crate) set_topic: Option<String>,
     #[command(flatten)]
     pub(crate) how: How,
 }

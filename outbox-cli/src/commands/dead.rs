@@ -7,9 +7,7 @@ mod list;
 mod reasons;
 mod show;
 
-use std::io::{self, Read as _};
-
-use outbox::{Bulk, DeadLetters};
+use outbox::{Bulk, DeadLetter, DeadLetters};
 use uuid::Uuid;
 
 use super::{story, topics};
@@ -18,7 +16,6 @@ use crate::{
     bulk::{self, Verb},
     database::{Database, each},
     failure::Failure,
-    file,
     show::print,
 };
 
@@ -67,38 +64,14 @@ async fn redrive(database: &Database, args: &Redrive) -> Result<(), Failure> {
              retains them",
         ),
     };
-    if let Some(path) = &args.payload {
-        let [id] = args.ids[..] else {
-            return Err(Failure::Usage(
-                "--payload requires exactly one message id".to_owned(),
-            ));
-        };
-        let payload = if path.as_os_str() == "-" {
-            let mut payload = Vec::new();
-            let read = io::stdin().read_to_end(&mut payload);
-            read.and_then(|_| file::text(payload))
-        } else {
-            file::read(path)
-        };
-        let payload = payload.map_err(|error| {
-            Failure::Usage(format!(
-                "cannot read the payload from {}: {error}",
-                path.display()
-            ))
-        })?;
-        if !args.how.dry_run {
-            correct::ask(database, id, &payload, args.how.yes).await?;
-        }
-        return by_id::change(database, &[id], &VERB, &args.how, async |id| {
-            letters(database).redrive_with_json(id, &payload).await
-        })
-        .await;
-    }
+    let correction = correct::of(database, args).await?;
     if !args.ids.is_empty() {
-        return by_id::change(database, &args.ids, &VERB, &args.how, async |id| {
-            letters(database).redrive(id).await
-        })
-        .await;
+        let redrive = async |id: Uuid| {
+            let letters = letters(database);
+            letters.redrive_corrected(id, correction.clone()).await
+        };
+        let applies = |letter: &DeadLetter| !letter.is_erased;
+        return by_id::change(database, &args.ids, &VERB, &args.how, applies, redrive).await;
     }
     many(args.all, &args.filter)?;
     sweep(database, &args.filter, &VERB, &args.how, |chosen| {
@@ -114,10 +87,8 @@ async fn discard(database: &Database, args: &Discard) -> Result<(), Failure> {
         next: None,
     };
     if !args.ids.is_empty() {
-        return by_id::change(database, &args.ids, &VERB, &args.how, async |id| {
-            letters(database).discard(id, &args.reason).await
-        })
-        .await;
+        let discard = async |id: Uuid| letters(database).discard(id, &args.reason).await;
+        return by_id::change(database, &args.ids, &VERB, &args.how, |_| true, discard).await;
     }
     many(args.all, &args.filter)?;
     sweep(database, &args.filter, &VERB, &args.how, |chosen| {
@@ -171,6 +142,9 @@ async fn none(database: &Database, filter: &Filter, json: bool) -> Result<(), Fa
 async fn not_dead(database: &Database, id: Uuid) -> Result<Failure, Failure> {
     Ok(match story::of(database, id).await? {
         None => story::unknown(id),
+        Some(story) if story.id != id => Failure::Nothing(format!(
+            "message {id} has a copy for each subscriber, with an id of its own; run `outbox show {id}` to list the copies"
+        )),
         Some(story) => Failure::Nothing(format!(
             "message {id} is not a dead letter ({}); run `outbox show {id}` for details",
             story.standing

@@ -8,7 +8,7 @@ use crate::{
     args,
     database::{Database, each},
     failure::Failure,
-    show::{print, print_json, short, table, thousands, time},
+    show::{cut, print, print_json, short, table, thousands, time},
 };
 
 pub(crate) async fn journal(database: &Database, args: &args::Journal) -> Result<(), Failure> {
@@ -59,7 +59,8 @@ fn listed(entries: &[JournalEntry]) -> String {
 
 /// Describes the target of an action.
 fn what(entry: &JournalEntry) -> String {
-    let mut what: Vec<_> = entry.topic.clone().into_iter().collect();
+    // Plain SQL can insert a topic of any length.
+    let mut what = Vec::from_iter(entry.topic.as_deref().map(|topic| cut(topic, 255)));
     what.extend(entry.message.map(|id| id.to_string()));
     what.extend(
         entry

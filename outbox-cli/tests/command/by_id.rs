@@ -8,6 +8,8 @@ on_every_database![
     messages_are_redriven_by_their_ids,
     a_dry_run_of_ids_changes_nothing,
     several_ids_require_confirmation,
+    a_topic_and_headers_are_corrected,
+    an_erased_dead_letter_is_not_redriven,
 ];
 
 async fn messages_are_redriven_by_their_ids(db: Db) {
@@ -87,4 +89,57 @@ async fn several_ids_require_confirmation(db: Db) {
     let gone = [(); 2].map(|()| uuid::Uuid::now_v7().to_string());
     let ran = outbox(&db, &["dead", "redrive", &gone[0], &gone[1]]).await;
     assert!(ran.fails(3).contains(&gone[1]), "{}", ran.shown());
+}
+
+async fn a_topic_and_headers_are_corrected(db: Db) {
+    let topic = "py.Order\u{1b}[2J";
+    let id = settled(&db, "dead", topic, "o-1", "not valid").await;
+    db.execute(r#"UPDATE outbox SET headers = '{"retries": 3}'"#)
+        .await;
+    let name = id.to_string();
+    let listed = outbox(&db, &["dead", "list", "--topic", topic]).await;
+    assert!(listed.ok().contains(r"py.Order\u{1b}[2J"), "{}", listed.shown());
+    let shown = outbox(&db, &["dead", "show", &name, "--payload"]).await;
+    let header = "header retries: 3 (not a string)";
+    assert!(shown.ok().contains(header), "{}", shown.shown());
+
+    let redrive = async |options: &[&str], input: &str| {
+        let args = [&["dead", "redrive"], options].concat();
+        run_with(command(&db, &args), &args, input.to_owned()).await
+    };
+    for (options, input, why) in [
+        (&[&*name, "--set-topic", "py.Order"][..], "", "is not valid"),
+        (&[&*name, "--headers", "-"], r#"{"pin": 987654}"#, "object of strings"),
+        (&[&*name, "--headers", "-", "--payload", "-"], "{}", "standard input"),
+        (&["--topic", topic, "--set-topic", "py.order", "--yes"], "", ""),
+    ] {
+        let ran = redrive(options, input).await;
+        assert!(ran.fails(2).contains(why), "{}", ran.shown());
+        assert!(!ran.err.contains("987654"), "{}", ran.shown());
+    }
+    assert_eq!(db.count("state = 'dead'").await, 1);
+
+    let options = [&*name, "--set-topic", "py.order", "--headers", "-"];
+    let ran = redrive(&options, r#"{"retries": "3"}"#).await;
+    assert_eq!(ran.ok(), "1 message redriven\n");
+    let row = db.row(id).await.expect("the row is there");
+    assert_eq!(
+        (&*row.state, &*row.topic, row.headers.as_deref()),
+        ("pending", "py.order", Some(r#"{"retries":"3"}"#))
+    );
+    let journal = outbox(&db, &["journal", "--topic", "py.order"]).await;
+    assert!(journal.ok().contains("old_topic"), "{}", journal.shown());
+}
+
+async fn an_erased_dead_letter_is_not_redriven(db: Db) {
+    let id = settled(&db, "dead", "orders.placed", "o-1", "timeout").await;
+    let id = id.to_string();
+    let erase = ["erase", "--topic", "orders.placed", "--key", "o-1", "--yes"];
+    outbox(&db, &erase).await.ok();
+    for option in ["--dry-run", "--yes"] {
+        let ran = outbox(&db, &["dead", "redrive", &id, option]).await;
+        assert!(ran.fails(3).contains("erased"), "{}", ran.shown());
+    }
+    let ran = outbox(&db, &["dead", "discard", &id, "--reason", "erased"]).await;
+    assert_eq!(ran.ok(), "1 message discarded\n");
 }

@@ -47,7 +47,7 @@ async fn an_empty_database_is_migrated(db: Db) {
     );
     assert_eq!(
         outbox(&db, &["migrate", "--check"]).await.ok(),
-        "the tables are compatible with this command: table format 6, or a later compatible format\n"
+        "the tables are compatible with this command: table format 9, or a later compatible format\n"
     );
     outbox(&db, &["migrate"]).await.ok();
     each!(db, pool => db.outbox().check(pool).await).expect("nothing is missing");
@@ -69,9 +69,9 @@ async fn the_sql_is_printed(db: Db) {
         "{}",
         later.shown()
     );
-    let none = outbox(&db, &["migrate", "--print", "--from", "6"]).await;
+    let none = outbox(&db, &["migrate", "--print", "--from", "9"]).await;
     assert!(
-        none.fails(3).contains("no table format after 6"),
+        none.fails(3).contains("no table format after 9"),
         "{}",
         none.shown()
     );
@@ -91,10 +91,11 @@ async fn statistics_are_shown(db: Db) {
     .await
     .ok();
     db.execute(&format!(
-        "UPDATE outbox_paused SET paused_at = {}; \
-         INSERT INTO outbox_relays (id, routes, started_at, seen_at) VALUES ({}, '[[\"mails.due\", 1]]', {}, {})",
+        "UPDATE outbox_pauses SET paused_at = {}; \
+         INSERT INTO outbox_relays (id, routes, started_at, seen_at) VALUES ({}, '{}', {}, {})",
         db.ago(secs(3_630)),
         db.uuid(uuid::Uuid::now_v7()),
+        serde_json::json!([{"topic": "mails.due", "subscriber": "", "version": 1, "sealed": false, "share": 0}]),
         db.ago(secs(86_430)),
         db.ahead(secs(600))
     ))

@@ -76,10 +76,10 @@ impl Change {
     }
 }
 
-/// Counts the matching dead letters, up to the display limit.
-async fn left(app: &App, filter: &Filter, at: Moment) -> Result<u64, Failure> {
-    let all = at.choose(filter.choose(app.dead_letters()));
-    Ok(all.redrive_all().limit(COUNTED).dry_run(true).await?)
+/// Counts the dead letters that the change would affect, up to the display limit. A redrive skips erased ones.
+async fn left(app: &App, change: &Change, filter: &Filter, at: Moment) -> Result<u64, Failure> {
+    let all = change.begin(app, filter, at);
+    Ok(all.limit(COUNTED).dry_run(true).await?)
 }
 
 /// Shows how many dead letters would be affected, and asks for confirmation.
@@ -101,7 +101,7 @@ async fn question(
     before: Option<u64>,
 ) -> Result<Markup, Failure> {
     let at = Moment::now();
-    let letters = left(app, filter, at).await?;
+    let letters = left(app, change, filter, at).await?;
     if letters == 0 {
         return Err(Failure::not_found("No dead letters match this filter."));
     }
@@ -157,7 +157,7 @@ pub(crate) async fn run(
         ));
     }
     let asked = fields.number("count");
-    if left(&app, &filter, Moment::now()).await? > asked {
+    if left(&app, &change, &filter, Moment::now()).await? > asked {
         let again = question(&app, &visit, &change, &filter, Some(asked)).await?;
         return Ok(again.into_response());
     }
@@ -194,7 +194,7 @@ pub(crate) async fn progress(
     let change = Change::of(&fields, &visit)?;
     let filter = Filter::unpacked(fields.text("filter"));
     let (at, all) = (Moment::of(&fields), fields.number("count"));
-    let left = left(&app, &filter, at).await?;
+    let left = left(&app, &change, &filter, at).await?;
     let done = all.saturating_sub(left);
     let title = match (change.verb, left) {
         (Verb::Redrive, 0) => format!("{} redriven", counted(all, "message")),

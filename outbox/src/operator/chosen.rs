@@ -6,7 +6,8 @@ use crate::{DeadLetter, DeadLetters, Discarded, store::Cursor};
 
 /// Filters. A dead letter must match every filter that you set. Without filters, all dead letters are selected.
 impl DeadLetters {
-    /// Selects only dead letters of this topic.
+    /// Selects only dead letters of this topic, including the copies for all its subscribers. To select one subscriber, pass a name
+    /// such as `orders.placed@mailer`. The topic does not have to be valid, because plain SQL can insert any topic.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {

@@ -11,27 +11,24 @@ use super::{
     sweep::Sweep,
 };
 use crate::{
-    DeadLetter, DeadReason, Discarded, Error, Inspected, Invalid, Message, MessageState, Outbox,
-    error::{Context as _, Kind},
-    lane::{is_in_order, topic_of},
-    publish::{Contents, check_json},
+    DeadLetter, DeadReason, Discarded, Error, Inspected, MessageState, Outbox,
+    error::Context as _,
     seal::Sealer,
     store::{
-        self, Action, Corrected, Cursor, DatabasePool, Depth, Entry, Filter, Handle, MessageRow,
-        MessageVersion, Page, PayloadType, Signature, Store, Target,
+        self, Action, Cursor, DatabasePool, Entry, Filter, Handle, MessageRow, Page, Signature,
+        Store, Target,
     },
-    subscriber::published_to,
-    version::Lineage,
 };
 
 /// A selection of an outbox's dead letters, created by [`Outbox::dead_letters`].
 #[must_use = "call `.list().await`, `.redrive(id).await` or `.redrive_all().await`"]
 pub struct DeadLetters {
-    store: Result<Arc<dyn Store>, Error>,
-    pool: Handle,
-    signature: Signature,
-    max_payload: usize,
-    seal: Option<Sealer>,
+    pub(super) store: Result<Arc<dyn Store>, Error>,
+    pub(super) pool: Handle,
+    pub(super) signature: Signature,
+    pub(super) max_payload: usize,
+    pub(super) max_headers: usize,
+    pub(super) seal: Option<Sealer>,
     pub(super) filter: Filter,
     pub(super) older_than: Option<Duration>,
     pub(super) younger_than: Option<Duration>,
@@ -39,8 +36,8 @@ pub struct DeadLetters {
     pub(super) limit: Option<u32>,
 }
 
-const READING: &str = "reading a dead letter";
-const REDRIVING: &str = "redriving a dead letter";
+pub(super) const READING: &str = "reading a dead letter";
+pub(super) const REDRIVING: &str = "redriving a dead letter";
 
 /// Default number of entries in a page.
 const PAGE: u32 = 100;
@@ -73,6 +70,7 @@ impl Outbox {
             pool: pool.handle(),
             signature: self.signature(),
             max_payload: self.settings().max_payload,
+            max_headers: self.settings().max_headers,
             seal: self.settings().seal.clone(),
             filter: Filter::default(),
             older_than: None,
@@ -178,8 +176,8 @@ impl DeadLetters {
         }))
     }
 
-    /// Makes a dead letter pending again and due immediately. Its attempt count is reset, and its errors are kept. Returns
-    /// `false`, and changes nothing, if no dead letter has this id.
+    /// Makes a dead letter pending again and due immediately. Its attempt count is reset, its errors are kept, and it no longer
+    /// expires. Returns `false`, and changes nothing, if no dead letter has this id, or if it was [erased](Outbox::erase).
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid) -> Result<(), outbox::Error> {
@@ -200,66 +198,10 @@ impl DeadLetters {
         redriven.context(REDRIVING)
     }
 
-    /// Like [`redrive`](Self::redrive), but replaces the payload with `message`. Use it when the handler could not process the
-    /// original payload. The id, key, headers and errors are kept, and the version becomes that of `message`.
-    ///
-    /// Returns `false` unless a dead letter with this id has the topic of `M`, and either the version of `M` or an earlier
-    /// version that converts to it.
-    ///
-    /// ```no_run
-    /// # #[outbox::message(topic = "orders.placed")]
-    /// # #[derive(Debug, Clone, PartialEq)]
-    /// # struct OrderPlaced { id: i64 }
-    /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid) -> Result<(), outbox::Error> {
-    /// let outbox = outbox::Outbox::default();
-    /// outbox.dead_letters(pool).redrive_with(id, &OrderPlaced { id: 42 }).await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Error::is_invalid`] or [`Error::is_too_large`] if the message is rejected; nothing is written in that case. For other
-    /// errors, see [`list`](Self::list).
-    pub async fn redrive_with<M: Message>(self, id: Uuid, message: &M) -> Result<bool, Error> {
-        let contents = Contents::of(message, self.max_payload)?;
-        let made = PayloadType {
-            topic: M::TOPIC,
-            version: contents.version,
-            oldest: MessageVersion::new(M::TOPIC, Lineage::of::<M>().oldest())?,
-        };
-        self.correct(id, contents.payload, contents.depth, Some(made))
-            .await
-    }
-
-    /// Like [`redrive_with`](Self::redrive_with), but takes JSON text, for callers that do not have the message type.
-    ///
-    /// The text must be valid JSON within the same size and nesting limits as a [published](Outbox::publish) message. Only the
-    /// relay can check it against the topic's message type. If it does not match, the message is dead-lettered again, and the
-    /// error has the path of the invalid field.
-    ///
-    /// ```no_run
-    /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid) -> Result<(), outbox::Error> {
-    /// let outbox = outbox::Outbox::default();
-    /// outbox.dead_letters(pool).redrive_with_json(id, r#"{"id": 42}"#).await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// See [`redrive_with`](Self::redrive_with).
-    pub async fn redrive_with_json(self, id: Uuid, json: &str) -> Result<bool, Error> {
-        // Text that was read from a file may start with a byte-order mark, which is not part of the JSON.
-        let json = json.strip_prefix('\u{feff}').unwrap_or(json);
-        let depth = check_json(json, self.max_payload).map_err(refused)?;
-        self.correct(id, json.to_owned(), depth, None).await
-    }
-
     /// Redrives all selected dead letters, oldest first, at a default rate of 2,000 per second.
     ///
     /// Only messages that are dead letters when the operation starts are redriven. A message that is dead-lettered again while it
-    /// runs is not redriven a second time.
+    /// runs is not redriven a second time. [Erased](Outbox::erase) messages are skipped.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -333,39 +275,6 @@ impl DeadLetters {
         discarded.context("listing discarded messages")
     }
 
-    async fn correct(
-        self,
-        id: Uuid,
-        payload: String,
-        depth: Depth,
-        made: Option<PayloadType>,
-    ) -> Result<bool, Error> {
-        let store = self.store?;
-        let database = self.pool.depth_exceeded(depth.levels).await?;
-        depth.check(database).map_err(refused)?;
-        let row = store.admin().message(&Target::Id(id)).await;
-        let row = row.context(READING)?;
-        let Some(row) = row.filter(|row| row.state == MessageState::Dead) else {
-            return Ok(false);
-        };
-        let made = made
-            .map(|made| made.tagged(row.version.tag()))
-            .transpose()?;
-        let payload = match (is_sealed(&*store, &row).await?, &self.seal) {
-            (false, _) => payload,
-            (true, Some(seal)) => seal.seal(published_to(topic_of(&row.place)), &payload)?,
-            (true, None) => {
-                return Err(refused(
-                    "would replace a sealed (encrypted) payload with plain text; correct it through an outbox that has the seal".to_owned(),
-                ));
-            }
-        };
-        let corrected = Corrected { payload, made };
-        let entry = Entry::new(&self.signature, "correct");
-        let redriven = store.admin().redrive(id, Some(&corrected), entry).await;
-        redriven.context(REDRIVING)
-    }
-
     async fn page(self, limit: u32) -> Result<(Arc<dyn Store>, Page), Error> {
         let (after, limit) = (self.after, self.limit.unwrap_or(limit));
         let store = self.store?;
@@ -395,19 +304,6 @@ impl DeadLetters {
         });
         Bulk::new(sweep, limit)
     }
-}
-
-/// Whether the row's payload is sealed. Rows of ordered topics do not record that in their version tag, so the payload is read.
-async fn is_sealed(store: &dyn Store, row: &MessageRow) -> Result<bool, Error> {
-    if !is_in_order(&row.place) {
-        return Ok(row.version.tag().is_sealed);
-    }
-    let contents = store.admin().contents(row.id).await.context(READING)?;
-    Ok(contents.is_some_and(|contents| contents.sealed_with.is_some()))
-}
-
-fn refused(reason: String) -> Error {
-    Error::new(Kind::Correction(Invalid::new("payload", reason)))
 }
 
 impl fmt::Debug for DeadLetters {

@@ -1,6 +1,7 @@
 //! Erasing the personal data in a key's messages.
 
 use std::{
+    collections::BTreeSet,
     fmt,
     future::{Future, IntoFuture},
     pin::Pin,
@@ -57,11 +58,12 @@ const ALONG: [Phase; 6] = [
 const ERASING: &str = "erasing messages";
 
 impl Outbox {
-    /// Erases the personal data in all messages of a topic that have this key.
+    /// Erases the personal data in all messages of a topic that have this key, including the copies for its subscribers.
     ///
     /// From dead letters and retained delivered messages, it removes the payload, headers, key, dedup key and error texts. From
     /// the records of discarded messages, it removes the key and error texts. From the journal, it removes replaced payloads.
-    /// Ids, topics and times are kept. The operation scans every message of the topic.
+    /// Ids, topics and times are kept. An erased message is never redriven or replayed. The operation scans every message of the
+    /// topic.
     ///
     /// Pending messages are not erased unless you set [`waiting`](Erase::waiting). The result lists their ids.
     ///
@@ -150,7 +152,7 @@ impl Erase {
     }
 
     async fn rows(&mut self, store: &Admin) -> Result<Erased, Error> {
-        let mut erased = Erased::default();
+        let (mut erased, mut unerased) = (Erased::default(), BTreeSet::new());
         let along = match self.dry_run {
             true => &ALONG[..4],
             false => &ALONG[..],
@@ -178,12 +180,14 @@ impl Erase {
                         }
                     };
                     erased.discarded += changed;
+                    if changed < found {
+                        // A relay has claimed or fanned out some of these messages.
+                        unerased.extend(ids);
+                    }
                     changed
                 }
                 Phase::Waiting | Phase::Leased => {
-                    let left = &mut erased.left;
-                    let new: Vec<_> = ids.into_iter().filter(|id| !left.contains(id)).collect();
-                    left.extend(new);
+                    unerased.extend(ids);
                     0
                 }
             };
@@ -191,16 +195,30 @@ impl Erase {
                 self.entry.next();
             }
         }
-        // Some of these messages changed state during the search, and were erased in a later phase.
-        let mut left = Vec::new();
-        for id in std::mem::take(&mut erased.left) {
-            let row = store.message(&Target::Id(id)).await.context(ERASING)?;
-            if row.is_some_and(|row| row.key.as_deref() == Some(&*self.key)) {
-                left.push(id);
-            }
-        }
-        erased.left = left;
+        erased.left = self.remaining(store, unerased).await.context(ERASING)?;
         Ok(erased)
+    }
+
+    /// Returns those of these messages, and of their subscribers' copies, that still have the key. The others were delivered in the
+    /// meantime, or were erased in a later phase.
+    async fn remaining(
+        &self,
+        store: &Admin,
+        ids: BTreeSet<Uuid>,
+    ) -> Result<Vec<Uuid>, sqlx::Error> {
+        let mut left = BTreeSet::new();
+        for id in ids {
+            // A fan-out replaces a message by its copies in one transaction, so reading in this order cannot miss both.
+            let message = store.message(&Target::Id(id)).await?;
+            let copies = match &message {
+                Some(row) if row.id == id && row.message_id != Some(id) => Vec::new(),
+                _ => store.copies(id).await?,
+            };
+            let rows = message.into_iter().chain(copies);
+            let rows = rows.filter(|row| row.key.as_deref() == Some(&*self.key));
+            left.extend(rows.map(|row| row.id));
+        }
+        Ok(Vec::from_iter(left))
     }
 }
 

@@ -54,7 +54,7 @@ impl Outbox {
         })
     }
 
-    /// Queries the journal of operator actions, such as redrives, discards, payload corrections, payload views, pauses and
+    /// Queries the journal of operator actions, such as redrives, discards, corrections, payload views, pauses and
     /// purges. Each entry is written in the same transaction as its change, and is kept after the messages are deleted.
     ///
     /// ```no_run
@@ -83,7 +83,7 @@ impl Outbox {
 }
 
 impl Journal {
-    /// Selects only entries for this topic.
+    /// Selects only entries for this topic and its subscribers, or for one subscriber such as `orders.placed@mailer`.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {

@@ -132,7 +132,8 @@ impl Purge {
         self
     }
 
-    /// Restricts the purge to this topic. Default: all topics.
+    /// Restricts the purge to this topic and its subscribers, or to one subscriber such as `orders.placed@mailer`.
+    /// Default: all topics.
     ///
     /// ```no_run
     /// use std::time::Duration;

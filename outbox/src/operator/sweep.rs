@@ -58,7 +58,10 @@ impl Sweep {
         entry.key.clone_from(&filter.key);
         Self {
             store,
-            filter,
+            filter: Filter {
+                skips_erased: matches!(action, Action::Redrive),
+                ..filter
+            },
             ages,
             entry,
             action,

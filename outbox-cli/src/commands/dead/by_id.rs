@@ -1,5 +1,6 @@
 //! Changes to dead letters that are selected by id.
 
+use outbox::DeadLetter;
 use uuid::Uuid;
 
 use super::{letters, not_dead};
@@ -8,20 +9,22 @@ use crate::{
     bulk::{self, Verb},
     database::Database,
     failure::Failure,
-    show::{messages, print},
+    show::{messages, print, tell},
 };
 
-/// Changes the ids that are dead letters, and reports the others. Asks for confirmation if there are several ids.
+/// Changes the ids that are dead letters, and reports the others. Asks for confirmation if there are several ids. `applies` predicts
+/// whether `change` accepts a dead letter.
 pub(super) async fn change(
     database: &Database,
     ids: &[Uuid],
     verb: &Verb,
     how: &How,
+    applies: impl Fn(&DeadLetter) -> bool,
     change: impl AsyncFn(Uuid) -> Result<bool, outbox::Error>,
 ) -> Result<(), Failure> {
     let ids = once_each(ids);
     if how.dry_run || ids.len() > 1 {
-        let (dead, missing) = look(database, &ids).await?;
+        let (dead, missing) = look(database, &ids, applies).await?;
         if how.dry_run {
             if dead > 0 {
                 print(&format!("{} would be {}", messages(dead), verb.done))?;
@@ -57,20 +60,44 @@ fn once_each(ids: &[Uuid]) -> Vec<Uuid> {
     once
 }
 
-/// Returns the number of ids that are dead letters, and the ids that are not.
-async fn look(database: &Database, ids: &[Uuid]) -> Result<(u64, Vec<Uuid>), Failure> {
+/// Returns the number of ids that are dead letters to which the change applies, and the other ids.
+async fn look(
+    database: &Database,
+    ids: &[Uuid],
+    applies: impl Fn(&DeadLetter) -> bool,
+) -> Result<(u64, Vec<Uuid>), Failure> {
     let (mut dead, mut missing) = (0, Vec::new());
     for &id in ids {
         match letters(database).find(id).await? {
-            Some(_) => dead += 1,
-            None => missing.push(id),
+            Some(letter) if applies(&letter) => dead += 1,
+            _ => missing.push(id),
         }
     }
     Ok((dead, missing))
 }
 
 async fn all_dead(database: &Database, missing: &[Uuid]) -> Result<(), Failure> {
-    match missing {
+    let mut erased = Vec::new();
+    for &id in missing {
+        let letter = letters(database).find(id).await?;
+        if letter.is_some_and(|letter| letter.is_erased) {
+            erased.push(id);
+        }
+    }
+    let missing = missing.iter().filter(|id| !erased.contains(*id));
+    let missing: Vec<_> = missing.copied().collect();
+    if !erased.is_empty() {
+        let ids: Vec<_> = erased.iter().map(Uuid::to_string).collect();
+        let text = format!(
+            "these dead letters were erased, so they can only be discarded: {}",
+            ids.join(" ")
+        );
+        if missing.is_empty() {
+            return Err(Failure::Nothing(text));
+        }
+        tell(&text);
+    }
+    match &missing[..] {
         [] => Ok(()),
         [id] => Err(not_dead(database, *id).await?),
         _ => {

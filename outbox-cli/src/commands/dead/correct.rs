@@ -1,22 +1,96 @@
-//! Checks that a corrected payload has the same fields as the original.
+//! Reads the corrections of `outbox dead redrive`, and checks that a corrected payload has the same fields as the original.
 
 use std::{
-    collections::BTreeSet,
-    io::{self, IsTerminal as _},
+    collections::{BTreeMap, BTreeSet},
+    io::{self, IsTerminal as _, Read as _},
+    path::Path,
 };
 
+use outbox::operator::Correction;
 use serde_json::Value;
 use uuid::Uuid;
 
 use crate::{
+    args::Redrive,
     bulk,
     database::{Database, each},
     failure::Failure,
+    file,
     show::{tell, word},
 };
 
+/// Builds the correction from the arguments. Without any of its options, the correction changes nothing.
+pub(super) async fn of(database: &Database, args: &Redrive) -> Result<Correction, Failure> {
+    let only_id = |option: &str| match args.ids[..] {
+        [id] => Ok(id),
+        _ => Err(Failure::Usage(format!(
+            "{option} requires exactly one message id"
+        ))),
+    };
+    let files = [&args.payload, &args.headers];
+    if files.iter().all(|path| path.as_deref().is_some_and(is_stdin)) {
+        return Err(Failure::Usage(
+            "--payload and --headers cannot both read standard input; put one of them in a file".to_owned(),
+        ));
+    }
+    let mut correction = Correction::new();
+    if let Some(topic) = &args.set_topic {
+        // clap does not enforce `requires` if a conflicting argument, such as a filter, is present.
+        if args.ids.is_empty() {
+            return Err(Failure::Usage(
+                "--set-topic requires message ids; find them with `outbox dead list`".to_owned(),
+            ));
+        }
+        correction = correction.topic(topic);
+    }
+    if let Some(path) = &args.headers {
+        only_id("--headers")?;
+        correction = correction.headers(headers(&read("headers", path)?)?);
+    }
+    if let Some(path) = &args.payload {
+        let id = only_id("--payload")?;
+        let payload = read("payload", path)?;
+        if !args.how.dry_run {
+            ask(database, id, &payload, args.how.yes).await?;
+        }
+        correction = correction.payload(payload);
+    }
+    Ok(correction)
+}
+
+fn is_stdin(path: &Path) -> bool {
+    path.as_os_str() == "-"
+}
+
+fn read(what: &str, path: &Path) -> Result<String, Failure> {
+    let text = if is_stdin(path) {
+        let mut bytes = Vec::new();
+        let read = io::stdin().read_to_end(&mut bytes);
+        read.and_then(|_| file::text(bytes))
+    } else {
+        file::read(path)
+    };
+    text.map_err(|error| {
+        Failure::Usage(format!(
+            "cannot read the {what} from {}: {error}",
+            path.display()
+        ))
+    })
+}
+
+fn headers(json: &str) -> Result<BTreeMap<String, String>, Failure> {
+    // serde's error text would quote a header value.
+    serde_json::from_str(json).map_err(|error| {
+        Failure::Usage(format!(
+            "the headers are not a JSON object of strings (line {}, column {}); write them as in {{\"retries\": \"3\"}}",
+            error.line(),
+            error.column()
+        ))
+    })
+}
+
 /// Warns if the fields differ, which may be a typo. On a terminal, also asks for confirmation.
-pub(super) async fn ask(
+async fn ask(
     database: &Database,
     id: Uuid,
     corrected: &str,

@@ -1,9 +1,14 @@
-//! The JSON form of a dead letter.
+//! The JSON form of a dead letter, and the displayed form of its topic.
 
 use outbox::{DeadLetter, Failure as Attempt};
 use serde_json::{Value, json};
 
-use crate::show::time;
+use crate::show::{cut, time};
+
+/// Shortens a topic that is longer than any valid one. Plain SQL can insert a topic of any length.
+pub(super) fn topic(topic: &str) -> String {
+    cut(topic, 255)
+}
 
 pub(super) fn as_json(letter: &DeadLetter) -> Value {
     let errors = letter.errors.iter().map(
@@ -20,6 +25,7 @@ pub(super) fn as_json(letter: &DeadLetter) -> Value {
         "redrives": letter.redrives,
         "created_at": time(letter.created_at),
         "died_at": time(letter.died_at),
+        "erased": letter.is_erased,
         "errors": errors.collect::<Vec<_>>(),
     })
 }

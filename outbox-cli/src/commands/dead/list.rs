@@ -41,7 +41,7 @@ pub(super) async fn list(database: &Database, args: &List) -> Result<(), Failure
         let error = letter.errors.last().map_or("-", |error| &*error.text);
         vec![
             letter.id.to_string(),
-            letter.topic.clone(),
+            letter::topic(&letter.topic),
             letter.key.clone().unwrap_or_else(|| "-".to_owned()),
             ago(letter.died_at),
             letter.attempts.to_string(),
@@ -94,7 +94,7 @@ fn discarded(page: &[Discarded], args: &List) -> Result<(), Failure> {
     let rows = page.iter().map(|note| {
         vec![
             note.letter.id.to_string(),
-            note.letter.topic.clone(),
+            letter::topic(&note.letter.topic),
             ago(note.discarded_at),
             short(&note.reason),
             short(note.letter.errors.last().map_or("-", |error| &error.text)),

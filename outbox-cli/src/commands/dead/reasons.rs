@@ -3,7 +3,7 @@
 use outbox::{DeadLetters, DeadReason};
 use serde_json::{Value, json};
 
-use super::{chosen, none};
+use super::{chosen, letter, none};
 use crate::{
     args::{Filter, Reasons},
     database::Database,
@@ -66,7 +66,8 @@ impl Totals {
     async fn of(chosen: impl Fn() -> DeadLetters) -> Result<Self, Failure> {
         let reasons = chosen().reasons().await?;
         let letters = reasons.iter().map(|reason| reason.count).sum();
-        let all = chosen().redrive_all().dry_run(true).limit(MOST + 1);
+        // A redrive would not count erased messages.
+        let all = chosen().discard_all("").dry_run(true).limit(MOST + 1);
         Ok(Self {
             more: letters >= MOST && all.await? > MOST,
             reasons,
@@ -80,7 +81,7 @@ impl Totals {
             let error = reason.error.as_deref().unwrap_or("-");
             vec![
                 reason.count.to_string(),
-                reason.topic.clone(),
+                letter::topic(&reason.topic),
                 cut(error, LONGEST),
             ]
         });

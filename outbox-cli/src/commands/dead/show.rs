@@ -46,7 +46,7 @@ fn for_people(letter: &DeadLetter) -> String {
         ("id", letter.id.to_string()),
         (
             "topic",
-            format!("{}, version {}", letter.topic, letter.version),
+            format!("{}, version {}", letter::topic(&letter.topic), letter.version),
         ),
         ("key", letter.key.clone().unwrap_or_else(|| "-".to_owned())),
         ("published", time(letter.created_at)),
@@ -57,6 +57,9 @@ fn for_people(letter: &DeadLetter) -> String {
     let mut text = String::new();
     for (name, fact) in facts {
         text.push_str(&format!("{name:<10} {}\n", safe(&fact)));
+    }
+    if letter.is_erased {
+        text.push_str("erased     yes, so it can only be discarded\n");
     }
     text.push('\n');
     text.push_str(&errors(&letter.errors, letter.redrives));

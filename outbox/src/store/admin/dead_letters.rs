@@ -1,12 +1,7 @@
 //! Lists, redrives and discards dead letters.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    time::{Duration, SystemTime},
-};
+use std::time::Duration;
 
-use serde::Deserialize;
 use uuid::Uuid;
 
 use super::{
@@ -14,12 +9,11 @@ use super::{
     statement::{File, Statement, Value, sql_file},
 };
 use crate::{
-    Error,
-    lane::topic_of,
-    store::{DbTime, Dialect, Entry, MessageVersion, Tag, retry::retry, row::Columns},
+    route::{Queue, Route},
+    store::{DbTime, DeadLetter, DeadReason, Dialect, Discarded, Entry, retry::retry, row::Columns},
 };
 
-const SQL: &File = sql_file!("dead_letters");
+pub(super) const SQL: &File = sql_file!("dead_letters");
 
 /// Changes to many rows happen in chunks, each in its own transaction. A chunk skips rows that another transaction has locked.
 /// Every change writes a journal entry in the same transaction.
@@ -27,11 +21,14 @@ impl Admin {
     /// Lists dead letters, newest first.
     pub(crate) async fn dead_letters(&self, page: &Page) -> Result<Vec<DeadLetter>, sqlx::Error> {
         let list = after(page.filter.of("list"), page.after).bind(page.limit);
-        self.read(list)
-            .await?
-            .iter()
-            .map(DeadLetter::read)
-            .collect()
+        let rows = self.read(list).await?;
+        let letters = rows.iter().map(|row| {
+            Ok(DeadLetter {
+                is_erased: row.flag(10)?,
+                ..DeadLetter::read(row)?
+            })
+        });
+        letters.collect()
     }
 
     /// Counts the dead letters that match the filter, up to `limit`.
@@ -53,8 +50,8 @@ impl Admin {
         rows.iter().map(DeadReason::read).collect()
     }
 
-    /// Makes a dead letter pending again, optionally with a corrected payload. Returns false if no dead letter has this id, or if
-    /// the correction is for another topic or version.
+    /// Makes a dead letter pending again, optionally with a correction. Returns false if no dead letter has this id, if it is erased,
+    /// or if its route has changed since the correction was prepared.
     pub(crate) async fn redrive(
         &self,
         id: Uuid,
@@ -100,9 +97,7 @@ impl Admin {
 
     /// Lists discarded messages, newest first.
     pub(crate) async fn discarded(&self, page: &Page) -> Result<Vec<Discarded>, sqlx::Error> {
-        let list = SQL
-            .statement("discarded")
-            .bind(page.filter.topic.as_deref());
+        let list = of_topic(SQL.statement("discarded"), page.filter.topic.as_deref());
         let rows = self.read(after(list, page.after).bind(page.limit)).await?;
         rows.iter().map(Discarded::read).collect()
     }
@@ -114,16 +109,48 @@ impl Admin {
         corrected: Option<&Corrected>,
         entry: Entry,
     ) -> Result<bool, sqlx::Error> {
+        retry!(
+            Duration::ZERO,
+            "sweep",
+            self.try_change_one(id, action, corrected, &entry)
+        )
+    }
+
+    async fn try_change_one(
+        &self,
+        id: Uuid,
+        action: &Action,
+        corrected: Option<&Corrected>,
+        entry: &Entry,
+    ) -> Result<bool, sqlx::Error> {
         let mut tx = self.executor(Access::Transaction).await?;
         let changed = async {
-            let named = SQL.statement("named").bind(id).bind(corrected.is_some());
+            let replaces_payload = corrected.is_some_and(|corrected| corrected.payload.is_some());
+            let named = SQL.statement("named").bind(id).bind(replaces_payload);
             let Some(row) = tx.rows(named).await?.pop() else {
                 return Ok(false);
             };
-            let changed = action.apply(&mut tx, &[id], corrected).await?;
-            tx.note_change(Some(&entry.names(id, &row)?), changed)
-                .await?;
-            Ok(changed > 0)
+            let (route, is_erased) = (row.route(0)?, row.flag(9)?);
+            if let Some(corrected) = corrected {
+                if is_erased || corrected.route != route {
+                    return Ok(false);
+                }
+                tx.change(corrected.statement(id)).await?;
+            }
+            let new_topic = corrected.and_then(|corrected| corrected.topic.as_deref());
+            if action.apply(&mut tx, &[id], new_topic.is_some()).await? == 0 {
+                return Ok(false);
+            }
+            let entry = Entry {
+                message: Some(id),
+                key: row.maybe_text(7)?,
+                replaced: row.maybe_text(8)?,
+                ..entry.clone()
+            };
+            // The entry goes with the message's new topic, where `erase` looks for the replaced payload.
+            let queue = new_topic.map_or(route.queue.borrowed(), Queue::published);
+            tx.note_in(Some(queue), &entry).await?;
+            Ok(true)
         }
         .await;
         tx.end(changed).await
@@ -141,7 +168,7 @@ impl Admin {
             let next = after(filter.of("sweep"), chunk.after).bind(chunk.limit);
             let cursors = Cursor::read(&tx.rows(next).await?)?;
             let ids: Vec<_> = cursors.iter().map(|cursor| cursor.id).collect();
-            let changed = action.apply(&mut tx, &ids, None).await?;
+            let changed = action.apply(&mut tx, &ids, false).await?;
             tx.note_change(Some(entry), changed).await?;
             Ok(ChunkResult {
                 changed,
@@ -160,6 +187,15 @@ pub(super) fn after(statement: Statement, cursor: Option<Cursor>) -> Statement {
         .bind(cursor.map(|cursor| cursor.id))
 }
 
+/// Binds a filter by topic as the next three parameters: the name as it was given, and its topic and subscriber.
+///
+/// A row matches if its topic is the name, which includes all subscribers of that topic, or if it has both parts. The name is
+/// compared first because plain SQL can write any topic, even one that contains `@`.
+pub(super) fn of_topic(statement: Statement, name: Option<&str>) -> Statement {
+    let queue = Queue::parse(name.unwrap_or_default());
+    statement.bind(name).bind_queue(&queue)
+}
+
 /// Selects dead letters.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Filter {
@@ -171,17 +207,18 @@ pub(crate) struct Filter {
     pub(crate) until: Option<DbTime>,
     /// Only messages dead-lettered at or after this time.
     pub(crate) since: Option<DbTime>,
+    pub(crate) skips_erased: bool,
 }
 
 impl Filter {
-    /// The statement of this name, with the filter as its first five parameters.
+    /// The statement of this name, with the filter as its first eight parameters.
     fn of(&self, name: &'static str) -> Statement {
-        SQL.statement(name)
-            .bind(self.topic.as_deref())
+        of_topic(SQL.statement(name), self.topic.as_deref())
             .bind(self.key.as_deref())
             .bind(self.error.as_deref())
             .bind(self.until)
             .bind(Value::Since(self.since))
+            .bind(self.skips_erased)
     }
 }
 
@@ -223,23 +260,18 @@ pub(crate) enum Action {
 
 impl Action {
     /// Applies the action to each of these rows that is a dead letter, and returns the number of changed rows.
+    ///
+    /// A row with an invalid topic is dead-lettered even before it is due. `keeps_delay` stops a redrive from delivering it early.
     async fn apply(
         &self,
         tx: &mut Executor<'_>,
         ids: &[Uuid],
-        corrected: Option<&Corrected>,
+        keeps_delay: bool,
     ) -> Result<u64, sqlx::Error> {
         match self {
             _ if ids.is_empty() => Ok(0),
             Self::Redrive => {
-                let made = corrected.and_then(|corrected| corrected.made);
-                let redrive = SQL
-                    .statement("redrive")
-                    .bind(ids)
-                    .bind(corrected.map(|corrected| &*corrected.payload))
-                    .bind(made.map(|made| made.topic))
-                    .bind(made.map(|made| made.version))
-                    .bind(made.map(|made| made.oldest));
+                let redrive = SQL.statement("redrive").bind(ids).bind(keeps_delay);
                 tx.change(redrive.waking()).await
             }
             Self::Discard(reason) => {
@@ -269,174 +301,25 @@ pub(crate) struct ChunkResult {
     pub(crate) next: Option<Cursor>,
 }
 
-/// A replacement for a dead letter's payload.
+/// A validated correction of a dead letter. `None` keeps what the row has.
 #[derive(Debug)]
 pub(crate) struct Corrected {
-    pub(crate) payload: String,
-    /// The message type of the payload, if it is known.
-    pub(crate) made: Option<PayloadType>,
+    /// The route that the row had when the correction was validated and sealed.
+    pub(crate) route: Route<String>,
+    pub(crate) payload: Option<String>,
+    pub(crate) version: Option<i32>,
+    /// A JSON object. `{}` removes the headers.
+    pub(crate) headers: Option<String>,
+    pub(crate) topic: Option<String>,
 }
 
-/// The message type of a corrected payload. It can replace a payload of any version from `oldest` to `version`.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct PayloadType {
-    pub(crate) topic: &'static str,
-    pub(crate) version: MessageVersion,
-    pub(crate) oldest: MessageVersion,
-}
-
-impl PayloadType {
-    /// Adds the row's version tag to both versions, so that the row keeps its tag.
-    pub(crate) fn tagged(self, tag: Tag) -> Result<Self, Error> {
-        Ok(Self {
-            version: self.version.tagged(self.topic, tag)?,
-            oldest: self.oldest.tagged(self.topic, tag)?,
-            ..self
-        })
-    }
-}
-
-/// A dead letter: a message that is not retried any further unless you redrive it.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct DeadLetter {
-    /// The message's id.
-    pub id: Uuid,
-    /// The message's topic.
-    pub topic: String,
-    /// The version of the payload.
-    pub version: u32,
-    /// The message's key, if it has one.
-    pub key: Option<String>,
-    /// The number of attempts since the message was published or last redriven.
-    pub attempts: u32,
-    /// The number of times that the message was redriven.
-    pub redrives: u32,
-    /// The last ten failures, oldest first. The final entry says why the message was dead-lettered.
-    pub errors: Vec<Failure>,
-    /// When the message was published.
-    pub created_at: SystemTime,
-    /// When the message was dead-lettered.
-    pub died_at: SystemTime,
-}
-
-impl DeadLetter {
-    /// Reads the columns in the order of the fields.
-    pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
-        Ok(Self {
-            id: row.id(0)?,
-            topic: topic_of(&row.text(1)?).to_owned(),
-            version: row.version(2)?.number(),
-            key: row.maybe_text(3)?,
-            attempts: row.count(4)?,
-            redrives: row.count(5)?,
-            errors: Failure::read_all(&row.text(6)?),
-            created_at: row.time(7)?.into(),
-            died_at: row.time(8)?.into(),
-        })
-    }
-}
-
-/// A group of dead letters with the same topic and last error. Returned by [`DeadLetters::reasons`](crate::DeadLetters::reasons).
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct DeadReason {
-    /// The topic.
-    pub topic: String,
-    /// The last error of each dead letter in the group.
-    pub error: Option<String>,
-    /// The number of dead letters in the group.
-    pub count: u64,
-}
-
-impl DeadReason {
-    /// Reads the columns in the order of the fields.
-    pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
-        Ok(Self {
-            topic: row.text(0)?,
-            error: row.maybe_text(1)?,
-            count: row.rows(2)?,
-        })
-    }
-}
-
-/// A failed attempt.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Failure {
-    /// The number of the attempt that failed, starting at 1.
-    pub attempt: u32,
-    /// When the attempt failed, by the database's clock.
-    pub at: SystemTime,
-    /// The error that the handler or the relay reported.
-    pub text: String,
-}
-
-impl Failure {
-    /// Parses the `errors` column. Entries in any other format were written by another program, and are skipped.
-    pub(crate) fn read_all(json: &str) -> Vec<Self> {
-        #[derive(Deserialize)]
-        struct Stored {
-            attempt: u32,
-            at: u64,
-            text: String,
-        }
-        let stored: Vec<serde_json::Value> = serde_json::from_str(json).unwrap_or_default();
-        let stored = stored
-            .into_iter()
-            .filter_map(|failure| serde_json::from_value::<Stored>(failure).ok());
-        let failures = stored.map(|Stored { attempt, at, text }| Self {
-            attempt,
-            at: SystemTime::UNIX_EPOCH + Duration::from_millis(at),
-            text,
-        });
-        failures.collect()
-    }
-}
-
-/// A dead letter with its payload and headers. Returned by [`DeadLetters::inspect`](crate::DeadLetters::inspect).
-#[derive(Clone)]
-#[non_exhaustive]
-pub struct Inspected {
-    /// The dead letter.
-    pub letter: DeadLetter,
-    /// The payload, as it is stored in the table.
-    pub payload: String,
-    /// The message's headers.
-    pub headers: BTreeMap<String, String>,
-}
-
-/// Omits the payload and the header values, so that they do not end up in logs.
-impl fmt::Debug for Inspected {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Inspected")
-            .field("letter", &self.letter)
-            .field("bytes", &self.payload.len())
-            .field("headers", &self.headers.keys())
-            .finish_non_exhaustive()
-    }
-}
-
-/// The record of a dead letter that an operator discarded. Returned by
-/// [`DeadLetters::discarded`](crate::DeadLetters::discarded).
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct Discarded {
-    /// The dead letter as it was when it was discarded.
-    pub letter: DeadLetter,
-    /// The reason that the operator gave.
-    pub reason: String,
-    /// When the dead letter was discarded.
-    pub discarded_at: SystemTime,
-}
-
-impl Discarded {
-    /// Reads a dead letter, the reason and the time.
-    pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
-        Ok(Self {
-            letter: DeadLetter::read(row)?,
-            reason: row.text(9)?,
-            discarded_at: row.time(10)?.into(),
-        })
+impl Corrected {
+    fn statement(&self, id: Uuid) -> Statement {
+        SQL.statement("correct")
+            .bind(id)
+            .bind(self.payload.as_deref())
+            .bind(Value::Int(self.version))
+            .bind(self.headers.as_deref())
+            .bind(self.topic.as_deref())
     }
 }

@@ -1,21 +1,25 @@
 //! Erases personal data from messages, from the records of discarded messages, and from the journal.
 
+use std::time::Duration;
+
 use uuid::Uuid;
 
 use super::{
     Access, Admin, one,
-    statement::{File, Statement, Value, sql_file},
+    dead_letters::of_topic,
+    statement::{File, Statement, sql_file},
 };
-use crate::store::{Dialect, Entry, row::Columns as _};
+use crate::store::{Dialect, Entry, retry::retry, row::Columns as _};
 
 const SQL: &File = sql_file!("erase");
 
-/// Replaces an erased payload. It is valid JSON but not a valid message, so a handler never receives it.
+/// Replaces an erased payload. The column must hold valid JSON.
 const PAYLOAD: &str = "null";
 
 /// Every change writes a journal entry, and returns the number of changed rows.
 impl Admin {
-    /// Erases the contents, key and errors of each of these rows that is dead or delivered and has the key.
+    /// Erases the contents, key and errors of each of these rows that is dead or delivered and has the key, and marks the row as
+    /// erased.
     pub(crate) async fn erase(
         &self,
         ids: &[Uuid],
@@ -33,23 +37,28 @@ impl Admin {
         key: &str,
         entry: &Entry,
     ) -> Result<u64, sqlx::Error> {
+        // Relays claim and fan out these rows at the same time, which can end in a deadlock.
+        retry!(
+            Duration::ZERO,
+            "sweep",
+            self.try_erase_waiting(ids, key, entry)
+        )
+    }
+
+    async fn try_erase_waiting(
+        &self,
+        ids: &[Uuid],
+        key: &str,
+        entry: &Entry,
+    ) -> Result<u64, sqlx::Error> {
         let statement = |name| SQL.statement(name).bind(ids).bind(key).bind(entry.action);
         let mut tx = self.executor(Access::Transaction).await?;
         let discarded = async {
             if tx.dialect == Dialect::Postgres {
-                // Rows that wait in a lane are stored as `processing`, so they are first made `pending`.
-                let lanes = tx.rows(SQL.statement("lanes").bind(ids)).await?;
-                let lanes: Vec<_> = lanes
-                    .iter()
-                    .map(|row| row.text(0))
-                    .collect::<Result<_, _>>()?;
-                if !lanes.is_empty() {
-                    tx.change(
-                        SQL.statement("from_lanes")
-                            .bind(ids)
-                            .bind(Value::Texts(lanes)),
-                    )
-                    .await?;
+                // A row of a lane is `pending` even while it is in flight. Only the lane's own row can tell.
+                let any_in_lane = SQL.statement("any_in_lane").bind(ids);
+                if !tx.rows(any_in_lane).await?.is_empty() {
+                    tx.change(SQL.statement("from_lanes").bind(ids)).await?;
                 }
             } else {
                 tx.change(statement("note_waiting")).await?;
@@ -103,7 +112,9 @@ impl Admin {
 }
 
 fn by_key(name: &'static str, topic: &str, key: &str) -> Statement {
-    SQL.statement(name).bind(topic).bind(key).bind(in_json(key))
+    of_topic(SQL.statement(name), Some(topic))
+        .bind(key)
+        .bind(in_json(key))
 }
 
 /// The key as it appears in the JSON of a filter. `None` for an empty key, which would match every filter.

@@ -6,10 +6,11 @@ use uuid::Uuid;
 
 use super::{
     Access, Admin, Executor,
+    dead_letters::of_topic,
     statement::{File, sql_file},
 };
 use crate::{
-    lane::topic_of,
+    route::Queue,
     store::{Dialect, fault::is_closed, row::Columns},
 };
 
@@ -28,9 +29,7 @@ impl Admin {
         &self,
         page: &JournalPage,
     ) -> Result<Vec<JournalEntry>, sqlx::Error> {
-        let list = SQL
-            .statement("list")
-            .bind(page.topic.as_deref())
+        let list = of_topic(SQL.statement("list"), page.topic.as_deref())
             .bind(page.message)
             .bind(page.before)
             .bind(page.limit);
@@ -58,13 +57,28 @@ impl Executor<'_> {
     /// Writes an entry in the transaction of its change. If the entry is optional and this role cannot write the journal, the
     /// transaction continues without it.
     pub(in crate::store) async fn note(&mut self, entry: &Entry) -> Result<(), sqlx::Error> {
+        // An invalid name is the topic of a row that was written by plain SQL, and is stored as it is.
+        let queue = entry.topic.as_deref().map(|name| match Queue::parse(name) {
+            queue if queue.is_valid() => queue,
+            _ => Queue::published(name),
+        });
+        self.note_in(queue, entry).await
+    }
+
+    /// Like [`note`](Self::note), but stores `queue` instead of the entry's topic.
+    pub(super) async fn note_in(
+        &mut self,
+        queue: Option<Queue<&str>>,
+        entry: &Entry,
+    ) -> Result<(), sqlx::Error> {
         let note = SQL
             .statement("note")
             .bind(entry.id)
             .bind(entry.part)
             .bind(entry.signature.operator.as_deref())
             .bind(entry.action)
-            .bind(entry.topic.as_deref())
+            .bind(queue.map(|queue| queue.topic))
+            .bind(queue.map_or("", |queue| queue.subscriber))
             .bind(entry.message)
             .bind(entry.key.as_deref())
             .bind(entry.filter.as_deref())
@@ -96,6 +110,7 @@ pub(crate) struct Entry {
     pub(crate) part: i32,
     pub(crate) signature: Signature,
     pub(crate) action: &'static str,
+    /// A topic, or a subscriber such as `orders.placed@mailer`.
     pub(crate) topic: Option<String>,
     pub(crate) message: Option<Uuid>,
     pub(crate) key: Option<String>,
@@ -140,17 +155,6 @@ impl Entry {
         self.part += 1;
     }
 
-    /// Fills in the dead letter that is changed. The row has its topic, and also its key and payload if the payload is being replaced.
-    pub(super) fn names(self, id: Uuid, row: &impl Columns) -> Result<Self, sqlx::Error> {
-        Ok(Self {
-            topic: Some(topic_of(&row.text(0)?).to_owned()),
-            message: Some(id),
-            key: row.maybe_text(1)?,
-            replaced: row.maybe_text(2)?,
-            ..self
-        })
-    }
-
     pub(super) fn of(&self, count: u64) -> Self {
         Self {
             count,
@@ -181,8 +185,9 @@ pub struct JournalEntry {
     pub operator: Option<String>,
     /// The database role that performed the action.
     pub role: Option<String>,
-    /// The action: `redrive`, `correct` (a redrive with a replaced payload), `discard`, `pause`, `resume`, `purge`, `cancel`,
-    /// `reschedule`, `pass-over`, `unorder`, `erase`, `replay`, `unsubscribe`, `adopt`, or `look` (viewing a payload).
+    /// The action: `redrive`, `correct` (a redrive with a corrected payload, topic or headers), `discard`, `pause`, `resume`,
+    /// `purge`, `cancel`, `reschedule`, `pass-over`, `unorder`, `erase`, `replay`, `unsubscribe`, `adopt`, or `look` (viewing a
+    /// payload).
     pub action: String,
     /// The topic, if the action applied to a single topic.
     pub topic: Option<String>,
@@ -190,7 +195,8 @@ pub struct JournalEntry {
     pub message: Option<Uuid>,
     /// The key of that message, or the key by which messages were selected.
     pub key: Option<String>,
-    /// Any other criteria by which messages were selected, as JSON.
+    /// Any other criteria by which messages were selected, as JSON. For a correction, it has `old_topic` if the topic was changed,
+    /// and `new_headers`, a list of names, if the headers were replaced.
     pub filter: Option<String>,
     /// The number of affected messages.
     pub count: u64,
@@ -201,7 +207,7 @@ pub struct JournalEntry {
 }
 
 impl JournalEntry {
-    /// Reads the columns in the order of the fields.
+    /// Reads the columns in the order of the fields. `subscriber` follows `topic`.
     pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
         Ok(Self {
             id: row.id(0)?,
@@ -209,13 +215,16 @@ impl JournalEntry {
             operator: row.maybe_text(2)?,
             role: row.maybe_text(3)?,
             action: row.text(4)?,
-            topic: row.maybe_text(5)?,
-            message: row.maybe_id(6)?,
-            key: row.maybe_text(7)?,
-            filter: row.maybe_text(8)?,
-            count: row.rows(9)?,
-            reason: row.maybe_text(10)?,
-            replaced: row.maybe_text(11)?,
+            topic: match row.maybe_text(5)? {
+                Some(_) => Some(row.queue(5)?.to_string()),
+                None => None,
+            },
+            message: row.maybe_id(7)?,
+            key: row.maybe_text(8)?,
+            filter: row.maybe_text(9)?,
+            count: row.rows(10)?,
+            reason: row.maybe_text(11)?,
+            replaced: row.maybe_text(12)?,
         })
     }
 }

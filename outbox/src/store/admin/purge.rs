@@ -8,11 +8,14 @@ use super::{
     Access, Executor, one,
     statement::{File, Statement, sql_file},
 };
-use crate::store::{
-    DbTime, Dialect, Entry, MessageVersion, Session,
-    fault::{is_denied, is_duplicate},
-    retry::retry,
-    row::Columns as _,
+use crate::{
+    route::Route,
+    store::{
+        DbTime, Dialect, Entry, Session,
+        fault::{is_denied, is_duplicate},
+        retry::retry,
+        row::Columns as _,
+    },
 };
 
 const SQL: &File = sql_file!("purge");
@@ -36,7 +39,7 @@ impl dyn Session + '_ {
     pub(crate) async fn settled_routes(
         &mut self,
         settled: Settled,
-    ) -> Result<Vec<(String, MessageVersion)>, sqlx::Error> {
+    ) -> Result<Vec<Route<String>>, sqlx::Error> {
         let (name, phase) = match settled {
             Settled::Delivered => ("delivered_routes", "delivered"),
             Settled::Dead => ("dead_routes", "dead"),
@@ -45,20 +48,13 @@ impl dyn Session + '_ {
         let routes = async {
             if db.dialect != Dialect::Mysql {
                 let rows = db.rows(SQL.statement(name)).await?;
-                return rows
-                    .iter()
-                    .map(|row| Ok((row.text(0)?, row.version(1)?)))
-                    .collect();
+                return rows.iter().map(|row| row.route(0)).collect();
             }
             let mut routes = Vec::new();
-            for (topic, version) in db.routes("", None).await? {
-                let any = SQL
-                    .statement("route")
-                    .bind(&*topic)
-                    .bind(version)
-                    .bind(phase);
+            for route in db.routes(None).await? {
+                let any = SQL.statement("route").bind_route(&route).bind(phase);
                 if !db.rows(any).await?.is_empty() {
-                    routes.push((topic, version));
+                    routes.push(route);
                 }
             }
             Ok(routes)
@@ -190,8 +186,8 @@ pub(crate) struct PurgeTarget {
 impl PurgeTarget {
     fn bind(&self, name: &'static str) -> Statement {
         let mut statement = SQL.statement(name);
-        if let PurgeKind::Rows { topic, version, .. } = &self.kind {
-            statement = statement.bind(&**topic).bind(*version);
+        if let PurgeKind::Rows { route, .. } = &self.kind {
+            statement = statement.bind_route(route);
         }
         statement.bind(self.until)
     }
@@ -201,8 +197,7 @@ impl PurgeTarget {
 pub(crate) enum PurgeKind {
     Rows {
         settled: Settled,
-        topic: String,
-        version: MessageVersion,
+        route: Route<String>,
     },
     /// The records of discarded messages.
     Notes,

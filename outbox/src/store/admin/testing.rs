@@ -12,7 +12,8 @@ use crate::{
     Error, MessageState,
     error::Context as _,
     lifecycle::Retry,
-    store::{Claim, MessageVersion, On, Prepared, Reclaimed, by_text, row::Columns},
+    route::Route,
+    store::{Claim, On, Prepared, Reclaimed, by_text, row::Columns},
 };
 
 const SQL: &File = sql_file!("testing");
@@ -85,8 +86,11 @@ impl Admin {
             for name in [
                 "advance_messages",
                 "advance_relays",
-                "advance_paused",
+                "advance_pauses",
+                "advance_outages",
                 "advance_locks",
+                "advance_lanes",
+                "advance_schedules",
                 "advance_discarded",
                 "advance_journal",
             ] {
@@ -102,8 +106,7 @@ impl Admin {
 /// The state of a row.
 #[derive(Debug)]
 pub(crate) struct Standing {
-    pub(crate) topic: String,
-    pub(crate) version: MessageVersion,
+    pub(crate) route: Route<String>,
     pub(crate) state: MessageState,
     pub(crate) unsettled: u32,
     /// The time until the row is due, in microseconds. Zero or less means that it is due.
@@ -118,13 +121,12 @@ impl Standing {
     /// Reads the columns in the order of the fields.
     pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
         Ok(Self {
-            topic: row.text(0)?,
-            version: row.version(1)?,
-            state: MessageState::parse(&row.text(2)?).unwrap_or(MessageState::Pending),
-            unsettled: row.count(3)?,
-            due_in: row.maybe_big(4)?.unwrap_or_default(),
-            leased_for: row.maybe_big(5)?,
-            errors: row.text(6)?,
+            route: row.route(0)?,
+            state: MessageState::parse(&row.text(7)?).unwrap_or(MessageState::Pending),
+            unsettled: row.count(8)?,
+            due_in: row.maybe_big(9)?.unwrap_or_default(),
+            leased_for: row.maybe_big(10)?,
+            errors: row.text(11)?,
         })
     }
 }
@@ -176,7 +178,7 @@ pub(crate) async fn waiting(
     outbox: &Prepared,
     on: On<'_>,
     topic: &'static str,
-    version: MessageVersion,
+    version: i32,
 ) -> Result<Vec<Waiting>, Error> {
     if let On::Driver(foreign) = on {
         return by_text::waiting(outbox, foreign, topic, version).await;

@@ -165,7 +165,7 @@ async fn only_a_dead_row_can_be_redriven(db: Db) {
         let columns = [
             ("state", &*format!("'{state}'")),
             ("attempts", "3"),
-            ("token", &*token),
+            ("fencing_token", &*token),
             ("leased_until", &*lease),
         ];
         let id = insert(&db, "task", &columns).await;

@@ -1,19 +1,25 @@
 //! Erasing a customer's data: none of their personal data remains, and nobody else's data is removed.
 
-use outbox::{Erased, Standing};
+use outbox::{Erased, Standing, operator::Correction};
 use outbox_tests::{
     Db, each, on_every_database,
     recorder::{TASK, Task},
+    relay,
+    team::{MAILER, SEARCH, Team},
+    wait::millis,
 };
 use uuid::Uuid;
 
-use crate::support::{insert, row};
+use crate::support::{drained, insert, row};
 
 on_every_database![
     erase_removes_personal_data_and_keeps_the_rest,
     erase_keeps_pending_messages_unless_asked,
     a_dry_run_erases_nothing,
     an_erased_dead_letter_reaches_no_handler,
+    an_erased_dead_letter_can_only_be_discarded,
+    an_erased_dead_letter_is_not_sealed_and_does_not_block_its_key,
+    erase_reaches_the_copies_of_a_concurrent_fan_out,
 ];
 
 /// The text that must not remain anywhere.
@@ -147,7 +153,7 @@ async fn a_dry_run_erases_nothing(db: Db) {
 }
 
 async fn an_erased_dead_letter_reaches_no_handler(db: Db) {
-    use outbox_tests::{Recorder, recorder::TASKS, relay};
+    use outbox_tests::{Recorder, recorder::TASKS};
 
     let id = personal(&db, "dead").await;
     erase(&db, false, false).await;
@@ -156,4 +162,67 @@ async fn an_erased_dead_letter_reaches_no_handler(db: Db) {
     relay!(db, TASKS, recorder).drain().await.expect("drains");
     assert_eq!(row(&db, id).await.state, "dead");
     assert!(recorder.calls().is_empty());
+}
+
+async fn an_erased_dead_letter_can_only_be_discarded(db: Db) {
+    let id = personal(&db, "dead").await;
+    let other = insert(&db, "bob", &[("state", "'dead'"), ("key", "'bob'")]).await;
+    erase(&db, false, false).await;
+    let before = row(&db, id).await;
+    let letters = || each!(db, pool => db.outbox().dead_letters(pool));
+    let found = letters().find(id).await.expect("reads");
+    assert!(found.expect("a dead letter").is_erased);
+    for letter in letters().list().await.expect("lists") {
+        assert_eq!(letter.is_erased, letter.id == id);
+    }
+
+    assert!(!letters().redrive(id).await.expect("asks"));
+    let typed = letters().redrive_with(id, &Task::named("back")).await;
+    assert!(!typed.expect("asks"));
+    let moved = Correction::new().topic("lab.errand");
+    assert!(!letters().redrive_corrected(id, moved).await.expect("asks"));
+    let would_be = letters().redrive_all().dry_run(true).await;
+    assert_eq!(would_be.expect("counts"), 1);
+    assert_eq!(letters().redrive_all().await.expect("redrives"), 1);
+    assert_eq!(row(&db, other).await.state, "pending");
+    assert_eq!(row(&db, id).await, before);
+
+    assert_eq!(letters().discard_all("erased").await.expect("discards"), 1);
+}
+
+async fn an_erased_dead_letter_is_not_sealed_and_does_not_block_its_key(db: Db) {
+    // The lane and the hash of the key `42`.
+    let hash = 0x07ee_7e07_b4b1_9223_i64.to_string();
+    let columns = [
+        ("state", "'dead'"),
+        ("key", "'42'"),
+        ("sealed", "TRUE"),
+        ("lane", "5"),
+        ("blocked_key", &*hash),
+    ];
+    insert(&db, "blocks", &columns).await;
+    let erased = each!(db, pool => db.outbox().erase(pool, TASK, "42").await);
+    assert_eq!(erased.expect("erases").messages, 1);
+    let marked = "erased_at IS NOT NULL AND NOT sealed AND lane = 5 AND blocked_key = 0";
+    assert_eq!(db.count(marked).await, 1);
+}
+
+async fn erase_reaches_the_copies_of_a_concurrent_fan_out(db: Db) {
+    for router in [&MAILER, &SEARCH] {
+        drained(&relay!(db, *router, Team::succeeding())).await;
+    }
+    // The relay fans out but does not deliver, so a missed copy stays in the table.
+    each!(db, pool => db.outbox().pause_all(pool, None).await).expect("pauses");
+    let relay = relay!(db, MAILER, Team::succeeding());
+    for round in 0..30 {
+        personal(&db, "pending").await;
+        let erasing = async {
+            tokio::time::sleep(millis(round)).await;
+            erase(&db, true, false).await
+        };
+        let (_, erased) = tokio::join!(drained(&relay), erasing);
+        assert!(erased.left.is_empty(), "round {round}: {erased:?}");
+        assert_eq!(db.count("1 = 1").await, 0, "round {round}: {erased:?}");
+    }
+    assert_eq!(secrets(&db).await, 0);
 }

@@ -131,7 +131,7 @@ async fn waiting_and_running_rows_are_never_purged(db: Db) {
         ("state", "'processing'"),
         ("attempts", "1"),
         ("unsettled", "1"),
-        ("token", &*token),
+        ("fencing_token", &*token),
         ("leased_until", &*lease),
     ];
     insert(&db, "runs", &running).await;
@@ -202,13 +202,13 @@ async fn dead_letters_are_kept_unless_a_retention_is_set(db: Db) {
 async fn one_relay_at_a_time_purges(db: Db) {
     // The relay purges every second, and holds the maintenance lock for three seconds.
     let retention = Retention::new().delivered(secs(10));
-    let holder = "SELECT count(DISTINCT holder) FROM outbox_duties WHERE name = 'purge'";
+    let holder = "SELECT count(DISTINCT holder) FROM outbox_locks WHERE name = 'purge'";
     let first = relay!(db, TASKS, Recorder::succeeding(); retention(retention)).spawn();
     eventually(LONG, || db.scalar(holder), |holders| *holders == 1).await;
     let first_holds = db.pick(
-        "SELECT count(*) FROM outbox_duties WHERE holder::text IN (SELECT min(id::text) FROM outbox_relays)",
-        "SELECT count(*) FROM outbox_duties WHERE holder IN (SELECT min(id) FROM outbox_relays)",
-        "SELECT count(*) FROM outbox_duties WHERE holder IN (SELECT min(id) FROM outbox_relays)",
+        "SELECT count(*) FROM outbox_locks WHERE holder::text IN (SELECT min(id::text) FROM outbox_relays)",
+        "SELECT count(*) FROM outbox_locks WHERE holder IN (SELECT min(id) FROM outbox_relays)",
+        "SELECT count(*) FROM outbox_locks WHERE holder IN (SELECT min(id) FROM outbox_relays)",
     );
     let second = relay!(db, TASKS, Recorder::succeeding(); retention(retention)).spawn();
     let relays = "SELECT count(*) FROM outbox_relays";
@@ -224,7 +224,7 @@ async fn one_relay_at_a_time_purges(db: Db) {
 
 async fn the_maintenance_lock_of_a_crashed_relay_is_reclaimed(db: Db) {
     db.execute(&format!(
-        "INSERT INTO outbox_duties (name, holder, held_until) VALUES ('purge', {}, {})",
+        "INSERT INTO outbox_locks (name, holder, held_until) VALUES ('purge', {}, {})",
         db.uuid(Uuid::new_v4()),
         db.ahead(secs(3_600))
     ))
@@ -237,7 +237,7 @@ async fn the_maintenance_lock_of_a_crashed_relay_is_reclaimed(db: Db) {
     tokio::time::sleep(millis(300)).await;
     assert!(db.row(old).await.is_some(), "somebody else has the duty");
     let expired = db.ago(millis(1));
-    db.execute(&format!("UPDATE outbox_duties SET held_until = {expired}"))
+    db.execute(&format!("UPDATE outbox_locks SET held_until = {expired}"))
         .await;
     eventually(LONG, || db.row(old), Option::is_none).await;
     relay.shutdown().await.expect("stops");

@@ -145,7 +145,7 @@ async fn a_redrive_affects_only_the_selected_dead_letters(db: Db) {
         ("state", "'processing'"),
         ("attempts", "1"),
         ("unsettled", "1"),
-        ("token", &*token),
+        ("fencing_token", &*token),
         ("leased_until", &*lease),
     ];
     let running = insert(&db, "runs", &running).await;

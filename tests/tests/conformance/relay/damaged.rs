@@ -119,7 +119,7 @@ async fn an_expired_row_that_a_trigger_rejects_blocks_no_other_rows(db: Db) {
         ("state", "'processing'"),
         ("attempts", "1"),
         ("unsettled", "1"),
-        ("token", token.as_str()),
+        ("fencing_token", token.as_str()),
         ("leased_until", expired.as_str()),
     ];
     for name in ["one", "two", "cursed", "three", "four"] {

@@ -292,19 +292,26 @@ async fn advancing_the_clock_shifts_all_timestamps_together(db: Db) {
     let id = db.uuid(Uuid::now_v7());
     db.execute(&format!(
         "INSERT INTO outbox_relays (id, routes, started_at, seen_at) VALUES ({id}, '[]', {now}, {now}); \
-         INSERT INTO outbox_paused (topic, paused_at) VALUES ('lab.errand', {now}); \
-         INSERT INTO outbox_duties (name, holder, held_until) VALUES ('purge', {id}, {now}); \
-         INSERT INTO outbox_discarded (id, topic, version, attempts, redrives, errors, reason, \
+         INSERT INTO outbox_pauses (topic, subscriber, paused_at) VALUES ('lab.errand', '', {now}); \
+         INSERT INTO outbox_outages (topic, subscriber, handler, reason, since, until) \
+         VALUES ('lab.errand', '', 'errand', 'down', {now}, {now}); \
+         INSERT INTO outbox_lanes (topic, subscriber, lane, holder, held_until) VALUES ('lab.errand', '', 1, {id}, {now}); \
+         INSERT INTO outbox_schedules (topic, pattern_hash, last_tick, enabled_at) VALUES ('lab.errand', '0', {now}, {now}); \
+         INSERT INTO outbox_locks (name, holder, held_until) VALUES ('purge', {id}, {now}); \
+         INSERT INTO outbox_discarded (id, topic, subscriber, version, attempts, redrives, errors, reason, \
              created_at, died_at, discarded_at) \
-         VALUES ({id}, 'lab.task', 1, 1, 0, {failure}, 'no use', {now}, {now}, {now})"
+         VALUES ({id}, 'lab.task', '', 1, 1, 0, {failure}, 'no use', {now}, {now}, {now})"
     ))
     .await;
     let controls = async || {
         let mut times = Vec::new();
         for (table, columns) in [
             ("relays", &["started_at", "seen_at"][..]),
-            ("paused", &["paused_at"]),
-            ("duties", &["held_until"]),
+            ("pauses", &["paused_at"]),
+            ("outages", &["since", "until"]),
+            ("locks", &["held_until"]),
+            ("lanes", &["held_until"]),
+            ("schedules", &["last_tick", "enabled_at"]),
             ("discarded", &["created_at", "died_at", "discarded_at"]),
         ] {
             for column in columns {

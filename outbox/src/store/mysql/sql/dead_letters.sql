@@ -1,85 +1,99 @@
 -- name: list
 -- The separate bound on the time alone looks redundant, but it is the condition that the index scan uses.
-SELECT o.id, o.topic, o.version, o.`key`, o.attempts, o.redrives, o.errors,
+SELECT o.id, o.topic, o.subscriber, o.version, o.`key`, o.attempts, o.redrives, o.errors,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
-    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', COALESCE(o.settled_at, o.created_at))
-FROM `outbox` AS o FORCE INDEX (dead)
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', COALESCE(o.settled_at, o.created_at)), o.erased_at IS NOT NULL
+FROM `outbox` AS o FORCE INDEX (died)
 WHERE o.state = 'dead'
-    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?5 MICROSECOND), '1970-01-01')
-    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?4 MICROSECOND), '9999-12-31')
-    AND (?1 IS NULL OR CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
-        IN (SUBSTRING_INDEX(o.topic, '/', 1), SUBSTRING_INDEX(o.topic, '@', 1)))
-    AND (?2 IS NULL OR o.`key` = ?2)
-    AND (?3 IS NULL OR INSTR(
+    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?7 MICROSECOND), '1970-01-01')
+    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?6 MICROSECOND), '9999-12-31')
+    AND (?1 IS NULL OR o.topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
+        OR (o.topic = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
+            AND o.subscriber = CONVERT(CONVERT(?3 USING utf8mb4) USING ascii) COLLATE ascii_bin))
+    AND (NOT ?8 OR o.erased_at IS NULL)
+    AND (?4 IS NULL OR o.`key` = ?4)
+    AND (?5 IS NULL OR INSTR(
         JSON_UNQUOTE(JSON_EXTRACT(o.errors,
             CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].text'))) COLLATE utf8mb4_bin,
-        ?3) > 0)
-    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?6 MICROSECOND), '9999-12-31')
-    AND (?6 IS NULL OR (o.died_at, o.id) < ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?6 MICROSECOND), ?7))
+        ?5) > 0)
+    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?9 MICROSECOND), '9999-12-31')
+    AND (?9 IS NULL OR (o.died_at, o.id) < ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?9 MICROSECOND), ?10))
 ORDER BY o.died_at DESC, o.id DESC
-LIMIT ?8;
+LIMIT ?11;
 
 -- name: count
-SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (dead)
+SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (died)
 WHERE o.state = 'dead'
-    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?5 MICROSECOND), '1970-01-01')
-    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?4 MICROSECOND), '9999-12-31')
-    AND (?1 IS NULL OR CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
-        IN (SUBSTRING_INDEX(o.topic, '/', 1), SUBSTRING_INDEX(o.topic, '@', 1)))
-    AND (?2 IS NULL OR o.`key` = ?2)
-    AND (?3 IS NULL OR INSTR(
+    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?7 MICROSECOND), '1970-01-01')
+    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?6 MICROSECOND), '9999-12-31')
+    AND (?1 IS NULL OR o.topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
+        OR (o.topic = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
+            AND o.subscriber = CONVERT(CONVERT(?3 USING utf8mb4) USING ascii) COLLATE ascii_bin))
+    AND (NOT ?8 OR o.erased_at IS NULL)
+    AND (?4 IS NULL OR o.`key` = ?4)
+    AND (?5 IS NULL OR INSTR(
         JSON_UNQUOTE(JSON_EXTRACT(o.errors,
             CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].text'))) COLLATE utf8mb4_bin,
-        ?3) > 0) LIMIT ?6) AS counted;
+        ?5) > 0) LIMIT ?9) AS counted;
 
 -- name: reasons
 -- Groups the most recent dead letters by topic and last error.
-SELECT latest.topic, latest.error, COUNT(*)
+SELECT latest.topic, latest.subscriber, latest.error, COUNT(*)
 FROM (
-    SELECT SUBSTRING_INDEX(o.topic, '/', 1) AS topic, JSON_UNQUOTE(JSON_EXTRACT(o.errors,
+    SELECT o.topic, o.subscriber, JSON_UNQUOTE(JSON_EXTRACT(o.errors,
         CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].text'))) AS error
-    FROM `outbox` AS o FORCE INDEX (dead)
+    FROM `outbox` AS o FORCE INDEX (died)
     WHERE o.state = 'dead'
-        AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?5 MICROSECOND), '1970-01-01')
-        AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?4 MICROSECOND), '9999-12-31')
-        AND (?1 IS NULL OR CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
-            IN (SUBSTRING_INDEX(o.topic, '/', 1), SUBSTRING_INDEX(o.topic, '@', 1)))
-        AND (?2 IS NULL OR o.`key` = ?2)
-        AND (?3 IS NULL OR INSTR(
+        AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?7 MICROSECOND), '1970-01-01')
+        AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?6 MICROSECOND), '9999-12-31')
+        AND (?1 IS NULL OR o.topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
+            OR (o.topic = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
+                AND o.subscriber = CONVERT(CONVERT(?3 USING utf8mb4) USING ascii) COLLATE ascii_bin))
+        AND (NOT ?8 OR o.erased_at IS NULL)
+        AND (?4 IS NULL OR o.`key` = ?4)
+        AND (?5 IS NULL OR INSTR(
             JSON_UNQUOTE(JSON_EXTRACT(o.errors,
                 CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].text'))) COLLATE utf8mb4_bin,
-            ?3) > 0)
+            ?5) > 0)
     ORDER BY o.died_at DESC, o.id DESC
-    LIMIT ?6) AS latest
-GROUP BY latest.topic, latest.error
-ORDER BY 3 DESC, 1, 2;
+    LIMIT ?9) AS latest
+GROUP BY latest.topic, latest.subscriber, latest.error
+ORDER BY 4 DESC, 1, 2, 3;
 
 -- name: named
 -- Reads the details for the journal when a dead letter is changed by id. Returns the key and payload only if the payload is being
 -- replaced.
-SELECT o.topic, IF(?2, o.`key`, NULL), IF(?2, o.payload, NULL) FROM `outbox` AS o
+SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share,
+    IF(?2, o.`key`, NULL), IF(?2, o.payload, NULL), o.erased_at IS NOT NULL
+FROM `outbox` AS o
 WHERE o.id = ?1 AND o.state = 'dead'
 FOR UPDATE;
 
+-- name: correct
+-- Replaces each of payload, version, headers and topic whose parameter is not NULL. A row leaves its lane together with its topic.
+UPDATE `outbox` AS o
+SET o.payload = IFNULL(?2, o.payload), o.version = IFNULL(?3, o.version),
+    o.headers = IF(?4 IS NULL, o.headers, NULLIF(?4, '{}')),
+    o.topic = IFNULL(CONVERT(CONVERT(?5 USING utf8mb4) USING ascii) COLLATE ascii_bin, o.topic),
+    o.lane = IF(?5 IS NULL, o.lane, 0), o.blocked_key = IF(?5 IS NULL, o.blocked_key, 0)
+WHERE o.id = ?1 AND o.state = 'dead' AND o.erased_at IS NULL;
+
 -- name: redrive
--- A message of an ordered topic returns to its original position. A redriven message never expires.
+-- A message of an ordered topic returns to its original position. A redriven message never expires, whether its expiry is in the
+-- columns or in a header. If ?2 is true, a due time in the future is kept.
 UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 SET o.state = 'pending', o.attempts = 0, o.unsettled = 0, o.redrives = LEAST(o.redrives + 1, 2000000000),
-    o.fencing_token = NULL,
-    o.payload = IFNULL(?2, o.payload), o.version = IFNULL(?4, o.version),
-    o.headers = IF(INSTR(o.headers, '"outbox-expires"') > 0,
-        CONVERT(JSON_REPLACE(o.headers, '$."outbox-expires"', 'never') USING utf8mb4) COLLATE utf8mb4_bin, o.headers),
-    o.available_at = IF(INSTR(o.topic, '/') > 0, o.available_at, UTC_TIMESTAMP(6)),
-    o.leased_until = NULL, o.settled_at = NULL
-WHERE o.state = 'dead' AND (?3 IS NULL OR (?3 IN (SUBSTRING_INDEX(o.topic, '/', 1), SUBSTRING_INDEX(o.topic, '@', 1))
-    AND o.version BETWEEN ?5 AND ?4));
+    o.fencing_token = NULL, o.leased_until = NULL, o.retry_at = NULL, o.settled_at = NULL,
+    o.on_expiry = IF(o.expires_after_ms IS NOT NULL OR INSTR(o.headers, 'outbox-expires') > 0, 'deliver', o.on_expiry),
+    o.available_at = IF(o.lane > 0 OR (?2 AND o.available_at > UTC_TIMESTAMP(6)), o.available_at, UTC_TIMESTAMP(6))
+WHERE o.state = 'dead' AND o.erased_at IS NULL;
 
 -- name: note
 -- The id of a discarded message can be published again, so a note with this id may already exist.
 REPLACE INTO `outbox_discarded`
-    (id, topic, version, `key`, attempts, redrives, errors, reason, created_at, died_at)
-SELECT o.id, SUBSTRING_INDEX(o.topic, '/', 1), o.version, o.`key`, o.attempts, o.redrives, o.errors, ?2, o.created_at,
+    (id, topic, subscriber, message_id, version, `key`, attempts, redrives, errors, reason, created_at, died_at)
+SELECT o.id, o.topic, o.subscriber, o.message_id, o.version, o.`key`, o.attempts, o.redrives, o.errors, ?2, o.created_at,
     COALESCE(o.settled_at, o.created_at)
 FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
@@ -93,30 +107,67 @@ WHERE o.state = 'dead';
 
 -- name: sweep
 SELECT o.id, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.died_at)
-FROM `outbox` AS o FORCE INDEX (dead)
+FROM `outbox` AS o FORCE INDEX (died)
 WHERE o.state = 'dead'
-    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?5 MICROSECOND), '1970-01-01')
-    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?4 MICROSECOND), '9999-12-31')
-    AND (?1 IS NULL OR CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
-        IN (SUBSTRING_INDEX(o.topic, '/', 1), SUBSTRING_INDEX(o.topic, '@', 1)))
-    AND (?2 IS NULL OR o.`key` = ?2)
-    AND (?3 IS NULL OR INSTR(
+    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?7 MICROSECOND), '1970-01-01')
+    AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?6 MICROSECOND), '9999-12-31')
+    AND (?1 IS NULL OR o.topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
+        OR (o.topic = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
+            AND o.subscriber = CONVERT(CONVERT(?3 USING utf8mb4) USING ascii) COLLATE ascii_bin))
+    AND (NOT ?8 OR o.erased_at IS NULL)
+    AND (?4 IS NULL OR o.`key` = ?4)
+    AND (?5 IS NULL OR INSTR(
         JSON_UNQUOTE(JSON_EXTRACT(o.errors,
             CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].text'))) COLLATE utf8mb4_bin,
-        ?3) > 0)
-    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?6 MICROSECOND), '1970-01-01')
-    AND (?6 IS NULL OR (o.died_at, o.id) > ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?6 MICROSECOND), ?7))
+        ?5) > 0)
+    AND o.died_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?9 MICROSECOND), '1970-01-01')
+    AND (?9 IS NULL OR (o.died_at, o.id) > ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?9 MICROSECOND), ?10))
 ORDER BY o.died_at, o.id
-LIMIT ?8
+LIMIT ?11
 FOR UPDATE SKIP LOCKED;
 
 -- name: discarded
-SELECT id, topic, version, `key`, attempts, redrives, errors,
+SELECT id, topic, subscriber, version, `key`, attempts, redrives, errors,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', created_at), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', died_at),
     reason, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', discarded_at)
 FROM `outbox_discarded` FORCE INDEX (discarded_at)
-WHERE (?1 IS NULL OR topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin)
-    AND discarded_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND), '9999-12-31')
-    AND (?2 IS NULL OR (discarded_at, id) < ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND), ?3))
+WHERE (?1 IS NULL OR topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
+        OR (topic = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
+            AND subscriber = CONVERT(CONVERT(?3 USING utf8mb4) USING ascii) COLLATE ascii_bin))
+    AND discarded_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?4 MICROSECOND), '9999-12-31')
+    AND (?4 IS NULL OR (discarded_at, id) < ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?4 MICROSECOND), ?5))
 ORDER BY discarded_at DESC, id DESC
-LIMIT ?4;
+LIMIT ?6;
+
+-- name: first_topic
+SELECT topic FROM `outbox` FORCE INDEX (route) ORDER BY topic LIMIT 1;
+
+-- name: next_topic
+SELECT topic FROM `outbox` FORCE INDEX (route)
+WHERE topic > CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
+ORDER BY topic LIMIT 1;
+
+-- name: undeliverable
+-- Returns waiting rows of one route.
+SELECT id FROM `outbox` FORCE INDEX (route)
+WHERE topic = ?1 AND subscriber = ?2 AND lane = ?3 AND blocked_key = ?4 AND version = ?5 AND sealed = ?6 AND share = ?7
+    AND phase = 'pending'
+ORDER BY phase_at LIMIT ?8;
+
+-- name: lock_undeliverable
+-- Reads the topics again, because an operator may have corrected them since the search. The column's collation ignores trailing
+-- spaces, so they do not keep a relay from delivering a row.
+SELECT o.id, RTRIM(o.topic) FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
+WHERE o.state = 'pending' AND o.unsettled = 0
+FOR UPDATE /*!80001 OF o */ SKIP LOCKED;
+
+-- name: dead_undeliverable
+UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
+SET o.state = 'dead', o.attempts = 1, o.fencing_token = NULL, o.settled_at = UTC_TIMESTAMP(6),
+    o.errors = JSON_ARRAY_APPEND(
+        JSON_REMOVE(o.errors, IF(JSON_LENGTH(o.errors) >= 10, '$[0]', '$[10]')), '$',
+        JSON_OBJECT('attempt', 1, 'at', TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) DIV 1000,
+            'text', CONVERT(?2 USING utf8mb4)))
+WHERE o.state = 'pending' AND o.unsettled = 0;

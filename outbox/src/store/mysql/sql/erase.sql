@@ -3,12 +3,12 @@
 UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 SET o.payload = ?3, o.headers = NULL, o.dedup_key = NULL, o.errors = '[]', o.`key` = NULL,
-    o.topic = IF(INSTR(o.topic, '/') > 0, LEFT(o.topic, INSTR(o.topic, '/') + 2), o.topic)
+    o.sealed = FALSE, o.blocked_key = 0, o.retry_at = NULL, o.erased_at = UTC_TIMESTAMP(6)
 WHERE o.state IN ('dead', 'delivered') AND o.`key` = ?2;
 
 -- name: note_waiting
-REPLACE INTO `outbox_discarded` (id, topic, version, attempts, redrives, errors, reason, created_at, died_at)
-SELECT o.id, SUBSTRING_INDEX(o.topic, '/', 1), o.version, o.attempts, o.redrives, '[]', ?3, o.created_at, UTC_TIMESTAMP(6)
+REPLACE INTO `outbox_discarded` (id, topic, subscriber, message_id, version, attempts, redrives, errors, reason, created_at, died_at)
+SELECT o.id, o.topic, o.subscriber, o.message_id, o.version, o.attempts, o.redrives, '[]', ?3, o.created_at, UTC_TIMESTAMP(6)
 FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 WHERE o.state = 'pending' AND o.`key` = ?2
@@ -21,16 +21,26 @@ WHERE o.state = 'pending' AND o.`key` = ?2;
 
 -- name: notes
 UPDATE `outbox_discarded` SET errors = '[]', `key` = NULL
-WHERE CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin IN (topic, SUBSTRING_INDEX(topic, '@', 1)) AND `key` = ?2;
+WHERE (topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
+    OR (topic = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
+        AND subscriber = CONVERT(CONVERT(?3 USING utf8mb4) USING ascii) COLLATE ascii_bin))
+    AND `key` = ?4;
 
 -- name: journal
 UPDATE `outbox_journal` SET filter = NULL, replaced = NULL, `key` = NULL
-WHERE (CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin IN (topic, SUBSTRING_INDEX(topic, '@', 1)) OR topic IS NULL)
-    AND (`key` = ?2 OR INSTR(filter, ?3) > 0);
+WHERE (topic IS NULL OR topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
+    OR (topic = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
+        AND subscriber = CONVERT(CONVERT(?3 USING utf8mb4) USING ascii) COLLATE ascii_bin))
+    AND (`key` = ?4 OR INSTR(filter, ?5) > 0);
 
 -- name: count
 SELECT (SELECT COUNT(*) FROM `outbox_discarded`
-        WHERE CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin IN (topic, SUBSTRING_INDEX(topic, '@', 1)) AND `key` = ?2),
+        WHERE (topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
+            OR (topic = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
+                AND subscriber = CONVERT(CONVERT(?3 USING utf8mb4) USING ascii) COLLATE ascii_bin))
+            AND `key` = ?4),
     (SELECT COUNT(*) FROM `outbox_journal`
-        WHERE (CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin IN (topic, SUBSTRING_INDEX(topic, '@', 1)) OR topic IS NULL)
-            AND (`key` = ?2 OR INSTR(filter, ?3) > 0));
+        WHERE (topic IS NULL OR topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
+            OR (topic = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
+                AND subscriber = CONVERT(CONVERT(?3 USING utf8mb4) USING ascii) COLLATE ascii_bin))
+            AND (`key` = ?4 OR INSTR(filter, ?5) > 0));

@@ -1,18 +1,19 @@
 -- name: route
 -- Returns a row if the route has any rows in the given phase.
-SELECT 1 FROM `outbox` FORCE INDEX (phase)
-WHERE topic = ?1 AND version = ?2 AND phase = ?3 LIMIT 1;
+SELECT 1 FROM `outbox` FORCE INDEX (route)
+WHERE topic = ?1 AND subscriber = ?2 AND lane = ?3 AND blocked_key = ?4 AND version = ?5 AND sealed = ?6 AND share = ?7
+    AND phase = ?8 LIMIT 1;
 
 -- name: delivered_count
-SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` FORCE INDEX (phase)
-WHERE topic = ?1 AND version = ?2 AND phase = 'delivered'
-    AND phase_at <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?3 MICROSECOND) LIMIT ?4) AS counted;
+SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` FORCE INDEX (route)
+WHERE topic = ?1 AND subscriber = ?2 AND lane = ?3 AND blocked_key = ?4 AND version = ?5 AND sealed = ?6 AND share = ?7
+    AND phase = 'delivered' AND phase_at <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?8 MICROSECOND) LIMIT ?9) AS counted;
 
 -- name: delivered_next
-SELECT id FROM `outbox` FORCE INDEX (phase)
-WHERE topic = ?1 AND version = ?2 AND phase = 'delivered'
-    AND phase_at <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?3 MICROSECOND)
-ORDER BY phase_at, id LIMIT ?4 FOR UPDATE SKIP LOCKED;
+SELECT id FROM `outbox` FORCE INDEX (route)
+WHERE topic = ?1 AND subscriber = ?2 AND lane = ?3 AND blocked_key = ?4 AND version = ?5 AND sealed = ?6 AND share = ?7
+    AND phase = 'delivered' AND phase_at <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?8 MICROSECOND)
+ORDER BY phase_at LIMIT ?9 FOR UPDATE SKIP LOCKED;
 
 -- name: delivered_purge
 DELETE o FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
@@ -21,15 +22,15 @@ WHERE o.state = 'delivered'
     AND COALESCE(o.settled_at, o.created_at) <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND);
 
 -- name: dead_count
-SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` FORCE INDEX (phase)
-WHERE topic = ?1 AND version = ?2 AND phase = 'dead'
-    AND phase_at <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?3 MICROSECOND) LIMIT ?4) AS counted;
+SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` FORCE INDEX (route)
+WHERE topic = ?1 AND subscriber = ?2 AND lane = ?3 AND blocked_key = ?4 AND version = ?5 AND sealed = ?6 AND share = ?7
+    AND phase = 'dead' AND phase_at <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?8 MICROSECOND) LIMIT ?9) AS counted;
 
 -- name: dead_next
-SELECT id FROM `outbox` FORCE INDEX (phase)
-WHERE topic = ?1 AND version = ?2 AND phase = 'dead'
-    AND phase_at <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?3 MICROSECOND)
-ORDER BY phase_at, id LIMIT ?4 FOR UPDATE SKIP LOCKED;
+SELECT id FROM `outbox` FORCE INDEX (route)
+WHERE topic = ?1 AND subscriber = ?2 AND lane = ?3 AND blocked_key = ?4 AND version = ?5 AND sealed = ?6 AND share = ?7
+    AND phase = 'dead' AND phase_at <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?8 MICROSECOND)
+ORDER BY phase_at LIMIT ?9 FOR UPDATE SKIP LOCKED;
 
 -- name: dead_purge
 DELETE o FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
@@ -52,16 +53,16 @@ STRAIGHT_JOIN `outbox_discarded` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(list
 WHERE o.discarded_at <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND);
 
 -- name: keep_lock
-UPDATE `outbox_duties`
+UPDATE `outbox_locks`
 SET holder = ?2, held_until = (UTC_TIMESTAMP(6) + INTERVAL ?3 MICROSECOND)
 WHERE name = ?1 AND (holder = ?2 OR held_until <= UTC_TIMESTAMP(6));
 
 -- name: lock_holder
 -- Reads the holder back, because the affected-row count of an UPDATE depends on the pool's connection options.
-SELECT holder FROM `outbox_duties` WHERE name = ?1;
+SELECT holder FROM `outbox_locks` WHERE name = ?1;
 
 -- name: first_lock
-INSERT INTO `outbox_duties` (holder, held_until, name) VALUES (?2, (UTC_TIMESTAMP(6) + INTERVAL ?3 MICROSECOND),
+INSERT INTO `outbox_locks` (holder, held_until, name) VALUES (?2, (UTC_TIMESTAMP(6) + INTERVAL ?3 MICROSECOND),
     ?1);
 
 -- name: has_inbox

@@ -1,13 +1,12 @@
 -- name: waiting
 SELECT id, `key`, payload, headers, dedup_key, TIMESTAMPDIFF(MICROSECOND, created_at, available_at)
 FROM `outbox`
-WHERE SUBSTRING_INDEX(topic, '/', 1) = ?1
-    AND ?2 IN (version, CASE WHEN version BETWEEN 2140010000 AND 2141169999 THEN version % 10000 END)
-    AND state IN ('pending', 'processing')
+WHERE topic = ?1 AND subscriber = '' AND version = ?2 AND state IN ('pending', 'processing')
 ORDER BY created_at, id;
 
 -- name: look
-SELECT topic, version, state, unsettled, TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), available_at),
+SELECT topic, subscriber, lane, blocked_key, version, sealed, share, state, unsettled,
+    TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), available_at),
     TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), leased_until), errors
 FROM `outbox` WHERE id = ?1;
 
@@ -16,6 +15,7 @@ FROM `outbox` WHERE id = ?1;
 SELECT o.id, o.`key`, o.payload, o.headers, o.attempts,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at),
+    o.message_id, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.expires_from), o.expires_after_ms, o.on_expiry,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) FROM `outbox` AS o
 WHERE o.id = ? AND o.state = 'pending' AND o.unsettled = 0 AND o.available_at <= UTC_TIMESTAMP(6)
     FOR UPDATE SKIP LOCKED;
@@ -32,7 +32,9 @@ WHERE id = ?1 AND unsettled > 0 AND state = 'processing';
 
 -- name: advance_messages
 UPDATE `outbox`
-SET available_at = GREATEST(available_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+SET retry_at = GREATEST(retry_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    expires_from = GREATEST(expires_from - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    available_at = GREATEST(available_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
     leased_until = GREATEST(leased_until - INTERVAL ?1 MICROSECOND, '1970-01-01'),
     created_at = GREATEST(created_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
     settled_at = GREATEST(settled_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
@@ -57,20 +59,33 @@ UPDATE `outbox` SET available_at = UTC_TIMESTAMP(6)
 WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > UTC_TIMESTAMP(6);
 
 -- name: end_held_up
--- The first message of a blocked key has its retry time in `leased_until`.
-UPDATE `outbox` SET leased_until = UTC_TIMESTAMP(6)
-WHERE state = 'pending' AND unsettled = 0 AND leased_until > UTC_TIMESTAMP(6);
+UPDATE `outbox` SET retry_at = UTC_TIMESTAMP(6)
+WHERE state = 'pending' AND unsettled = 0 AND retry_at > UTC_TIMESTAMP(6);
 
 -- name: advance_journal
 UPDATE `outbox_journal` SET at = GREATEST(at - INTERVAL ?1 MICROSECOND, '1970-01-01');
 
--- name: advance_paused
-UPDATE `outbox_paused`
+-- name: advance_pauses
+UPDATE `outbox_pauses`
 SET paused_at = GREATEST(paused_at - INTERVAL ?1 MICROSECOND, '1970-01-01');
 
+-- name: advance_outages
+UPDATE `outbox_outages`
+SET since = GREATEST(since - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    `until` = GREATEST(`until` - INTERVAL ?1 MICROSECOND, '1970-01-01');
+
 -- name: advance_locks
-UPDATE `outbox_duties`
+UPDATE `outbox_locks`
 SET held_until = GREATEST(held_until - INTERVAL ?1 MICROSECOND, '1970-01-01');
+
+-- name: advance_lanes
+UPDATE `outbox_lanes`
+SET held_until = GREATEST(held_until - INTERVAL ?1 MICROSECOND, '1970-01-01');
+
+-- name: advance_schedules
+UPDATE `outbox_schedules`
+SET last_tick = GREATEST(last_tick - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    enabled_at = GREATEST(enabled_at - INTERVAL ?1 MICROSECOND, '1970-01-01');
 
 -- name: advance_discarded
 UPDATE `outbox_discarded`

@@ -1,55 +1,55 @@
 -- name: list
 -- The separate bound on the time alone looks redundant, but it is the condition that the index scan uses.
-SELECT o.id, o.topic, o.version, o.key, o.attempts, o.redrives, o.errors::text,
-    o.created_at, coalesce(o.settled_at, o.created_at)
+SELECT o.id, o.topic, o.subscriber, o.version, o.key, o.attempts, o.redrives, o.errors::text,
+    o.created_at, coalesce(o.settled_at, o.created_at), o.erased_at IS NOT NULL
 FROM "public"."outbox" AS o
 WHERE o.state = 'dead'
-    AND ($1::text IS NULL OR o.topic = $1 COLLATE "C" OR starts_with(o.topic, $1 || '/')
-        OR starts_with(o.topic, $1 || '@'))
-    AND ($2::text IS NULL OR o.key = $2)
-    AND ($3::text IS NULL OR strpos(o.errors->-1->>'text', $3) > 0)
-    AND ($4::bigint IS NULL OR coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch'
-        + $4 * interval '1 microsecond')
-    AND ($5::bigint IS NULL OR coalesce(o.settled_at, o.created_at) >= timestamptz 'epoch'
-        + $5 * interval '1 microsecond')
+    AND ($1::text IS NULL OR o.topic = $1 COLLATE "C" OR (o.topic COLLATE "C", o.subscriber) = ($2, $3))
+    AND (NOT $8 OR o.erased_at IS NULL)
+    AND ($4::text IS NULL OR o.key = $4)
+    AND ($5::text IS NULL OR strpos(o.errors->-1->>'text', $5) > 0)
+    AND ($6::bigint IS NULL OR coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch'
+        + $6 * interval '1 microsecond')
+    AND ($7::bigint IS NULL OR coalesce(o.settled_at, o.created_at) >= timestamptz 'epoch'
+        + $7 * interval '1 microsecond')
     AND coalesce(o.settled_at, o.created_at)
-        <= coalesce(timestamptz 'epoch' + $6 * interval '1 microsecond', 'infinity')
-    AND ($6::bigint IS NULL OR (coalesce(o.settled_at, o.created_at),
-        o.id) < (timestamptz 'epoch' + $6 * interval '1 microsecond', $7::uuid))
+        <= coalesce(timestamptz 'epoch' + $9 * interval '1 microsecond', 'infinity')
+    AND ($9::bigint IS NULL OR (coalesce(o.settled_at, o.created_at),
+        o.id) < (timestamptz 'epoch' + $9 * interval '1 microsecond', $10::uuid))
 ORDER BY coalesce(o.settled_at, o.created_at) DESC, o.id DESC
-LIMIT $8;
+LIMIT $11;
 
 -- name: count
 SELECT count(*) FROM (SELECT FROM "public"."outbox" AS o
 WHERE o.state = 'dead'
-    AND ($1::text IS NULL OR o.topic = $1 COLLATE "C" OR starts_with(o.topic, $1 || '/')
-        OR starts_with(o.topic, $1 || '@'))
-    AND ($2::text IS NULL OR o.key = $2)
-    AND ($3::text IS NULL OR strpos(o.errors->-1->>'text', $3) > 0)
-    AND ($4::bigint IS NULL OR coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch'
-        + $4 * interval '1 microsecond')
-    AND ($5::bigint IS NULL OR coalesce(o.settled_at, o.created_at) >= timestamptz 'epoch'
-        + $5 * interval '1 microsecond') LIMIT $6) AS few;
+    AND ($1::text IS NULL OR o.topic = $1 COLLATE "C" OR (o.topic COLLATE "C", o.subscriber) = ($2, $3))
+    AND (NOT $8 OR o.erased_at IS NULL)
+    AND ($4::text IS NULL OR o.key = $4)
+    AND ($5::text IS NULL OR strpos(o.errors->-1->>'text', $5) > 0)
+    AND ($6::bigint IS NULL OR coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch'
+        + $6 * interval '1 microsecond')
+    AND ($7::bigint IS NULL OR coalesce(o.settled_at, o.created_at) >= timestamptz 'epoch'
+        + $7 * interval '1 microsecond') LIMIT $9) AS few;
 
 -- name: reasons
 -- Groups the most recent dead letters by topic and last error.
-SELECT split_part(latest.topic, '/', 1), latest.error, count(*)
+SELECT latest.topic, latest.subscriber, latest.error, count(*)
 FROM (
-    SELECT o.topic, o.errors->-1->>'text' AS error
+    SELECT o.topic, o.subscriber, o.errors->-1->>'text' AS error
     FROM "public"."outbox" AS o
     WHERE o.state = 'dead'
-        AND ($1::text IS NULL OR o.topic = $1 COLLATE "C" OR starts_with(o.topic, $1 || '/')
-            OR starts_with(o.topic, $1 || '@'))
-        AND ($2::text IS NULL OR o.key = $2)
-        AND ($3::text IS NULL OR strpos(o.errors->-1->>'text', $3) > 0)
-        AND ($4::bigint IS NULL OR coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch'
-            + $4 * interval '1 microsecond')
-        AND ($5::bigint IS NULL OR coalesce(o.settled_at, o.created_at) >= timestamptz 'epoch'
-            + $5 * interval '1 microsecond')
+        AND ($1::text IS NULL OR o.topic = $1 COLLATE "C" OR (o.topic COLLATE "C", o.subscriber) = ($2, $3))
+        AND (NOT $8 OR o.erased_at IS NULL)
+        AND ($4::text IS NULL OR o.key = $4)
+        AND ($5::text IS NULL OR strpos(o.errors->-1->>'text', $5) > 0)
+        AND ($6::bigint IS NULL OR coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch'
+            + $6 * interval '1 microsecond')
+        AND ($7::bigint IS NULL OR coalesce(o.settled_at, o.created_at) >= timestamptz 'epoch'
+            + $7 * interval '1 microsecond')
     ORDER BY coalesce(o.settled_at, o.created_at) DESC, o.id DESC
-    LIMIT $6) AS latest
-GROUP BY 1, 2
-ORDER BY 3 DESC, 1, 2;
+    LIMIT $9) AS latest
+GROUP BY 1, 2, 3
+ORDER BY 4 DESC, 1, 2, 3;
 
 -- name: named
 -- Reads the details for the journal when a dead letter is changed by id. Returns the key and payload only if the payload is being
@@ -57,25 +57,32 @@ ORDER BY 3 DESC, 1, 2;
 --
 -- Here and below, `state || ''` matches no index, which forces a lookup by id. Otherwise the planner may scan all dead letters when
 -- its statistics say that there are none.
-SELECT o.topic, CASE WHEN $2 THEN o.key END, CASE WHEN $2 THEN o.payload::text END
+SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share,
+    CASE WHEN $2 THEN o.key END, CASE WHEN $2 THEN o.payload::text END, o.erased_at IS NOT NULL
 FROM "public"."outbox" AS o
 WHERE o.id = $1 AND o.state || '' = 'dead'
 FOR UPDATE;
 
+-- name: correct
+-- Replaces each of payload, version, headers and topic whose parameter is not NULL. A row leaves its lane together with its topic.
+UPDATE "public"."outbox" AS o
+SET payload = coalesce($2::json, o.payload), version = coalesce($3::int, o.version),
+    headers = CASE WHEN $4::text IS NULL THEN o.headers ELSE nullif($4, '{}')::json END,
+    topic = coalesce($5::text, o.topic),
+    lane = CASE WHEN $5 IS NULL THEN o.lane ELSE 0 END, blocked_key = CASE WHEN $5 IS NULL THEN o.blocked_key ELSE 0 END
+WHERE o.id = $1 AND o.state || '' = 'dead' AND o.erased_at IS NULL;
+
 -- name: redrive
--- A message of an ordered topic returns to its original position. A redriven message never expires. The headers are edited as text,
--- because `jsonb` rejects \u0000.
+-- A message of an ordered topic returns to its original position. A redriven message never expires, whether its expiry is in the
+-- columns or in a header. If $2 is true, a due time in the future is kept.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', attempts = 0, unsettled = 0, redrives = LEAST(o.redrives + 1, 2000000000),
-    fencing_token = NULL,
-    payload = coalesce($2::json, o.payload), version = coalesce($4::int, o.version),
-    headers = CASE WHEN strpos(o.headers::text, '"outbox-expires"') > 0
-        THEN regexp_replace(o.headers::text, '([{,]\s*"outbox-expires"\s*:\s*")([^"\\]|\\.)*', '\1never')::json ELSE o.headers END,
-    available_at = CASE WHEN strpos(o.topic, '/') > 0 THEN o.available_at ELSE statement_timestamp() END,
-    leased_until = NULL, settled_at = NULL
-WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'dead'
-    AND ($3::text IS NULL OR ($3 IN (split_part(o.topic, '/', 1), split_part(o.topic, '@', 1))
-        AND o.version BETWEEN $5::int AND $4::int))
+    fencing_token = NULL, leased_until = NULL, retry_at = NULL, settled_at = NULL,
+    on_expiry = CASE WHEN o.expires_after_ms IS NOT NULL OR strpos(o.headers::text, 'outbox-expires') > 0
+        THEN 'deliver' ELSE o.on_expiry END,
+    available_at = CASE WHEN o.lane > 0 OR ($2 AND o.available_at > statement_timestamp())
+        THEN o.available_at ELSE statement_timestamp() END
+WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'dead' AND o.erased_at IS NULL
 RETURNING o.id;
 
 -- name: discard
@@ -83,14 +90,14 @@ RETURNING o.id;
 WITH discarded AS (
     DELETE FROM "public"."outbox" AS o
     WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'dead'
-    RETURNING o.id, split_part(o.topic, '/', 1) AS topic, o.version, o.key, o.attempts, o.redrives, o.errors,
-    o.created_at,
-    coalesce(o.settled_at, o.created_at) AS died_at
+    RETURNING o.id, o.topic, o.subscriber, o.message_id, o.version, o.key, o.attempts, o.redrives, o.errors, o.created_at,
+        coalesce(o.settled_at, o.created_at) AS died_at
 )
 INSERT INTO "public"."outbox_discarded" AS noted
-    (id, topic, version, key, attempts, redrives, errors, reason, created_at, died_at)
-SELECT id, topic, version, key, attempts, redrives, errors, $2, created_at, died_at FROM discarded
-ON CONFLICT (id) DO UPDATE SET topic = excluded.topic, version = excluded.version, key = excluded.key,
+    (id, topic, subscriber, message_id, version, key, attempts, redrives, errors, reason, created_at, died_at)
+SELECT id, topic, subscriber, message_id, version, key, attempts, redrives, errors, $2, created_at, died_at FROM discarded
+ON CONFLICT (id) DO UPDATE SET topic = excluded.topic, subscriber = excluded.subscriber, message_id = excluded.message_id,
+    version = excluded.version, key = excluded.key,
     attempts = excluded.attempts, redrives = excluded.redrives, errors = excluded.errors,
     reason = excluded.reason, created_at = excluded.created_at, died_at = excluded.died_at,
     discarded_at = excluded.discarded_at
@@ -101,29 +108,62 @@ RETURNING noted.id;
 SELECT o.id, coalesce(o.settled_at, o.created_at)
 FROM "public"."outbox" AS o
 WHERE o.state = 'dead'
-    AND ($1::text IS NULL OR o.topic = $1 COLLATE "C" OR starts_with(o.topic, $1 || '/')
-        OR starts_with(o.topic, $1 || '@'))
-    AND ($2::text IS NULL OR o.key = $2)
-    AND ($3::text IS NULL OR strpos(o.errors->-1->>'text', $3) > 0)
-    AND ($4::bigint IS NULL OR coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch'
-        + $4 * interval '1 microsecond')
-    AND ($5::bigint IS NULL OR coalesce(o.settled_at, o.created_at) >= timestamptz 'epoch'
-        + $5 * interval '1 microsecond')
+    AND ($1::text IS NULL OR o.topic = $1 COLLATE "C" OR (o.topic COLLATE "C", o.subscriber) = ($2, $3))
+    AND (NOT $8 OR o.erased_at IS NULL)
+    AND ($4::text IS NULL OR o.key = $4)
+    AND ($5::text IS NULL OR strpos(o.errors->-1->>'text', $5) > 0)
+    AND ($6::bigint IS NULL OR coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch'
+        + $6 * interval '1 microsecond')
+    AND ($7::bigint IS NULL OR coalesce(o.settled_at, o.created_at) >= timestamptz 'epoch'
+        + $7 * interval '1 microsecond')
     AND coalesce(o.settled_at, o.created_at)
-        >= coalesce(timestamptz 'epoch' + $6 * interval '1 microsecond', '-infinity')
-    AND ($6::bigint IS NULL OR (coalesce(o.settled_at, o.created_at),
-        o.id) > (timestamptz 'epoch' + $6 * interval '1 microsecond', $7::uuid))
+        >= coalesce(timestamptz 'epoch' + $9 * interval '1 microsecond', '-infinity')
+    AND ($9::bigint IS NULL OR (coalesce(o.settled_at, o.created_at),
+        o.id) > (timestamptz 'epoch' + $9 * interval '1 microsecond', $10::uuid))
 ORDER BY coalesce(o.settled_at, o.created_at), o.id
-LIMIT $8
+LIMIT $11
 FOR UPDATE SKIP LOCKED;
 
 -- name: discarded
-SELECT o.id, o.topic, o.version, o.key, o.attempts, o.redrives, o.errors::text,
+SELECT o.id, o.topic, o.subscriber, o.version, o.key, o.attempts, o.redrives, o.errors::text,
     o.created_at, o.died_at,
     o.reason, o.discarded_at
 FROM "public"."outbox_discarded" AS o
-WHERE ($1::text IS NULL OR o.topic = $1 COLLATE "C")
-    AND ($2::bigint IS NULL OR (o.discarded_at, o.id) < (timestamptz 'epoch' + $2 * interval '1 microsecond',
-        $3::uuid))
+WHERE ($1::text IS NULL OR o.topic = $1 COLLATE "C" OR (o.topic COLLATE "C", o.subscriber) = ($2, $3))
+    AND ($4::bigint IS NULL OR (o.discarded_at, o.id) < (timestamptz 'epoch' + $4 * interval '1 microsecond',
+        $5::uuid))
 ORDER BY o.discarded_at DESC, o.id DESC
-LIMIT $4;
+LIMIT $6;
+
+-- name: undeliverable
+-- Finds each topic that has waiting rows with one index descent, and returns rows of the topics that are not valid.
+WITH RECURSIVE waiting AS (
+    (SELECT o.topic COLLATE "C" AS topic FROM "public"."outbox" AS o
+        WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
+        ORDER BY o.topic COLLATE "C", o.subscriber, o.lane LIMIT 1)
+    UNION ALL
+    SELECT later.topic FROM waiting, LATERAL (
+        SELECT o.topic COLLATE "C" AS topic FROM "public"."outbox" AS o
+        WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL AND o.topic COLLATE "C" > waiting.topic
+        ORDER BY o.topic COLLATE "C", o.subscriber, o.lane LIMIT 1) AS later
+)
+SELECT found.id FROM waiting, LATERAL (
+    SELECT o.id FROM "public"."outbox" AS o
+    WHERE o.topic COLLATE "C" = waiting.topic AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
+    ORDER BY o.subscriber, o.lane LIMIT $1) AS found
+WHERE octet_length(waiting.topic) NOT BETWEEN 1 AND 255 OR waiting.topic ~ '[^a-z0-9._-]'
+LIMIT $1;
+
+-- name: lock_undeliverable
+-- Reads the topics again, because an operator may have corrected them since the search.
+SELECT o.id, o.topic FROM "public"."outbox" AS o
+WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'pending' AND o.unsettled + 0 = 0
+FOR UPDATE SKIP LOCKED;
+
+-- name: dead_undeliverable
+UPDATE "public"."outbox" AS o
+SET state = 'dead', attempts = 1, fencing_token = NULL, settled_at = statement_timestamp(),
+    errors = (CASE WHEN jsonb_array_length(o.errors) >= 10 THEN o.errors - 0 ELSE o.errors END)
+        || jsonb_build_array(jsonb_build_object('attempt', 1,
+            'at', (extract(epoch FROM statement_timestamp()) * 1000)::bigint, 'text', $2::text))
+WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'pending' AND o.unsettled + 0 = 0;

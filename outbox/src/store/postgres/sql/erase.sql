@@ -3,46 +3,55 @@
 -- it would keep blocking a key whose name has been erased.
 UPDATE "public"."outbox" AS o
 SET payload = $3::json, headers = NULL, key = NULL, dedup_key = NULL, errors = '[]',
-    topic = regexp_replace(o.topic, '/(..)k.*$', '/\1')
+    sealed = false, blocked_key = 0, retry_at = NULL, erased_at = statement_timestamp()
 WHERE o.id = ANY($1::uuid[]) AND o.state || '' IN ('dead', 'delivered') AND o.key = $2;
 
--- name: lanes
-SELECT DISTINCT topic FROM "public"."outbox" WHERE id = ANY($1::uuid[]) AND fencing_token = '00000000-0000-0000-0000-000000000000';
+-- name: any_in_lane
+-- Returns a row if any of these rows is unchanged since it was published to a lane. Only then does the role need privileges on the
+-- table of lanes.
+SELECT 1 FROM "public"."outbox" WHERE id = ANY($1::uuid[]) AND state || '' = 'pending' AND fencing_token IS NOT NULL LIMIT 1;
 
 -- name: from_lanes
--- Turns the given rows of these lanes into ordinary pending rows, unless they are in flight. Locking the lanes' rows in
--- `outbox_duties` keeps more rows from being claimed. A claim that is already running detects the change through `held_until`.
+-- Turns those rows into ordinary pending rows, unless they are in flight. Locking their lanes keeps more rows from being claimed. A
+-- claim that is already running detects the change through `held_until`.
 WITH lanes AS (
-    UPDATE "public"."outbox_duties" SET held_until = held_until + interval '1 microsecond'
-    WHERE name = ANY($2)
-    RETURNING in_hand
+    UPDATE "public"."outbox_lanes" AS l SET held_until = l.held_until + interval '1 microsecond'
+    WHERE (l.topic COLLATE "C", l.subscriber, l.lane) IN (
+        SELECT o.topic COLLATE "C", o.subscriber, o.lane FROM "public"."outbox" AS o WHERE o.id = ANY($1::uuid[]))
+    RETURNING l.in_flight
 )
-UPDATE "public"."outbox" AS o SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL
-WHERE o.id = ANY($1::uuid[]) AND o.fencing_token = '00000000-0000-0000-0000-000000000000'
-    AND o.id <> ALL(ARRAY(SELECT unnest(in_hand) FROM lanes));
+UPDATE "public"."outbox" AS o SET fencing_token = NULL
+WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'pending' AND o.fencing_token IS NOT NULL
+    AND o.id <> ALL(ARRAY(SELECT unnest(in_flight) FROM lanes));
 
 -- name: waiting
+-- A pending row that still has a token is in flight in its lane.
 WITH discarded AS (
     DELETE FROM "public"."outbox" AS o
-    WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'pending' AND o.key = $2
-    RETURNING o.id, split_part(o.topic, '/', 1) AS topic, o.version, o.attempts, o.redrives, o.created_at
+    WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'pending' AND o.fencing_token IS NULL AND o.key = $2
+    RETURNING o.id, o.topic, o.subscriber, o.message_id, o.version, o.attempts, o.redrives, o.created_at
 )
 INSERT INTO "public"."outbox_discarded" AS noted
-    (id, topic, version, attempts, redrives, errors, reason, created_at, died_at)
-SELECT id, topic, version, attempts, redrives, '[]', $3, created_at, statement_timestamp() FROM discarded
-ON CONFLICT (id) DO UPDATE SET topic = excluded.topic, version = excluded.version, key = NULL,
+    (id, topic, subscriber, message_id, version, attempts, redrives, errors, reason, created_at, died_at)
+SELECT id, topic, subscriber, message_id, version, attempts, redrives, '[]', $3, created_at, statement_timestamp() FROM discarded
+ON CONFLICT (id) DO UPDATE SET topic = excluded.topic, subscriber = excluded.subscriber, message_id = excluded.message_id,
+    version = excluded.version, key = NULL,
     attempts = excluded.attempts, redrives = excluded.redrives, errors = excluded.errors,
     reason = excluded.reason, created_at = excluded.created_at, died_at = excluded.died_at,
     discarded_at = excluded.discarded_at;
 
 -- name: notes
-UPDATE "public"."outbox_discarded" SET key = NULL, errors = '[]' WHERE (topic = $1 COLLATE "C" OR starts_with(topic, $1 || '@')) AND key = $2;
+UPDATE "public"."outbox_discarded" SET errors = '[]', key = NULL
+WHERE (topic = $1 COLLATE "C" OR (topic COLLATE "C", subscriber) = ($2, $3)) AND key = $4;
 
 -- name: journal
-UPDATE "public"."outbox_journal" SET key = NULL, filter = NULL, replaced = NULL
-WHERE (topic = $1 COLLATE "C" OR starts_with(topic, $1 || '@') OR topic IS NULL) AND (key = $2 OR strpos(filter, $3) > 0);
+UPDATE "public"."outbox_journal" SET filter = NULL, replaced = NULL, key = NULL
+WHERE (topic IS NULL OR topic = $1 COLLATE "C" OR (topic COLLATE "C", subscriber) = ($2, $3))
+    AND (key = $4 OR strpos(filter, $5) > 0);
 
 -- name: count
-SELECT (SELECT count(*) FROM "public"."outbox_discarded" WHERE (topic = $1 COLLATE "C" OR starts_with(topic, $1 || '@')) AND key = $2),
+SELECT (SELECT count(*) FROM "public"."outbox_discarded"
+        WHERE (topic = $1 COLLATE "C" OR (topic COLLATE "C", subscriber) = ($2, $3)) AND key = $4),
     (SELECT count(*) FROM "public"."outbox_journal"
-        WHERE (topic = $1 COLLATE "C" OR starts_with(topic, $1 || '@') OR topic IS NULL) AND (key = $2 OR strpos(filter, $3) > 0));
+        WHERE (topic IS NULL OR topic = $1 COLLATE "C" OR (topic COLLATE "C", subscriber) = ($2, $3))
+            AND (key = $4 OR strpos(filter, $5) > 0));

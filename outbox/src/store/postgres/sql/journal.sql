@@ -1,19 +1,19 @@
 -- name: note
 INSERT INTO "public"."outbox_journal"
-    (id, part, operator, action, topic, message, key, filter, count, reason, replaced)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11);
+    (id, part, operator, action, topic, subscriber, message, key, filter, count, reason, replaced)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12);
 
 -- name: list
 -- A change that took several transactions is stored in parts, and listed as one entry.
-SELECT j.id, j.at, j.operator, j.role, j.action, j.topic, j.message, j.key, j.filter,
+SELECT j.id, j.at, j.operator, j.role, j.action, j.topic, j.subscriber, j.message, j.key, j.filter,
     (SELECT sum(part.count)::bigint FROM "public"."outbox_journal" AS part WHERE part.id = j.id), j.reason, j.replaced
 FROM "public"."outbox_journal" AS j
 WHERE j.part = 0
-    AND ($1::text IS NULL OR j.topic = $1 COLLATE "C")
-    AND ($2::uuid IS NULL OR j.message = $2)
-    AND ($3::uuid IS NULL OR j.id < $3)
+    AND ($1::text IS NULL OR j.topic = $1 COLLATE "C" OR (j.topic COLLATE "C", j.subscriber) = ($2, $3))
+    AND ($4::uuid IS NULL OR j.message = $4)
+    AND ($5::uuid IS NULL OR j.id < $5)
 ORDER BY j.id DESC
-LIMIT $4;
+LIMIT $6;
 
 -- name: savepoint
 SAVEPOINT journal_entry;

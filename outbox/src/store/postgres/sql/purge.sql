@@ -1,21 +1,23 @@
 -- name: delivered_routes
 -- Finds each route with one index descent.
 WITH RECURSIVE route AS (
-    (SELECT topic COLLATE "C" AS topic, version FROM "public"."outbox" WHERE state = 'delivered'
-        ORDER BY topic COLLATE "C", version LIMIT 1)
+    (SELECT topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share FROM "public"."outbox" WHERE state = 'delivered'
+        ORDER BY 1, 2, 3, 4, 5, 6, 7 LIMIT 1)
     UNION ALL
-    SELECT later.topic, later.version FROM route, LATERAL (
-        SELECT o.topic COLLATE "C" AS topic, o.version FROM "public"."outbox" AS o
-        WHERE state = 'delivered' AND (o.topic COLLATE "C", o.version) > (route.topic, route.version)
-        ORDER BY o.topic COLLATE "C", o.version LIMIT 1) AS later
+    SELECT later.* FROM route AS r, LATERAL (
+        SELECT topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share FROM "public"."outbox"
+        WHERE state = 'delivered' AND (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share)
+            > (r.topic, r.subscriber, r.lane, r.blocked_key, r.version, r.sealed, r.share)
+        ORDER BY 1, 2, 3, 4, 5, 6, 7 LIMIT 1) AS later
 )
-SELECT topic, version FROM route;
+SELECT * FROM route;
 
 -- name: delivered_count
 SELECT count(*) FROM (SELECT FROM "public"."outbox" AS o
-    WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.state = 'delivered'
-        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $3 * interval '1 microsecond'
-            LIMIT $4) AS few;
+    WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+        AND o.state = 'delivered'
+        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $8 * interval '1 microsecond'
+            LIMIT $9) AS few;
 
 -- name: delivered_purge
 -- The outer WHERE repeats every condition, because a row may have been redriven while this statement waited. It compares the state
@@ -23,43 +25,49 @@ SELECT count(*) FROM (SELECT FROM "public"."outbox" AS o
 DELETE FROM "public"."outbox" AS o
 WHERE o.id = ANY(ARRAY(
         SELECT o.id FROM "public"."outbox" AS o
-        WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.state = 'delivered'
-        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $3 * interval '1 microsecond'
+        WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+        AND o.state = 'delivered'
+        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $8 * interval '1 microsecond'
         ORDER BY coalesce(o.settled_at, o.created_at), o.id
-        LIMIT $4
+        LIMIT $9
         FOR UPDATE SKIP LOCKED))
-    AND o.topic = $1 COLLATE "C" AND o.version = $2 AND o.state || '' = 'delivered'
-        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $3 * interval '1 microsecond';
+    AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+        AND o.state || '' = 'delivered'
+        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $8 * interval '1 microsecond';
 
 -- name: dead_routes
 WITH RECURSIVE route AS (
-    (SELECT topic COLLATE "C" AS topic, version FROM "public"."outbox" WHERE state = 'dead'
-        ORDER BY topic COLLATE "C", version LIMIT 1)
+    (SELECT topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share FROM "public"."outbox" WHERE state = 'dead'
+        ORDER BY 1, 2, 3, 4, 5, 6, 7 LIMIT 1)
     UNION ALL
-    SELECT later.topic, later.version FROM route, LATERAL (
-        SELECT o.topic COLLATE "C" AS topic, o.version FROM "public"."outbox" AS o
-        WHERE state = 'dead' AND (o.topic COLLATE "C", o.version) > (route.topic, route.version)
-        ORDER BY o.topic COLLATE "C", o.version LIMIT 1) AS later
+    SELECT later.* FROM route AS r, LATERAL (
+        SELECT topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share FROM "public"."outbox"
+        WHERE state = 'dead' AND (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share)
+            > (r.topic, r.subscriber, r.lane, r.blocked_key, r.version, r.sealed, r.share)
+        ORDER BY 1, 2, 3, 4, 5, 6, 7 LIMIT 1) AS later
 )
-SELECT topic, version FROM route;
+SELECT * FROM route;
 
 -- name: dead_count
 SELECT count(*) FROM (SELECT FROM "public"."outbox" AS o
-    WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.state = 'dead'
-        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $3 * interval '1 microsecond'
-            LIMIT $4) AS few;
+    WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+        AND o.state = 'dead'
+        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $8 * interval '1 microsecond'
+            LIMIT $9) AS few;
 
 -- name: dead_purge
 DELETE FROM "public"."outbox" AS o
 WHERE o.id = ANY(ARRAY(
         SELECT o.id FROM "public"."outbox" AS o
-        WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.state = 'dead'
-        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $3 * interval '1 microsecond'
+        WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+        AND o.state = 'dead'
+        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $8 * interval '1 microsecond'
         ORDER BY coalesce(o.settled_at, o.created_at), o.id
-        LIMIT $4
+        LIMIT $9
         FOR UPDATE SKIP LOCKED))
-    AND o.topic = $1 COLLATE "C" AND o.version = $2 AND o.state || '' = 'dead'
-        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $3 * interval '1 microsecond';
+    AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+        AND o.state || '' = 'dead'
+        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $8 * interval '1 microsecond';
 
 -- name: notes_count
 SELECT count(*) FROM (SELECT FROM "public"."outbox_discarded" AS o
@@ -78,11 +86,11 @@ WHERE o.id = ANY(ARRAY(
 
 -- name: acquire_lock
 -- A single statement, so that only one of two competing relays gets the lock.
-INSERT INTO "public"."outbox_duties" AS duty (name, holder, held_until)
+INSERT INTO "public"."outbox_locks" AS held (name, holder, held_until)
 VALUES ($1, $2, statement_timestamp() + $3 * interval '1 microsecond')
 ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, held_until = excluded.held_until
-WHERE duty.holder = excluded.holder OR duty.held_until <= statement_timestamp()
-RETURNING duty.name;
+WHERE held.holder = excluded.holder OR held.held_until <= statement_timestamp()
+RETURNING held.name;
 
 -- name: has_inbox
 -- Returns a row if the inbox exists and this role may purge it. Selecting from a table refreshes the session's catalog cache, so

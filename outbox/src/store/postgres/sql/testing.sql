@@ -2,29 +2,25 @@
 SELECT id, key, payload::text, headers::text, dedup_key,
     (extract(epoch FROM available_at - created_at) * 1000000)::bigint
 FROM "public"."outbox"
-WHERE (topic = $1 COLLATE "C" OR starts_with(topic, $1 || '/'))
-    AND $2 IN (version, CASE WHEN version BETWEEN 2140010000 AND 2141169999 THEN version % 10000 END)
-    AND state IN ('pending', 'processing')
+WHERE topic = $1 COLLATE "C" AND subscriber = '' AND version = $2 AND state IN ('pending', 'processing')
 ORDER BY created_at, id;
 
 -- name: look
--- A row that waits in a lane is stored as if it were leased, so it is reported as pending here.
-SELECT topic, version, CASE WHEN waits THEN 'pending' ELSE state END, CASE WHEN waits THEN 0 ELSE unsettled END,
+SELECT topic, subscriber, lane, blocked_key, version, sealed, share, state, unsettled,
     (extract(epoch FROM available_at - statement_timestamp()) * 1000000)::bigint,
-    (extract(epoch FROM CASE WHEN waits THEN NULL ELSE leased_until END - statement_timestamp()) * 1000000)::bigint,
-    errors::text
-FROM (SELECT *, fencing_token = '00000000-0000-0000-0000-000000000000' AS waits FROM "public"."outbox") AS o
+    (extract(epoch FROM leased_until - statement_timestamp()) * 1000000)::bigint, errors::text
+FROM "public"."outbox"
 WHERE id = $1;
 
 -- name: claim
 -- Skips a locked row, as a relay's claim does.
 UPDATE "public"."outbox" AS o
 SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $2,
-    leased_until = statement_timestamp() + $3 * interval '1 microsecond'
+    leased_until = statement_timestamp() + $3 * interval '1 microsecond', claimed_by = $4, retry_at = NULL
 WHERE o.id = ANY(ARRAY(SELECT id FROM "public"."outbox" WHERE id = $1 FOR UPDATE SKIP LOCKED))
-    AND (o.state = 'pending' AND o.unsettled + 0 = 0 OR o.fencing_token = '00000000-0000-0000-0000-000000000000')
-    AND o.available_at <= statement_timestamp()
-RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, statement_timestamp();
+    AND o.state = 'pending' AND o.unsettled + 0 = 0 AND o.available_at <= statement_timestamp()
+RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at,
+    o.message_id, o.expires_from, o.expires_after_ms, o.on_expiry, statement_timestamp();
 
 -- name: expired
 SELECT id, attempts, unsettled FROM "public"."outbox"
@@ -41,7 +37,11 @@ WHERE id = $1 AND unsettled + 0 > 0 AND state = 'processing';
 -- Locks the rows in the same order as a settle does.
 WITH locked AS MATERIALIZED (SELECT id AS locked_id FROM "public"."outbox" ORDER BY id FOR UPDATE)
 UPDATE "public"."outbox"
-SET available_at = CASE WHEN available_at IS NOT NULL
+SET retry_at = CASE WHEN retry_at IS NOT NULL
+        THEN GREATEST(retry_at - $1 * interval '1 microsecond', timestamptz 'epoch') END,
+    expires_from = CASE WHEN expires_from IS NOT NULL
+        THEN GREATEST(expires_from - $1 * interval '1 microsecond', timestamptz 'epoch') END,
+    available_at = CASE WHEN available_at IS NOT NULL
     THEN GREATEST(available_at - $1 * interval '1 microsecond', timestamptz 'epoch') END,
     leased_until = CASE WHEN leased_until IS NOT NULL
         THEN GREATEST(leased_until - $1 * interval '1 microsecond', timestamptz 'epoch') END,
@@ -69,24 +69,42 @@ UPDATE "public"."outbox" SET available_at = statement_timestamp()
 WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > statement_timestamp();
 
 -- name: end_held_up
--- The first message of a blocked key has its retry time in `leased_until`.
-UPDATE "public"."outbox" SET leased_until = statement_timestamp()
-WHERE state = 'pending' AND unsettled = 0 AND leased_until > statement_timestamp();
+UPDATE "public"."outbox" SET retry_at = statement_timestamp()
+WHERE state = 'pending' AND unsettled = 0 AND retry_at > statement_timestamp();
 
 -- name: advance_journal
 UPDATE "public"."outbox_journal" SET at = GREATEST(at - $1 * interval '1 microsecond', timestamptz 'epoch');
 
--- name: advance_paused
-UPDATE "public"."outbox_paused"
+-- name: advance_pauses
+UPDATE "public"."outbox_pauses"
 SET paused_at = CASE WHEN paused_at IS NOT NULL
-    THEN GREATEST(paused_at - $1 * interval '1 microsecond', timestamptz 'epoch') END;
+        THEN GREATEST(paused_at - $1 * interval '1 microsecond', timestamptz 'epoch') END;
+
+-- name: advance_outages
+UPDATE "public"."outbox_outages"
+SET since = CASE WHEN since IS NOT NULL
+        THEN GREATEST(since - $1 * interval '1 microsecond', timestamptz 'epoch') END,
+    until = CASE WHEN until IS NOT NULL
+        THEN GREATEST(until - $1 * interval '1 microsecond', timestamptz 'epoch') END;
 
 -- name: advance_locks
-UPDATE "public"."outbox_duties"
+UPDATE "public"."outbox_locks"
 SET held_until = CASE WHEN held_until IS NOT NULL
-    THEN GREATEST(held_until - $1 * interval '1 microsecond', timestamptz 'epoch') END,
+        THEN GREATEST(held_until - $1 * interval '1 microsecond', timestamptz 'epoch') END;
+
+-- name: advance_lanes
+UPDATE "public"."outbox_lanes"
+SET held_until = CASE WHEN held_until IS NOT NULL
+        THEN GREATEST(held_until - $1 * interval '1 microsecond', timestamptz 'epoch') END,
     leased_until = CASE WHEN leased_until IS NOT NULL
         THEN GREATEST(leased_until - $1 * interval '1 microsecond', timestamptz 'epoch') END;
+
+-- name: advance_schedules
+UPDATE "public"."outbox_schedules"
+SET last_tick = CASE WHEN last_tick IS NOT NULL
+        THEN GREATEST(last_tick - $1 * interval '1 microsecond', timestamptz 'epoch') END,
+    enabled_at = CASE WHEN enabled_at IS NOT NULL
+        THEN GREATEST(enabled_at - $1 * interval '1 microsecond', timestamptz 'epoch') END;
 
 -- name: advance_discarded
 UPDATE "public"."outbox_discarded"

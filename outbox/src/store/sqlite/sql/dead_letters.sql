@@ -1,73 +1,82 @@
 -- name: list
 -- The separate bound on the time alone looks redundant, but it is the condition that the index scan uses.
-SELECT o.id, o.topic, o.version, o.key, o.attempts, o.redrives, o.errors, o.created_at,
-    ifnull(o.settled_at, o.created_at)
-FROM "main"."outbox" AS o INDEXED BY "outbox_dead"
+SELECT o.id, o.topic, o.subscriber, o.version, o.key, o.attempts, o.redrives, o.errors, o.created_at,
+    ifnull(o.settled_at, o.created_at), o.erased_at IS NOT NULL
+FROM "main"."outbox" AS o INDEXED BY "outbox_died"
 WHERE o.state = 'dead'
-    AND (?1 IS NULL OR o.topic = ?1 OR instr(o.topic, ?1 || '/') = 1
-        OR instr(o.topic, ?1 || '@') = 1) AND (?2 IS NULL OR o.key = ?2)
-    AND (?3 IS NULL OR instr(json_extract(o.errors, '$[#-1].text'), ?3) > 0)
-    AND (?4 IS NULL OR ifnull(o.settled_at, o.created_at) <= ?4)
-    AND (?5 IS NULL OR ifnull(o.settled_at, o.created_at) >= ?5)
-    AND ifnull(o.settled_at, o.created_at) <= ifnull(?6, 9223372036854775807)
-    AND (?6 IS NULL OR (ifnull(o.settled_at, o.created_at), o.id) < (?6, ?7))
+    AND (?1 IS NULL OR o.topic = ?1 OR (o.topic, o.subscriber) = (?2, ?3))
+    AND (NOT ?8 OR o.erased_at IS NULL) AND (?4 IS NULL OR o.key = ?4)
+    AND (?5 IS NULL OR instr(json_extract(o.errors, '$[#-1].text'), ?5) > 0)
+    AND (?6 IS NULL OR ifnull(o.settled_at, o.created_at) <= ?6)
+    AND (?7 IS NULL OR ifnull(o.settled_at, o.created_at) >= ?7)
+    AND ifnull(o.settled_at, o.created_at) <= ifnull(?9, 9223372036854775807)
+    AND (?9 IS NULL OR (ifnull(o.settled_at, o.created_at), o.id) < (?9, ?10))
 ORDER BY ifnull(o.settled_at, o.created_at) DESC, o.id DESC
-LIMIT ?8;
+LIMIT ?11;
 
 -- name: count
 -- A negative LIMIT means no limit.
-SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_dead"
+SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_died"
 WHERE o.state = 'dead'
-    AND (?1 IS NULL OR o.topic = ?1 OR instr(o.topic, ?1 || '/') = 1
-        OR instr(o.topic, ?1 || '@') = 1) AND (?2 IS NULL OR o.key = ?2)
-    AND (?3 IS NULL OR instr(json_extract(o.errors, '$[#-1].text'), ?3) > 0)
-    AND (?4 IS NULL OR ifnull(o.settled_at, o.created_at) <= ?4)
-    AND (?5 IS NULL OR ifnull(o.settled_at, o.created_at) >= ?5) LIMIT ifnull(?6, -1));
+    AND (?1 IS NULL OR o.topic = ?1 OR (o.topic, o.subscriber) = (?2, ?3))
+    AND (NOT ?8 OR o.erased_at IS NULL) AND (?4 IS NULL OR o.key = ?4)
+    AND (?5 IS NULL OR instr(json_extract(o.errors, '$[#-1].text'), ?5) > 0)
+    AND (?6 IS NULL OR ifnull(o.settled_at, o.created_at) <= ?6)
+    AND (?7 IS NULL OR ifnull(o.settled_at, o.created_at) >= ?7) LIMIT ifnull(?9, -1));
 
 -- name: reasons
 -- Groups the most recent dead letters by topic and last error.
-SELECT substr(topic, 1, instr(topic || '/', '/') - 1) AS plain, error, count(*)
+SELECT topic, subscriber, error, count(*)
 FROM (
-    SELECT o.topic, json_extract(o.errors, '$[#-1].text') AS error
-    FROM "main"."outbox" AS o INDEXED BY "outbox_dead"
+    SELECT o.topic, o.subscriber, json_extract(o.errors, '$[#-1].text') AS error
+    FROM "main"."outbox" AS o INDEXED BY "outbox_died"
     WHERE o.state = 'dead'
-        AND (?1 IS NULL OR o.topic = ?1 OR instr(o.topic, ?1 || '/') = 1
-            OR instr(o.topic, ?1 || '@') = 1) AND (?2 IS NULL OR o.key = ?2)
-        AND (?3 IS NULL OR instr(json_extract(o.errors, '$[#-1].text'), ?3) > 0)
-        AND (?4 IS NULL OR ifnull(o.settled_at, o.created_at) <= ?4)
-        AND (?5 IS NULL OR ifnull(o.settled_at, o.created_at) >= ?5)
+        AND (?1 IS NULL OR o.topic = ?1 OR (o.topic, o.subscriber) = (?2, ?3))
+        AND (NOT ?8 OR o.erased_at IS NULL) AND (?4 IS NULL OR o.key = ?4)
+        AND (?5 IS NULL OR instr(json_extract(o.errors, '$[#-1].text'), ?5) > 0)
+        AND (?6 IS NULL OR ifnull(o.settled_at, o.created_at) <= ?6)
+        AND (?7 IS NULL OR ifnull(o.settled_at, o.created_at) >= ?7)
     ORDER BY ifnull(o.settled_at, o.created_at) DESC, o.id DESC
-    LIMIT ?6)
-GROUP BY plain, error
-ORDER BY 3 DESC, 1, 2;
+    LIMIT ?9)
+GROUP BY topic, subscriber, error
+ORDER BY 4 DESC, 1, 2, 3;
 
 -- name: named
 -- Reads the details for the journal when a dead letter is changed by id. Returns the key and payload only if the payload is being
 -- replaced.
-SELECT o.topic, iif(?2, o.key, NULL), iif(?2, o.payload, NULL) FROM "main"."outbox" AS o
+SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share,
+    iif(?2, o.key, NULL), iif(?2, o.payload, NULL), o.erased_at IS NOT NULL
+FROM "main"."outbox" AS o
 WHERE o.id = ?1 AND o.state = 'dead';
 
--- name: redrive
--- A message of an ordered topic returns to its original position. A redriven message never expires.
+-- name: correct
+-- Replaces each of payload, version, headers and topic whose parameter is not NULL. A row leaves its lane together with its topic.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET state = 'pending', attempts = 0, unsettled = 0, redrives = min(redrives + 1, 2000000000), fencing_token = NULL,
-    payload = ifnull(?2, payload), version = ifnull(?4, version),
-    headers = iif(instr(headers, '"outbox-expires"') > 0, json_replace(headers, '$."outbox-expires"', 'never'), headers),
-    available_at = iif(instr(topic, '/') > 0, available_at, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)),
-    leased_until = NULL, settled_at = NULL
-WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'dead'
-    AND (?3 IS NULL OR ((topic = ?3 OR instr(topic, ?3 || '/') = 1 OR instr(topic, ?3 || '@') = 1) AND version BETWEEN ?5 AND ?4));
+SET payload = ifnull(?2, payload), version = ifnull(?3, version), headers = iif(?4 IS NULL, headers, nullif(?4, '{}')),
+    topic = ifnull(?5, topic), lane = iif(?5 IS NULL, lane, 0), blocked_key = iif(?5 IS NULL, blocked_key, 0)
+WHERE id = ?1 AND state = 'dead' AND erased_at IS NULL;
+
+-- name: redrive
+-- A message of an ordered topic returns to its original position. A redriven message never expires, whether its expiry is in the
+-- columns or in a header. If ?2 is true, a due time in the future is kept.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+SET state = 'pending', attempts = 0, unsettled = 0, redrives = min(redrives + 1, 2000000000),
+    fencing_token = NULL, leased_until = NULL, retry_at = NULL, settled_at = NULL,
+    on_expiry = iif(expires_after_ms IS NOT NULL OR instr(headers, 'outbox-expires') > 0, 'deliver', on_expiry),
+    available_at = iif(lane > 0, available_at,
+        max(iif(?2, available_at, 0), CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)))
+WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'dead' AND erased_at IS NULL;
 
 -- name: note
 -- The id of a discarded message can be published again, so a note with this id may already exist.
 INSERT INTO "main"."outbox_discarded"
-    (id, topic, version, key, attempts, redrives, errors, reason, created_at, died_at)
-SELECT o.id, substr(o.topic, 1, instr(o.topic || '/', '/') - 1), o.version, o.key, o.attempts, o.redrives,
-    o.errors, ?2, o.created_at,
+    (id, topic, subscriber, message_id, version, key, attempts, redrives, errors, reason, created_at, died_at)
+SELECT o.id, o.topic, o.subscriber, o.message_id, o.version, o.key, o.attempts, o.redrives, o.errors, ?2, o.created_at,
     ifnull(o.settled_at, o.created_at)
 FROM "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE o.id IN (SELECT value FROM json_each(?1)) AND o.state = 'dead'
-ON CONFLICT (id) DO UPDATE SET topic = excluded.topic, version = excluded.version, key = excluded.key,
+ON CONFLICT (id) DO UPDATE SET topic = excluded.topic, subscriber = excluded.subscriber, message_id = excluded.message_id,
+    version = excluded.version, key = excluded.key,
     attempts = excluded.attempts, redrives = excluded.redrives, errors = excluded.errors,
     reason = excluded.reason, created_at = excluded.created_at, died_at = excluded.died_at,
     discarded_at = excluded.discarded_at;
@@ -78,22 +87,51 @@ WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'dead';
 
 -- name: sweep
 SELECT o.id, ifnull(o.settled_at, o.created_at)
-FROM "main"."outbox" AS o INDEXED BY "outbox_dead"
+FROM "main"."outbox" AS o INDEXED BY "outbox_died"
 WHERE o.state = 'dead'
-    AND (?1 IS NULL OR o.topic = ?1 OR instr(o.topic, ?1 || '/') = 1
-        OR instr(o.topic, ?1 || '@') = 1) AND (?2 IS NULL OR o.key = ?2)
-    AND (?3 IS NULL OR instr(json_extract(o.errors, '$[#-1].text'), ?3) > 0)
-    AND (?4 IS NULL OR ifnull(o.settled_at, o.created_at) <= ?4)
-    AND (?5 IS NULL OR ifnull(o.settled_at, o.created_at) >= ?5)
-    AND ifnull(o.settled_at, o.created_at) >= ifnull(?6, 0)
-    AND (?6 IS NULL OR (ifnull(o.settled_at, o.created_at), o.id) > (?6, ?7))
+    AND (?1 IS NULL OR o.topic = ?1 OR (o.topic, o.subscriber) = (?2, ?3))
+    AND (NOT ?8 OR o.erased_at IS NULL) AND (?4 IS NULL OR o.key = ?4)
+    AND (?5 IS NULL OR instr(json_extract(o.errors, '$[#-1].text'), ?5) > 0)
+    AND (?6 IS NULL OR ifnull(o.settled_at, o.created_at) <= ?6)
+    AND (?7 IS NULL OR ifnull(o.settled_at, o.created_at) >= ?7)
+    AND ifnull(o.settled_at, o.created_at) >= ifnull(?9, 0)
+    AND (?9 IS NULL OR (ifnull(o.settled_at, o.created_at), o.id) > (?9, ?10))
 ORDER BY ifnull(o.settled_at, o.created_at), o.id
-LIMIT ?8;
+LIMIT ?11;
 
 -- name: discarded
-SELECT id, topic, version, key, attempts, redrives, errors, created_at, died_at, reason, discarded_at
+SELECT id, topic, subscriber, version, key, attempts, redrives, errors, created_at, died_at, reason, discarded_at
 FROM "main"."outbox_discarded" INDEXED BY "outbox_discarded_at"
-WHERE (?1 IS NULL OR topic = ?1) AND discarded_at <= ifnull(?2, 9223372036854775807)
-    AND (?2 IS NULL OR (discarded_at, id) < (?2, ?3))
+WHERE (?1 IS NULL OR topic = ?1 OR (topic, subscriber) = (?2, ?3)) AND discarded_at <= ifnull(?4, 9223372036854775807)
+    AND (?4 IS NULL OR (discarded_at, id) < (?4, ?5))
 ORDER BY discarded_at DESC, id DESC
-LIMIT ?4;
+LIMIT ?6;
+
+-- name: undeliverable
+-- Finds each topic that has waiting rows with one index descent, and returns rows of the topics that are not valid. GLOB and
+-- `length` stop at a NUL character. CROSS JOIN fixes the order of the join.
+WITH RECURSIVE waiting (topic) AS (
+    SELECT (SELECT o.topic FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE o.state = 'pending' AND o.unsettled = 0 ORDER BY o.topic LIMIT 1)
+    UNION ALL
+    SELECT (SELECT o.topic FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE o.state = 'pending' AND o.unsettled = 0 AND o.topic > waiting.topic ORDER BY o.topic LIMIT 1)
+    FROM waiting WHERE waiting.topic IS NOT NULL
+)
+SELECT o.id FROM waiting CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_waiting"
+WHERE (length(waiting.topic) NOT BETWEEN 1 AND 255 OR waiting.topic GLOB '*[^a-z0-9._-]*' OR instr(waiting.topic, char(0)) > 0)
+    AND o.topic = waiting.topic AND o.state = 'pending' AND o.unsettled = 0
+LIMIT ?1;
+
+-- name: lock_undeliverable
+-- Reads the topics again, because an operator may have corrected them since the search.
+SELECT id, topic FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0;
+
+-- name: dead_undeliverable
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+SET state = 'dead', attempts = 1, fencing_token = NULL,
+    settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), errors = json_insert(
+        CASE WHEN json_array_length(errors) >= 10 THEN json_remove(errors, '$[0]') ELSE errors END,
+        '$[#]', json_object('attempt', 1, 'at', CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), 'text', ?2))
+WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0;

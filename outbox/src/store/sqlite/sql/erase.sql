@@ -2,16 +2,18 @@
 -- A dead letter moves from its key's queue back to the lane. Otherwise it would keep blocking a key whose name has been erased.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET payload = ?3, headers = NULL, key = NULL, dedup_key = NULL, errors = '[]',
-    topic = iif(instr(topic, '/') > 0, substr(topic, 1, instr(topic, '/') + 2), topic)
+    sealed = 0, blocked_key = 0, retry_at = NULL, erased_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 WHERE id IN (SELECT value FROM json_each(?1)) AND state IN ('dead', 'delivered') AND key = ?2;
 
 -- name: note_waiting
-INSERT INTO "main"."outbox_discarded" (id, topic, version, attempts, redrives, errors, reason, created_at, died_at)
-SELECT o.id, substr(o.topic, 1, instr(o.topic || '/', '/') - 1), o.version, o.attempts, o.redrives, '[]', ?3, o.created_at,
+INSERT INTO "main"."outbox_discarded"
+    (id, topic, subscriber, message_id, version, attempts, redrives, errors, reason, created_at, died_at)
+SELECT o.id, o.topic, o.subscriber, o.message_id, o.version, o.attempts, o.redrives, '[]', ?3, o.created_at,
     CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 FROM "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE o.id IN (SELECT value FROM json_each(?1)) AND o.state = 'pending' AND o.key = ?2
-ON CONFLICT (id) DO UPDATE SET topic = excluded.topic, version = excluded.version, key = NULL,
+ON CONFLICT (id) DO UPDATE SET topic = excluded.topic, subscriber = excluded.subscriber, message_id = excluded.message_id,
+    version = excluded.version, key = NULL,
     attempts = excluded.attempts, redrives = excluded.redrives, errors = excluded.errors,
     reason = excluded.reason, created_at = excluded.created_at, died_at = excluded.died_at,
     discarded_at = excluded.discarded_at;
@@ -21,13 +23,17 @@ DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND key = ?2;
 
 -- name: notes
-UPDATE "main"."outbox_discarded" SET key = NULL, errors = '[]' WHERE (topic = ?1 OR instr(topic, ?1 || '@') = 1) AND key = ?2;
+UPDATE "main"."outbox_discarded" SET errors = '[]', key = NULL
+WHERE (topic = ?1 OR (topic, subscriber) = (?2, ?3)) AND key = ?4;
 
 -- name: journal
-UPDATE "main"."outbox_journal" SET key = NULL, filter = NULL, replaced = NULL
-WHERE (topic = ?1 OR instr(topic, ?1 || '@') = 1 OR topic IS NULL) AND (key = ?2 OR instr(filter, ?3) > 0);
+UPDATE "main"."outbox_journal" SET filter = NULL, replaced = NULL, key = NULL
+WHERE (topic IS NULL OR topic = ?1 OR (topic, subscriber) = (?2, ?3))
+    AND (key = ?4 OR instr(filter, ?5) > 0);
 
 -- name: count
-SELECT (SELECT count(*) FROM "main"."outbox_discarded" WHERE (topic = ?1 OR instr(topic, ?1 || '@') = 1) AND key = ?2),
+SELECT (SELECT count(*) FROM "main"."outbox_discarded"
+        WHERE (topic = ?1 OR (topic, subscriber) = (?2, ?3)) AND key = ?4),
     (SELECT count(*) FROM "main"."outbox_journal"
-        WHERE (topic = ?1 OR instr(topic, ?1 || '@') = 1 OR topic IS NULL) AND (key = ?2 OR instr(filter, ?3) > 0));
+        WHERE (topic IS NULL OR topic = ?1 OR (topic, subscriber) = (?2, ?3))
+            AND (key = ?4 OR instr(filter, ?5) > 0));

@@ -1,13 +1,14 @@
 -- name: note
 INSERT INTO "main"."outbox_journal"
-    (id, part, operator, action, topic, message, key, filter, count, reason, replaced)
-VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11);
+    (id, part, operator, action, topic, subscriber, message, key, filter, count, reason, replaced)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12);
 
 -- name: list
 -- A change that took several transactions is stored in parts, and listed as one entry.
-SELECT j.id, j.at, j.operator, j.role, j.action, j.topic, j.message, j.key, j.filter,
+SELECT j.id, j.at, j.operator, j.role, j.action, j.topic, j.subscriber, j.message, j.key, j.filter,
     (SELECT sum(part.count) FROM "main"."outbox_journal" AS part WHERE part.id = j.id), j.reason, j.replaced
 FROM "main"."outbox_journal" AS j
-WHERE j.part = 0 AND (?1 IS NULL OR j.topic = ?1) AND (?2 IS NULL OR j.message = ?2) AND (?3 IS NULL OR j.id < ?3)
+WHERE j.part = 0 AND (?1 IS NULL OR j.topic = ?1 OR (j.topic, j.subscriber) = (?2, ?3))
+    AND (?4 IS NULL OR j.message = ?4) AND (?5 IS NULL OR j.id < ?5)
 ORDER BY j.id DESC
-LIMIT ?4;
+LIMIT ?6;

@@ -1,70 +1,67 @@
 -- name: delivered_routes
--- Finds each route with two descents of the partial index, because comparing the pair (topic, version) would read every row of the
--- topic. Each step stores its rowid instead of using a join, which the planner could start from the wrong side.
+-- Finds each route with one descent of the partial index. SQLite would read every row of a route to evaluate `>` on row values, so
+-- the statement asks for `>=` the next share. The unary `+` removes a column's affinity, with which the index would only be searched
+-- by topic. CROSS JOIN fixes the order of the join.
 WITH RECURSIVE step (at) AS (
-    SELECT (SELECT rowid FROM "main"."outbox" INDEXED BY "outbox_delivered" WHERE state = 'delivered'
-        ORDER BY topic, version LIMIT 1)
+    SELECT (SELECT rowid FROM "main"."outbox" INDEXED BY "outbox_kept" WHERE state = 'delivered'
+        ORDER BY topic, subscriber, lane, blocked_key, version, sealed, share LIMIT 1)
     UNION ALL
-    SELECT ifnull(
-        (SELECT o.rowid FROM "main"."outbox" AS o INDEXED BY "outbox_delivered"
-         WHERE state = 'delivered' AND o.topic = (SELECT topic FROM "main"."outbox" WHERE rowid = step.at)
-            AND o.version > (SELECT version FROM "main"."outbox" WHERE rowid = step.at)
-         ORDER BY o.version LIMIT 1),
-        (SELECT o.rowid FROM "main"."outbox" AS o INDEXED BY "outbox_delivered"
-         WHERE state = 'delivered' AND o.topic > (SELECT topic FROM "main"."outbox" WHERE rowid = step.at)
-         ORDER BY o.topic, o.version LIMIT 1))
-    FROM step WHERE step.at IS NOT NULL
+    SELECT (SELECT rowid FROM "main"."outbox" INDEXED BY "outbox_kept"
+        WHERE state = 'delivered' AND (topic, subscriber, lane, blocked_key, version, sealed, share)
+            >= (+o.topic, +o.subscriber, +o.lane, +o.blocked_key, +o.version, +o.sealed, o.share + 1)
+        ORDER BY topic, subscriber, lane, blocked_key, version, sealed, share LIMIT 1)
+    FROM step CROSS JOIN "main"."outbox" AS o NOT INDEXED ON o.rowid = step.at
 )
-SELECT (SELECT topic FROM "main"."outbox" WHERE rowid = step.at) AS topic,
-    (SELECT version FROM "main"."outbox" WHERE rowid = step.at) AS version
-FROM step WHERE step.at IS NOT NULL;
+SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share
+FROM step CROSS JOIN "main"."outbox" AS o NOT INDEXED ON o.rowid = step.at;
 
 -- name: delivered_count
-SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_delivered"
-    WHERE topic = ?1 AND version = ?2 AND state = 'delivered' AND ifnull(settled_at, created_at) <= ?3
-        LIMIT ifnull(?4, -1));
+SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_kept"
+    WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+        AND state = 'delivered' AND ifnull(settled_at, created_at) <= ?8
+        LIMIT ifnull(?9, -1));
 
 -- name: delivered_purge
 DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (
-        SELECT id FROM "main"."outbox" INDEXED BY "outbox_delivered"
-        WHERE topic = ?1 AND version = ?2 AND state = 'delivered' AND ifnull(settled_at, created_at) <= ?3
+        SELECT id FROM "main"."outbox" INDEXED BY "outbox_kept"
+        WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+        AND state = 'delivered' AND ifnull(settled_at, created_at) <= ?8
         ORDER BY ifnull(settled_at, created_at), id
-        LIMIT ?4)
-    AND topic = ?1 AND version = ?2 AND state = 'delivered' AND ifnull(settled_at, created_at) <= ?3;
+        LIMIT ?9)
+    AND (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+        AND state = 'delivered' AND ifnull(settled_at, created_at) <= ?8;
 
 -- name: dead_routes
 WITH RECURSIVE step (at) AS (
-    SELECT (SELECT rowid FROM "main"."outbox" INDEXED BY "outbox_dead_route" WHERE state = 'dead'
-        ORDER BY topic, version LIMIT 1)
+    SELECT (SELECT rowid FROM "main"."outbox" INDEXED BY "outbox_dead_routes" WHERE state = 'dead'
+        ORDER BY topic, subscriber, lane, blocked_key, version, sealed, share LIMIT 1)
     UNION ALL
-    SELECT ifnull(
-        (SELECT o.rowid FROM "main"."outbox" AS o INDEXED BY "outbox_dead_route"
-         WHERE state = 'dead' AND o.topic = (SELECT topic FROM "main"."outbox" WHERE rowid = step.at)
-            AND o.version > (SELECT version FROM "main"."outbox" WHERE rowid = step.at)
-         ORDER BY o.version LIMIT 1),
-        (SELECT o.rowid FROM "main"."outbox" AS o INDEXED BY "outbox_dead_route"
-         WHERE state = 'dead' AND o.topic > (SELECT topic FROM "main"."outbox" WHERE rowid = step.at)
-         ORDER BY o.topic, o.version LIMIT 1))
-    FROM step WHERE step.at IS NOT NULL
+    SELECT (SELECT rowid FROM "main"."outbox" INDEXED BY "outbox_dead_routes"
+        WHERE state = 'dead' AND (topic, subscriber, lane, blocked_key, version, sealed, share)
+            >= (+o.topic, +o.subscriber, +o.lane, +o.blocked_key, +o.version, +o.sealed, o.share + 1)
+        ORDER BY topic, subscriber, lane, blocked_key, version, sealed, share LIMIT 1)
+    FROM step CROSS JOIN "main"."outbox" AS o NOT INDEXED ON o.rowid = step.at
 )
-SELECT (SELECT topic FROM "main"."outbox" WHERE rowid = step.at) AS topic,
-    (SELECT version FROM "main"."outbox" WHERE rowid = step.at) AS version
-FROM step WHERE step.at IS NOT NULL;
+SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share
+FROM step CROSS JOIN "main"."outbox" AS o NOT INDEXED ON o.rowid = step.at;
 
 -- name: dead_count
-SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_dead_route"
-    WHERE topic = ?1 AND version = ?2 AND state = 'dead' AND ifnull(settled_at, created_at) <= ?3
-        LIMIT ifnull(?4, -1));
+SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_dead_routes"
+    WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+        AND state = 'dead' AND ifnull(settled_at, created_at) <= ?8
+        LIMIT ifnull(?9, -1));
 
 -- name: dead_purge
 DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (
-        SELECT id FROM "main"."outbox" INDEXED BY "outbox_dead_route"
-        WHERE topic = ?1 AND version = ?2 AND state = 'dead' AND ifnull(settled_at, created_at) <= ?3
+        SELECT id FROM "main"."outbox" INDEXED BY "outbox_dead_routes"
+        WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+        AND state = 'dead' AND ifnull(settled_at, created_at) <= ?8
         ORDER BY ifnull(settled_at, created_at), id
-        LIMIT ?4)
-    AND topic = ?1 AND version = ?2 AND state = 'dead' AND ifnull(settled_at, created_at) <= ?3;
+        LIMIT ?9)
+    AND (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+        AND state = 'dead' AND ifnull(settled_at, created_at) <= ?8;
 
 -- name: notes_count
 SELECT count(*) FROM (SELECT 1 FROM "main"."outbox_discarded" INDEXED BY "outbox_discarded_at"
@@ -78,10 +75,10 @@ WHERE id IN (
     AND discarded_at <= ?1;
 
 -- name: acquire_lock
-INSERT INTO "main"."outbox_duties" AS duty (name, holder, held_until) VALUES (?1, ?2,
+INSERT INTO "main"."outbox_locks" AS held (name, holder, held_until) VALUES (?1, ?2,
     CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3)
 ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, held_until = excluded.held_until
-WHERE duty.holder = excluded.holder OR duty.held_until
+WHERE held.holder = excluded.holder OR held.held_until
     <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: has_inbox
