@@ -21,7 +21,7 @@ pub(crate) async fn show(database: &Database, args: &args::Story) -> Result<(), 
         return Err(unknown(id));
     };
     let contents = match args.payload {
-        true => each!(database, pool => database.outbox.contents(pool, id).await)?,
+        true => each!(database, pool => database.outbox.contents(pool, story.id).await)?,
         false => None,
     };
     if args.json {
@@ -33,6 +33,9 @@ pub(crate) async fn show(database: &Database, args: &args::Story) -> Result<(), 
     }
     let mut text = for_people(&story);
     text.push_str(&journal::of_message(database, id).await);
+    if story.id != id {
+        text.push_str(&journal::of_message(database, story.id).await);
+    }
     match contents {
         Some(contents) => text.push_str(&said(&contents)),
         None if args.payload => text.push_str("\nthe payload and headers are no longer stored\n"),
@@ -138,14 +141,17 @@ fn for_people(story: &Story) -> String {
             thousands(times.into())
         ),
     };
-    let mut facts = vec![
-        ("id", story.id.to_string()),
+    let mut facts = vec![("id", story.id.to_string())];
+    if story.message_id != story.id {
+        facts.push(("copy of", story.message_id.to_string()));
+    }
+    facts.extend([
         (
             "topic",
             format!("{}, version {}", story.topic, story.version),
         ),
         ("key", story.key.clone().unwrap_or_else(|| "-".to_owned())),
-    ];
+    ]);
     if let Some(key) = &story.dedup_key {
         facts.push(("dedup key", key.clone()));
     }
@@ -164,6 +170,18 @@ fn for_people(story: &Story) -> String {
     if !story.errors.is_empty() {
         text.push('\n');
         text.push_str(&errors(&story.errors, story.redrives));
+    }
+    if !story.copies.is_empty() {
+        let rows = story.copies.iter().map(|copy| {
+            vec![
+                copy.topic.clone(),
+                copy.id.to_string(),
+                copy.attempts.to_string(),
+                cut(&copy.standing.to_string(), 100),
+            ]
+        });
+        text.push('\n');
+        text.push_str(&table(&["COPY FOR", "ID", "ATTEMPTS", "STATUS"], rows));
     }
     text
 }
@@ -224,6 +242,9 @@ fn next(story: &Story) -> Vec<String> {
 /// Adds the headers and payload to the JSON output.
 pub(super) fn add_contents(json: &mut Value, contents: &Contents) {
     json["headers"] = json!(contents.headers);
+    if !contents.non_string_headers.is_empty() {
+        json["non_string_headers"] = json!(contents.non_string_headers);
+    }
     json["payload"] = json!(contents.payload);
     if let Some(key) = &contents.sealed_with {
         json["sealed_with"] = json!(key);
@@ -235,6 +256,9 @@ pub(super) fn said(contents: &Contents) -> String {
     let mut text = String::new();
     for (name, value) in &contents.headers {
         text.push_str(&format!("\nheader {}: {}", safe(name), safe(value)));
+        if contents.non_string_headers.contains(name) {
+            text.push_str(" (not a string)");
+        }
     }
     text.push_str(&match &contents.sealed_with {
         Some(key) => format!("\npayload\nsealed with key {}\n", safe(key)),
@@ -298,6 +322,7 @@ fn as_json(story: &Story) -> Value {
     standing["state"] = json!(state);
     json!({
         "id": story.id,
+        "message_id": story.message_id,
         "topic": story.topic,
         "version": story.version,
         "key": story.key,
@@ -308,5 +333,6 @@ fn as_json(story: &Story) -> Value {
         "redrives": story.redrives,
         "errors": errors.collect::<Vec<_>>(),
         "standing": standing,
+        "copies": story.copies.iter().map(as_json).collect::<Vec<_>>(),
     })
 }

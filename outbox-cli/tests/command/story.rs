@@ -1,6 +1,12 @@
 //! `outbox show` and `outbox find`, for messages in any state.
 
-use outbox_tests::{Db, keys::Keys, on_every_database, recorder::Task, wait::secs};
+use outbox_tests::{
+    Db, Recorder,
+    keys::Keys,
+    on_every_database,
+    recorder::Task,
+    wait::{LONG, secs, within},
+};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -9,6 +15,7 @@ use crate::{outbox, settled, waiting};
 on_every_database![
     a_message_in_any_state_is_shown,
     a_message_is_found_by_its_keys,
+    a_published_id_shows_all_copies,
     a_sealed_payload_is_shown_as_sealed,
     viewing_a_payload_is_recorded_in_the_journal,
 ];
@@ -141,4 +148,44 @@ async fn a_sealed_payload_is_shown_as_sealed(db: Db) {
     let json = outbox(&db, &["show", &id, "--payload", "--json"]).await;
     let json: Value = serde_json::from_str(json.ok()).expect("JSON");
     assert_eq!(json["sealed_with"], "2026");
+}
+
+#[outbox::handler(subscriber = "mailer")]
+async fn mail(_: Task) {}
+
+#[outbox::handler(subscriber = "search")]
+async fn index(_: Task) -> Result<(), outbox::HandlerError> {
+    Err(outbox::HandlerError::dead_letter("no index"))
+}
+
+static SUBSCRIBERS: outbox::Router<Recorder> = outbox::router![mail, index];
+
+async fn a_published_id_shows_all_copies(db: Db) {
+    let keeping = outbox::Retention::new().delivered(secs(3_600));
+    let relay = outbox_tests::relay!(db, SUBSCRIBERS, Recorder::succeeding(); retention(keeping));
+    let id = db.publish(&Task::named("task")).await.id;
+    within(LONG, relay.drain()).await.expect("drains");
+    let id = id.to_string();
+    let shown = outbox(&db, &["show", &id]).await;
+    for told in [
+        "lab.task@search, version 1",
+        &format!("copy of    {id}"),
+        "COPY FOR",
+        "lab.task@mailer",
+        "delivered",
+    ] {
+        assert!(shown.ok().contains(told), "{told}: {}", shown.shown());
+    }
+    let json = outbox(&db, &["show", &id, "--json", "--payload"]).await;
+    let json: Value = serde_json::from_str(json.ok()).expect("JSON");
+    assert_eq!(json["message_id"], id);
+    assert_eq!(json["standing"]["state"], "dead");
+    assert!(json["payload"].is_string(), "{json}");
+    let copies = json["copies"].as_array().expect("a list");
+    let copy = |topic: &str| copies.iter().find(|copy| copy["topic"] == topic).expect("a copy");
+    assert_eq!(copy("lab.task@mailer")["standing"]["state"], "delivered");
+    assert_eq!(copy("lab.task@search")["id"], json["id"]);
+
+    let refused = outbox(&db, &["dead", "redrive", &id]).await;
+    assert!(refused.fails(3).contains("to list the copies"), "{}", refused.shown());
 }

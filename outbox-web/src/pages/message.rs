@@ -1,6 +1,6 @@
 //! The page of one message: its history and the available actions.
 
-use std::sync::Arc;
+use std::{cmp::Reverse, sync::Arc};
 
 use axum::{
     Extension,
@@ -58,13 +58,17 @@ async fn told(
     contents: Option<Contents>,
 ) -> Result<Markup, Failure> {
     let story = app.tables.story(&app.outbox, id.into()).await?;
-    let journal = app
-        .tables
-        .journal(&app.outbox)
-        .message(id)
-        .limit(20)
-        .list()
-        .await;
+    let journal_of = |id| app.tables.journal(&app.outbox).message(id).limit(20);
+    let mut journal = journal_of(id).list().await;
+    // A published id leads to one of the message's copies, which has entries of its own.
+    let shown = story.as_ref().map_or(id, |story| story.id);
+    if shown != id
+        && let Ok(entries) = &mut journal
+        && let Ok(of_copy) = journal_of(shown).list().await
+    {
+        entries.extend(of_copy);
+        entries.sort_by_key(|entry| Reverse(entry.at));
+    }
     let was_there = journal.as_ref().is_ok_and(|entries| !entries.is_empty());
     // Do not refresh the page while the operator is reading or editing the payload.
     let watch = match &contents {
@@ -79,6 +83,7 @@ async fn told(
                 (actions(visit, story, contents.is_some()))
                 @if let Some(contents) = &contents { (payload(visit, story, contents)) }
                 (errors(story))
+                (copies(visit, story))
                 h2 { "Message" }
                 (facts(story))
                 (discarding(visit, story))
@@ -92,7 +97,7 @@ async fn told(
                 }
             }
         }
-        (journal::section(visit, &journal, Some(id)))
+        (journal::section(visit, &journal, Some(shown)))
     };
     Ok(page(visit, "Message", watch, main))
 }
@@ -140,6 +145,7 @@ fn facts(story: &Story) -> Markup {
     html! {
         dl {
             dt { "Id" } dd { code { (story.id) } }
+            @if story.message_id != story.id { dt { "Copy of" } dd { code { (story.message_id) } } }
             @if let Some(key) = &story.key { dt { "Key" } dd { (foreign(key)) } }
             @if let Some(key) = &story.dedup_key { dt { "Dedup key" } dd { (foreign(key)) } }
             dt { "Version" } dd { (story.version) }
@@ -148,6 +154,32 @@ fn facts(story: &Story) -> Markup {
             dd {
                 (story.attempts)
                 @if story.redrives > 0 { " since the last redrive (" (counted(story.redrives.into(), "redrive")) " in total)" }
+            }
+        }
+    }
+}
+
+/// Lists the subscribers' copies of the message, and links to the others.
+fn copies(visit: &Visit, story: &Story) -> Markup {
+    html! {
+        @if !story.copies.is_empty() {
+            h2 { "Copies" }
+            table {
+                thead { tr { th scope="col" { "Subscriber" } th scope="col" { "Status" } } }
+                tbody {
+                    @for copy in &story.copies {
+                        tr {
+                            td {
+                                @if copy.id == story.id {
+                                    (name(&copy.topic)) " (this copy)"
+                                } @else {
+                                    a href=(visit.links().to(&format!("messages/{}", copy.id))) { (name(&copy.topic)) }
+                                }
+                            }
+                            td { (standing(visit, &copy.standing)) }
+                        }
+                    }
+                }
             }
         }
     }
@@ -226,7 +258,12 @@ fn payload(visit: &Visit, story: &Story, contents: &Contents) -> Markup {
         }
         @if !contents.headers.is_empty() {
             h2 { "Headers" }
-            dl { @for (name, value) in &contents.headers { dt { (foreign(name)) } dd { (foreign(value)) } } }
+            dl {
+                @for (name, value) in &contents.headers {
+                    dt { (foreign(name)) }
+                    dd { (foreign(value)) @if contents.non_string_headers.contains(name) { " (not a string)" } }
+                }
+            }
         }
     }
 }
@@ -252,7 +289,7 @@ pub(super) fn done(id: Uuid, is_done: bool) -> Result<Response, Failure> {
     match is_done {
         true => Ok(back(id)),
         false => Err(Failure::bad(
-            "This message is not a dead letter any more. Nothing was changed.",
+            "This message is not a dead letter any more, or it was erased and can only be discarded. Nothing was changed.",
         )),
     }
 }

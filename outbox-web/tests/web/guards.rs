@@ -50,7 +50,7 @@ async fn dead_letter(db: &Db, error: &str) -> uuid::Uuid {
 
 /// The state that a form could change: the numbers of dead letters and pauses.
 async fn state(db: &Db) -> (i64, i64) {
-    let paused = db.scalar("SELECT count(*) FROM outbox_paused").await;
+    let paused = db.scalar("SELECT count(*) FROM outbox_pauses").await;
     (db.count("state = 'dead'").await, paused)
 }
 

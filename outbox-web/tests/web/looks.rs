@@ -80,7 +80,7 @@ async fn page_refreshes_unless_the_user_is_typing() {
     let (db, _, page) = stuck().await;
     let pause = async |reason: &str| {
         db.execute(&format!(
-            "INSERT INTO outbox_paused (topic, reason) VALUES ('orders.placed', '{reason}')"
+            "INSERT INTO outbox_pauses (topic, reason) VALUES ('orders.placed', '{reason}')"
         ))
         .await;
     };
@@ -98,7 +98,7 @@ async fn page_refreshes_unless_the_user_is_typing() {
 
     browser.open(&topic).await;
     browser.sees("the moon is full").await;
-    db.execute("DELETE FROM outbox_paused").await;
+    db.execute("DELETE FROM outbox_pauses").await;
     browser.misses("the moon is full").await;
     browser.close().await;
     db.remove().await;

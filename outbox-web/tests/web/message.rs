@@ -1,6 +1,12 @@
 //! Finding a message, correcting its payload, and skipping it when it blocks a key.
 
-use outbox_tests::{Db, eventually, keys::Keys, on_every_database, recorder::Task, wait::LONG};
+use outbox_tests::{
+    Db, Recorder, eventually,
+    keys::Keys,
+    on_every_database,
+    recorder::Task,
+    wait::{LONG, secs, within},
+};
 
 use crate::{
     browser::{Browser, Setup},
@@ -9,6 +15,7 @@ use crate::{
 
 on_every_database![
     a_message_is_found_by_its_key_and_corrected,
+    a_published_id_leads_to_all_copies,
     a_sealed_payload_is_shown_as_sealed,
     skipping_a_dead_letter_unblocks_its_key
 ];
@@ -158,5 +165,31 @@ async fn a_sealed_payload_is_shown_as_sealed(db: Db) {
         .sees("The payload is sealed (encrypted) with key <b>2026.")
         .await;
     assert!(!shown.contains("Redrive with this payload"), "{shown}");
+    browser.close().await;
+}
+
+#[outbox::handler(subscriber = "mailer")]
+async fn mail(_: Task) {}
+
+#[outbox::handler(subscriber = "search")]
+async fn index(_: Task) -> Result<(), outbox::HandlerError> {
+    Err(outbox::HandlerError::dead_letter("no index"))
+}
+
+static SUBSCRIBERS: outbox::Router<Recorder> = outbox::router![mail, index];
+
+async fn a_published_id_leads_to_all_copies(db: Db) {
+    let keeping = outbox::Retention::new().delivered(secs(3_600));
+    let relay = outbox_tests::relay!(db, SUBSCRIBERS, Recorder::succeeding(); retention(keeping));
+    let id = db.publish(&Task::named("task")).await.id;
+    within(LONG, relay.drain()).await.expect("drains");
+    let browser = Browser::start(Setup::default()).await;
+    let page = serve(page_for_ann(&db)).await;
+    browser.open(&format!("{page}/messages/{id}")).await;
+    let shown = browser.sees("lab.task@search (this copy)").await;
+    assert!(shown.contains("no index"), "{shown}");
+    browser.press("lab.task@mailer").await;
+    let shown = browser.sees("lab.task@mailer (this copy)").await;
+    assert!(shown.contains(&id.to_string()), "{shown}");
     browser.close().await;
 }

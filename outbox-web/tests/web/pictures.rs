@@ -88,11 +88,15 @@ async fn busy_shop() -> Db {
     shop.wait("invoices.due", 25, 2 * HOUR).await;
     shop.wait("reports.requested", 7, 40 * MINUTE).await;
     let paused = format!(
-        "INSERT INTO outbox_paused (topic, reason, paused_at) VALUES ('reports.requested', 'the warehouse is rebuilt until noon', {})",
+        "INSERT INTO outbox_pauses (topic, reason, paused_at) VALUES ('reports.requested', 'the warehouse is rebuilt until noon', {})",
         db.ago(secs(45 * MINUTE))
     );
     db.execute(&paused).await;
-    let served = "[[\"customers.changed\",1],[\"orders.placed\",1],[\"payments.settled\",1],[\"reports.requested\",1]]";
+    let topics = ["customers.changed", "orders.placed", "payments.settled", "reports.requested"];
+    let routes = topics.map(|topic| {
+        serde_json::json!({ "topic": topic, "subscriber": "", "version": 1, "sealed": false, "share": 0 })
+    });
+    let served = serde_json::Value::from_iter(routes);
     for hours in [2, 7] {
         db.execute(&format!(
             "INSERT INTO outbox_relays (id, routes, started_at) VALUES ('{}', '{served}', {})",

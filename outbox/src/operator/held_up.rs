@@ -7,7 +7,8 @@ use uuid::Uuid;
 use crate::{
     Error, Failure, Outbox,
     error::Context as _,
-    lane::{LANES, LaneKey, lane},
+    lane::{LANES, LaneKey},
+    route::Queue,
     store::{self, DatabasePool, Entry, Restored, Restorer, Session},
 };
 
@@ -63,20 +64,17 @@ impl Outbox {
     ) -> Result<Vec<HeldUpKey>, Error> {
         const DOING: &str = "listing blocked keys";
         let mut session = self.session(pool, topic).await?;
-        let subscribers = self.subscribers(pool).await?.into_iter();
-        let subscribers = subscribers.filter(|subscriber| subscriber.topic == topic);
-        let places = subscribers.map(|subscriber| subscriber.place);
         let mut keys = Vec::new();
-        for topic in [topic.to_owned()].into_iter().chain(places) {
-            for line in session.lines(&topic).await.context(DOING)? {
-                let first = session.first_in_line(&line.key.line(&topic)).await;
+        for queue in self.queues(pool, topic).await? {
+            for line in session.lines(queue.borrowed()).await.context(DOING)? {
+                let first = session.first_in_line(queue.borrowed(), line.key).await;
                 // The key may have been unblocked since it was listed.
                 let Some(first) = first.context(DOING)? else {
                     continue;
                 };
                 let last = Failure::read_all(&first.errors).pop();
                 keys.push(HeldUpKey {
-                    topic: topic.clone(),
+                    topic: queue.to_string(),
                     key: first.key,
                     id: first.id,
                     is_dead: first.is_dead,
@@ -120,17 +118,17 @@ impl Outbox {
             ..self.entry("pass-over")
         };
         let key = LaneKey::of(Some(key));
-        let (line, lane) = (key.line(topic), lane(topic, key.lane()));
-        let passed = session.pass_over(&line, &lane, &entry).await;
+        let passed = session.pass_over(Queue::parse(topic), key, &entry).await;
         let passed = passed.context("skipping a dead letter")?;
         session.close().await;
         Ok(passed > 0)
     }
 
-    /// Makes a topic's waiting messages unordered, and returns how many were changed.
+    /// Makes the waiting messages of a topic and of its subscribers unordered, and returns how many were changed. The database no
+    /// longer records the topic as ordered. To change only one subscriber's messages, pass a name such as `accounts.changed@audit`.
     ///
-    /// Use it for a rollback to older relays, which do not support ordered topics and cannot deliver these messages otherwise.
-    /// Stop the newer relays first.
+    /// Use it when you remove `ordered` from a message type, because a relay without it cannot deliver the messages that were
+    /// published as ordered. First stop the publishers and relays that still have `ordered`.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -147,24 +145,49 @@ impl Outbox {
     pub async fn unorder(&self, pool: &impl DatabasePool, topic: &str) -> Result<u64, Error> {
         const DOING: &str = "making messages unordered";
         let mut session = self.session(pool, topic).await?;
-        let mut moved = 0;
-        if let Err(error) = restore(&mut *session, topic).await {
-            session.close().await;
-            return Err(error);
+        let queues = self.queues(pool, topic).await?;
+        for queue in &queues {
+            if let Err(error) = restore(&mut *session, queue.borrowed()).await {
+                session.close().await;
+                return Err(error);
+            }
         }
         let mut entry = Entry {
             topic: Some(topic.to_owned()),
             ..self.entry("unorder")
         };
-        loop {
-            match session.gather(topic, CHUNK, &entry).await.context(DOING)? {
-                0 => break,
-                rows => moved += rows,
+        let mut moved = 0;
+        for queue in &queues {
+            loop {
+                let rows = session.gather(queue.borrowed(), CHUNK, &entry).await;
+                match rows.context(DOING)? {
+                    0 => break,
+                    rows => moved += rows,
+                }
+                entry.next();
             }
-            entry.next();
         }
         session.close().await;
+        if Queue::parse(topic).is_published() {
+            let store = store::reach(self.prepared(), pool)?;
+            store.admin().forget_order(topic).await.context(DOING)?;
+        }
         Ok(moved)
+    }
+
+    /// The queues that a name stands for: a single subscriber, or a topic and all its subscribers.
+    async fn queues(
+        &self,
+        pool: &impl DatabasePool,
+        name: &str,
+    ) -> Result<Vec<Queue<String>>, Error> {
+        let mut queues = vec![Queue::parse(name).owned()];
+        for subscriber in self.subscribers(pool).await? {
+            if subscriber.topic == name {
+                queues.push(Queue::of_subscriber(name, &subscriber.name).owned());
+            }
+        }
+        Ok(queues)
     }
 
     async fn session(
@@ -179,16 +202,15 @@ impl Outbox {
     }
 }
 
-/// Makes the messages that crashed relays left in flight in a topic's lanes pending again. Fails if a relay may still be working
+/// Makes the messages that crashed relays left in flight in a queue's lanes pending again. Fails if a relay may still be working
 /// on them.
-pub(super) async fn restore(session: &mut dyn Session, topic: &str) -> Result<(), Error> {
-    for number in 0..LANES {
-        let lane = lane(topic, number);
-        let restored = session.restore_lane(&lane, Restorer::passing()).await;
+pub(super) async fn restore(session: &mut dyn Session, queue: Queue<&str>) -> Result<(), Error> {
+    for lane in 0..LANES {
+        let restored = session.restore_lane(queue, lane, Restorer::passing()).await;
         let restored = restored.context("checking for messages in flight")?;
         if let Restored::Wait(wait) = restored {
             return Err(Error::config(format!(
-                "a relay has messages of `{topic}` in flight; stop the relay or, if it was killed, try again in {} s",
+                "a relay has messages of `{queue}` in flight; stop the relay or, if it was killed, try again in {} s",
                 wait.as_secs() + 1
             )));
         }

@@ -1,13 +1,19 @@
 //! Finds the messages of a key, or a sample of a topic's messages. Keys are not indexed, so this scans the topic's rows.
+//!
+//! Rows move during a search: from outside the lanes to a lane, from there to a blocked key's queue, and from the published
+//! messages to the subscribers. The search visits the routes in the same order, so that no row can move to a route that is already
+//! done.
+
+use std::collections::{BTreeSet, VecDeque};
 
 use uuid::Uuid;
 
 use crate::{
     Error,
     error::Context as _,
-    lane::{LANES, LaneKey, lane},
-    store::{Admin, Cursor, Look, MessageVersion, Phase},
-    subscriber::is_of_topic,
+    lane::LaneKey,
+    route::{Queue, Route, Variant},
+    store::{Admin, Cursor, InLanes, Look, Phase},
 };
 
 const LOOKING: &str = "searching for messages";
@@ -18,67 +24,77 @@ const FEW: u32 = 10;
 /// Maximum number of rows that one statement scans.
 const CHUNK: u32 = 20_000;
 
-/// A search through a topic's routes, lanes and key queues, one at a time.
+/// A search through the routes of a topic and of its subscribers, one at a time.
 pub(super) struct Search<'a> {
     store: &'a Admin,
+    queue: Queue<String>,
     key: Option<&'a str>,
-    /// The parts of the table that remain to be searched; the next one is last.
-    left: Vec<(String, MessageVersion, Phase)>,
+    /// The routes in which the messages may be.
+    routes: BTreeSet<Route<String>>,
+    /// The passes over those routes that have not begun.
+    passes: VecDeque<(Phase, Rows)>,
+    /// The rest of the current pass.
+    left: VecDeque<(Route<String>, Phase)>,
     after: Option<Cursor>,
     pub(super) looked_at: u64,
 }
 
+/// The rows that one pass covers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rows {
+    Published,
+    Copies,
+}
+
 impl<'a> Search<'a> {
-    /// Prepares a search of the rows in these phases, in the given order.
+    /// Prepares a search of the rows in these phases, in the given order. `topic` may also name a single subscriber.
     pub(super) async fn new(
         store: &'a Admin,
         topic: &str,
         key: Option<&'a str>,
         phases: &[Phase],
     ) -> Result<Self, Error> {
-        let counts = store.stats(Some(1)).await.context(LOOKING)?;
-        let found = counts
-            .into_iter()
-            .filter(|count| is_of_topic(topic, &count.topic))
-            .map(|count| (count.topic, count.version));
-        // The plain topic sorts last, so it is searched before its subscribers.
-        let mut found: Vec<_> = found.collect();
-        found.sort_by(|one, other| other.cmp(one));
-        found.dedup();
-        let mut left = Vec::new();
-        for &phase in phases.iter().rev() {
-            for (topic, version) in &found {
-                let mut places = vec![topic.clone()];
-                if key.is_some() {
-                    let of_key = LaneKey::of(key);
-                    places.extend([lane(topic, of_key.lane()), of_key.line(topic)]);
-                } else {
-                    places.extend((0..LANES).map(|number| lane(topic, number)));
-                }
-                left.extend(places.into_iter().map(|place| (place, *version, phase)));
-            }
-        }
-        Ok(Self {
+        // Plain SQL can store any text as a topic.
+        let queue = Some(Queue::parse(topic)).filter(Queue::is_valid);
+        let passes = |&phase: &Phase| [(phase, Rows::Published), (phase, Rows::Copies)];
+        let mut search = Self {
             store,
+            queue: queue.unwrap_or(Queue::published(topic)).owned(),
             key,
-            left,
+            routes: BTreeSet::new(),
+            passes: phases.iter().flat_map(passes).collect(),
+            left: VecDeque::new(),
             after: None,
             looked_at: 0,
-        })
+        };
+        search.list_routes().await?;
+        Ok(search)
     }
 
     pub(super) fn is_over(&self) -> bool {
-        self.left.is_empty()
+        self.left.is_empty() && self.passes.is_empty()
     }
 
     /// Scans the next chunk of rows. Returns `None` when the search is complete.
     pub(super) async fn next(&mut self) -> Result<Option<(Phase, Vec<Uuid>)>, Error> {
-        let Some(&(ref place, version, phase)) = self.left.last() else {
+        while self.left.is_empty()
+            && let Some((phase, rows)) = self.passes.pop_front()
+        {
+            // While the published messages were searched, a fan-out may have put copies into routes that had no rows before.
+            if rows == Rows::Copies && matches!(phase, Phase::Waiting | Phase::Leased) {
+                self.list_routes().await?;
+            }
+            for route in &self.routes {
+                if route.queue.is_published() == (rows == Rows::Published) {
+                    self.left.push_back((route.clone(), phase));
+                }
+            }
+        }
+        let Some(&(ref route, phase)) = self.left.front() else {
             return Ok(None);
         };
         let look = Look {
-            place,
-            version,
+            route: route.borrowed(),
             phase,
             key: self.key,
             after: self.after,
@@ -88,9 +104,37 @@ impl<'a> Search<'a> {
         self.looked_at += looked.rows;
         self.after = looked.last;
         if self.key.is_none() || looked.rows < u64::from(CHUNK) {
-            self.left.pop();
+            self.left.pop_front();
             self.after = None;
         }
         Ok(Some((phase, looked.found)))
+    }
+
+    /// Adds the routes that have rows now. For a key, adds all routes that a row of the same queue and variant can move to.
+    async fn list_routes(&mut self) -> Result<(), Error> {
+        let key = self.key.map(|key| LaneKey::of(Some(key)));
+        let in_lanes = key.map_or(InLanes::Newest(FEW), |key| InLanes::Whole(key.lane()));
+        let listed = self.store.routes_of(&self.queue.topic, in_lanes).await;
+        for route in listed.context(LOOKING)? {
+            if !self.queue.includes(&route.queue) {
+                continue;
+            }
+            let Some(key) = key else {
+                self.routes.insert(route);
+                continue;
+            };
+            let in_lane = |blocked_key| Route {
+                queue: route.queue.clone(),
+                lane: Some(key.lane()),
+                blocked_key,
+                variant: Variant {
+                    share: 0,
+                    ..route.variant
+                },
+            };
+            self.routes.extend([in_lane(None), in_lane(Some(key))]);
+            self.routes.insert(Route::unordered(route.queue, route.variant));
+        }
+        Ok(())
     }
 }

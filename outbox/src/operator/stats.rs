@@ -11,13 +11,13 @@ use std::{
 
 use uuid::Uuid;
 
+use super::story::outage_of;
 use crate::{
     Error, LiveRelay, Outbox, Paused, Unavailable,
     error::Context as _,
     meter,
-    operator::pause::unavailable,
-    store::{self, ALIVE, ALL, DatabasePool, FailingCount, RouteCount, Store, environment},
-    subscriber::is_of_topic,
+    route::Route,
+    store::{self, ALIVE, ALL, DatabasePool, FailingCount, RouteCount, Store, pause_of},
 };
 
 /// The state of an outbox: message counts, live relays and paused topics.
@@ -65,16 +65,17 @@ pub struct RouteStats {
     /// How long the oldest due message has been due.
     pub oldest_due: Option<Duration>,
     /// Whether messages are waiting (pending, or claimed with an expired lease) while no live relay serves this topic and
-    /// version.
+    /// version. Messages that were published as ordered need a relay whose message type is `ordered` too.
     pub unrouted: bool,
     /// Whether the topic is paused, either individually or by a pause of all topics.
     pub paused: bool,
     /// The current outage, if the topic's handler or sink reports that its dependency is unavailable. It has the latest reason
     /// and, if one was given, the time until which the relays wait.
     pub unavailable: Option<Unavailable>,
-    /// The number of keys that are blocked by a failed message. Only ordered topics have blocked keys.
+    /// The number of keys that are blocked by a failed message. Only ordered topics have blocked keys. Each key is counted once,
+    /// under the version of the message that blocks it.
     pub held_up: u64,
-    /// Whether messages were published as ordered by key; see [Order](crate::docs::order).
+    /// Whether the topic is ordered by key, or has messages that were published as ordered; see [Order](crate::docs::order).
     pub ordered: bool,
     /// Whether messages were published with a tenant; see [Tenants](crate::docs::tenants).
     pub tenants: bool,
@@ -105,6 +106,8 @@ impl Outbox {
     ///
     /// The query counts at most 10,000 rows for each route and state and always uses an index, so it is cheap however large the
     /// table is. To count all rows, use `outbox.stats(&pool).exact().await?`.
+    ///
+    /// On Postgres, the versions of an ordered topic share the limit for the waiting messages of each lane.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -145,63 +148,38 @@ impl StatsQuery {
     async fn ask(self) -> Result<Stats, Error> {
         let reached = self.store?;
         let store = reached.admin();
-        let counts = store.stats(self.limit).await;
+        let counts = store.quick_stats(self.limit).await;
         let counts = counts.context("counting messages")?;
+        let may_fail = |count: &RouteCount| count.scheduled > 0 || blocks_key(count);
+        let failing = match counts.iter().any(may_fail) {
+            true => store.failing(self.limit).await,
+            false => Ok(Vec::new()),
+        };
+        let failing = failing.context("counting failing messages")?;
         let relays = store.relays(ALIVE).await.context("listing relays")?;
-        let paused = store.paused().await;
-        let mut paused = paused.context("listing paused topics")?;
-        let waits = unavailable(store, &paused).await;
-        let waits = waits.context("listing paused topics")?;
-        let environment = environment(&paused).map(str::to_owned);
-        paused.retain(Paused::is_by_person);
+        let mut paused = store.pauses().await.context("listing paused topics")?;
+        let outages = store.outages().await.context("listing outages")?;
+        let ordered = store.ordered_topics().await;
+        let ordered = ordered.context("listing ordered topics")?;
+        let environment = store.environment().await;
+        let environment = environment.context("reading the environment")?;
+
+        let mut routes = Vec::new();
+        for ((name, _), mut sum) in add_up(&counts, failing, &relays) {
+            let queue = sum.count.route.queue.borrowed();
+            let is_paused = pause_of(&paused, queue).is_some();
+            let outage = outage_of(queue, &outages, &relays).cloned();
+            sum.is_ordered |= ordered.iter().any(|topic| topic == queue.topic);
+            routes.push(RouteStats::new(name, sum, self.limit, is_paused, outage));
+        }
         paused.sort_by(|a, b| a.topic.cmp(&b.topic));
         let (all_paused, paused): (Vec<_>, Vec<_>) =
             paused.into_iter().partition(|paused| paused.topic == ALL);
-        let all_paused = all_paused.into_iter().next();
-        // Merge the counts: an ordered topic's rows are spread over lanes and key queues, and a version may have several tags.
-        let mut routes: BTreeMap<_, RouteCount> = BTreeMap::new();
-        let mut unrouted = BTreeSet::new();
-        for count in counts {
-            let route = (count.topic.clone(), count.version.number());
-            if is_unrouted(&count, &relays) {
-                unrouted.insert(route.clone());
-            }
-            match routes.entry(route) {
-                Entry::Vacant(entry) => drop(entry.insert(count)),
-                Entry::Occupied(mut entry) => entry.get_mut().add(&count),
-            }
-        }
-        let mut failing: BTreeMap<_, FailingCount> = BTreeMap::new();
-        let may_fail = |route: &RouteCount| route.scheduled + route.held_up > 0;
-        if routes.values().any(may_fail) {
-            let found = store.failing(self.limit).await;
-            for found in found.context("counting failing messages")? {
-                match failing.entry((found.topic.clone(), found.version.number())) {
-                    Entry::Vacant(entry) => drop(entry.insert(found)),
-                    Entry::Occupied(mut entry) => entry.get_mut().add(found),
-                }
-            }
-        }
-        let routes = routes.into_iter().map(|(route, count)| {
-            let failing = failing.remove(&route);
-            let is_paused =
-                all_paused.is_some() || paused.iter().any(|paused| paused.topic == count.topic);
-            let is_unrouted = unrouted.contains(&route);
-            RouteStats::new(
-                count,
-                failing,
-                self.limit,
-                &relays,
-                is_paused,
-                is_unrouted,
-                &waits,
-            )
-        });
         let stats = Stats {
-            routes: routes.collect(),
+            routes,
             relays,
             paused,
-            all_paused,
+            all_paused: all_paused.into_iter().next(),
             environment,
             limit: self.limit,
         };
@@ -210,30 +188,101 @@ impl StatsQuery {
     }
 }
 
-/// Whether there are waiting rows that no live relay would claim.
-fn is_unrouted(count: &RouteCount, relays: &[LiveRelay]) -> bool {
-    let mut claims = relays.iter().flat_map(|relay| &relay.claims);
-    let is_served =
-        claims.any(|(topic, served)| is_of_topic(&count.topic, topic) && *served == count.version);
-    let waits = count.due + count.scheduled + count.expired > 0;
-    waits && !is_served
+/// The routes of one queue and version, added up. They differ in their lanes, blocked keys, seals and shares.
+struct Sum {
+    count: RouteCount,
+    failing: Option<FailingCount>,
+    /// How many of the failing rows are counted as scheduled. A row that blocks its key keeps its due time.
+    in_backoff: u64,
+    held_up: u64,
+    is_unrouted: bool,
+    is_ordered: bool,
+    has_tenants: bool,
+}
+
+/// Adds up the routes, by the name of their queue and by version.
+fn add_up(
+    counts: &[RouteCount],
+    failing: Vec<FailingCount>,
+    relays: &[LiveRelay],
+) -> BTreeMap<(String, u32), Sum> {
+    let name = |route: &Route<String>| (route.queue.to_string(), route.variant.number());
+    let mut sums = BTreeMap::new();
+    for count in counts {
+        let sum = match sums.entry(name(&count.route)) {
+            Entry::Vacant(entry) => entry.insert(Sum {
+                count: count.clone(),
+                failing: None,
+                in_backoff: 0,
+                held_up: 0,
+                is_unrouted: false,
+                is_ordered: false,
+                has_tenants: false,
+            }),
+            Entry::Occupied(entry) => {
+                let sum = entry.into_mut();
+                sum.count.add(count);
+                sum
+            }
+        };
+        let waits = count.due + count.scheduled + count.expired > 0;
+        sum.is_unrouted |= waits && !relays.iter().any(|relay| relay.serves(&count.route));
+        sum.is_ordered |= count.route.lane.is_some();
+        sum.has_tenants |= count.route.variant.share > 0;
+    }
+    for route in blocking(counts, &failing) {
+        sums.entry(name(route)).and_modify(|sum| sum.held_up += 1);
+    }
+    for failing in failing {
+        let Some(sum) = sums.get_mut(&name(&failing.route)) else {
+            continue;
+        };
+        if failing.route.blocked_key.is_none() {
+            sum.in_backoff += failing.count;
+        }
+        match &mut sum.failing {
+            Some(sum) => sum.add(failing),
+            None => sum.failing = Some(failing),
+        }
+    }
+    sums
+}
+
+/// Whether the route is part of a blocked key's queue. Retained delivered rows stay in that route, but block nothing.
+fn blocks_key(count: &RouteCount) -> bool {
+    count.route.blocked_key.is_some()
+        && count.due + count.scheduled + count.processing + count.dead > 0
+}
+
+/// Returns one route for each blocked key: the route of the message that blocks it. `counts` is sorted by route.
+fn blocking<'c>(counts: &'c [RouteCount], failing: &[FailingCount]) -> Vec<&'c Route<String>> {
+    let failing = BTreeSet::from_iter(failing.iter().map(|failing| &failing.route));
+    let keys = counts.chunk_by(|RouteCount { route: a, .. }, RouteCount { route: b, .. }| {
+        a.queue == b.queue && a.blocked_key == b.blocked_key
+    });
+    let first = keys.filter_map(|routes| {
+        let routes = routes.iter().filter(|count| blocks_key(count));
+        routes.max_by_key(|count| {
+            let has_failed = failing.contains(&&count.route);
+            (count.dead > 0, has_failed, count.processing > 0, count.oldest_due)
+        })
+    });
+    first.map(|count| &count.route).collect()
 }
 
 impl RouteStats {
     fn new(
-        count: RouteCount,
-        failing: Option<FailingCount>,
+        topic: String,
+        sum: Sum,
         limit: Option<u64>,
-        relays: &[LiveRelay],
         is_paused: bool,
-        is_unrouted: bool,
-        unavailable: &[Unavailable],
+        unavailable: Option<Unavailable>,
     ) -> Self {
-        let version = count.version.number();
-        let failed = failing.as_ref().map_or(0, |failing| failing.count);
+        let Sum { count, failing, .. } = sum;
         let is_counted = limit.is_none_or(|limit| count.scheduled < limit);
         Self {
-            version,
+            topic,
+            version: count.route.variant.number(),
             due: count.due,
             due_by_age: {
                 let [minute, ten, hour] = count.due_for;
@@ -245,31 +294,26 @@ impl RouteStats {
                 ]
             },
             scheduled: count.scheduled,
-            delayed: match is_counted && !count.is_ordered {
-                true => count.scheduled.saturating_sub(failed),
+            delayed: match is_counted {
+                true => count.scheduled.saturating_sub(sum.in_backoff),
                 false => count.scheduled,
             },
             processing: count.processing,
             delivered: count.delivered,
             dead: count.dead,
             oldest_due: count.oldest_due,
-            unrouted: is_unrouted,
+            unrouted: sum.is_unrouted,
             paused: is_paused,
-            unavailable: unavailable
-                .iter()
-                .chain(relays.iter().flat_map(|relay| &relay.unavailable))
-                .find(|lacks| lacks.topic == count.topic)
-                .cloned(),
-            held_up: count.held_up,
-            ordered: count.is_ordered,
-            tenants: count.has_tenants,
-            failing: failed,
+            unavailable,
+            held_up: sum.held_up,
+            ordered: sum.is_ordered,
+            tenants: sum.has_tenants,
+            failing: failing.as_ref().map_or(0, |failing| failing.count),
             failing_since: failing
                 .as_ref()
                 .and_then(|failing| Some(failing.since?.into())),
             last_failed: failing.as_ref().and_then(|failing| failing.id),
             last_error: failing.and_then(|failing| failing.error),
-            topic: count.topic,
         }
     }
 

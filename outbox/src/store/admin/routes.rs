@@ -1,37 +1,171 @@
-//! Lists the routes that have rows on MySQL, with one index descent for each route.
+//! Lists the routes that have rows, with one index descent for each route.
 //!
-//! A GROUP BY would read the whole index if the server's statistics date from when the table was empty. The statements for Postgres
-//! and SQLite do the same walk in a recursive query.
+//! A GROUP BY would read the whole index if the server's statistics date from when the table was empty. Postgres and SQLite walk
+//! their indexes in a recursive query. MySQL needs one statement for each step.
 
-use super::{Executor, statement::File};
-use crate::store::{MessageVersion, row::Columns as _};
-
-const SQL: &File = &File {
-    mysql: include_str!("../mysql/sql/routes.sql"),
-    postgres: "",
-    sqlite: "",
+use super::{
+    Access, Admin, Executor,
+    statement::{File, Sql, Value, sql_file},
+};
+use crate::{
+    route::{Queue, Route, Variant, lane_column},
+    store::{
+        Dialect,
+        row::{Columns as _, Row},
+    },
 };
 
+const SQL: &File = sql_file!("routes");
+
+/// Versions start at 1, so this variant sorts before all others.
+const BEFORE_ALL: Variant = Variant {
+    version: 0,
+    sealed: false,
+    share: 0,
+};
+
+/// On Postgres, the index of a lane's unwritten rows has no variants, so listing their routes means reading the rows. This says which
+/// of them to read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum InLanes {
+    /// All rows of the lane with this index.
+    Whole(usize),
+    /// This many of the newest rows of each lane.
+    Newest(u32),
+}
+
+impl Admin {
+    /// Lists the routes of a topic and of its subscribers that have rows, in no particular order. A route may be listed twice.
+    pub(crate) async fn routes_of(
+        &self,
+        topic: &str,
+        in_lanes: InLanes,
+    ) -> Result<Vec<Route<String>>, sqlx::Error> {
+        let mut db = self.executor(Access::Read).await?;
+        let routes = async {
+            if db.dialect == Dialect::Mysql {
+                let start = Route::unordered(Queue::published(topic), BEFORE_ALL);
+                return db.walk(start, |route| route.queue.topic == topic).await;
+            }
+            let (lane, rows) = match in_lanes {
+                InLanes::Whole(lane) => (Some(lane), None),
+                InLanes::Newest(rows) => (None, Some(u64::from(rows))),
+            };
+            let values = vec![lane_column(lane).into(), rows.into()];
+            let rows = db.over_routes(SQL, "list", Some(topic), values).await?;
+            rows.iter().map(|row| row.route(0)).collect()
+        }
+        .await;
+        db.end(routes).await
+    }
+
+    /// Selects the queues that have pending or processing rows in a lane or in a blocked key's queue.
+    pub(crate) async fn waits_in_lanes<'q>(
+        &self,
+        queues: &[Queue<&'q str>],
+    ) -> Result<Vec<Queue<&'q str>>, sqlx::Error> {
+        let mut db = self.executor(Access::Read).await?;
+        let waiting = db.waits_in_lanes(queues).await;
+        db.end(waiting).await
+    }
+}
+
 impl Executor<'_> {
-    /// Returns the routes whose topic is at least `first` and less than `end`.
+    /// On Postgres and SQLite, runs a statement that continues the block `walk`. Its first parameter is the topic to which the walk is
+    /// limited, and `values` are the others.
+    pub(super) async fn over_routes(
+        &mut self,
+        file: &File,
+        name: &str,
+        topic: Option<&str>,
+        mut values: Vec<Value>,
+    ) -> Result<Vec<Row>, sqlx::Error> {
+        let table = &self.outbox.settings().table;
+        let walk = SQL.text("walk", table, self.dialect);
+        let text = format!("{walk}\n{}", file.text(name, table, self.dialect));
+        values.insert(0, topic.into());
+        Ok(self.run(Sql { text, values }).await?.0)
+    }
+
+    /// On MySQL, lists the routes that have rows, in the order of the index: all of them, or those of exactly this queue.
     pub(in crate::store) async fn routes(
         &mut self,
-        first: &str,
-        end: Option<&str>,
-    ) -> Result<Vec<(String, MessageVersion)>, sqlx::Error> {
-        let mut routes = Vec::new();
-        // Versions start at 1.
-        let (mut topic, mut version) = (first.to_owned(), 0);
+        within: Option<Queue<&str>>,
+    ) -> Result<Vec<Route<String>>, sqlx::Error> {
+        let start = Route::unordered(within.unwrap_or(Queue::published("")), BEFORE_ALL);
+        self.walk(start, |route| {
+            within.is_none_or(|queue| route.queue.borrowed() == queue)
+        })
+        .await
+    }
+
+    /// On MySQL, lists the variants that have rows outside the lanes, in a lane, or in a blocked key's queue.
+    #[cfg(feature = "mysql")]
+    pub(in crate::store) async fn variants(
+        &mut self,
+        queue: Queue<&str>,
+        lane: Option<usize>,
+        blocked_key: Option<crate::lane::LaneKey>,
+    ) -> Result<Vec<Variant>, sqlx::Error> {
+        let start = Route {
+            queue,
+            lane,
+            blocked_key,
+            variant: BEFORE_ALL,
+        };
+        let routes = self.walk(start, |route| {
+            route.queue.borrowed() == queue && (route.lane, route.blocked_key) == (lane, blocked_key)
+        });
+        Ok(routes.await?.iter().map(|route| route.variant).collect())
+    }
+
+    /// On MySQL, lists the routes after `start`, and stops at the first one that is not wanted.
+    async fn walk(
+        &mut self,
+        start: Route<&str>,
+        is_wanted: impl Fn(&Route<String>) -> bool + Send,
+    ) -> Result<Vec<Route<String>>, sqlx::Error> {
+        let (start, mut routes) = (start.owned(), Vec::new());
         loop {
-            let next = SQL.statement("next").bind(&*topic).bind(version);
-            let Some(row) = self.rows(next).await?.pop() else {
-                return Ok(routes);
-            };
-            (topic, version) = (row.text(0)?, row.int(1)?);
-            if end.is_some_and(|end| *topic >= *end) {
-                return Ok(routes);
+            let next = SQL.statement("next").bind_route(routes.last().unwrap_or(&start));
+            let next = self.rows(next).await?.pop();
+            match next.map(|row| row.route(0)).transpose()? {
+                Some(route) if is_wanted(&route) => routes.push(route),
+                _ => return Ok(routes),
             }
-            routes.push((topic.clone(), row.version(1)?));
         }
     }
+
+    async fn waits_in_lanes<'q>(
+        &mut self,
+        queues: &[Queue<&'q str>],
+    ) -> Result<Vec<Queue<&'q str>>, sqlx::Error> {
+        let mut waiting = Vec::new();
+        if self.dialect != Dialect::Mysql {
+            let statement = SQL.statement("waits").bind(&*queues_json(queues));
+            for row in self.rows(statement).await? {
+                let found = row.queue(0)?;
+                waiting.extend(queues.iter().copied().find(|queue| *queue == found.borrowed()));
+            }
+            return Ok(waiting);
+        }
+        // The phase follows the route in MySQL's index, so a single statement would read all retained rows of the lanes.
+        for &queue in queues {
+            for route in self.routes(Some(queue)).await? {
+                let waits = SQL.statement("waits").bind_route(&route);
+                if route.lane.is_some() && !self.rows(waits).await?.is_empty() {
+                    waiting.push(queue);
+                    break;
+                }
+            }
+        }
+        Ok(waiting)
+    }
+}
+
+/// Encodes queues as a statement parameter: `[["topic", "subscriber"], ...]`.
+pub(super) fn queues_json(queues: &[Queue<&str>]) -> String {
+    let columns = queues.iter().map(|queue| (queue.topic, queue.subscriber));
+    // Strings always serialize.
+    serde_json::to_string(&Vec::from_iter(columns)).unwrap_or_default()
 }

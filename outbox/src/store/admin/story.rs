@@ -7,45 +7,58 @@ use uuid::Uuid;
 use super::{
     Admin,
     dead_letters::after,
+    letters::read_headers,
     statement::{File, Value, sql_file},
 };
 use crate::{
     Failure, MessageState,
-    lane::{is_lane, topic_of},
+    route::{Queue, Route},
     seal,
-    store::{Cursor, DbTime, DeadLetter, Dialect, Discarded, MessageVersion, Target, row::Columns},
+    store::{Cursor, DbTime, DeadLetter, Dialect, Discarded, Target, row::Columns},
 };
 
 const SQL: &File = sql_file!("story");
 
 impl Admin {
-    /// Reads the row of a message, without its payload and headers.
+    /// Reads a row, without its payload and headers. An id finds only the row with that id. A topic's dedup key finds the published
+    /// message or, after its fan-out, one of its copies.
     pub(crate) async fn message(&self, target: &Target) -> Result<Option<MessageRow>, sqlx::Error> {
         let find = match target {
             Target::Id(id) => SQL.statement("by_id").bind(*id),
             Target::DedupKey { topic, key } => SQL
                 .statement("by_dedup_key")
-                .bind(&**topic)
+                .bind_queue(&Queue::parse(topic))
                 .bind(Value::DedupKey(key.clone())),
         };
-        let Some(row) = self.read(find).await?.pop() else {
-            return Ok(None);
-        };
-        let mut row = MessageRow::read(&row)?;
-        if self.database.dialect() == Dialect::Postgres && row.token == Some(Uuid::nil()) {
-            let lane = SQL.statement("lane").bind(&*row.place).bind(row.id);
-            row.tell_by_lane(self.read(lane).await?.first())?;
-        }
-        Ok(Some(row))
+        let rows = self.read(find).await?;
+        rows.first().map(MessageRow::read).transpose()
     }
 
-    /// Reads the record of a discarded message.
+    /// Reads the subscribers' copies of a published message, in no particular order.
+    pub(crate) async fn copies(&self, message_id: Uuid) -> Result<Vec<MessageRow>, sqlx::Error> {
+        let rows = self.read(SQL.statement("copies").bind(message_id)).await?;
+        rows.iter().map(MessageRow::read).collect()
+    }
+
+    /// Reads the record of a discarded message. If it was a subscriber's copy, also returns the id of the published message.
     pub(crate) async fn discarded_message(
         &self,
         id: Uuid,
-    ) -> Result<Option<Discarded>, sqlx::Error> {
-        let rows = self.read(SQL.statement("discarded").bind(id)).await?;
-        rows.first().map(Discarded::read).transpose()
+    ) -> Result<Option<(Discarded, Option<Uuid>)>, sqlx::Error> {
+        let Some(row) = self.read(SQL.statement("discarded").bind(id)).await?.pop() else {
+            return Ok(None);
+        };
+        Ok(Some((Discarded::read(&row)?, row.maybe_id(12)?)))
+    }
+
+    /// Reads the records of the discarded copies of a published message.
+    pub(crate) async fn discarded_copies(
+        &self,
+        message_id: Uuid,
+    ) -> Result<Vec<Discarded>, sqlx::Error> {
+        let statement = SQL.statement("discarded_copies").bind(message_id);
+        let rows = self.read(statement).await?;
+        rows.iter().map(Discarded::read).collect()
     }
 
     /// Reads the payload and the headers of a message.
@@ -62,33 +75,32 @@ impl Admin {
             Phase::Waiting => "pending",
             Phase::Delivered => "delivered",
         };
-        let name = match (self.database.dialect(), look.phase) {
+        let (name, is_by_seq) = match self.database.dialect() {
             // On MySQL, one index covers all phases.
-            (Dialect::Mysql, _) => "look",
-            (Dialect::Postgres, Phase::Waiting) if is_lane(look.place) => "in_lane",
-            (Dialect::Postgres, Phase::Leased) if is_lane(look.place) => "in_hand",
-            _ => phase,
+            Dialect::Mysql => ("look", true),
+            Dialect::Postgres => (phase, look.phase == Phase::Waiting),
+            Dialect::Sqlite => (phase, false),
         };
-        let next = SQL
-            .statement(name)
-            .bind(look.place)
-            .bind(look.version)
-            .bind(look.key);
-        Looked::read(
-            &self
-                .read(after(next, look.after).bind(look.limit).bind(phase))
-                .await?,
-        )
+        // Some indexes have `seq` between the time and the id. If the cursor's row is gone, its `seq` is unknown. The scan then
+        // repeats the rows with the cursor's time, rather than skip any.
+        let mut seq = i64::MAX;
+        if let Some(cursor) = look.after.filter(|_| is_by_seq)
+            && let Some(row) = self.read(SQL.statement("seq").bind(cursor.id)).await?.pop()
+        {
+            seq = row.maybe_big(0)?.unwrap_or(seq);
+        }
+        let next = SQL.statement(name).bind_route(&look.route).bind(look.key);
+        let next = after(next, look.after).bind(look.limit);
+        Looked::read(&self.read(next.bind(seq).bind(phase)).await?)
     }
 }
 
-/// The columns of a row from which the message history is built.
+/// The columns of a row from which the message history is built. On Postgres, a row that its lane lists as in flight is reported as
+/// if its claim had been written to it.
 #[derive(Debug)]
 pub(crate) struct MessageRow {
     pub(crate) id: Uuid,
-    /// The value of the `topic` column: the topic itself, a lane, or a key's queue.
-    pub(crate) place: String,
-    pub(crate) version: MessageVersion,
+    pub(crate) route: Route<String>,
     pub(crate) key: Option<String>,
     pub(crate) dedup_key: Option<String>,
     pub(crate) state: MessageState,
@@ -99,51 +111,48 @@ pub(crate) struct MessageRow {
     pub(crate) due_at: DbTime,
     pub(crate) leased_until: Option<DbTime>,
     pub(crate) settled_at: Option<DbTime>,
-    pub(crate) token: Option<Uuid>,
+    /// The time of the next attempt, if the row blocks its key.
+    pub(crate) retry_at: Option<DbTime>,
+    /// The relay that claimed the row last.
+    pub(crate) claimed_by: Option<Uuid>,
+    /// The id of the published message, if the row is a subscriber's copy.
+    pub(crate) message_id: Option<Uuid>,
+    pub(crate) is_erased: bool,
     /// The database's clock.
     pub(crate) now: DbTime,
 }
 
 impl MessageRow {
     /// Reads the columns in the order of the fields.
-    pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
-        let dedup_key = row.whole_text(4)?;
+    fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
+        let dedup_key = row.whole_text(9)?;
         Ok(Self {
             id: row.id(0)?,
-            place: row.text(1)?,
-            version: row.version(2)?,
-            key: row.maybe_text(3)?,
+            route: row.route(1)?,
+            key: row.maybe_text(8)?,
             dedup_key: dedup_key.unwrap_or_else(|error| {
                 Some(String::from_utf8_lossy(error.as_bytes()).into_owned())
             }),
             // The table allows no other states.
-            state: MessageState::parse(&row.text(5)?).unwrap_or(MessageState::Pending),
-            attempts: row.count(6)?,
-            redrives: row.count(7)?,
-            errors: Failure::read_all(&row.text(8)?),
-            created_at: row.time(9)?,
-            due_at: row.time(10)?,
-            leased_until: row.maybe_time(11)?,
-            settled_at: row.maybe_time(12)?,
-            token: row.maybe_id(13)?,
-            now: row.time(14)?,
+            state: MessageState::parse(&row.text(10)?).unwrap_or(MessageState::Pending),
+            attempts: row.count(11)?,
+            redrives: row.count(12)?,
+            errors: Failure::read_all(&row.text(13)?),
+            created_at: row.time(14)?,
+            due_at: row.time(15)?,
+            leased_until: row.maybe_time(16)?,
+            settled_at: row.maybe_time(17)?,
+            retry_at: row.maybe_time(18)?,
+            claimed_by: row.maybe_id(19)?,
+            message_id: row.maybe_id(20)?,
+            is_erased: row.flag(21)?,
+            now: row.time(22)?,
         })
     }
-}
 
-impl MessageRow {
-    /// Derives the state of a row on Postgres that is unchanged since it was published to a lane. The lane's own row says whether the
-    /// message is in flight, and if so, has its lease deadline and token.
-    pub(super) fn tell_by_lane(&mut self, lane: Option<&impl Columns>) -> Result<(), sqlx::Error> {
-        (self.state, self.leased_until, self.token) = (MessageState::Pending, None, None);
-        if let Some(lane) = lane
-            && lane.rows(0)? > 0
-        {
-            self.attempts += 1;
-            self.state = MessageState::Processing;
-            (self.leased_until, self.token) = (lane.maybe_time(1)?, lane.maybe_id(2)?);
-        }
-        Ok(())
+    /// The earliest time at which the row can be claimed. A row that blocks its key keeps its due time, which is its position.
+    pub(crate) fn next_attempt_at(&self) -> DbTime {
+        self.retry_at.unwrap_or(self.due_at).max(self.due_at)
     }
 
     /// Converts the row to a dead letter, if it is one.
@@ -151,14 +160,15 @@ impl MessageRow {
         let died_at = self.settled_at.unwrap_or(self.created_at);
         (self.state == MessageState::Dead).then(|| DeadLetter {
             id: self.id,
-            topic: topic_of(&self.place).to_owned(),
-            version: self.version.number(),
+            topic: self.route.queue.to_string(),
+            version: self.route.variant.number(),
             key: self.key,
             attempts: self.attempts,
             redrives: self.redrives,
             errors: self.errors,
             created_at: self.created_at.into(),
             died_at: died_at.into(),
+            is_erased: self.is_erased,
         })
     }
 }
@@ -169,8 +179,10 @@ impl MessageRow {
 pub struct Contents {
     /// The payload, as it is stored in the table.
     pub payload: String,
-    /// The message's headers.
+    /// The message's headers. A value that is not a string is given as JSON text.
     pub headers: BTreeMap<String, String>,
+    /// The names of the headers whose values are not strings. Only plain SQL can write them, and a relay dead-letters such a message.
+    pub non_string_headers: Vec<String>,
     /// The name of the encryption key, if the payload is [sealed](crate::docs::sealing) (encrypted).
     pub sealed_with: Option<String>,
 }
@@ -178,13 +190,13 @@ pub struct Contents {
 impl Contents {
     /// Reads payload and headers.
     pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
-        let headers = row.maybe_text(1)?;
-        let headers = headers.and_then(|json| serde_json::from_str(&json).ok());
+        let (headers, non_string_headers) = read_headers(row.maybe_text(1)?.as_deref());
         let payload = row.text(0)?;
         Ok(Self {
             sealed_with: seal::key_name(&payload),
             payload,
-            headers: headers.unwrap_or_default(),
+            headers,
+            non_string_headers,
         })
     }
 }
@@ -211,13 +223,11 @@ pub(crate) enum Phase {
 /// One step of a search for the messages of a key. The key is not indexed, so the search scans rows in sequence.
 #[derive(Debug)]
 pub(crate) struct Look<'a> {
-    /// The value of the `topic` column: the topic itself, a lane, or a key's queue.
-    pub(crate) place: &'a str,
-    pub(crate) version: MessageVersion,
+    pub(crate) route: Route<&'a str>,
     pub(crate) phase: Phase,
     /// `None` matches every row.
     pub(crate) key: Option<&'a str>,
-    /// The last row of the previous step.
+    /// The last row of the previous step. If that row has been deleted, this step may return rows of the previous one again.
     pub(crate) after: Option<Cursor>,
     pub(crate) limit: u32,
 }

@@ -1,14 +1,16 @@
 //! Surveys: finds a database's outboxes, and which of them have work. Each of these takes one statement.
 
-use serde_json::json;
-
 use super::{
     Access,
+    routes::queues_json,
     statement::{File, Sql, sql_file},
 };
-use crate::store::{
-    Route, Session, Table,
-    row::{Columns as _, routes_json},
+use crate::{
+    route::{Queue, Route},
+    store::{
+        Session, Table,
+        row::{Columns as _, routes_json},
+    },
 };
 
 const SQL: &File = sql_file!("survey");
@@ -51,7 +53,7 @@ impl dyn Session + '_ {
     }
 }
 
-/// The routes and ordered topics that a relay serves, encoded as statement parameters.
+/// The routes and ordered queues that a relay serves, encoded as statement parameters.
 #[derive(Debug)]
 pub(crate) struct Wanted {
     routes: String,
@@ -59,10 +61,10 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
-    pub(crate) fn new(routes: &[Route], ordered: &[&str]) -> Self {
+    pub(crate) fn new(routes: &[Route], ordered: &[Queue]) -> Self {
         Self {
             routes: routes_json(routes),
-            ordered: json!(ordered).to_string(),
+            ordered: queues_json(ordered),
         }
     }
 }

@@ -1,10 +1,25 @@
 -- name: next
--- Returns the route after the given one: the next version of its topic, or else the first route of the next topic.
-(SELECT topic, version FROM `outbox` FORCE INDEX (phase)
-    WHERE topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin AND version > ?2
-        ORDER BY topic, version LIMIT 1)
-UNION ALL
-(SELECT topic, version FROM `outbox` FORCE INDEX (phase)
-    WHERE topic > CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin ORDER BY topic, version
-        LIMIT 1)
+-- Returns the route after the given one. MySQL does not use an index for `>` on row values, so the comparison is spelled out. It
+-- becomes seven ranges, which are read in the order of the index.
+SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share FROM `outbox` AS o FORCE INDEX (route)
+WHERE o.topic > CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
+    OR o.topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin AND (
+        o.subscriber > CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
+        OR o.subscriber = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin AND (
+            o.lane > ?3 OR o.lane = ?3 AND (
+                o.blocked_key > ?4 OR o.blocked_key = ?4 AND (
+                    o.version > ?5 OR o.version = ?5 AND (o.sealed > ?6 OR o.sealed = ?6 AND o.share > ?7)))))
+ORDER BY o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share
 LIMIT 1;
+
+-- name: waits
+-- Returns a row if the route has a pending or processing row.
+(SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+    WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7 AND o.phase = 'pending'
+    LIMIT 1)
+UNION ALL
+(SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+    WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7 AND o.phase = 'leased'
+    LIMIT 1);

@@ -1,49 +1,64 @@
 -- name: stats
--- Covers one route. Every count uses an index and stops at the limit. Unsettled rows, with or without a live lease, are few: at most
--- as many as the relays have in flight.
-SELECT (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
-            LIMIT ?1) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'leased' AND o.state = 'pending'
-            LIMIT ?1) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6)
-            LIMIT ?1) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'leased' AND o.state = 'processing'
-            LIMIT ?1) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'leased' AND o.state = 'processing'
-        AND o.phase_at <= UTC_TIMESTAMP(6) LIMIT ?1) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'delivered' LIMIT ?1) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'dead' LIMIT ?1) AS counted),
-    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
-        - TIMESTAMPDIFF(MICROSECOND, '1970-01-01', (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
-            ORDER BY o.phase_at LIMIT 1)),
-    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
-        - TIMESTAMPDIFF(MICROSECOND, '1970-01-01',
-            (SELECT MIN(o.available_at) FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'leased' AND o.state = 'pending')),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 MINUTE
-            LIMIT ?1) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 10 MINUTE
-            LIMIT ?1) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 HOUR
-            LIMIT ?1) AS counted);
+-- Covers one route. Every count uses an index and stops at the limit. Unsettled rows, with or without a live lease, are few: at
+-- most as many as the relays have in flight.
+SELECT
+    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) LIMIT ?8) AS counted),
+    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'leased' AND o.state = 'pending' LIMIT ?8) AS counted),
+    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6) LIMIT ?8) AS counted),
+    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'leased' AND o.state = 'processing' LIMIT ?8) AS counted),
+    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'leased' AND o.state = 'processing' AND o.phase_at <= UTC_TIMESTAMP(6) LIMIT ?8) AS counted),
+    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'delivered' LIMIT ?8) AS counted),
+    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'dead' LIMIT ?8) AS counted),
+    TIMESTAMPDIFF(MICROSECOND, (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
+        ORDER BY o.phase_at LIMIT 1), UTC_TIMESTAMP(6)),
+    TIMESTAMPDIFF(MICROSECOND, (SELECT MIN(o.available_at) FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'leased' AND o.state = 'pending'), UTC_TIMESTAMP(6)),
+    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 MINUTE LIMIT ?8) AS counted),
+    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 10 MINUTE LIMIT ?8) AS counted),
+    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 HOUR LIMIT ?8) AS counted);
 
 -- name: failing
 -- Summarizes the messages of one route that wait for a retry: their number, the earliest failure, and the latest error. Each error
 -- is prefixed with its time, so that MAX finds the latest. Backoffs are short, so these messages are among the next rows to become
--- due. The first message of a blocked key has its retry time in `leased_until` instead.
-SELECT COUNT(*), MIN(CAST(JSON_UNQUOTE(JSON_EXTRACT(f.errors, CONCAT('$[', GREATEST(JSON_LENGTH(f.errors) - f.attempts, 0), '].at'))) AS SIGNED)), MAX(f.at),
-    SUBSTRING(MAX(CONCAT(LPAD(f.at, 20, '0'), f.text)), 21),
+-- due. The first message of a blocked key has its retry time in `retry_at` instead.
+SELECT COUNT(*),
+    MIN(CAST(JSON_UNQUOTE(JSON_EXTRACT(f.errors, CONCAT('$[', GREATEST(JSON_LENGTH(f.errors) - f.attempts, 0), '].at'))) AS SIGNED)),
+    MAX(f.at), SUBSTRING(MAX(CONCAT(LPAD(f.at, 20, '0'), f.text)), 21),
     UNHEX(SUBSTRING(MAX(CONCAT(LPAD(IFNULL(f.at, 0), 20, '0'), HEX(f.id))), 21))
 FROM (
     SELECT n.id, n.attempts, n.errors,
@@ -51,21 +66,19 @@ FROM (
             AS at,
         JSON_UNQUOTE(JSON_EXTRACT(n.errors, CONCAT('$[', GREATEST(JSON_LENGTH(n.errors) - 1, 0), '].text'))) AS text
     FROM (
-        (SELECT o.id, o.attempts, o.errors FROM `outbox` AS o FORCE INDEX (phase)
-        WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6)
+        (SELECT o.id, o.attempts, o.errors FROM `outbox` AS o FORCE INDEX (route)
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+            AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6)
         ORDER BY o.phase_at
-        LIMIT ?1)
+        LIMIT ?8)
         UNION ALL
         SELECT first.id, first.attempts, first.errors
-        FROM (SELECT o.id, o.attempts, o.errors, o.leased_until FROM `outbox` AS o FORCE INDEX (phase)
-            WHERE o.topic = ?2 AND o.version = ?3 AND o.phase = 'pending' AND INSTR(o.topic, '/') > 0
-            ORDER BY o.phase_at, o.id
+        FROM (SELECT o.id, o.attempts, o.errors, o.retry_at FROM `outbox` AS o FORCE INDEX (route)
+            WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
+            AND o.sealed = ?6 AND o.share = ?7
+                AND o.phase = 'pending' AND ?4 <> 0
+            ORDER BY o.phase_at, o.seq, o.id
             LIMIT 1) AS first
-        WHERE first.leased_until > UTC_TIMESTAMP(6)) AS n
+        WHERE first.retry_at > UTC_TIMESTAMP(6)) AS n
     WHERE n.attempts > 0) AS f;
-
--- name: relays
-SELECT id, routes, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', started_at),
-    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
-        - TIMESTAMPDIFF(MICROSECOND, '1970-01-01', seen_at)
-FROM `outbox_relays` WHERE seen_at > UTC_TIMESTAMP(6) - INTERVAL ?1 MICROSECOND ORDER BY started_at, id;

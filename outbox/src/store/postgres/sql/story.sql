@@ -1,127 +1,147 @@
 -- name: by_id
-SELECT o.id, o.topic, o.version, o.key, o.dedup_key, o.state, o.attempts, o.redrives, o.errors::text, o.created_at,
-    o.available_at, o.leased_until, o.settled_at, o.fencing_token, statement_timestamp()
-FROM "public"."outbox" AS o
+-- A claim does not update an unwritten row of a lane. Only the lane's own row says whether the message is in flight, and has its
+-- lease.
+SELECT o.id, o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.key, o.dedup_key,
+    CASE WHEN l.is_in_flight THEN 'processing' ELSE o.state END, o.attempts + coalesce(l.is_in_flight::int, 0), o.redrives,
+    o.errors::text, o.created_at, o.available_at, coalesce(l.leased_until, o.leased_until), o.settled_at, o.retry_at,
+    coalesce(l.holder, o.claimed_by), o.message_id, o.erased_at IS NOT NULL, statement_timestamp()
+FROM "public"."outbox" AS o LEFT JOIN LATERAL (
+    SELECT true AS is_in_flight, l.leased_until, l.holder FROM "public"."outbox_lanes" AS l
+    WHERE (l.topic, l.subscriber, l.lane) = (o.topic COLLATE "C", o.subscriber, o.lane) AND o.id = ANY(l.in_flight)
+        AND o.state = 'pending' AND o.fencing_token IS NOT NULL
+    LIMIT 1) AS l ON true
 WHERE o.id = $1;
 
 -- name: by_dedup_key
-SELECT o.id, o.topic, o.version, o.key, o.dedup_key, o.state, o.attempts, o.redrives, o.errors::text, o.created_at,
-    o.available_at, o.leased_until, o.settled_at, o.fencing_token, statement_timestamp()
-FROM "public"."outbox" AS o
-WHERE o.topic = $1 COLLATE "C" AND o.dedup_key = $2 COLLATE "C";
+-- Without a subscriber, finds the published message, or else one of its copies.
+SELECT o.id, o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.key, o.dedup_key,
+    CASE WHEN l.is_in_flight THEN 'processing' ELSE o.state END, o.attempts + coalesce(l.is_in_flight::int, 0), o.redrives,
+    o.errors::text, o.created_at, o.available_at, coalesce(l.leased_until, o.leased_until), o.settled_at, o.retry_at,
+    coalesce(l.holder, o.claimed_by), o.message_id, o.erased_at IS NOT NULL, statement_timestamp()
+FROM "public"."outbox" AS o LEFT JOIN LATERAL (
+    SELECT true AS is_in_flight, l.leased_until, l.holder FROM "public"."outbox_lanes" AS l
+    WHERE (l.topic, l.subscriber, l.lane) = (o.topic COLLATE "C", o.subscriber, o.lane) AND o.id = ANY(l.in_flight)
+        AND o.state = 'pending' AND o.fencing_token IS NOT NULL
+    LIMIT 1) AS l ON true
+WHERE o.topic = $1 COLLATE "C" AND o.dedup_key = $3 COLLATE "C" AND $2 IN ('', o.subscriber)
+ORDER BY o.subscriber
+LIMIT 1;
 
--- name: lane
--- Waiting and in-flight rows of a lane look the same, and only the lane's row in `outbox_duties` distinguishes them.
-SELECT ($2::uuid = ANY(in_hand))::int::bigint, leased_until, fencing_token FROM "public"."outbox_duties" WHERE name = $1;
+-- name: copies
+SELECT o.id, o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.key, o.dedup_key,
+    CASE WHEN l.is_in_flight THEN 'processing' ELSE o.state END, o.attempts + coalesce(l.is_in_flight::int, 0), o.redrives,
+    o.errors::text, o.created_at, o.available_at, coalesce(l.leased_until, o.leased_until), o.settled_at, o.retry_at,
+    coalesce(l.holder, o.claimed_by), o.message_id, o.erased_at IS NOT NULL, statement_timestamp()
+FROM "public"."outbox" AS o LEFT JOIN LATERAL (
+    SELECT true AS is_in_flight, l.leased_until, l.holder FROM "public"."outbox_lanes" AS l
+    WHERE (l.topic, l.subscriber, l.lane) = (o.topic COLLATE "C", o.subscriber, o.lane) AND o.id = ANY(l.in_flight)
+        AND o.state = 'pending' AND o.fencing_token IS NOT NULL
+    LIMIT 1) AS l ON true
+WHERE o.message_id = $1;
 
 -- name: discarded
-SELECT o.id, o.topic, o.version, o.key, o.attempts, o.redrives, o.errors::text, o.created_at, o.died_at, o.reason,
-    o.discarded_at
+SELECT o.id, o.topic, o.subscriber, o.version, o.key, o.attempts, o.redrives, o.errors::text, o.created_at, o.died_at, o.reason,
+    o.discarded_at, o.message_id
 FROM "public"."outbox_discarded" AS o
 WHERE o.id = $1;
+
+-- name: discarded_copies
+SELECT o.id, o.topic, o.subscriber, o.version, o.key, o.attempts, o.redrives, o.errors::text, o.created_at, o.died_at, o.reason,
+    o.discarded_at, o.message_id
+FROM "public"."outbox_discarded" AS o
+WHERE o.message_id = $1;
 
 -- name: contents
 SELECT o.payload::text, o.headers::text FROM "public"."outbox" AS o WHERE o.id = $1;
 
+-- name: seq
+SELECT o.seq FROM "public"."outbox" AS o WHERE o.id = $1;
+
 -- name: pending
--- Reads the next page of rows from the index for their state, newest first, and returns those with the given key. The last row of
--- the page is always returned, to show how far the scan got. If no key is given, all rows match.
+-- Reads a route's next page of rows from the index for their state, newest first, and returns those with the given key. The last
+-- row of the page is always returned, to show how far the scan got. If no key is given, all rows match. After the route, it binds
+-- the key, the cursor's time and id, the page size, the cursor's `seq`, and the phase.
+--
+-- The second branch reads the unwritten rows of a lane, except those in flight.
 SELECT id, at, found::int::bigint, n FROM (
-    SELECT id, at, coalesce(key = $3, $3::text IS NULL) AS found, row_number() OVER (ORDER BY at DESC, id DESC) AS n,
+    SELECT id, at, coalesce(key = $8, $8::text IS NULL) AS found, row_number() OVER (ORDER BY at DESC, seq DESC, id DESC) AS n,
         count(*) OVER () AS looked
     FROM (
-        SELECT o.id, o.available_at AS at, o.key FROM "public"."outbox" AS o
-        WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.state = 'pending' AND o.unsettled = 0
-            AND o.available_at <= coalesce(timestamptz 'epoch' + $4 * interval '1 microsecond', 'infinity')
-            AND ($4::bigint IS NULL
-                OR (o.available_at, o.id) < (timestamptz 'epoch' + $4 * interval '1 microsecond', $5::uuid))
-        ORDER BY o.available_at DESC, o.id DESC
-        LIMIT $6) AS next) AS numbered
+        (SELECT o.id, o.available_at AS at, o.seq, o.key FROM "public"."outbox" AS o
+        WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+            AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
+            AND ($9::bigint IS NULL
+                OR (o.available_at, o.seq, o.id) < (timestamptz 'epoch' + $9 * interval '1 microsecond', $12, $10::uuid))
+        ORDER BY o.available_at DESC, o.seq DESC, o.id DESC
+        LIMIT $11)
+        UNION ALL
+        (SELECT o.id, o.available_at, o.seq, o.key FROM "public"."outbox" AS o
+        WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+            AND o.state = 'pending' AND o.fencing_token IS NOT NULL AND $3 > 0 AND $4 = 0
+            AND o.id NOT IN (SELECT unnest(in_flight) FROM "public"."outbox_lanes" WHERE (topic, subscriber, lane) = ($1, $2, $3))
+            AND ($9::bigint IS NULL
+                OR (o.available_at, o.seq, o.id) < (timestamptz 'epoch' + $9 * interval '1 microsecond', $12, $10::uuid))
+        ORDER BY o.available_at DESC, o.seq DESC, o.id DESC
+        LIMIT $11)
+        ORDER BY at DESC, seq DESC, id DESC
+        LIMIT $11) AS next) AS numbered
 WHERE found OR n = looked
 ORDER BY n;
 
 -- name: leased
+-- The second branch reads the unwritten rows that a lane has in flight. `state || ''` matches no index, which forces a lookup by
+-- id.
 SELECT id, at, found::int::bigint, n FROM (
-    SELECT id, at, coalesce(key = $3, $3::text IS NULL) AS found, row_number() OVER (ORDER BY at DESC, id DESC) AS n,
+    SELECT id, at, coalesce(key = $8, $8::text IS NULL) AS found, row_number() OVER (ORDER BY at DESC, id DESC) AS n,
         count(*) OVER () AS looked
     FROM (
-        SELECT o.id, o.leased_until AS at, o.key FROM "public"."outbox" AS o
-        WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.unsettled > 0
-            AND o.leased_until <= coalesce(timestamptz 'epoch' + $4 * interval '1 microsecond', 'infinity')
-            AND ($4::bigint IS NULL
-                OR (o.leased_until, o.id) < (timestamptz 'epoch' + $4 * interval '1 microsecond', $5::uuid))
+        (SELECT o.id, o.leased_until AS at, o.key FROM "public"."outbox" AS o
+        WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+            AND o.unsettled > 0
+            AND o.leased_until <= coalesce(timestamptz 'epoch' + $9 * interval '1 microsecond', 'infinity')
+            AND ($9::bigint IS NULL
+                OR (o.leased_until, o.id) < (timestamptz 'epoch' + $9 * interval '1 microsecond', $10::uuid))
         ORDER BY o.leased_until DESC, o.id DESC
-        LIMIT $6) AS next) AS numbered
-WHERE found OR n = looked
-ORDER BY n;
-
--- name: in_lane
--- Searches the waiting rows of a lane, excluding those in flight.
-SELECT id, at, found::int::bigint, n FROM (
-    SELECT id, at, coalesce(key = $3, $3::text IS NULL) AS found, row_number() OVER (ORDER BY at DESC, id DESC) AS n,
-        count(*) OVER () AS looked
-    FROM (
-        (SELECT o.id, o.available_at AS at, o.key FROM "public"."outbox" AS o
-        WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.state = 'pending' AND o.unsettled = 0
-            AND o.available_at <= coalesce(timestamptz 'epoch' + $4 * interval '1 microsecond', 'infinity')
-            AND ($4::bigint IS NULL
-                OR (o.available_at, o.id) < (timestamptz 'epoch' + $4 * interval '1 microsecond', $5::uuid))
-        ORDER BY o.available_at DESC, o.id DESC
-        LIMIT $6)
+        LIMIT $11)
         UNION ALL
-        (SELECT o.id, o.leased_until, o.key FROM "public"."outbox" AS o
-        WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.unsettled > 0 AND o.fencing_token = '00000000-0000-0000-0000-000000000000'
-            AND o.id <> ALL(ARRAY(SELECT unnest(in_hand) FROM "public"."outbox_duties" WHERE name = $1))
-            AND o.leased_until <= coalesce(timestamptz 'epoch' + $4 * interval '1 microsecond', 'infinity')
-            AND ($4::bigint IS NULL
-                OR (o.leased_until, o.id) < (timestamptz 'epoch' + $4 * interval '1 microsecond', $5::uuid))
-        ORDER BY o.leased_until DESC, o.id DESC
-        LIMIT $6)
+        SELECT o.id, o.available_at, o.key FROM "public"."outbox" AS o
+        WHERE o.id = ANY(ARRAY(SELECT unnest(in_flight) FROM "public"."outbox_lanes" WHERE (topic, subscriber, lane) = ($1, $2, $3)))
+            AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+            AND o.state || '' = 'pending' AND o.fencing_token IS NOT NULL AND $3 > 0 AND $4 = 0
+            AND ($9::bigint IS NULL OR (o.available_at, o.id) < (timestamptz 'epoch' + $9 * interval '1 microsecond', $10::uuid))
         ORDER BY at DESC, id DESC
-        LIMIT $6) AS next) AS numbered
-WHERE found OR n = looked
-ORDER BY n;
-
--- name: in_hand
-SELECT id, at, found::int::bigint, n FROM (
-    SELECT o.id, o.available_at AS at, coalesce(o.key = $3, $3::text IS NULL) AS found,
-        row_number() OVER (ORDER BY o.available_at DESC, o.id DESC) AS n, count(*) OVER () AS looked
-    FROM "public"."outbox" AS o
-    WHERE o.id = ANY(ARRAY(SELECT unnest(in_hand) FROM "public"."outbox_duties" WHERE name = $1))
-        AND o.unsettled + 0 > 0 AND o.topic || '' = $1 AND o.version + 0 = $2
-        AND ($4::bigint IS NULL
-            OR (o.available_at, o.id) < (timestamptz 'epoch' + $4 * interval '1 microsecond', $5::uuid))
-    ORDER BY o.available_at DESC, o.id DESC
-    LIMIT $6) AS numbered
+        LIMIT $11) AS next) AS numbered
 WHERE found OR n = looked
 ORDER BY n;
 
 -- name: dead
 SELECT id, at, found::int::bigint, n FROM (
-    SELECT id, at, coalesce(key = $3, $3::text IS NULL) AS found, row_number() OVER (ORDER BY at DESC, id DESC) AS n,
+    SELECT id, at, coalesce(key = $8, $8::text IS NULL) AS found, row_number() OVER (ORDER BY at DESC, id DESC) AS n,
         count(*) OVER () AS looked
     FROM (
         SELECT o.id, coalesce(o.settled_at, o.created_at) AS at, o.key FROM "public"."outbox" AS o
-        WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.state = 'dead'
-            AND coalesce(o.settled_at, o.created_at) <= coalesce(timestamptz 'epoch' + $4 * interval '1 microsecond', 'infinity')
-            AND ($4::bigint IS NULL
-                OR (coalesce(o.settled_at, o.created_at), o.id) < (timestamptz 'epoch' + $4 * interval '1 microsecond', $5::uuid))
+        WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+            AND o.state = 'dead'
+            AND coalesce(o.settled_at, o.created_at) <= coalesce(timestamptz 'epoch' + $9 * interval '1 microsecond', 'infinity')
+            AND ($9::bigint IS NULL
+                OR (coalesce(o.settled_at, o.created_at), o.id) < (timestamptz 'epoch' + $9 * interval '1 microsecond', $10::uuid))
         ORDER BY coalesce(o.settled_at, o.created_at) DESC, o.id DESC
-        LIMIT $6) AS next) AS numbered
+        LIMIT $11) AS next) AS numbered
 WHERE found OR n = looked
 ORDER BY n;
 
 -- name: delivered
 SELECT id, at, found::int::bigint, n FROM (
-    SELECT id, at, coalesce(key = $3, $3::text IS NULL) AS found, row_number() OVER (ORDER BY at DESC, id DESC) AS n,
+    SELECT id, at, coalesce(key = $8, $8::text IS NULL) AS found, row_number() OVER (ORDER BY at DESC, id DESC) AS n,
         count(*) OVER () AS looked
     FROM (
         SELECT o.id, coalesce(o.settled_at, o.created_at) AS at, o.key FROM "public"."outbox" AS o
-        WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.state = 'delivered'
-            AND coalesce(o.settled_at, o.created_at) <= coalesce(timestamptz 'epoch' + $4 * interval '1 microsecond', 'infinity')
-            AND ($4::bigint IS NULL
-                OR (coalesce(o.settled_at, o.created_at), o.id) < (timestamptz 'epoch' + $4 * interval '1 microsecond', $5::uuid))
+        WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+            AND o.state = 'delivered'
+            AND coalesce(o.settled_at, o.created_at) <= coalesce(timestamptz 'epoch' + $9 * interval '1 microsecond', 'infinity')
+            AND ($9::bigint IS NULL
+                OR (coalesce(o.settled_at, o.created_at), o.id) < (timestamptz 'epoch' + $9 * interval '1 microsecond', $10::uuid))
         ORDER BY coalesce(o.settled_at, o.created_at) DESC, o.id DESC
-        LIMIT $6) AS next) AS numbered
+        LIMIT $11) AS next) AS numbered
 WHERE found OR n = looked
 ORDER BY n;

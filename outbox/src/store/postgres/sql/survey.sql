@@ -4,24 +4,37 @@ SELECT n.nspname::text FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespac
 WHERE c.relname = $1::text::name AND c.relkind IN ('r', 'p');
 
 -- name: has_work
--- Binds `[[topic, version], ...]` and `[ordered topic, ...]`. This is one branch of a UNION. It returns the branch's number if a row
--- of these routes is due or has an expired lease, or if a row waits in a lane or a key's queue. An outbox with nothing waiting costs
--- two index descents.
+-- Binds `[[topic, subscriber, version, sealed, share], ...]` and the ordered queues as `[[topic, subscriber], ...]`. This is one
+-- branch of a UNION. It returns the branch's number if a row of these routes is due or has an expired lease, or if a row of these
+-- queues waits in a lane or a key's queue. An outbox with nothing waiting costs three index descents.
 SELECT 'number'::text
 WHERE CASE WHEN coalesce(
-    (SELECT 1 FROM "public"."outbox" WHERE state = 'pending' AND unsettled = 0 ORDER BY topic COLLATE "C" LIMIT 1),
-    (SELECT 1 FROM "public"."outbox" WHERE unsettled > 0 ORDER BY topic COLLATE "C" LIMIT 1)) IS NOT NULL
+    (SELECT 1 FROM "public"."outbox" AS o WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
+        ORDER BY o.topic COLLATE "C" LIMIT 1),
+    (SELECT 1 FROM "public"."outbox" AS o WHERE o.state = 'pending'
+        AND o.fencing_token IS NOT NULL ORDER BY o.topic COLLATE "C" LIMIT 1),
+    (SELECT 1 FROM "public"."outbox" AS o WHERE o.unsettled > 0 ORDER BY o.topic COLLATE "C" LIMIT 1)) IS NOT NULL
 THEN EXISTS (SELECT FROM jsonb_array_elements($1::text::jsonb) AS route WHERE statement_timestamp() >= LEAST(
-        (SELECT available_at FROM "public"."outbox"
-            WHERE topic = (route->>0) COLLATE "C" AND version = (route->>1)::int AND state = 'pending' AND unsettled = 0
-            ORDER BY available_at LIMIT 1),
-        (SELECT leased_until FROM "public"."outbox"
-            WHERE topic = (route->>0) COLLATE "C" AND version = (route->>1)::int AND unsettled > 0
-            ORDER BY leased_until LIMIT 1)))
-    OR EXISTS (SELECT FROM jsonb_array_elements_text($2::text::jsonb) AS ordered WHERE coalesce(
-        (SELECT 1 FROM "public"."outbox"
-            WHERE topic COLLATE "C" > ordered || '/' AND topic COLLATE "C" < ordered || '0' AND state = 'pending' AND unsettled = 0
-            ORDER BY topic COLLATE "C" LIMIT 1),
-        (SELECT 1 FROM "public"."outbox"
-            WHERE topic COLLATE "C" > ordered || '/' AND topic COLLATE "C" < ordered || '0' AND unsettled > 0
-            ORDER BY topic COLLATE "C" LIMIT 1)) IS NOT NULL) END;
+        (SELECT o.available_at FROM "public"."outbox" AS o
+            WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+                = (route->>0, route->>1, 0, 0, (route->>2)::int, (route->>3)::boolean, (route->>4)::smallint)
+                AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
+            ORDER BY o.available_at LIMIT 1),
+        (SELECT o.leased_until FROM "public"."outbox" AS o
+            WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+                = (route->>0, route->>1, 0, 0, (route->>2)::int, (route->>3)::boolean, (route->>4)::smallint)
+                AND o.unsettled > 0
+            ORDER BY o.leased_until LIMIT 1)))
+    OR EXISTS (SELECT FROM jsonb_array_elements($2::text::jsonb) AS queue WHERE coalesce(
+        (SELECT 1 FROM "public"."outbox" AS o
+            WHERE o.topic = (queue->>0) COLLATE "C" AND o.subscriber = queue->>1 AND o.lane > 0
+                AND o.state = 'pending' AND o.fencing_token IS NOT NULL
+            ORDER BY o.lane LIMIT 1),
+        (SELECT 1 FROM "public"."outbox" AS o
+            WHERE o.topic = (queue->>0) COLLATE "C" AND o.subscriber = queue->>1 AND o.lane > 0
+                AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
+            ORDER BY o.lane LIMIT 1),
+        (SELECT 1 FROM "public"."outbox" AS o
+            WHERE o.topic = (queue->>0) COLLATE "C" AND o.subscriber = queue->>1 AND o.lane > 0
+                AND o.unsettled > 0
+            ORDER BY o.lane LIMIT 1)) IS NOT NULL) END;

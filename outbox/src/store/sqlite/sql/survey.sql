@@ -3,18 +3,22 @@
 SELECT 'main' FROM sqlite_master WHERE type = 'table' AND name = ?1;
 
 -- name: has_work
--- Binds `[[topic, version], ...]` and `[ordered topic, ...]`. This is one branch of a UNION. It returns the branch's number if a row
--- of these routes is due or has an expired lease, or if a row waits in a lane or a key's queue.
+-- Binds `[[topic, subscriber, version, sealed, share], ...]` and the ordered queues as `[[topic, subscriber], ...]`. This is one
+-- branch of a UNION. It returns the branch's number if a row of these routes is due or has an expired lease, or if a row of these
+-- queues waits in a lane or a key's queue.
 SELECT 'number'
 WHERE EXISTS (SELECT 1 FROM json_each(?1) AS route
-        WHERE EXISTS (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_claim"
-                WHERE topic = route.value->>0 AND version = route.value->>1 AND state = 'pending' AND unsettled = 0
-                    AND available_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
-            OR EXISTS (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_lease"
-                WHERE topic = route.value->>0 AND version = route.value->>1 AND unsettled > 0
-                    AND leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)))
-    OR EXISTS (SELECT 1 FROM json_each(?2) AS ordered
-        WHERE EXISTS (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_claim"
-                WHERE topic > ordered.value || '/' AND topic < ordered.value || '0' AND state = 'pending' AND unsettled = 0)
-            OR EXISTS (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_lease"
-                WHERE topic > ordered.value || '/' AND topic < ordered.value || '0' AND unsettled > 0));
+        WHERE EXISTS (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+                WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+                    = (route.value->>0, route.value->>1, 0, 0, route.value->>2, route.value->>3, route.value->>4)
+                    AND o.state = 'pending' AND o.unsettled = 0
+                    AND o.available_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
+            OR EXISTS (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_leases"
+                WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+                    = (route.value->>0, route.value->>1, 0, 0, route.value->>2, route.value->>3, route.value->>4)
+                    AND o.unsettled > 0 AND o.leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)))
+    OR EXISTS (SELECT 1 FROM json_each(?2) AS queue WHERE EXISTS (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+            WHERE o.topic = queue.value->>0 AND o.subscriber = queue.value->>1 AND o.lane > 0 AND o.state = 'pending'
+                AND o.unsettled = 0)
+        OR EXISTS (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_leases"
+            WHERE o.topic = queue.value->>0 AND o.subscriber = queue.value->>1 AND o.lane > 0 AND o.unsettled > 0));

@@ -1,0 +1,247 @@
+//! A message's current status, and how it follows from the message's row, the live relays, the pauses and the outages.
+
+use std::{collections::HashMap, fmt, time::SystemTime};
+
+use uuid::Uuid;
+
+use super::{PATIENCE, READING};
+use crate::{
+    Error, LiveRelay, MessageState, Paused, Unavailable,
+    error::Context as _,
+    lane::LaneKey,
+    route::Queue,
+    store::{ALIVE, FirstInLine, MessageRow, Session, Store, pause_of},
+};
+
+/// A message's current status and the reason for it. `Display` prints a one-line description that omits the times.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Standing {
+    /// The message is due, and a live relay serves its topic.
+    Due {
+        /// When the message became due.
+        since: SystemTime,
+    },
+    /// The topic's handler or sink reports that its dependency is unavailable. The relay sends one trial message at a time to
+    /// test for recovery.
+    Unavailable {
+        /// The latest reason that the handler or sink reported.
+        why: String,
+        /// When the outage began.
+        since: SystemTime,
+        /// The time until which the relays wait, if the handler or sink [gave one](crate::HandlerError::until).
+        until: Option<SystemTime>,
+    },
+    /// The message was published with a delay, and is not due yet.
+    Scheduled {
+        /// When the message becomes due.
+        until: SystemTime,
+    },
+    /// An attempt failed, and the message is waiting for a retry.
+    Failing {
+        /// When the next attempt is due.
+        until: SystemTime,
+    },
+    /// The message's topic is [paused](Outbox::pause).
+    Paused {
+        /// The reason that the operator gave.
+        reason: Option<String>,
+    },
+    /// No live relay serves the message's topic and version. A message that was published as ordered needs a relay whose message type
+    /// is `ordered` too.
+    Unrouted,
+    /// The topic is ordered, and the message is blocked by an earlier message of its key that failed.
+    HeldUp {
+        /// The id of the message that failed.
+        by: Uuid,
+        /// Whether the failed message is a dead letter, which needs an operator's action.
+        is_dead: bool,
+    },
+    /// A relay has claimed the message. Its handler is running or is about to.
+    Running {
+        /// The relay that claimed the message, if that relay is live; see [`LiveRelay::id`].
+        relay: Option<Uuid>,
+        /// When the lease expires, unless the relay renews it.
+        until: SystemTime,
+    },
+    /// The lease expired before the relay settled the message. The next relay will reclaim it.
+    Abandoned {
+        /// When the lease expired.
+        since: SystemTime,
+    },
+    /// The message was delivered, and its row is retained.
+    Delivered {
+        /// When the message was delivered.
+        at: SystemTime,
+    },
+    /// The message is a dead letter, and needs an operator's action.
+    Dead {
+        /// When the message was dead-lettered.
+        at: SystemTime,
+    },
+    /// An operator discarded the message.
+    Discarded {
+        /// When the message was discarded.
+        at: SystemTime,
+        /// The reason that the operator gave.
+        reason: String,
+    },
+}
+
+impl fmt::Display for Standing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Due { .. } => f.write_str("due: waiting for a relay to claim it"),
+            Self::Unavailable { why, .. } => {
+                write!(
+                    f,
+                    "waiting for an unavailable dependency of its handler or sink: {why}"
+                )
+            }
+            Self::Scheduled { .. } => f.write_str("scheduled: waiting for its delay to end"),
+            Self::Failing { .. } => f.write_str("failing: waiting for its next attempt"),
+            Self::Paused { reason: None } => f.write_str("its topic is paused"),
+            Self::Paused {
+                reason: Some(reason),
+            } => write!(f, "its topic is paused: {reason}"),
+            Self::Unrouted => f.write_str("unrouted: no live relay serves its topic and version"),
+            Self::HeldUp { by, is_dead: false } => {
+                write!(
+                    f,
+                    "blocked by message {by}, which has the same key and is failing"
+                )
+            }
+            Self::HeldUp { by, is_dead: true } => {
+                write!(
+                    f,
+                    "blocked by message {by}, which has the same key and is a dead letter"
+                )
+            }
+            Self::Running { .. } => f.write_str("running: claimed by a relay"),
+            Self::Abandoned { .. } => {
+                f.write_str("abandoned: its lease expired, and the next relay will reclaim it")
+            }
+            Self::Delivered { .. } => f.write_str("delivered"),
+            Self::Dead { .. } => {
+                f.write_str("dead: waiting for an operator to redrive or discard it")
+            }
+            Self::Discarded { reason, .. } => write!(f, "discarded: {reason}"),
+        }
+    }
+}
+
+/// The data, other than a message's own row, that determines its status.
+pub(super) struct Around<'s> {
+    store: &'s dyn Store,
+    relays: Vec<LiveRelay>,
+    paused: Vec<Paused>,
+    outages: Vec<Unavailable>,
+    /// Caches the first message of each blocked key's queue, because many results may have the same key.
+    first: HashMap<(Queue<String>, LaneKey), Option<FirstInLine>>,
+    /// The connection that reads those queues, opened on first use.
+    session: Option<Box<dyn Session>>,
+}
+
+impl<'s> Around<'s> {
+    pub(super) async fn of(store: &'s dyn Store) -> Result<Self, Error> {
+        let admin = store.admin();
+        Ok(Self {
+            store,
+            relays: admin.relays(ALIVE).await.context(READING)?,
+            paused: admin.pauses().await.context(READING)?,
+            outages: admin.outages().await.context(READING)?,
+            first: HashMap::new(),
+            session: None,
+        })
+    }
+
+    pub(super) async fn close(self) {
+        if let Some(session) = self.session {
+            session.close().await;
+        }
+    }
+
+    pub(super) async fn standing(&mut self, row: &MessageRow) -> Result<Standing, Error> {
+        let settled_at = row.settled_at.unwrap_or(row.created_at).into();
+        let leased_until = row.leased_until.unwrap_or(row.due_at);
+        Ok(match row.state {
+            MessageState::Delivered => Standing::Delivered { at: settled_at },
+            MessageState::Dead => Standing::Dead { at: settled_at },
+            MessageState::Processing if leased_until <= row.now => Standing::Abandoned {
+                since: leased_until.into(),
+            },
+            MessageState::Processing => Standing::Running {
+                relay: row
+                    .claimed_by
+                    .filter(|id| self.relays.iter().any(|relay| relay.id == *id)),
+                until: leased_until.into(),
+            },
+            MessageState::Pending => match self.held_up(row).await? {
+                Some(standing) => standing,
+                None => self.waiting(row),
+            },
+        })
+    }
+
+    /// The status of a message in a blocked key's queue, where every message but the first waits for the first.
+    async fn held_up(&mut self, row: &MessageRow) -> Result<Option<Standing>, Error> {
+        let Some(key) = row.route.blocked_key else {
+            return Ok(None);
+        };
+        let line = (row.route.queue.clone(), key);
+        if !self.first.contains_key(&line) {
+            let session = match &mut self.session {
+                Some(session) => session,
+                None => self.session.insert(self.store.open(PATIENCE.into()).await?),
+            };
+            let first = session.first_in_line(row.route.queue.borrowed(), key).await;
+            self.first.insert(line.clone(), first.context(READING)?);
+        }
+        let first = self.first.get(&line).and_then(Option::as_ref);
+        let first = first.filter(|first| first.id != row.id);
+        Ok(first.map(|first| Standing::HeldUp {
+            by: first.id,
+            is_dead: first.is_dead,
+        }))
+    }
+
+    fn waiting(&self, row: &MessageRow) -> Standing {
+        let queue = row.route.queue.borrowed();
+        let due_at = row.next_attempt_at();
+        let until = due_at.into();
+        if let Some(pause) = pause_of(&self.paused, queue) {
+            Standing::Paused {
+                reason: pause.reason.clone(),
+            }
+        } else if !self.relays.iter().any(|relay| relay.serves(&row.route)) {
+            Standing::Unrouted
+        } else if let Some(outage) = outage_of(queue, &self.outages, &self.relays) {
+            Standing::Unavailable {
+                why: outage.why.clone(),
+                since: outage.since,
+                until: outage.until,
+            }
+        } else if due_at <= row.now {
+            Standing::Due { since: until }
+        } else if row.attempts > 0 {
+            Standing::Failing { until }
+        } else {
+            Standing::Scheduled { until }
+        }
+    }
+}
+
+/// Finds the outage of a queue's handler: one that lasts until a known time, or else one that a live relay reports.
+pub(in crate::operator) fn outage_of<'o>(
+    queue: Queue<&str>,
+    outages: &'o [Unavailable],
+    relays: &'o [LiveRelay],
+) -> Option<&'o Unavailable> {
+    // The unnamed handler reports under the plain topic.
+    let name = match queue.name() {
+        Some("") => queue.topic.to_owned(),
+        _ => queue.to_string(),
+    };
+    let reported = relays.iter().flat_map(|relay| &relay.unavailable);
+    outages.iter().chain(reported).find(|outage| outage.topic == name)
+}
