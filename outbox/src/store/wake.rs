@@ -45,8 +45,11 @@ impl Signals {
 
     /// The second half of the lock keys with which relays coordinate their claims from a route. See `sql/claim.sql`.
     #[cfg(feature = "postgres")]
-    pub(crate) fn claiming(self, route: super::Route) -> i32 {
-        (self.hash ^ hash_32(route.topic)).cast_signed() ^ route.version.column()
+    pub(crate) fn claiming(self, route: crate::route::Route) -> i32 {
+        let (queue, variant) = (route.queue, route.variant);
+        let subscriber = queue.name().map_or(0, |name| hash_32(name).rotate_left(16));
+        let variant = variant.version ^ (i32::from(variant.share) << 24) ^ (i32::from(variant.sealed) << 30);
+        (self.hash ^ hash_32(queue.topic) ^ subscriber).cast_signed() ^ variant
     }
 
     /// An expression that sends a notification when the transaction commits, if a relay is waiting.

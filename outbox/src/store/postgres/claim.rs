@@ -1,12 +1,14 @@
 //! Probe, claim and reclaim.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use sqlx::{PgConnection, Row as _};
 use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Route, Watermark, micros,
+        Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Watermark, micros,
         reclaim::{Expired, ExpiredRows, Run, reclaim},
         row::{Columns as _, stored},
         sql::statements,
@@ -14,14 +16,32 @@ use super::{
     Query,
     session::Connected,
     signals::Signals,
+    values::column,
 };
-use crate::lifecycle::Retry;
+use crate::{lifecycle::Retry, route::Route};
 
 statements!("sql/claim.sql": now, probe, claim, expired, reclaim, dead_letter);
 
 /// The query that reads the database's clock.
 fn now(outbox: &Prepared) -> Query {
     super::query(outbox, &outbox.postgres().claim.now)
+}
+
+/// Binds five parameters for a route outside the lanes: `topic`, `subscriber`, `version`, `sealed` and `share`.
+pub(super) fn of_route(outbox: &Prepared, sql: &Arc<str>, route: Route) -> Query {
+    super::query(outbox, sql)
+        .bind(route.queue.topic)
+        .bind(route.queue.subscriber)
+        .bind(route.variant.version)
+        .bind(route.variant.sealed)
+        .bind(route.variant.share)
+}
+
+/// Binds seven parameters: the claim's route, its limit and its cutoff.
+pub(super) fn of_claim(outbox: &Prepared, sql: &Arc<str>, claim: &Claim) -> Query {
+    of_route(outbox, sql, claim.route)
+        .bind(i64::from(claim.limit))
+        .bind(claim.cutoff.map(DbTime::micros))
 }
 
 #[async_trait]
@@ -36,40 +56,33 @@ impl Claims for Connected {
         watermarks: &[Watermark],
         cutoff: Option<DbTime>,
     ) -> Result<Probe, sqlx::Error> {
-        let topics: Vec<_> = routes.iter().map(|route| route.topic).collect();
-        let versions: Vec<_> = routes.iter().map(|route| route.version.column()).collect();
-        let [due, lease] = [
-            |mark: &Watermark| mark.due.map(DbTime::micros),
-            |mark: &Watermark| mark.lease.map(DbTime::micros),
-        ];
         let query = super::query(&self.outbox, &self.outbox.postgres().claim.probe)
-            .bind(topics)
-            .bind(versions)
-            .bind(watermarks.iter().map(due).collect::<Vec<_>>())
-            .bind(cutoff.map(DbTime::micros))
-            .bind(watermarks.iter().map(lease).collect::<Vec<_>>());
-        let rows = self.run(query).await?;
-        Probe::read(&rows, |route| rows[route].try_get(3))
+            .bind(column(routes, |route| route.queue.topic))
+            .bind(column(routes, |route| route.queue.subscriber))
+            .bind(column(routes, |route| route.variant.version))
+            .bind(column(routes, |route| route.variant.sealed))
+            .bind(column(routes, |route| route.variant.share))
+            .bind(column(watermarks, |mark| mark.due.map(DbTime::micros)))
+            .bind(column(watermarks, |mark| mark.lease.map(DbTime::micros)))
+            .bind(cutoff.map(DbTime::micros));
+        Probe::read(&self.run(query).await?)
     }
 
     async fn claim(&mut self, claim: &Claim) -> Result<Vec<Claimed>, sqlx::Error> {
         let locks = || Signals::of(&self.outbox.settings().table).claiming(claim.route);
-        let query = super::query(&self.outbox, &self.outbox.postgres().claim.claim)
-            .bind(claim.route.topic)
-            .bind(claim.route.version.column())
-            .bind(i64::from(claim.limit))
-            .bind(claim.token)
-            .bind(micros(claim.lease))
-            .bind(claim.cutoff.map(DbTime::micros))
+        let query = of_claim(&self.outbox, &self.outbox.postgres().claim.claim, claim)
             .bind(claim.watermark.due.map(DbTime::micros))
+            .bind(claim.token)
+            .bind(claim.relay)
+            .bind(micros(claim.lease))
             .bind(claim.gives_way.then(locks));
         let mut rows = Vec::<Claimed>::with_capacity(claim.limit as usize);
         self.run_for_each(query, |row| {
             let claimed_at = rows
                 .first()
-                .map_or_else(|| row.time(7), |first| Ok(first.claimed_at))?;
+                .map_or_else(|| row.time(Claimed::NOW), |first| Ok(first.claimed_at))?;
             rows.push(Claimed {
-                address: Some(row.try_get_unchecked(8)?),
+                address: Some(row.try_get_unchecked(Claimed::NOW + 1)?),
                 ..Claimed::of(row, claimed_at)?
             });
             Ok(())
@@ -88,11 +101,7 @@ impl Claims for Connected {
         alone: bool,
     ) -> Result<Reclaimed, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let expired = super::query(&outbox, &outbox.postgres().claim.expired)
-            .bind(claim.route.topic)
-            .bind(claim.route.version.column())
-            .bind(i64::from(claim.limit))
-            .bind(claim.cutoff.map(DbTime::micros))
+        let expired = of_claim(&outbox, &outbox.postgres().claim.expired, claim)
             .bind(claim.watermark.lease.map(DbTime::micros));
         let mut tx = self.begin().await?;
         let mut rows = Rows::new(&outbox, &mut tx, claim, expired);
@@ -142,6 +151,7 @@ impl ExpiredRows for Rows<'_> {
             .bind(ids)
             .bind(unsettled)
             .bind(self.claim.token)
+            .bind(self.claim.relay)
             .bind(micros(self.claim.lease));
         Claimed::read(&query.fetch_all(&mut *self.tx).await?)
     }

@@ -3,79 +3,38 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use sqlx::{Row as _, postgres::PgRow};
 use uuid::Uuid;
 
 use super::{
     super::{
-        COUNTED, Claimed, DbTime, Entry, Executor, FirstInLine, Hand, KeptLane, Lanes, Line, On,
-        OrderedClaim, OrderedRow, Place, Prepared, Restored, Restorer, Snapshot, micros,
-        row::Columns as _, sql::statements,
+        COUNTED, DbTime, Entry, Executor, FirstInLane, FirstInLine, KeptLane, LaneProbe, Lanes, Line, On, OrderedClaim, OrderedRow,
+        Prepared, Restored, Restorer, micros, row::Columns as _, sql::statements,
     },
     Query,
     session::Connected,
     signals,
+    values::column,
 };
-use crate::lane::{LaneKey, lane};
+use crate::{
+    lane::LaneKey,
+    route::{Queue, lane_column, lane_of_column},
+};
 
-statements!("sql/lanes.sql": take, keep, leave, restore, lines, held, unwritten, next, in_hand, read, claim, lock,
-    settled, plain, spread, first, pass_over, gather);
+statements!("sql/lanes.sql": take, keep, leave, restore, lines, free_expired, pass_over, gather);
 
-impl Statements {
-    /// Assembles the statements that are built from shared parts.
-    pub(super) fn joined(mut self) -> Self {
-        let Self {
-            held,
-            unwritten,
-            next,
-            in_hand,
-            ..
-        } = &self;
-        let whole = |parts: &[&Arc<str>]| parts.iter().map(|part| format!("{part}\n")).collect();
-        let read: String = whole(&[held, unwritten, in_hand, &self.read]);
-        let claim: String = whole(&[held, next, in_hand, &self.claim]);
-        let lock: String = whole(&[held, next, &self.lock]);
-        (self.read, self.claim, self.lock) = (read.into(), claim.into(), lock.into());
-        self
-    }
+/// Binds two parameters: `topic` and `subscriber`.
+pub(super) fn of_queue(outbox: &Prepared, sql: &Arc<str>, queue: Queue<&str>) -> Query {
+    super::query(outbox, sql).bind(queue.topic).bind(queue.subscriber)
 }
 
-fn names(rows: &[PgRow]) -> Result<Vec<String>, sqlx::Error> {
-    rows.iter().map(|row| row.text(0)).collect()
+/// Binds four parameters: `topic`, `subscriber`, `lane` and `blocked_key`.
+fn of_key(outbox: &Prepared, sql: &Arc<str>, queue: Queue<&str>, key: LaneKey) -> Query {
+    of_queue(outbox, sql, queue).bind(stored(key.lane())).bind(key.column())
 }
 
-/// Binds the parameters of a statement that takes the next rows from lanes.
-pub(super) fn next(outbox: &Prepared, sql: &Arc<str>, claim: &OrderedClaim) -> Query {
-    let of = |name: fn(&Place) -> &String| claim.places.iter().map(name).cloned().collect();
-    let (lanes, places): (Vec<_>, Vec<_>) = (of(|place| &place.lane), of(|place| &place.name));
-    let limits = claim.places.iter().map(|place| i64::from(place.limit));
-    let watermarks = claim.places.iter().map(|place| place.watermark);
-    let watermarks = watermarks.map(|at| at.unwrap_or_default().micros());
-    let number = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
-    let Hand {
-        rows, of_places, ..
-    } = &claim.hand;
-    // Postgres arrays start at 1, and a slice includes its upper bound.
-    let (firsts, lasts): (Vec<_>, Vec<_>) = of_places
-        .iter()
-        .map(|rows| (number(rows.start + 1), number(rows.end)))
-        .unzip();
-    super::query(outbox, sql)
-        .bind(lanes)
-        .bind(claim.relay)
-        .bind(places)
-        .bind(limits.collect::<Vec<_>>())
-        .bind(claim.held_by)
-        .bind(watermarks.collect::<Vec<_>>())
-        .bind(claim.cutoff.map(DbTime::micros))
-        .bind(*claim.versions.start())
-        .bind(*claim.versions.end())
-        .bind(i64::from(claim.limit))
-        .bind(rows)
-        .bind(firsts)
-        .bind(lasts)
-        .bind(micros(claim.lease))
-        .bind(claim.token)
+/// The value of the `lane` column for the lane with this index.
+pub(super) fn stored(lane: usize) -> i16 {
+    lane_column(Some(lane))
 }
 
 #[async_trait]
@@ -83,14 +42,17 @@ impl Lanes for Connected {
     async fn take_lanes(
         &mut self,
         relay: Uuid,
-        lanes: &[String],
+        queue: Queue<&str>,
+        lanes: &[usize],
         hold: Duration,
-    ) -> Result<Vec<String>, sqlx::Error> {
-        let query = super::query(&self.outbox, &self.outbox.postgres().lanes.take)
-            .bind(lanes.to_vec())
+    ) -> Result<Vec<usize>, sqlx::Error> {
+        let query = of_queue(&self.outbox, &self.outbox.postgres().lanes.take, queue)
+            .bind(column(lanes, |lane| stored(*lane)))
             .bind(relay)
             .bind(micros(hold));
-        names(&self.run(query).await?)
+        let rows = self.run(query).await?;
+        let taken = rows.iter().map(|row| row.small(0).map(lane_of_column));
+        taken.filter_map(Result::transpose).collect()
     }
 
     async fn keep_lanes(
@@ -98,20 +60,27 @@ impl Lanes for Connected {
         relay: Uuid,
         lanes: &[KeptLane],
         hold: Duration,
-    ) -> Result<Vec<String>, sqlx::Error> {
-        let lanes = lanes.iter().map(|lane| (lane.name.clone(), lane.token));
-        let (names_of_lanes, tokens): (Vec<_>, Vec<_>) = lanes.unzip();
+    ) -> Result<Vec<usize>, sqlx::Error> {
         let query = super::query(&self.outbox, &self.outbox.postgres().lanes.keep)
-            .bind(names_of_lanes)
+            .bind(column(lanes, |kept| kept.queue.topic))
+            .bind(column(lanes, |kept| kept.queue.subscriber))
+            .bind(column(lanes, |kept| stored(kept.lane)))
+            .bind(column(lanes, |kept| kept.token))
             .bind(relay)
-            .bind(micros(hold))
-            .bind(tokens);
-        names(&self.run(query).await?)
+            .bind(micros(hold));
+        let rows = self.run(query).await?;
+        let position = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
+        rows.iter().map(|row| row.rows(0).map(position)).collect()
     }
 
-    async fn leave_lanes(&mut self, relay: Uuid, lanes: &[String]) -> Result<(), sqlx::Error> {
-        let leave = super::query(&self.outbox, &self.outbox.postgres().lanes.leave)
-            .bind(lanes.to_vec())
+    async fn leave_lanes(
+        &mut self,
+        relay: Uuid,
+        queue: Queue<&str>,
+        lanes: &[usize],
+    ) -> Result<(), sqlx::Error> {
+        let leave = of_queue(&self.outbox, &self.outbox.postgres().lanes.leave, queue)
+            .bind(column(lanes, |lane| stored(*lane)))
             .bind(relay);
         let mut statements = vec![leave];
         if self.outbox.settings().wake {
@@ -121,58 +90,84 @@ impl Lanes for Connected {
         self.run_all(statements).await.map(drop)
     }
 
-    async fn restore_lane(&mut self, lane: &str, by: Restorer) -> Result<Restored, sqlx::Error> {
-        let query = super::query(&self.outbox, &self.outbox.postgres().lanes.restore)
-            .bind(lane.to_owned())
+    async fn restore_lane(
+        &mut self,
+        queue: Queue<&str>,
+        lane: usize,
+        by: Restorer,
+    ) -> Result<Restored, sqlx::Error> {
+        let query = of_queue(&self.outbox, &self.outbox.postgres().lanes.restore, queue)
+            .bind(stored(lane))
             .bind(by.token)
             .bind(by.before);
         let row = self.run_for_one(query).await?;
         let lasts = row.maybe_age(0)?.filter(|wait| !wait.is_zero());
         Ok(match lasts {
             Some(wait) => Restored::Wait(wait),
-            None => Restored::Rows(row.maybe_big(1)?.unwrap_or_default().unsigned_abs()),
+            None => Restored::Rows(row.rows(1)?),
         })
     }
 
-    async fn lines(&mut self, topic: &str) -> Result<Vec<Line>, sqlx::Error> {
-        let query =
-            super::query(&self.outbox, &self.outbox.postgres().lanes.lines).bind(topic.to_owned());
+    async fn lines(&mut self, queue: Queue<&str>) -> Result<Vec<Line>, sqlx::Error> {
+        let query = of_queue(&self.outbox, &self.outbox.postgres().lanes.lines, queue);
         let rows = self.run(query).await?;
         rows.iter()
             .filter_map(|row| Line::read(row).transpose())
             .collect()
     }
 
+    async fn probe_lanes(
+        &mut self,
+        queue: Queue<&str>,
+        lanes: &[(usize, Option<DbTime>)],
+        cutoff: Option<DbTime>,
+    ) -> Result<LaneProbe, sqlx::Error> {
+        let query = of_queue(&self.outbox, &self.outbox.postgres().in_order.probe, queue)
+            .bind(column(lanes, |(lane, _)| stored(*lane)))
+            .bind(column(lanes, |(_, watermark)| watermark.unwrap_or_default().micros()))
+            .bind(cutoff.map(DbTime::micros));
+        let rows = self.run(query).await?;
+        let (header, of_lanes) = rows.split_first().ok_or(sqlx::Error::RowNotFound)?;
+        let lanes = of_lanes.iter().map(|row| {
+            Ok(FirstInLane {
+                written: row.maybe_time(0)?,
+                unwritten: row.maybe_time(1)?,
+            })
+        });
+        let unsorted = [header.maybe_time(0)?, header.maybe_time(1)?];
+        Ok(LaneProbe {
+            now: header.time(2)?,
+            is_paused: header.flag(3)?,
+            has_subscribers: header.flag(4)?,
+            unavailable_until: header.maybe_time(5)?,
+            unsorted: unsorted.into_iter().flatten().min(),
+            lanes: lanes.collect::<Result<_, sqlx::Error>>()?,
+        })
+    }
+
     async fn claim_in_order(
         &mut self,
         claim: &OrderedClaim,
     ) -> Result<Vec<OrderedRow>, sqlx::Error> {
-        if claim.is_simple() {
-            return self.read_in_order(claim).await;
+        match claim.is_simple() {
+            true => self.claim_unwritten(claim).await,
+            false => self.claim_merged(claim).await,
         }
-        let query = next(&self.outbox, &self.outbox.postgres().lanes.claim, claim);
-        let found = self.run(query).await?;
-        OrderedRow::read(&found, |row| found[row].id(10))
     }
 
-    async fn spread(&mut self, topic: &'static str, limit: u32) -> Result<u64, sqlx::Error> {
+    async fn spread(&mut self, queue: Queue<&str>, limit: u32) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let statements = &outbox.postgres().lanes;
+        let statements = outbox.postgres();
         let mut tx = self.begin().await?;
-        super::query(&outbox, &statements.settled)
-            .bind(topic)
-            .execute(&mut *tx)
-            .await?;
-        let plain = super::query(&outbox, &statements.plain)
-            .bind(topic)
-            .bind(i64::from(limit));
+        let free_expired = of_queue(&outbox, &statements.lanes.free_expired, queue);
+        free_expired.execute(&mut *tx).await?;
+        let unsorted = of_queue(&outbox, &statements.in_order.unsorted, queue).bind(i64::from(limit));
         let (mut ids, mut lanes) = (Vec::new(), Vec::new());
-        for row in plain.fetch_all(&mut *tx).await? {
+        for row in unsorted.fetch_all(&mut *tx).await? {
             ids.push(row.id(0)?);
-            let key = LaneKey::of(row.maybe_text(1)?.as_deref());
-            lanes.push(lane(topic, key.lane()));
+            lanes.push(stored(LaneKey::of(row.maybe_text(1)?.as_deref()).lane()));
         }
-        let spread = super::query(&outbox, &statements.spread)
+        let spread = of_queue(&outbox, statements.in_order.spread.of(&outbox), queue)
             .bind(ids)
             .bind(lanes);
         let moved = spread.fetch_all(&mut *tx).await?.len();
@@ -180,9 +175,12 @@ impl Lanes for Connected {
         Ok(moved as u64)
     }
 
-    async fn first_in_line(&mut self, line: &str) -> Result<Option<FirstInLine>, sqlx::Error> {
-        let query = super::query(&self.outbox, &self.outbox.postgres().lanes.first)
-            .bind(line.to_owned())
+    async fn first_in_line(
+        &mut self,
+        queue: Queue<&str>,
+        key: LaneKey,
+    ) -> Result<Option<FirstInLine>, sqlx::Error> {
+        let query = of_key(&self.outbox, &self.outbox.postgres().in_order.first, queue, key)
             .bind(i64::from(COUNTED));
         let rows = self.run(query).await?;
         rows.first().map(FirstInLine::read).transpose()
@@ -190,61 +188,27 @@ impl Lanes for Connected {
 
     async fn pass_over(
         &mut self,
-        line: &str,
-        lane: &str,
+        queue: Queue<&str>,
+        key: LaneKey,
         entry: &Entry,
     ) -> Result<u64, sqlx::Error> {
-        let query = super::query(&self.outbox, &self.outbox.postgres().lanes.pass_over)
-            .bind(line.to_owned())
-            .bind(lane.to_owned());
+        let query = of_key(&self.outbox, &self.outbox.postgres().lanes.pass_over, queue, key);
         self.change(query, entry).await
     }
 
-    async fn gather(&mut self, topic: &str, limit: u32, entry: &Entry) -> Result<u64, sqlx::Error> {
-        let query = super::query(&self.outbox, &self.outbox.postgres().lanes.gather)
-            .bind(topic.to_owned())
+    async fn gather(
+        &mut self,
+        queue: Queue<&str>,
+        limit: u32,
+        entry: &Entry,
+    ) -> Result<u64, sqlx::Error> {
+        let query = of_queue(&self.outbox, &self.outbox.postgres().lanes.gather, queue)
             .bind(i64::from(limit));
         self.change(query, entry).await
     }
 }
 
 impl Connected {
-    /// Claims rows without updating them. Only the lanes' rows in `outbox_duties` record the claim.
-    async fn read_in_order(
-        &mut self,
-        claim: &OrderedClaim,
-    ) -> Result<Vec<OrderedRow>, sqlx::Error> {
-        let query = next(&self.outbox, &self.outbox.postgres().lanes.read, claim)
-            .bind(&claim.hand.from_watermarks);
-        let (mut rows, mut snapshot) = (Vec::with_capacity(claim.limit as usize), None);
-        self.run_for_each(query, |row| {
-            if row.maybe_id(0)?.is_none() {
-                let (at, oldest, own) = (row.time(6)?, row.try_get(8)?, row.try_get(9)?);
-                snapshot = Some(Snapshot { at, oldest, own });
-                return Ok(());
-            }
-            rows.push(OrderedRow {
-                version: claim.versions.start().unsigned_abs(),
-                failed: u32::try_from(row.rows(8)?).unwrap_or(u32::MAX),
-                place: 0,
-                token: Uuid::nil(),
-                snapshot: None,
-                row: Claimed {
-                    address: Some(row.try_get_unchecked(7)?),
-                    ..Claimed::of(row, DbTime::default())?
-                },
-            });
-            Ok(())
-        })
-        .await?;
-        for row in &mut rows {
-            row.row.claimed_at = snapshot.ok_or(sqlx::Error::RowNotFound)?.at;
-            row.snapshot = snapshot;
-        }
-        rows.sort_by_cached_key(|row| row.row.place());
-        Ok(rows)
-    }
-
     /// Applies an operator's change and writes its journal entry. Returns the number of changed rows.
     async fn change(&mut self, query: Query, entry: &Entry) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();

@@ -5,10 +5,10 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, DbTime, ListedClaims, Reclaimed, micros, reclaim::reclaim,
+        Claim, Claimed, ListedClaims, Reclaimed, micros, reclaim::reclaim,
         row::Columns as _, sql::statements,
     },
-    claim::Rows,
+    claim::{Rows, of_claim},
     session::Connected,
 };
 use crate::lifecycle::Retry;
@@ -23,11 +23,7 @@ impl ListedClaims for Connected {
             false => &statements.due,
             true => &statements.expired,
         };
-        let query = super::query(&self.outbox, sql)
-            .bind(claim.route.topic)
-            .bind(claim.route.version.column())
-            .bind(i64::from(claim.limit))
-            .bind(claim.cutoff.map(DbTime::micros));
+        let query = of_claim(&self.outbox, sql, claim);
         let rows = self.run(query).await?;
         rows.iter().map(|row| row.id(0)).collect()
     }
@@ -44,6 +40,7 @@ impl ListedClaims for Connected {
         let due = super::query(&outbox, &statements.claim)
             .bind(ids.to_vec())
             .bind(claim.token)
+            .bind(claim.relay)
             .bind(micros(claim.lease));
         let expired = super::query(&outbox, &statements.reclaim).bind(ids.to_vec());
         let mut tx = self.begin().await?;

@@ -9,52 +9,30 @@ use uuid::Uuid;
 use super::{
     super::{
         Due, Envelope, Prepared, Published,
-        publish::{Existing, Writer, in_lanes, wait_in_lanes, write},
+        publish::{Existing, Writer, write},
         row::Columns as _,
         sql::block,
     },
     Query,
     signals::{Notifying, Signals},
-    values::Json,
+    values::{Json, column},
 };
 use crate::{
     Error,
     error::{Context as _, Kind},
-    lane::is_in_order,
 };
 
+/// The INSERT statements for one row and for many. All but `one` and `many` are for rows that cannot conflict with an existing row.
 #[derive(Debug)]
 pub(super) struct Statements {
-    plain: Inserting,
-    in_lanes: Inserting,
-    one_now: Notifying,
-    many_alike: Notifying,
-    existing: Arc<str>,
-    verify_transaction: Arc<str>,
-}
-
-/// The INSERT statements for one row and for many. The `fresh` variants are for rows that cannot conflict with an existing row.
-#[derive(Debug)]
-struct Inserting {
     one: Notifying,
     many: Notifying,
     one_fresh: Notifying,
     many_fresh: Notifying,
-}
-
-impl Inserting {
-    fn new(write: impl Fn(&str) -> Arc<str>, signals: Signals) -> Self {
-        let one = write(block!("sql/publish.sql", one));
-        let many = write(block!("sql/publish.sql", many));
-        let one_fresh = write(block!("sql/publish.sql", one_fresh));
-        let many_fresh = write(block!("sql/publish.sql", many_fresh));
-        Self {
-            one: Notifying::one_row(one, signals),
-            many: Notifying::returning_ids(many, signals),
-            one_fresh: Notifying::one_row(one_fresh, signals),
-            many_fresh: Notifying::all_rows(many_fresh, signals),
-        }
-    }
+    one_now: Notifying,
+    many_alike: Notifying,
+    existing: Arc<str>,
+    verify_transaction: Arc<str>,
 }
 
 /// The example INSERT for programs in other languages. The manual's page `plain_sql` describes the optional columns.
@@ -68,13 +46,14 @@ VALUES ('orders.placed', '{"order": 42}', 'pending', NULL);
 
 impl Statements {
     pub(super) fn new(render: impl Fn(&str) -> Arc<str>, signals: Signals, captured: bool) -> Self {
-        let one_now = render(&written(block!("sql/publish.sql", one_now), captured));
-        let many_alike = render(&written(block!("sql/publish.sql", many_alike), captured));
+        let insert = |sql: &str| render(&written(sql, captured));
         Self {
-            plain: Inserting::new(|sql| render(&written(sql, captured)), signals),
-            in_lanes: Inserting::new(|sql| render(&in_lanes(sql)), signals),
-            one_now: Notifying::in_version(one_now, signals, false),
-            many_alike: Notifying::in_version(many_alike, signals, true),
+            one: Notifying::one_row(insert(block!("sql/publish.sql", one)), signals),
+            many: Notifying::returning_ids(insert(block!("sql/publish.sql", many)), signals),
+            one_fresh: Notifying::one_row(insert(block!("sql/publish.sql", one_fresh)), signals),
+            many_fresh: Notifying::all_rows(insert(block!("sql/publish.sql", many_fresh)), signals),
+            one_now: Notifying::in_version(insert(block!("sql/publish.sql", one_now)), signals, false),
+            many_alike: Notifying::in_version(insert(block!("sql/publish.sql", many_alike)), signals, true),
             existing: render(block!("sql/publish.sql", existing)),
             verify_transaction: render(block!("sql/publish.sql", verify_transaction)),
         }
@@ -127,92 +106,73 @@ struct Inserts<'a> {
 }
 
 impl Inserts<'_> {
-    fn statements(&self, chunk: &[&Envelope]) -> &Inserting {
-        let statements = &self.outbox.postgres().publish;
-        match wait_in_lanes(self.outbox, chunk) {
-            true => &statements.in_lanes,
-            false => &statements.plain,
-        }
+    fn query(&self, statement: impl Fn(&Statements) -> &Notifying) -> Query {
+        super::query(self.outbox, statement(&self.outbox.postgres().publish).of(self.outbox))
     }
 
-    /// Returns the cheaper statement for fresh rows, if all are due immediately and differ only in id, key and payload.
+    /// Returns a cheaper statement for fresh rows, if all are due immediately and differ only in id, key, payload and lane.
     fn alike(&self, rows: &[&Envelope]) -> Option<Query> {
         let first = rows.first()?;
         let is_alike = |row: &&Envelope| {
-            (&row.place, row.version, &row.headers) == (&first.place, first.version, &first.headers)
+            (row.topic, row.variant, &row.headers, row.expires) == (first.topic, first.variant, &first.headers, first.expires)
+                && (row.lane == 0) == (first.lane == 0)
                 && row.due == Due::In(Duration::ZERO)
+                && !row.replaces
         };
-        if is_in_order(&first.place) || !rows.iter().all(is_alike) {
+        if !rows.iter().all(is_alike) {
             return None;
         }
-        let statements = &self.outbox.postgres().publish;
-        // `unnest` pads a shorter array with NULL, so trailing missing keys need not be sent.
-        let last_key = rows.iter().rposition(|row| row.key.is_some());
-        let with_keys = &rows[..last_key.map_or(0, |last| last + 1)];
-        let query = match rows {
-            [row] => super::query(self.outbox, statements.one_now.of(self.outbox))
-                .bind(row.id)
-                .bind(row.topic)
-                .bind(row.version.column())
-                .bind(row.key.as_deref())
-                .bind(Json(&row.payload)),
-            _ => super::query(self.outbox, statements.many_alike.of(self.outbox))
-                .bind(column(rows, |row| row.id))
+        let shared = |query: Query| {
+            query
                 .bind(first.topic)
-                .bind(first.version.column())
-                .bind(column(with_keys, |row| row.key.as_deref()))
-                .bind(column(rows, |row| Json(&row.payload))),
+                .bind(first.variant.version)
+                .bind(first.variant.sealed)
+                .bind(first.variant.share)
         };
-        Some(query.bind(first.headers.as_deref().map(Json)))
-    }
-
-    fn bound(&self, chunk: &[&Envelope], one: &Notifying, many: &Notifying) -> Query {
-        match chunk {
-            [row] => {
-                let (delay, at) = row.due.micros();
-                super::query(self.outbox, one.of(self.outbox))
-                    .bind(row.id)
-                    .bind(&*row.place)
-                    .bind(row.version.column())
+        let headers = first.headers.as_deref().map(Json);
+        if let [row] = rows {
+            return (row.lane == 0 && row.expires.is_none()).then(|| {
+                shared(self.query(|sql| &sql.one_now).bind(row.id))
                     .bind(row.key.as_deref())
-                    .bind(row.payload.as_str())
-                    .bind(row.headers.as_deref())
-                    .bind(delay)
-                    .bind(at)
-                    .bind(row.dedup_key.as_deref())
-            }
-            rows => {
-                let (delays, times): (Vec<_>, Vec<_>) =
-                    rows.iter().map(|row| row.due.micros()).unzip();
-                super::query(self.outbox, many.of(self.outbox))
-                    .bind(column(rows, |row| row.id))
-                    .bind(column(rows, |row| &*row.place))
-                    .bind(column(rows, |row| row.version.column()))
-                    .bind(column(rows, |row| row.key.as_deref()))
-                    .bind(column(rows, |row| row.payload.as_str()))
-                    .bind(column(rows, |row| row.headers.as_deref()))
-                    .bind(delays)
-                    .bind(times)
-                    .bind(column(rows, |row| row.dedup_key.as_deref()))
-            }
+                    .bind(Json(&row.payload))
+                    .bind(headers)
+            });
         }
+        let (after_ms, on_expiry, _) = first.options();
+        let query = shared(self.query(|sql| &sql.many_alike).bind(column(rows, |row| row.id)))
+            .bind(sparse(rows, |row| row.key.as_deref()))
+            .bind(column(rows, |row| Json(&row.payload)))
+            .bind(headers)
+            .bind(sparse(rows, |row| (row.lane != 0).then_some(row.lane)))
+            .bind(after_ms)
+            .bind(on_expiry);
+        Some(query)
     }
 }
 
 #[async_trait]
 impl Writer for Inserts<'_> {
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
-        let statements = self.statements(chunk);
-        let query = self.bound(chunk, &statements.one, &statements.many);
+        let own_ids = own_ids(chunk);
+        let query = match (chunk, own_ids.is_empty()) {
+            ([row], true) => bind_one(self.query(|sql| &sql.one), row),
+            (rows, true) => bind_many(self.query(|sql| &sql.many), rows).bind(own_ids),
+            // Only here does the statement search the table for copies, so its plan must not be cached.
+            (rows, false) => {
+                let many = self.outbox.postgres().publish.many.of(self.outbox);
+                bind_many(super::planned_now(self.outbox, many), rows).bind(own_ids)
+            }
+        };
         let rows = query.fetch_all(&mut *self.connection).await;
         let ids = rows.and_then(|rows| rows.iter().map(|row| row.id(0)).collect());
         ids.context("publishing")
     }
 
     async fn insert_fresh(&mut self, chunk: &[&Envelope]) -> Result<usize, Error> {
-        let statements = self.statements(chunk);
-        let of_any = || self.bound(chunk, &statements.one_fresh, &statements.many_fresh);
-        let query = self.alike(chunk).unwrap_or_else(of_any);
+        let query = self.alike(chunk).unwrap_or_else(|| match chunk {
+            [row] => bind_one(self.query(|sql| &sql.one_fresh), row),
+            rows => bind_many(self.query(|sql| &sql.many_fresh), rows),
+        });
         let done = query.execute(&mut *self.connection).await;
         let rows = done.context("publishing")?.rows_affected();
         Ok(usize::try_from(rows).unwrap_or(usize::MAX))
@@ -226,13 +186,65 @@ impl Writer for Inserts<'_> {
         let query = super::planned_now(self.outbox, &self.outbox.postgres().publish.existing)
             .bind(column(chunk, |row| row.id))
             .bind(topics)
-            .bind(keys);
+            .bind(keys)
+            .bind(own_ids(chunk));
         let rows = query.fetch_all(&mut *self.connection).await;
         let existing = rows.and_then(|rows| Existing::read(&rows));
         existing.context("looking for duplicates")
     }
 }
 
-fn column<'a, T>(rows: &[&'a Envelope], value: impl Fn(&'a Envelope) -> T) -> Vec<T> {
+/// Binds the parameters of `one` and `one_fresh`.
+fn bind_one(query: Query, row: &Envelope) -> Query {
+    let (after_ms, on_expiry, replacements) = row.options();
+    let (delay, at) = row.due.micros();
+    query
+        .bind(row.id)
+        .bind(row.topic)
+        .bind(row.variant.version)
+        .bind(row.variant.sealed)
+        .bind(row.variant.share)
+        .bind(row.lane)
+        .bind(row.key.as_deref())
+        .bind(Json(&row.payload))
+        .bind(row.headers.as_deref().map(Json))
+        .bind(row.dedup_key.as_deref())
+        .bind(after_ms)
+        .bind(on_expiry)
+        .bind(replacements)
+        .bind(delay)
+        .bind(at)
+}
+
+/// Binds the arrays of `many` and `many_fresh`.
+fn bind_many(query: Query, rows: &[&Envelope]) -> Query {
+    query
+        .bind(column(rows, |row| row.id))
+        .bind(column(rows, |row| row.topic))
+        .bind(column(rows, |row| row.variant.version))
+        .bind(column(rows, |row| row.variant.sealed))
+        .bind(column(rows, |row| row.variant.share))
+        .bind(column(rows, |row| row.lane))
+        .bind(sparse(rows, |row| row.key.as_deref()))
+        .bind(column(rows, |row| Json(&row.payload)))
+        .bind(sparse(rows, |row| row.headers.as_deref().map(Json)))
+        .bind(sparse(rows, |row| row.dedup_key.as_deref()))
+        .bind(sparse(rows, |row| row.options().0))
+        .bind(sparse(rows, |row| row.options().1))
+        .bind(sparse(rows, |row| row.options().2))
+        .bind(sparse(rows, |row| row.due.micros().0))
+        .bind(sparse(rows, |row| row.due.micros().1))
+}
+
+/// The ids that the publisher chose.
+fn own_ids(rows: &[&Envelope]) -> Vec<Uuid> {
+    let own = rows.iter().filter(|row| row.has_own_id);
+    own.map(|row| row.id).collect()
+}
+
+/// Like [`column()`], but leaves out trailing NULLs, because `unnest` pads a shorter array with them.
+fn sparse<'a, T>(rows: &[&'a Envelope], value: impl Fn(&'a Envelope) -> Option<T>) -> Vec<Option<T>> {
+    let last = rows.iter().rposition(|row| value(row).is_some());
+    let rows = &rows[..last.map_or(0, |last| last + 1)];
     rows.iter().map(|row| value(row)).collect()
 }

@@ -1,9 +1,9 @@
 //! Renews leases and settles messages.
 
-use std::{collections::HashSet, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use sqlx::Row as _;
+use sqlx::postgres::PgRow;
 use uuid::Uuid;
 
 use super::{
@@ -14,7 +14,9 @@ use super::{
     },
     Query,
     session::Connected,
+    values::column,
 };
+use crate::lane::LaneKey;
 
 statements!("sql/settle.sql": renew, renew_lanes, delete, keep, retry, dead, postpone, release, put_back,
     held_up, dead_in_line, behind);
@@ -23,38 +25,23 @@ statements!("sql/settle.sql": renew, renew_lanes, delete, keep, retry, dead, pos
 impl Settles for Connected {
     async fn renew(&mut self, leases: &[LeaseId], lease: Duration) -> Result<Renewed, sqlx::Error> {
         let mut renewed = Renewed::default();
-        let (of_lanes, pairs): (Vec<_>, Vec<_>) = leases
-            .iter()
-            .map(|lease| (lease.message, lease.token))
-            .partition(|(_, token)| token.is_nil());
-        if !of_lanes.is_empty() {
-            let ids: Vec<_> = of_lanes.into_iter().map(|(id, _)| id).collect();
-            let query = super::query(&self.outbox, &self.outbox.postgres().settle.renew_lanes)
-                .bind(ids)
-                .bind(micros(lease));
-            for row in &self.run(query).await? {
-                renewed.moved.push(LeaseId {
-                    message: row.id(0)?,
-                    token: Uuid::nil(),
-                });
-            }
-        }
-        if pairs.is_empty() {
+        if leases.is_empty() {
             return Ok(renewed);
         }
-        let (ids, tokens): (Vec<_>, Vec<_>) = pairs.into_iter().unzip();
-        let query = super::query(&self.outbox, &self.outbox.postgres().settle.renew)
-            .bind(ids)
-            .bind(tokens)
-            .bind(micros(lease));
-        for row in &self.run(query).await? {
-            let lease = LeaseId {
-                message: row.id(0)?,
-                token: row.id(1)?,
-            };
-            match row.try_get(2)? {
-                true => renewed.moved.push(lease),
-                false => renewed.locked.push(lease),
+        let mut unwritten = Vec::new();
+        let query = of_leases(&self.outbox, &self.outbox.postgres().settle.renew, leases);
+        for row in &self.run(query.bind(micros(lease))).await? {
+            match (row.flag(2)?, row.flag(3)?) {
+                (_, true) => unwritten.push(lease_of(row)?),
+                (true, _) => renewed.moved.push(lease_of(row)?),
+                (false, _) => renewed.locked.push(lease_of(row)?),
+            }
+        }
+        // A relay without ordered topics never gets here, and needs no privilege to update lanes.
+        if !unwritten.is_empty() {
+            let query = of_leases(&self.outbox, &self.outbox.postgres().settle.renew_lanes, &unwritten);
+            for row in &self.run(query.bind(micros(lease))).await? {
+                renewed.moved.push(lease_of(row)?);
             }
         }
         Ok(renewed)
@@ -80,6 +67,21 @@ impl Settles for Connected {
     }
 }
 
+/// Binds two arrays: the ids and the tokens of the leases.
+fn of_leases(outbox: &Prepared, sql: &Arc<str>, leases: &[LeaseId]) -> Query {
+    super::query(outbox, sql)
+        .bind(column(leases, |lease| lease.message))
+        .bind(column(leases, |lease| lease.token))
+}
+
+/// Reads an id and a token.
+fn lease_of(row: &PgRow) -> Result<LeaseId, sqlx::Error> {
+    Ok(LeaseId {
+        message: row.id(0)?,
+        token: row.id(1)?,
+    })
+}
+
 /// A batch grouped by verdict, with one vector for each array parameter of the statements.
 #[derive(Default)]
 struct Sorted<'a> {
@@ -91,14 +93,15 @@ struct Sorted<'a> {
     dead: (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>),
     postpone: (Vec<Uuid>, Vec<Uuid>, Vec<i64>),
     release: (Vec<Uuid>, Vec<Uuid>, Vec<i32>, Vec<i32>),
-    put_back: Vec<Uuid>,
+    /// The released rows of ordered topics. They are in `release` too, because only the table shows which of them are unwritten.
+    put_back: Vec<LeaseId>,
     held_up: HeldUp<'a>,
-    dead_in_line: (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>, Vec<&'a str>),
-    behind: (Vec<Uuid>, Vec<Uuid>, Vec<i32>, Vec<&'a str>),
+    dead_in_line: (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>, Vec<i64>),
+    behind: (Vec<Uuid>, Vec<Uuid>, Vec<i32>, Vec<i64>),
 }
 
-/// Ids, tokens, error texts, delays, and the names of the keys' queues.
-type HeldUp<'a> = (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>, Vec<i64>, Vec<&'a str>);
+/// Ids, tokens, error texts, delays, and blocked keys.
+type HeldUp<'a> = (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>, Vec<i64>, Vec<i64>);
 
 impl<'a> Sorted<'a> {
     fn add(&mut self, settlement: &'a Settlement) {
@@ -117,24 +120,24 @@ impl<'a> Sorted<'a> {
             Verdict::Postpone { delay, .. } => {
                 self.postpone.extend([(message, token, micros(*delay))])
             }
-            Verdict::Release { .. } if token.is_nil() => self.put_back.push(message),
             Verdict::Release {
                 attempts,
                 unsettled,
             } => {
                 let row = (message, token, stored(*attempts), stored(*unsettled));
                 self.release.extend([row]);
+                self.put_back.extend(settlement.key.map(|_| settlement.lease));
             }
-            Verdict::HeldUp { line, delay, text } => {
-                let row = (message, token, text.stored(), micros(*delay), line.as_str());
+            Verdict::HeldUp { key, delay, text } => {
+                let row = (message, token, text.stored(), micros(*delay), key.column());
                 self.held_up.extend([row]);
             }
-            Verdict::DeadInLine { line, text } => {
-                let row = (message, token, text.stored(), line.as_str());
+            Verdict::DeadInLine { blocks, text } => {
+                let row = (message, token, text.stored(), blocks.map_or(0, LaneKey::column));
                 self.dead_in_line.extend([row]);
             }
-            Verdict::Behind { line, attempts } => {
-                let row = (message, token, stored(*attempts), line.as_str());
+            Verdict::Behind { key, attempts } => {
+                let row = (message, token, stored(*attempts), key.column());
                 self.behind.extend([row]);
             }
         }
@@ -175,22 +178,22 @@ impl<'a> Sorted<'a> {
             statements.push(release.bind(attempts).bind(unsettled));
         }
         if !self.put_back.is_empty() {
-            statements.push(super::query(outbox, &sql.put_back).bind(self.put_back));
+            statements.push(of_leases(outbox, &sql.put_back, &self.put_back));
         }
-        let (ids, tokens, texts, delays, lines) = self.held_up;
+        let (ids, tokens, texts, delays, keys) = self.held_up;
         if !ids.is_empty() {
             let held_up = super::query(outbox, &sql.held_up).bind(ids).bind(tokens);
-            statements.push(held_up.bind(texts).bind(delays).bind(lines));
+            statements.push(held_up.bind(texts).bind(delays).bind(keys));
         }
-        let (ids, tokens, texts, lines) = self.dead_in_line;
+        let (ids, tokens, texts, keys) = self.dead_in_line;
         if !ids.is_empty() {
             let dead = super::query(outbox, &sql.dead_in_line);
-            statements.push(dead.bind(ids).bind(tokens).bind(texts).bind(lines));
+            statements.push(dead.bind(ids).bind(tokens).bind(texts).bind(keys));
         }
-        let (ids, tokens, attempts, lines) = self.behind;
+        let (ids, tokens, attempts, keys) = self.behind;
         if !ids.is_empty() {
             let behind = super::query(outbox, &sql.behind);
-            statements.push(behind.bind(ids).bind(tokens).bind(attempts).bind(lines));
+            statements.push(behind.bind(ids).bind(tokens).bind(attempts).bind(keys));
         }
         statements
     }

@@ -35,15 +35,15 @@ impl Notifying {
         }
     }
 
-    /// For an `INSERT … SELECT … ORDER BY` that either writes all its rows or fails. The notification is part of a condition that is
-    /// always true, and is evaluated once because it refers to no row.
+    /// For an `INSERT … SELECT` without a WHERE, which either writes all its rows or fails. The notification is part of a condition
+    /// that is always true, and is evaluated once because it refers to no row.
     pub(super) fn all_rows(silent: Arc<str>, signals: Signals) -> Self {
-        let condition = format!(
-            "\nWHERE COALESCE((SELECT {})::text, '') = ''\nORDER BY",
+        let notifying = format!(
+            "{silent}\nWHERE COALESCE((SELECT {})::text, '') = ''",
             signals.notify()
         );
         Self {
-            notifying: silent.replace("\nORDER BY", &condition).into(),
+            notifying: notifying.into(),
             silent,
         }
     }

@@ -22,7 +22,8 @@ pub(crate) async fn take_one(
     let due = super::query(outbox, &statements.claim)
         .bind(id)
         .bind(claim.token)
-        .bind(micros(claim.lease));
+        .bind(micros(claim.lease))
+        .bind(claim.relay);
     let rows = Claimed::read(&due.fetch_all(&mut *tx).await?)?;
     if !rows.is_empty() {
         return Ok(rows.into());

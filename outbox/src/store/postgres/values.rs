@@ -28,6 +28,7 @@ impl Columns for PgRow {
         self.try_get_unchecked(column)
     }
 
+    #[inline]
     fn maybe_id(&self, column: usize) -> Result<Option<Uuid>, sqlx::Error> {
         self.try_get_unchecked(column)
     }
@@ -48,6 +49,23 @@ impl Columns for PgRow {
         self.try_get_unchecked(column)
     }
 
+    /// Also reads an `integer` whose value fits.
+    fn small(&self, column: usize) -> Result<i16, sqlx::Error> {
+        self.try_get_unchecked(column)
+    }
+
+    /// Also reads an integer, which is true unless it is 0.
+    #[inline]
+    fn flag(&self, column: usize) -> Result<bool, sqlx::Error> {
+        let value = self.try_get_raw(column)?;
+        if value.is_null() {
+            return Ok(false);
+        }
+        let flag = value.as_bytes().map(|bytes| bytes.iter().any(|byte| *byte != 0));
+        flag.map_err(|error| undecodable(column, error))
+    }
+
+    #[inline]
     fn maybe_big(&self, column: usize) -> Result<Option<i64>, sqlx::Error> {
         self.try_get(column)
     }
@@ -77,6 +95,7 @@ pub(in crate::store) fn bind(outbox: &Prepared, Sql { text, values }: Sql) -> Qu
             Value::Id(id) => query.bind(id),
             Value::Ids(ids) => query.bind(ids),
             Value::Int(number) => query.bind(number),
+            Value::Big(number) => query.bind(number),
             Value::Bool(flag) => query.bind(flag),
             Value::Count(rows) => query.bind(rows.map(limit)),
             Value::Time(time) | Value::Since(time) => query.bind(time.map(DbTime::micros)),
@@ -85,6 +104,11 @@ pub(in crate::store) fn bind(outbox: &Prepared, Sql { text, values }: Sql) -> Qu
             Value::Ints(numbers) => query.bind(numbers),
         },
     )
+}
+
+/// Collects one value of each item, for an array parameter.
+pub(super) fn column<'a, I, T>(items: &'a [I], value: impl Fn(&'a I) -> T) -> Vec<T> {
+    items.iter().map(value).collect()
 }
 
 /// The OIDs of built-in types and their array types, which are the same on every Postgres server.

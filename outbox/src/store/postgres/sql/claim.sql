@@ -2,29 +2,35 @@
 SELECT statement_timestamp();
 
 -- name: probe
--- Needs one descent of each index per route. `LEAST` and `GREATEST` ignore NULL arguments.
-WITH clock AS (SELECT LEAST(statement_timestamp(),
-    timestamptz 'epoch' + $4 * interval '1 microsecond') AS now)
+-- Needs one descent of each index per route. `LEAST` and `GREATEST` ignore NULL arguments. The unnamed handler reports its outages
+-- under the plain topic. With EXISTS, the planner may read the subscribers of all topics into a hash table.
+WITH clock AS (SELECT LEAST(statement_timestamp(), timestamptz 'epoch' + $8 * interval '1 microsecond') AS now)
 SELECT clock.now, pending.at, lease.at,
-    EXISTS (SELECT FROM "public"."outbox_paused" AS paused WHERE paused.topic IN (route.topic COLLATE "C", '*')),
-    (SELECT paused_at FROM "public"."outbox_paused" AS wait WHERE wait.topic = (route.topic || '/until') COLLATE "C")
-FROM clock, unnest($1::text[], $2::int[], $3::bigint[], $5::bigint[]) WITH ORDINALITY AS route (topic,
-    version, due, lease, n)
+    (SELECT outage.until FROM "public"."outbox_outages" AS outage
+        WHERE outage.topic = route.topic
+            AND outage.subscriber = CASE route.subscriber WHEN '(unnamed)' THEN '' ELSE route.subscriber END),
+    EXISTS (SELECT FROM "public"."outbox_pauses" AS pause
+        WHERE pause.topic IN (route.topic, '*') AND pause.subscriber IN ('', route.subscriber)),
+    route.subscriber = '' AND (SELECT true FROM "public"."outbox_subscribers" AS s WHERE s.topic = route.topic LIMIT 1),
+    EXISTS (SELECT FROM "public"."outbox_lanes" AS l
+        WHERE (l.topic, l.subscriber) = (route.topic, route.subscriber) AND l.held_until > statement_timestamp())
+FROM clock, unnest($1::text[], $2::text[], $3::int[], $4::boolean[], $5::smallint[], $6::bigint[], $7::bigint[])
+    WITH ORDINALITY AS route (topic, subscriber, version, sealed, share, due, lease, n)
 LEFT JOIN LATERAL (
     SELECT available_at AS at FROM "public"."outbox" AS o
-    WHERE o.topic = route.topic COLLATE "C" AND o.version = route.version AND o.state = 'pending'
-    AND o.unsettled = 0
-        AND o.available_at >= GREATEST(timestamptz 'epoch',
-            timestamptz 'epoch' + route.due * interval '1 microsecond')
+    WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+            = (route.topic, route.subscriber, 0, 0, route.version, route.sealed, route.share)
+        AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
+        AND o.available_at >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + route.due * interval '1 microsecond')
     ORDER BY available_at LIMIT 1
 ) AS pending ON true
 LEFT JOIN LATERAL (
     SELECT leased_until AS at FROM "public"."outbox" AS o
-    WHERE o.topic = route.topic COLLATE "C" AND o.version = route.version AND o.unsettled > 0
-        AND o.leased_until >= GREATEST(timestamptz 'epoch',
-            timestamptz 'epoch' + route.lease * interval '1 microsecond')
-        AND o.leased_until <= CASE WHEN pending.at <= clock.now OR $4 IS NOT NULL THEN clock.now
-            ELSE 'infinity' END
+    WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+            = (route.topic, route.subscriber, 0, 0, route.version, route.sealed, route.share)
+        AND o.unsettled > 0
+        AND o.leased_until >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + route.lease * interval '1 microsecond')
+        AND o.leased_until <= CASE WHEN pending.at <= clock.now OR $8 IS NOT NULL THEN clock.now ELSE 'infinity' END
     ORDER BY leased_until LIMIT 1
 ) AS lease ON true
 ORDER BY route.n;
@@ -37,45 +43,46 @@ ORDER BY route.n;
 -- scan all pending rows when its statistics say that there are none.
 --
 -- Concurrent claims have to scan past each other's locked rows. To limit their number, a claim with `gives_way` must get one of its
--- route's four advisory locks. $8 is the second half of the lock keys, and the first halves spell "outd" to "outg".
+-- route's four advisory locks. $12 is the second half of the lock keys, and the first halves spell "outd" to "outg".
 UPDATE "public"."outbox" AS o
-SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $4,
-    leased_until = statement_timestamp() + $5 * interval '1 microsecond'
+SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $9, claimed_by = $10,
+    leased_until = statement_timestamp() + $11 * interval '1 microsecond'
 WHERE o.ctid = ANY(ARRAY(
         SELECT ctid FROM "public"."outbox"
-        WHERE topic = $1 COLLATE "C" AND version = $2 AND state = 'pending' AND unsettled = 0
-            AND available_at <= LEAST(statement_timestamp(),
-                timestamptz 'epoch' + $6 * interval '1 microsecond')
-            AND available_at >= GREATEST(timestamptz 'epoch',
-                timestamptz 'epoch' + $7 * interval '1 microsecond')
-            AND (SELECT $8::int IS NULL
-                OR pg_try_advisory_xact_lock(1869968484, $8) OR pg_try_advisory_xact_lock(1869968485, $8)
-                OR pg_try_advisory_xact_lock(1869968486, $8) OR pg_try_advisory_xact_lock(1869968487, $8))
-        ORDER BY available_at, id
-        LIMIT $3
+        WHERE (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
+            AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL
+            AND available_at <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
+            AND available_at >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + $8 * interval '1 microsecond')
+            AND (SELECT $12::int IS NULL
+                OR pg_try_advisory_xact_lock(1869968484, $12) OR pg_try_advisory_xact_lock(1869968485, $12)
+                OR pg_try_advisory_xact_lock(1869968486, $12) OR pg_try_advisory_xact_lock(1869968487, $12))
+        ORDER BY available_at, seq, id
+        LIMIT $6
         FOR UPDATE SKIP LOCKED))
     AND o.state = 'pending' AND o.unsettled + 0 = 0
-RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, statement_timestamp(), o.ctid;
+RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
+    o.expires_after_ms, o.on_expiry, statement_timestamp(), o.ctid;
 
 -- name: expired
 SELECT id, attempts, unsettled FROM "public"."outbox"
-WHERE topic = $1 COLLATE "C" AND version = $2 AND unsettled > 0 AND state IN ('pending', 'processing')
-    AND leased_until <= LEAST(statement_timestamp(), timestamptz 'epoch' + $4 * interval '1 microsecond')
-    AND leased_until >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + $5 * interval '1 microsecond')
+WHERE (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
+    AND unsettled > 0 AND state IN ('pending', 'processing')
+    AND leased_until <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
+    AND leased_until >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + $8 * interval '1 microsecond')
 ORDER BY leased_until, id
-LIMIT $3
+LIMIT $6
 FOR UPDATE SKIP LOCKED;
 
 -- name: reclaim
 -- Comparing with an array prevents a hash join or merge join, either of which may start by reading the whole table.
 UPDATE "public"."outbox" AS o
 SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = taken.unsettled,
-    fencing_token = $3,
-    leased_until = statement_timestamp() + $4 * interval '1 microsecond'
+    fencing_token = $3, claimed_by = $4, leased_until = statement_timestamp() + $5 * interval '1 microsecond'
 FROM unnest($1::uuid[], $2::int[]) AS taken (id, unsettled)
 WHERE o.id = ANY(ARRAY[taken.id]) AND o.unsettled + 0 > 0 AND o.state IN ('pending', 'processing')
     AND o.leased_until <= statement_timestamp()
-RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, statement_timestamp();
+RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
+    o.expires_after_ms, o.on_expiry, statement_timestamp();
 
 -- name: dead_letter
 UPDATE "public"."outbox" AS o

@@ -1,26 +1,29 @@
 -- name: due
 -- Selects only the ids, so that an unreadable value in another column cannot fail the query.
 SELECT id FROM "public"."outbox"
-WHERE topic = $1 COLLATE "C" AND version = $2 AND state = 'pending' AND unsettled = 0
-    AND available_at <= LEAST(statement_timestamp(), timestamptz 'epoch' + $4 * interval '1 microsecond')
-ORDER BY available_at, id
-LIMIT $3;
+WHERE (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
+    AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL
+    AND available_at <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
+ORDER BY available_at, seq, id
+LIMIT $6;
 
 -- name: expired
 SELECT id FROM "public"."outbox"
-WHERE topic = $1 COLLATE "C" AND version = $2 AND unsettled > 0 AND state IN ('pending', 'processing')
-    AND leased_until <= LEAST(statement_timestamp(), timestamptz 'epoch' + $4 * interval '1 microsecond')
+WHERE (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
+    AND unsettled > 0 AND state IN ('pending', 'processing')
+    AND leased_until <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
 ORDER BY leased_until, id
-LIMIT $3;
+LIMIT $6;
 
 -- name: claim
--- `unsettled + 0` matches no partial index, which forces a lookup by id.
+-- `unsettled + 0` matches no partial index, which forces a lookup by id. A row may have been given a lane since it was listed.
 UPDATE "public"."outbox" AS o
-SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $2,
-    leased_until = statement_timestamp() + $3 * interval '1 microsecond'
+SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $2, claimed_by = $3,
+    leased_until = statement_timestamp() + $4 * interval '1 microsecond'
 WHERE o.id = ANY(ARRAY(SELECT id FROM "public"."outbox" WHERE id = ANY($1::uuid[]) FOR UPDATE SKIP LOCKED))
-    AND o.state = 'pending' AND o.unsettled + 0 = 0 AND o.available_at <= statement_timestamp()
-RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, statement_timestamp();
+    AND o.state = 'pending' AND o.unsettled + 0 = 0 AND o.lane = 0 AND o.available_at <= statement_timestamp()
+RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
+    o.expires_after_ms, o.on_expiry, statement_timestamp();
 
 -- name: reclaim
 SELECT id, attempts, unsettled FROM "public"."outbox"

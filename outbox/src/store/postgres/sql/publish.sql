@@ -1,69 +1,91 @@
 -- name: one
 -- A delay counts from this statement, not from the start of the transaction. A due time in the past becomes the current time.
-INSERT INTO "public"."outbox"
-    (id, topic, version, key, payload, headers, available_at, dedup_key, state, settled_at)
-VALUES ($1, $2, $3, $4, $5::json, $6::json,
-    COALESCE(clock_timestamp() + $7 * interval '1 microsecond',
-        GREATEST(clock_timestamp(), timestamptz 'epoch' + $8 * interval '1 microsecond')),
-    $9, 'pending', NULL)
+--
+-- A row in a lane gets a fencing token, so that a claim does not have to update it; see `in_order.sql`. The lanes' watermarks rely
+-- on the transaction having its id before the row's due time is read from the clock.
+INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key,
+    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, state, settled_at)
+SELECT $1, $2, $3, $4, $5, $6, $7, $8::json, $9::json, $10, $11, $12, $13, due_at,
+    CASE WHEN $11 IS NOT NULL THEN due_at END, CASE WHEN $6 > 0 THEN gen_random_uuid() END, 'pending', NULL
+FROM (SELECT CASE WHEN $6 = 0 OR pg_current_xact_id() IS NOT NULL THEN COALESCE(clock_timestamp() + $14 * interval '1 microsecond',
+    GREATEST(clock_timestamp(), timestamptz 'epoch' + $15 * interval '1 microsecond')) END) AS message (due_at)
 ON CONFLICT DO NOTHING RETURNING id;
 
 -- name: many
-INSERT INTO "public"."outbox"
-    (id, topic, version, key, payload, headers, available_at, dedup_key, state, settled_at)
-SELECT id, topic, version, key, payload::json, headers::json,
-    COALESCE(clock_timestamp() + delay * interval '1 microsecond',
-        GREATEST(clock_timestamp(), timestamptz 'epoch' + at * interval '1 microsecond')),
-    dedup_key, 'pending', NULL
-FROM unnest($1::uuid[], $2::text[], $3::int[], $4::text[], $5::text[], $6::text[], $7::bigint[], $8::bigint[],
-    $9::text[])
-    WITH ORDINALITY AS row (id, topic, version, key, payload, headers, delay, at, dedup_key, n)
-ORDER BY n ON CONFLICT DO NOTHING RETURNING id;
+-- Like `one`, for arrays. All rows in lanes share one token. $16 lists the ids that the publisher chose, each of which is a duplicate
+-- if a subscriber still has a copy of it. Without such ids, the lookup does not run.
+INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key,
+    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, state, settled_at)
+SELECT id, topic, version, sealed, share, lane, key, payload, headers, dedup_key, after_ms, on_expiry, replacements, due_at,
+    CASE WHEN after_ms IS NOT NULL THEN due_at END, CASE WHEN lane > 0 THEN (SELECT gen_random_uuid()) END, 'pending', NULL
+FROM (
+    SELECT *, CASE WHEN lane = 0 OR pg_current_xact_id() IS NOT NULL
+        THEN COALESCE(clock_timestamp() + delay * interval '1 microsecond',
+            GREATEST(clock_timestamp(), timestamptz 'epoch' + at * interval '1 microsecond')) END AS due_at
+    FROM unnest($1::uuid[], $2::text[], $3::int[], $4::boolean[], $5::smallint[], $6::smallint[], $7::text[], $8::json[], $9::json[],
+        $10::text[], $11::bigint[], $12::text[], $13::int[], $14::bigint[], $15::bigint[])
+        WITH ORDINALITY AS row (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key, after_ms, on_expiry,
+            replacements, delay, at, n)
+    ORDER BY n
+) AS message
+WHERE id <> ALL(ARRAY(SELECT message_id FROM "public"."outbox" WHERE cardinality($16::uuid[]) > 0 AND message_id = ANY($16::uuid[])))
+ON CONFLICT DO NOTHING RETURNING id;
 
 -- name: one_fresh
-INSERT INTO "public"."outbox"
-    (id, topic, version, key, payload, headers, available_at, dedup_key, state, settled_at)
-VALUES ($1, $2, $3, $4, $5::json, $6::json,
-    COALESCE(clock_timestamp() + $7 * interval '1 microsecond',
-        GREATEST(clock_timestamp(), timestamptz 'epoch' + $8 * interval '1 microsecond')),
-    $9, 'pending', NULL)
+-- Like `one`, for a row that cannot be a duplicate.
+INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key,
+    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, state, settled_at)
+SELECT $1, $2, $3, $4, $5, $6, $7, $8::json, $9::json, $10, $11, $12, $13, due_at,
+    CASE WHEN $11 IS NOT NULL THEN due_at END, CASE WHEN $6 > 0 THEN gen_random_uuid() END, 'pending', NULL
+FROM (SELECT CASE WHEN $6 = 0 OR pg_current_xact_id() IS NOT NULL THEN COALESCE(clock_timestamp() + $14 * interval '1 microsecond',
+    GREATEST(clock_timestamp(), timestamptz 'epoch' + $15 * interval '1 microsecond')) END) AS message (due_at)
 RETURNING 1;
 
 -- name: many_fresh
-INSERT INTO "public"."outbox"
-    (id, topic, version, key, payload, headers, available_at, dedup_key, state, settled_at)
-SELECT id, topic, version, key, payload::json, headers::json,
-    COALESCE(clock_timestamp() + delay * interval '1 microsecond',
-        GREATEST(clock_timestamp(), timestamptz 'epoch' + at * interval '1 microsecond')),
-    dedup_key, 'pending', NULL
-FROM unnest($1::uuid[], $2::text[], $3::int[], $4::text[], $5::text[], $6::text[], $7::bigint[], $8::bigint[],
-    $9::text[])
-    WITH ORDINALITY AS row (id, topic, version, key, payload, headers, delay, at, dedup_key, n)
-ORDER BY n;
+-- Like `many`, for rows that cannot be duplicates.
+INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key,
+    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, state, settled_at)
+SELECT id, topic, version, sealed, share, lane, key, payload, headers, dedup_key, after_ms, on_expiry, replacements, due_at,
+    CASE WHEN after_ms IS NOT NULL THEN due_at END, CASE WHEN lane > 0 THEN (SELECT gen_random_uuid()) END, 'pending', NULL
+FROM (
+    SELECT *, CASE WHEN lane = 0 OR pg_current_xact_id() IS NOT NULL
+        THEN COALESCE(clock_timestamp() + delay * interval '1 microsecond',
+            GREATEST(clock_timestamp(), timestamptz 'epoch' + at * interval '1 microsecond')) END AS due_at
+    FROM unnest($1::uuid[], $2::text[], $3::int[], $4::boolean[], $5::smallint[], $6::smallint[], $7::text[], $8::json[], $9::json[],
+        $10::text[], $11::bigint[], $12::text[], $13::int[], $14::bigint[], $15::bigint[])
+        WITH ORDINALITY AS row (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key, after_ms, on_expiry,
+            replacements, delay, at, n)
+    ORDER BY n
+) AS message;
 
 -- name: one_now
--- The most common publish: one fresh row (new id, no dedup key) that is due immediately.
-INSERT INTO "public"."outbox" (id, topic, version, key, payload, headers, available_at, state, settled_at)
-VALUES ($1, $2, $3, $4, $5::json, $6::json, clock_timestamp(), 'pending', NULL);
+-- The most common publish: one fresh row (new id, no dedup key) that is due immediately, is in no lane and does not expire.
+INSERT INTO "public"."outbox" (id, topic, version, sealed, share, key, payload, headers, available_at, state, settled_at)
+VALUES ($1, $2, $3, $4, $5, $6, $7::json, $8::json, clock_timestamp(), 'pending', NULL);
 
 -- name: many_alike
--- Inserts fresh rows that share their topic, version and headers and are due immediately, which takes three arrays instead of nine.
--- `available_at` is set explicitly, because its default would be evaluated after a captured row's `settled_at`. `unnest` is in the
--- select list, because in a FROM clause it would copy each array first.
-INSERT INTO "public"."outbox" (id, topic, version, key, payload, headers, available_at, state, settled_at)
-SELECT id, $2, $3, key, payload, $6::json, clock_timestamp(), 'pending', NULL
-FROM (SELECT unnest($1::uuid[]), unnest($4::text[]), unnest($5::json[])) AS row (id, key, payload);
+-- Inserts fresh rows that are due immediately, and differ only in id, key, payload and lane, which takes four arrays instead of
+-- fifteen. $9 is empty if the topic is not ordered. `available_at` is set explicitly, because its default would be evaluated after a
+-- captured row's `settled_at`. `unnest` is in the select list, because in a FROM clause it would copy each array first.
+INSERT INTO "public"."outbox" (id, topic, version, sealed, share, key, payload, headers, lane,
+    expires_after_ms, on_expiry, available_at, expires_from, fencing_token, state, settled_at)
+SELECT id, $2, $3, $4, $5, key, payload, $8::json, coalesce(lane, 0::smallint), $10, $11, due_at,
+    CASE WHEN $10 IS NOT NULL THEN due_at END, CASE WHEN lane > 0 THEN (SELECT gen_random_uuid()) END, 'pending', NULL
+FROM (
+    SELECT unnest($1::uuid[]), unnest($6::text[]), unnest($7::json[]), unnest($9::smallint[]),
+        CASE WHEN (SELECT cardinality($9::smallint[]) = 0 OR pg_current_xact_id() IS NOT NULL) THEN clock_timestamp() END
+) AS row (id, key, payload, lane, due_at);
 
 -- name: existing
--- The LIMIT makes the planner look up each key separately. A row that waits in a lane is stored as `processing`, and reported as
--- `pending`.
-SELECT id, topic, dedup_key, CASE WHEN fencing_token = '00000000-0000-0000-0000-000000000000' THEN 'pending' ELSE state END
-FROM "public"."outbox" WHERE id = ANY($1::uuid[])
+-- The LIMIT makes the planner look up each key separately.
+SELECT id, topic, CASE WHEN subscriber = '' THEN dedup_key END, state FROM "public"."outbox" WHERE id = ANY($1::uuid[])
+UNION ALL
+SELECT message_id, topic, NULL, state FROM "public"."outbox" WHERE message_id = ANY($4::uuid[])
 UNION ALL
 SELECT o.id, o.topic, o.dedup_key, o.state
 FROM unnest($2::text[], $3::text[]) AS taken (topic, dedup_key), LATERAL (
     SELECT id, topic, dedup_key, state FROM "public"."outbox"
-    WHERE topic = taken.topic COLLATE "C" AND dedup_key = taken.dedup_key COLLATE "C"
+    WHERE topic = taken.topic COLLATE "C" AND dedup_key = taken.dedup_key COLLATE "C" AND subscriber = ''
     LIMIT 1
 ) AS o;
 

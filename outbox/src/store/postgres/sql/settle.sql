@@ -1,11 +1,15 @@
+-- A claimed row has its claim's fencing token, and is `processing`. The exception is an unwritten row of a lane (see `in_order.sql`):
+-- it stays `pending`, with the token from its publish, and a settle that keeps the row counts its attempt.
+
 -- name: renew
--- A locked row is skipped and reported as locked, because its lease may still belong to this relay.
+-- A locked row is skipped and reported as locked, because its lease may still belong to this relay. An unwritten row is
+-- only reported, and left to `renew_lanes`.
 --
 -- Both subqueries look up the ids in the primary key, which returns them in order. `IS TRUE` keeps the planner from turning the pair
 -- comparison into a join, which may read the whole table to get its rows in order.
 WITH held AS MATERIALIZED (
-    SELECT o.id, o.fencing_token FROM "public"."outbox" AS o
-    WHERE o.id = ANY($1::uuid[]) AND o.state = 'processing'
+    SELECT o.id, o.fencing_token, o.state = 'pending' AS is_unwritten FROM "public"."outbox" AS o
+    WHERE o.id = ANY($1::uuid[]) AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
         AND ((o.id, o.fencing_token) IN (SELECT * FROM unnest($1::uuid[], $2::uuid[]))) IS TRUE
 ), free AS MATERIALIZED (
     SELECT o.id FROM "public"."outbox" AS o
@@ -19,24 +23,27 @@ WITH held AS MATERIALIZED (
     WHERE o.id = ANY(ARRAY(SELECT id FROM free)) AND o.fencing_token = ANY($2::uuid[]) AND o.state = 'processing'
     RETURNING o.id
 )
-SELECT held.id, held.fencing_token, held.id IN (SELECT id FROM moved) FROM held;
+SELECT held.id, held.fencing_token, held.id IN (SELECT id FROM moved), held.is_unwritten FROM held;
 
 -- name: renew_lanes
--- Renews rows that were claimed without an update, whose lease is stored in their lane's row. A lane is left out if someone has
--- restored it concurrently, which changes its token.
+-- Renews unwritten rows, whose lease is stored in their lane's row. A lane is left out if someone has restored it concurrently, which
+-- changes its token. `state || ''` matches no partial index, which forces a lookup by id.
 WITH held AS MATERIALIZED (
-    SELECT o.id, o.topic FROM "public"."outbox" AS o
-    WHERE o.id = ANY($1::uuid[]) AND o.fencing_token = '00000000-0000-0000-0000-000000000000' AND o.state = 'processing'
+    SELECT o.id, o.fencing_token, o.topic, o.subscriber, o.lane FROM "public"."outbox" AS o
+    WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'pending'
+        AND ((o.id, o.fencing_token) IN (SELECT * FROM unnest($1::uuid[], $2::uuid[]))) IS TRUE
 ), lanes AS MATERIALIZED (
-    SELECT duty.name FROM "public"."outbox_duties" AS duty, "public"."outbox_duties" AS seen
-    WHERE duty.name = ANY(ARRAY(SELECT DISTINCT topic FROM held)) AND seen.name = duty.name AND seen.fencing_token = duty.fencing_token
-    ORDER BY duty.name
-    FOR NO KEY UPDATE OF duty
+    SELECT locked.* FROM (SELECT DISTINCT topic, subscriber, lane FROM held ORDER BY topic, subscriber, lane) AS asked, LATERAL (
+        SELECT l.topic, l.subscriber, l.lane FROM "public"."outbox_lanes" AS l
+        WHERE (l.topic, l.subscriber, l.lane) = (asked.topic, asked.subscriber, asked.lane)
+            AND l.fencing_token = (SELECT seen.fencing_token FROM "public"."outbox_lanes" AS seen
+                WHERE (seen.topic, seen.subscriber, seen.lane) = (l.topic, l.subscriber, l.lane))
+        FOR NO KEY UPDATE) AS locked
 ), moved AS (
-    UPDATE "public"."outbox_duties" SET leased_until = statement_timestamp() + $2 * interval '1 microsecond'
-    WHERE name = ANY(ARRAY(SELECT name FROM lanes))
+    UPDATE "public"."outbox_lanes" AS l SET leased_until = statement_timestamp() + $3 * interval '1 microsecond'
+    FROM lanes WHERE l.topic = ANY(ARRAY[lanes.topic]) AND (l.subscriber, l.lane) = (lanes.subscriber, lanes.lane)
 )
-SELECT held.id FROM held WHERE held.topic IN (SELECT name FROM lanes);
+SELECT id, fencing_token FROM held WHERE ((topic, subscriber, lane) IN (SELECT * FROM lanes)) IS TRUE;
 
 -- name: delete
 -- $1 and $2 are the ids and tokens of the leases. Most rows are still at the `ctid` that their claim returned, given in $3. The
@@ -46,7 +53,7 @@ SELECT held.id FROM held WHERE held.topic IN (SELECT name FROM lanes);
 -- Returns the ids that were not deleted. There are rarely any.
 WITH there AS (
     DELETE FROM "public"."outbox" AS o
-    WHERE o.ctid = ANY($3::tid[]) AND o.state = 'processing'
+    WHERE o.ctid = ANY($3::tid[]) AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
         AND ((o.id, o.fencing_token) IN (SELECT unnest($1::uuid[]), unnest($2::uuid[]))) IS TRUE
     RETURNING o.id
 ), elsewhere AS MATERIALIZED (
@@ -54,7 +61,7 @@ WITH there AS (
         THEN ARRAY(SELECT unnest($1::uuid[]) EXCEPT SELECT id FROM there) END) AS id
 ), moved AS (
     DELETE FROM "public"."outbox" AS o
-    WHERE o.id = ANY(ARRAY(SELECT id FROM elsewhere)) AND o.state = 'processing'
+    WHERE o.id = ANY(ARRAY(SELECT id FROM elsewhere)) AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
         AND ((o.id, o.fencing_token) IN (SELECT unnest($1::uuid[]), unnest($2::uuid[]))) IS TRUE
     RETURNING o.id
 )
@@ -63,11 +70,11 @@ SELECT id FROM elsewhere WHERE id NOT IN (SELECT id FROM moved);
 -- name: keep
 -- If all rows have the same token, as the rows of one claim do, $3 is that token and the pair comparison is skipped.
 UPDATE "public"."outbox" AS o
-SET state = 'delivered', attempts = LEAST(o.attempts + (o.fencing_token = '00000000-0000-0000-0000-000000000000')::int, 2000000000),
-    unsettled = 0, fencing_token = NULL, leased_until = NULL, settled_at = statement_timestamp()
+SET state = 'delivered', attempts = LEAST(o.attempts + (o.state = 'pending')::int, 2000000000),
+    unsettled = 0, fencing_token = NULL, leased_until = NULL, blocked_key = 0, settled_at = statement_timestamp()
 WHERE o.id = ANY($1::uuid[])
     AND (o.fencing_token = $3 OR (o.id, o.fencing_token) IN (SELECT * FROM unnest($1::uuid[], $2::uuid[])))
-    AND o.state = 'processing'
+    AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
 RETURNING o.id;
 
 -- name: retry
@@ -80,7 +87,8 @@ SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL,
         || jsonb_build_array(jsonb_build_object('attempt', o.attempts,
             'at', (extract(epoch FROM statement_timestamp()) * 1000)::bigint, 'text', settled.text))
 FROM unnest($1::uuid[], $2::uuid[], $3::text[], $4::bigint[]) AS settled (id, fencing_token, text, delay)
-WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token AND o.state = 'processing'
+WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token
+    AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
 RETURNING o.id;
 
 -- name: dead
@@ -90,7 +98,8 @@ SET state = 'dead', unsettled = 0, fencing_token = NULL, leased_until = NULL, se
         || jsonb_build_array(jsonb_build_object('attempt', o.attempts,
             'at', (extract(epoch FROM statement_timestamp()) * 1000)::bigint, 'text', settled.text))
 FROM unnest($1::uuid[], $2::uuid[], $3::text[]) AS settled (id, fencing_token, text)
-WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token AND o.state = 'processing'
+WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token
+    AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
 RETURNING o.id;
 
 -- name: postpone
@@ -100,7 +109,8 @@ SET state = 'pending', attempts = GREATEST(o.attempts - 1, 0), unsettled = 0, fe
     settled_at = statement_timestamp(),
     available_at = statement_timestamp() + settled.delay * interval '1 microsecond'
 FROM unnest($1::uuid[], $2::uuid[], $3::bigint[]) AS settled (id, fencing_token, delay)
-WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token AND o.state = 'processing'
+WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token
+    AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
 RETURNING o.id;
 
 -- name: release
@@ -113,56 +123,61 @@ WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token 
 RETURNING o.id;
 
 -- name: put_back
--- Releases rows that were claimed without an update, by removing them from their lanes' `in_hand` lists.
+-- Releases unwritten rows, by removing them from their lanes' `in_flight` lists.
 WITH back AS MATERIALIZED (
-    SELECT o.id AS message, o.topic FROM "public"."outbox" AS o
-    WHERE o.id = ANY($1::uuid[]) AND o.fencing_token = '00000000-0000-0000-0000-000000000000' AND o.state = 'processing'
+    SELECT o.id, o.topic, o.subscriber, o.lane FROM "public"."outbox" AS o
+    WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'pending'
+        AND ((o.id, o.fencing_token) IN (SELECT * FROM unnest($1::uuid[], $2::uuid[]))) IS TRUE
 ), lanes AS MATERIALIZED (
-    SELECT duty.name FROM "public"."outbox_duties" AS duty
-    WHERE duty.name = ANY(ARRAY(SELECT DISTINCT topic FROM back))
-    ORDER BY duty.name
-    FOR NO KEY UPDATE
+    SELECT locked.* FROM (SELECT DISTINCT topic, subscriber, lane FROM back ORDER BY topic, subscriber, lane) AS asked, LATERAL (
+        SELECT l.topic, l.subscriber, l.lane FROM "public"."outbox_lanes" AS l
+        WHERE (l.topic, l.subscriber, l.lane) = (asked.topic, asked.subscriber, asked.lane)
+        FOR NO KEY UPDATE) AS locked
 ), forgotten AS (
-    UPDATE "public"."outbox_duties"
-    SET in_hand = ARRAY(SELECT hand.id FROM unnest(in_hand) AS hand (id) WHERE hand.id NOT IN (SELECT message FROM back))
-    WHERE name = ANY(ARRAY(SELECT name FROM lanes))
+    UPDATE "public"."outbox_lanes" AS l
+    SET in_flight = ARRAY(SELECT listed.id FROM unnest(l.in_flight) AS listed (id) WHERE listed.id NOT IN (SELECT id FROM back))
+    FROM lanes WHERE l.topic = ANY(ARRAY[lanes.topic]) AND (l.subscriber, l.lane) = (lanes.subscriber, lanes.lane)
 )
-SELECT message FROM back;
+SELECT id FROM back;
 
 -- name: held_up
--- Moves a failed message to its key's queue, keeping its position. `leased_until` of the queue's first row is the time of the retry.
+-- Moves a failed message to its key's queue, keeping its position.
 UPDATE "public"."outbox" AS o
-SET state = 'pending', topic = settled.line,
-    attempts = LEAST(o.attempts + (o.fencing_token = '00000000-0000-0000-0000-000000000000')::int, 2000000000),
-    unsettled = 0, fencing_token = NULL,
-    leased_until = statement_timestamp() + settled.delay * interval '1 microsecond',
+SET state = 'pending', blocked_key = settled.blocked_key,
+    attempts = LEAST(o.attempts + (o.state = 'pending')::int, 2000000000),
+    unsettled = 0, fencing_token = NULL, leased_until = NULL,
+    retry_at = statement_timestamp() + settled.delay * interval '1 microsecond',
     errors = (CASE WHEN jsonb_array_length(o.errors) >= 10 THEN o.errors - 0 ELSE o.errors END)
         || jsonb_build_array(jsonb_build_object(
-            'attempt', LEAST(o.attempts + (o.fencing_token = '00000000-0000-0000-0000-000000000000')::int, 2000000000),
+            'attempt', LEAST(o.attempts + (o.state = 'pending')::int, 2000000000),
             'at', (extract(epoch FROM statement_timestamp()) * 1000)::bigint, 'text', settled.text))
-FROM unnest($1::uuid[], $2::uuid[], $3::text[], $4::bigint[], $5::text[]) AS settled (id, fencing_token, text, delay, line)
-WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token AND o.state = 'processing'
+FROM unnest($1::uuid[], $2::uuid[], $3::text[], $4::bigint[], $5::bigint[]) AS settled (id, fencing_token, text, delay, blocked_key)
+WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token
+    AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
 RETURNING o.id;
 
 -- name: dead_in_line
+-- The blocked key is 0 if the topic skips its dead letters.
 UPDATE "public"."outbox" AS o
-SET state = 'dead', topic = settled.line,
-    attempts = LEAST(o.attempts + (o.fencing_token = '00000000-0000-0000-0000-000000000000')::int, 2000000000),
+SET state = 'dead', blocked_key = settled.blocked_key,
+    attempts = LEAST(o.attempts + (o.state = 'pending')::int, 2000000000),
     unsettled = 0, fencing_token = NULL, leased_until = NULL,
     settled_at = statement_timestamp(),
     errors = (CASE WHEN jsonb_array_length(o.errors) >= 10 THEN o.errors - 0 ELSE o.errors END)
         || jsonb_build_array(jsonb_build_object(
-            'attempt', LEAST(o.attempts + (o.fencing_token = '00000000-0000-0000-0000-000000000000')::int, 2000000000),
+            'attempt', LEAST(o.attempts + (o.state = 'pending')::int, 2000000000),
             'at', (extract(epoch FROM statement_timestamp()) * 1000)::bigint, 'text', settled.text))
-FROM unnest($1::uuid[], $2::uuid[], $3::text[], $4::text[]) AS settled (id, fencing_token, text, line)
-WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token AND o.state = 'processing'
+FROM unnest($1::uuid[], $2::uuid[], $3::text[], $4::bigint[]) AS settled (id, fencing_token, text, blocked_key)
+WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token
+    AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
 RETURNING o.id;
 
 -- name: behind
 -- Undoes the claim, and moves the message to its key's queue.
 UPDATE "public"."outbox" AS o
-SET state = 'pending', topic = settled.line, attempts = settled.attempts, unsettled = 0, fencing_token = NULL,
-    leased_until = NULL
-FROM unnest($1::uuid[], $2::uuid[], $3::int[], $4::text[]) AS settled (id, fencing_token, attempts, line)
-WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token AND o.state = 'processing'
+SET state = 'pending', blocked_key = settled.blocked_key, attempts = settled.attempts, unsettled = 0,
+    fencing_token = NULL, leased_until = NULL
+FROM unnest($1::uuid[], $2::uuid[], $3::int[], $4::bigint[]) AS settled (id, fencing_token, attempts, blocked_key)
+WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token
+    AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
 RETURNING o.id;

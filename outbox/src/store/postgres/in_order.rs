@@ -1,0 +1,131 @@
+//! Reads the rows of an ordered topic in order. `sql/in_order.sql` explains the statements.
+
+use std::sync::Arc;
+
+use sqlx::Row as _;
+
+use super::{
+    super::{
+        Claimed, DbTime, Hand, OrderedClaim, OrderedRow, Prepared, Snapshot, micros,
+        row::Columns as _, sql::block,
+    },
+    Query,
+    lanes::{of_queue, stored},
+    session::Connected,
+    signals::{Notifying, Signals},
+    values::column,
+};
+use crate::lane::LaneKey;
+
+#[derive(Debug)]
+pub(super) struct Statements {
+    pub(super) probe: Arc<str>,
+    read: Arc<str>,
+    claim: Arc<str>,
+    /// Locks the next rows for a fan-out.
+    pub(super) lock: Arc<str>,
+    pub(super) unsorted: Arc<str>,
+    /// It notifies, because other relays may hold the rows' lanes, and their claims have stopped at these rows.
+    pub(super) spread: Notifying,
+    pub(super) first: Arc<str>,
+}
+
+impl Statements {
+    /// Assembles the statements from their blocks.
+    pub(super) fn new(render: impl Fn(&str) -> Arc<str>, signals: Signals) -> Self {
+        let variants = block!("sql/in_order.sql", variants);
+        let places = block!("sql/in_order.sql", places);
+        let unwritten = block!("sql/in_order.sql", unwritten);
+        let merged = block!("sql/in_order.sql", merged);
+        let ready = block!("sql/in_order.sql", ready);
+        let in_flight = block!("sql/in_order.sql", in_flight);
+        let whole = |blocks: &[&str]| render(&format!("{variants}\n{}", blocks.join("\n")));
+        Self {
+            probe: whole(&[block!("sql/in_order.sql", probe)]),
+            read: whole(&[places, unwritten, ready, in_flight, block!("sql/in_order.sql", read)]),
+            claim: whole(&[places, merged, ready, in_flight, block!("sql/in_order.sql", claim)]),
+            lock: whole(&[places, merged, ready, block!("sql/fan_out.sql", next)]),
+            unsorted: whole(&[block!("sql/in_order.sql", unsorted)]),
+            spread: Notifying::returning_ids(render(block!("sql/lanes.sql", spread)), signals),
+            first: whole(&[block!("sql/in_order.sql", first)]),
+        }
+    }
+}
+
+/// Binds the first sixteen parameters of a statement that takes the next rows from lanes.
+pub(super) fn next(outbox: &Prepared, sql: &Arc<str>, claim: &OrderedClaim) -> Query {
+    let places = &claim.places;
+    let Hand {
+        rows, of_places, ..
+    } = &claim.hand;
+    let number = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+    of_queue(outbox, sql, claim.queue)
+        .bind(column(places, |place| stored(place.number)))
+        .bind(column(places, |place| place.blocked_key.map_or(0, LaneKey::column)))
+        .bind(column(places, |place| i64::from(place.limit)))
+        .bind(column(places, |place| place.watermark.unwrap_or_default().micros()))
+        .bind(claim.relay)
+        .bind(claim.held_by)
+        .bind(claim.cutoff.map(DbTime::micros))
+        .bind(*claim.versions.start())
+        .bind(*claim.versions.end())
+        .bind(i64::from(claim.limit))
+        .bind(rows)
+        // Postgres arrays start at 1, and a slice includes its upper bound.
+        .bind(column(of_places, |rows| number(rows.start + 1)))
+        .bind(column(of_places, |rows| number(rows.end)))
+        .bind(micros(claim.lease))
+}
+
+/// The index of the column with a claimed row's fencing token.
+const TOKEN: usize = Claimed::NOW + 5;
+
+impl Connected {
+    /// Claims rows of both kinds, from lanes or from keys' queues.
+    pub(super) async fn claim_merged(
+        &mut self,
+        claim: &OrderedClaim,
+    ) -> Result<Vec<OrderedRow>, sqlx::Error> {
+        let query = next(&self.outbox, &self.outbox.postgres().in_order.claim, claim);
+        let found = self.run(query.bind(claim.token)).await?;
+        OrderedRow::read(&found, |row| found[row].id(TOKEN))
+    }
+
+    /// Claims rows without updating them. Only the lanes' rows in `outbox_lanes` record the claim. The columns are those of
+    /// `claim_merged`, with the row's address in place of the current time.
+    pub(super) async fn claim_unwritten(
+        &mut self,
+        claim: &OrderedClaim,
+    ) -> Result<Vec<OrderedRow>, sqlx::Error> {
+        let query = next(&self.outbox, &self.outbox.postgres().in_order.read, claim)
+            .bind(&claim.hand.from_watermarks);
+        let (mut rows, mut snapshot) = (Vec::with_capacity(claim.limit as usize), None);
+        self.run_for_each(query, |row| {
+            if row.maybe_id(0)?.is_none() {
+                let (at, oldest, own) = (row.time(6)?, row.try_get(9)?, row.try_get(15)?);
+                snapshot = Some(Snapshot { at, oldest, own });
+                return Ok(());
+            }
+            rows.push(OrderedRow {
+                version: row.count(Claimed::NOW + 1)?,
+                failed: row.count(Claimed::NOW + 2)?,
+                sealed: row.flag(Claimed::NOW + 3)?,
+                seq: row.try_get_unchecked(Claimed::NOW + 4)?,
+                token: row.id(TOKEN)?,
+                snapshot: None,
+                row: Claimed {
+                    address: Some(row.try_get_unchecked(Claimed::NOW)?),
+                    ..Claimed::of(row, DbTime::default())?
+                },
+            });
+            Ok(())
+        })
+        .await?;
+        for row in &mut rows {
+            row.row.claimed_at = snapshot.ok_or(sqlx::Error::RowNotFound)?.at;
+            row.snapshot = snapshot;
+        }
+        rows.sort_by_cached_key(OrderedRow::position);
+        Ok(rows)
+    }
+}
