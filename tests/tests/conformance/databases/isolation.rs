@@ -239,8 +239,8 @@ async fn a_relay_needs_no_ddl_privileges(db: Db) {
     };
     let role = format!("{}_app", inner.name());
     db.execute(&format!(
-        "CREATE ROLE {role} LOGIN; GRANT SELECT, INSERT, UPDATE ON outbox, outbox_relays TO {role}; \
-         GRANT SELECT ON outbox_history TO {role}"
+        "CREATE ROLE {role} LOGIN; GRANT SELECT, INSERT, UPDATE ON outbox, outbox_relays, outbox_topics TO {role}; \
+         GRANT SELECT ON outbox_history, outbox_outages, outbox_settings, outbox_subscribers, outbox_lanes TO {role}"
     ))
     .await;
     let limited = db.as_role(&role);
@@ -252,7 +252,7 @@ async fn a_relay_needs_no_ddl_privileges(db: Db) {
     assert!(
         says.contains(&format!(
             "\"{role}\" lacks privileges: DELETE on \"public\".\"outbox\", DELETE on \
-             \"public\".\"outbox_relays\", SELECT on \"public\".\"outbox_paused\";"
+             \"public\".\"outbox_relays\", SELECT on \"public\".\"outbox_pauses\";"
         )),
         "{says}"
     );

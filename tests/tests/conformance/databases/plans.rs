@@ -296,6 +296,9 @@ async fn operate(db: &Db, name: &str) {
     };
     let many: Vec<_> = (1..20).map(again).collect();
     outbox.publish_all(&many, &mut tx).await.expect("publishes");
+    // A publisher's own id is also looked up among the subscribers' copies.
+    let own = order.publication().id(Uuid::new_v4());
+    outbox.publish(&own, &mut tx).await.expect("publishes");
     let of = |n: usize| MessageRef::dedup_key::<Order>(format!("{name}-{n}"));
     outbox.cancel(of(2), &mut tx).await.expect("answers");
     outbox
@@ -329,7 +332,7 @@ async fn operate(db: &Db, name: &str) {
 
 /// Waits until relays have nothing left to do.
 async fn handled(db: &Db) {
-    let left = "(topic IN ('lab.task', 'lab.errand') OR topic LIKE 'lab.shared%' OR topic LIKE 'lab.account%' AND key <> 'a1') \
+    let left = "(topic IN ('lab.task', 'lab.errand') OR topic LIKE 'lab.shared%' OR topic = 'lab.account' AND key <> 'a1') \
                 AND state IN ('pending', 'processing')";
     // Logging every plan takes minutes on a busy machine, so the time limit restarts whenever the remaining rows have halved.
     let mut rows = db.count(left).await;

@@ -1,7 +1,6 @@
-//! In-flight messages of an ordered topic. On Postgres, their rows look pending until they are settled.
+//! In-flight messages of an ordered topic. On Postgres, their rows stay pending until they are settled.
 
 use std::{
-    process::Command,
     sync::{Arc, Mutex},
     time::Instant,
 };
@@ -19,7 +18,7 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 on_every_database! {
-    all: [the_released_command_does_not_cancel_messages_in_flight, ordered_messages_in_flight_are_not_erased],
+    all: [ordered_messages_in_flight_are_not_erased],
     postgres: [
         a_claim_does_not_return_messages_erased_concurrently,
         a_late_commit_does_not_wait_for_other_keys_in_flight,
@@ -64,27 +63,6 @@ fn held() -> (Held, mpsc::UnboundedReceiver<Uuid>) {
     (Held { started, gate }, starts)
 }
 
-async fn the_released_command_does_not_cancel_messages_in_flight(db: Db) {
-    let (held, mut starts) = held();
-    let relay = relay!(db, HELD, held).spawn();
-    change(&db, &["a"], 1..=1).await;
-    let id = starts.recv().await.expect("its handler starts");
-    let worker = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it");
-    let mut command = Command::new(std::path::Path::new(&worker).with_file_name("outbox"));
-    command.args(["--database", &db.url(), "cancel", &id.to_string()]);
-    let answer = tokio::task::spawn_blocking(move || command.output());
-    let answer = answer.await.expect("ends").expect("runs");
-    let text = String::from_utf8_lossy(&answer.stderr).into_owned();
-    assert!(
-        text.contains("too late: a relay has the message"),
-        "{answer:?}"
-    );
-    assert_eq!(db.count("1 = 1").await, 1);
-    held.let_go();
-    eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
-    assert_eq!(relay.shutdown().await.expect("stops").delivered, 1);
-}
-
 async fn ordered_messages_in_flight_are_not_erased(db: Db) {
     let (held, mut starts) = held();
     let relay = relay!(db, HELD, held).spawn();
@@ -112,7 +90,7 @@ async fn a_late_commit_does_not_wait_for_other_keys_in_flight(db: Db) {
     let accounts: Vec<_> = accounts.iter().map(String::as_str).collect();
     change(&db, &accounts, 1..=1).await;
     let of_one_lane =
-        "SELECT key::bigint FROM outbox WHERE topic = (SELECT min(topic) FROM outbox)";
+        "SELECT key::bigint FROM outbox WHERE lane = (SELECT min(lane) FROM outbox)";
     let accounts = db.scalars(of_one_lane).await;
     db.execute("DELETE FROM outbox").await;
 
@@ -147,7 +125,8 @@ async fn a_late_commit_does_not_wait_for_other_keys_in_flight(db: Db) {
 async fn stats_and_history_work_without_the_privilege_to_read_lanes(db: Db) {
     db.execute(
         "CREATE ROLE sees_no_lanes LOGIN; \
-         GRANT SELECT ON outbox, outbox_relays, outbox_paused, outbox_discarded TO sees_no_lanes",
+         GRANT SELECT ON outbox, outbox_relays, outbox_pauses, outbox_outages, outbox_settings, outbox_subscribers, \
+         outbox_topics, outbox_discarded TO sees_no_lanes",
     )
     .await;
     let id = db.publish(&Task::named("one")).await.id;
@@ -170,7 +149,7 @@ async fn a_claim_does_not_return_messages_erased_concurrently(db: Db) {
     let mut erases = db.begin().await;
     // Do what an operator's erase does.
     erases
-        .execute("UPDATE outbox_duties SET held_until = held_until + interval '1 microsecond'")
+        .execute("UPDATE outbox_lanes SET held_until = held_until + interval '1 microsecond'")
         .await;
     change(&db, &["a"], 2..=2).await;
     assert_eq!(erases.execute("DELETE FROM outbox").await, 1);

@@ -32,7 +32,7 @@ async fn two_relays_share_the_lanes(db: Db) {
     let first = relay!(db, ACCOUNTS, judge).spawn();
     let second = relay!(db, ACCOUNTS, judge).spawn();
     let held = format!(
-        "SELECT count(DISTINCT holder) FROM outbox_duties WHERE name LIKE 'lab.account/%' AND held_until > {}",
+        "SELECT count(DISTINCT holder) FROM outbox_lanes WHERE topic = 'lab.account' AND held_until > {}",
         db.now()
     );
     let mut number = 0;
@@ -91,8 +91,8 @@ async fn lanes_of_a_relay_that_stops_are_taken_at_once(db: Db) {
     let listening = "SELECT count(*) FROM pg_stat_activity \
                      WHERE application_name = 'outbox listener' AND datname = current_database() \
                      AND query NOT LIKE 'UNLISTEN%'";
-    let held = "SELECT count(*) FROM outbox_duties \
-                WHERE name LIKE 'lab.account/%' AND held_until > clock_timestamp()";
+    let held = "SELECT count(*) FROM outbox_lanes \
+                WHERE topic = 'lab.account' AND held_until > clock_timestamp()";
     let all_held = || eventually(LONG, || db.scalar(held), |held| *held == 16);
     let mut relay = started().await;
     let mut taken = Vec::new();
@@ -187,16 +187,17 @@ async fn a_message_of_the_newest_open_transaction_keeps_its_order(_: Db) {
 async fn left_in_hand(db: &Db, until: &str) -> String {
     change(db, &["a"], 1..=2).await;
     let over = db.ago(secs(1));
-    // On Postgres, the lane holds the lease for all its messages in flight.
-    let by_lane = matches!(db, Db::Postgres(_));
-    let token = db.uuid(Uuid::from_u128(if by_lane { 0 } else { 1 }));
-    let claimed = match by_lane {
-        true => format!(
-            "INSERT INTO outbox_duties (name, holder, held_until, token, in_hand, leased_until) \
-             SELECT topic, gen_random_uuid(), {over}, gen_random_uuid(), array_agg(id), {until} FROM outbox GROUP BY topic"
+    let token = db.uuid(Uuid::from_u128(1));
+    // On Postgres, the rows stay pending, and the lane holds the lease for all its messages in flight.
+    let claimed = match db {
+        Db::Postgres(_) => format!(
+            "UPDATE outbox SET fencing_token = {token}; \
+             INSERT INTO outbox_lanes (topic, subscriber, lane, holder, held_until, fencing_token, in_flight, leased_until) \
+             SELECT topic, '', lane, gen_random_uuid(), {over}, gen_random_uuid(), array_agg(id), {until} \
+             FROM outbox GROUP BY topic, lane"
         ),
-        false => format!(
-            "UPDATE outbox SET state = 'processing', attempts = 1, unsettled = 1, token = {token}, leased_until = {until}"
+        _ => format!(
+            "UPDATE outbox SET state = 'processing', attempts = 1, unsettled = 1, fencing_token = {token}, leased_until = {until}"
         ),
     };
     db.execute(&claimed).await;
@@ -225,10 +226,10 @@ async fn a_lane_in_which_a_lease_is_renewed_is_not_restored(db: Db) {
         barrier.execute("LOCK outbox IN SHARE MODE").await;
         let relay = relay.spawn();
         let taken =
-            "SELECT count(*) FROM outbox_duties WHERE in_hand IS NOT NULL AND held_until > now()";
+            "SELECT count(*) FROM outbox_lanes WHERE in_flight IS NOT NULL AND held_until > now()";
         eventually(LONG, || db.scalar(taken), |lanes| *lanes == 1).await;
         let renewed =
-            format!("UPDATE outbox_duties SET leased_until = {ahead} WHERE in_hand IS NOT NULL");
+            format!("UPDATE outbox_lanes SET leased_until = {ahead} WHERE in_flight IS NOT NULL");
         assert_eq!(renewal.execute(&renewed).await, 1);
         barrier.rollback().await;
         let waits = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'transactionid'";
@@ -245,7 +246,7 @@ async fn a_lane_in_which_a_lease_is_renewed_is_not_restored(db: Db) {
         relay
     };
     renewal.commit().await;
-    let settled = format!("DELETE FROM outbox WHERE token = {token}");
+    let settled = format!("DELETE FROM outbox WHERE fencing_token = {token}");
     assert_eq!(db.execute(&settled).await, 2);
     relay.shutdown().await.expect("stops");
 }

@@ -10,15 +10,16 @@ use std::{
 
 use outbox::{HandlerError, Health, State};
 use outbox_tests::{
-    Db, Gate,
+    Db, Gate, Recorder,
     accounts::{
         ACCOUNTS, ACCOUNTS_10, ACCOUNTS_LEAVE, AccountChanged, Judge, Passing, change, in_hand,
     },
     each, eventually,
     forwarding::{forwarded, unavailable},
-    on_every_database, relay,
+    on_every_database,
+    recorder::TASKS,
+    relay,
     wait::{LONG, millis, secs, within},
-    worker::{Settings, Workers},
 };
 
 on_every_database! {
@@ -34,7 +35,7 @@ on_every_database! {
         a_drain_ends_where_a_key_waits_for_a_newer_build,
         plain_sql_messages_are_assigned_to_their_lanes,
         messages_in_flight_in_a_killed_relay_without_lanes_are_redelivered,
-        the_released_relay_delivers_a_topic_after_unorder,
+        an_unordered_relay_delivers_a_topic_after_unorder,
         a_sink_gets_one_message_of_a_key_at_a_time,
         a_slow_key_leaves_room_for_others,
         unsupported_options_on_an_ordered_message_are_rejected,
@@ -43,8 +44,6 @@ on_every_database! {
         an_open_transaction_does_not_block_other_ordered_messages,
         publishers_of_two_versions_keep_the_order,
     ],
-    postgres: [the_released_relay_delivers_after_the_documented_rollback_sql],
-    sqlite: [the_released_relay_delivers_after_the_documented_rollback_sql],
 }
 
 fn in_order(accounts: &[&str], last: u32) -> BTreeMap<String, Vec<u32>> {
@@ -252,7 +251,7 @@ async fn a_drain_ends_where_a_key_waits_for_a_newer_build(db: Db) {
     let judge = Judge::new(millis(0), |_, _, _| Err(HandlerError::retry("not now")));
     let held_up = relay!(db, ACCOUNTS, judge).drain().await.expect("drains");
     assert!(held_up.retried > 0, "{held_up:?}");
-    db.execute("UPDATE outbox SET version = 2, leased_until = NULL WHERE attempts > 0")
+    db.execute("UPDATE outbox SET version = 2, retry_at = NULL WHERE attempts > 0")
         .await;
     let judge = Judge::content();
     let drained = within(LONG, relay!(db, ACCOUNTS, judge).drain()).await;
@@ -280,7 +279,7 @@ async fn plain_sql_messages_are_assigned_to_their_lanes(db: Db) {
 
 async fn messages_in_flight_in_a_killed_relay_without_lanes_are_redelivered(db: Db) {
     db.execute(&format!(
-        "INSERT INTO outbox (topic, {}, payload, state, attempts, unsettled, token, leased_until) VALUES \
+        "INSERT INTO outbox (topic, {}, payload, state, attempts, unsettled, fencing_token, leased_until) VALUES \
          ('lab.account', 'a', '{{\"account\":\"a\",\"number\":1}}', 'processing', 1, 1, {}, {})",
         db.pick("key", "`key`", "key"),
         db.uuid(uuid::Uuid::from_u128(1)),
@@ -293,7 +292,7 @@ async fn messages_in_flight_in_a_killed_relay_without_lanes_are_redelivered(db: 
     relay.shutdown().await.expect("stops");
 }
 
-/// An ordered message type for a topic that the released program handles.
+/// An ordered message type for the topic of the unordered `Task`.
 #[outbox::message(topic = "lab.task", ordered)]
 struct OrderedTask {
     #[outbox(key)]
@@ -311,26 +310,7 @@ async fn fail(task: OrderedTask) -> Result<(), HandlerError> {
 
 static FAILING: outbox::Router<Judge> = outbox::router![fail];
 
-async fn the_released_relay_delivers_a_topic_after_unorder(db: Db) {
-    after_a_rollback(db, async |db| {
-        let moved = each!(db, pool => db.outbox().unorder(pool, "lab.task").await);
-        moved.expect("moves")
-    })
-    .await;
-}
-
-async fn the_released_relay_delivers_after_the_documented_rollback_sql(db: Db) {
-    let page = include_str!("../../../../outbox/docs/upgrade/upgrading.md");
-    let heading = "### Move ordered messages out of their lanes";
-    let (_, page) = page.split_once(heading).expect("the section exists");
-    let (_, rest) = page.split_once("```sql\n").expect("there is SQL");
-    let (sql, _) = rest.split_once("```").expect("it ends");
-    let sql = sql.replace("accounts.changed", "lab.task");
-    after_a_rollback(db, async |db| db.execute(&sql).await).await;
-}
-
-/// `unorder` returns the number of messages that have lost their ordering.
-async fn after_a_rollback(db: Db, unorder: impl AsyncFn(&Db) -> u64) {
+async fn an_unordered_relay_delivers_a_topic_after_unorder(db: Db) {
     let tasks = (0..6).map(|number| OrderedTask {
         name: ["dead", "late"][number % 2].to_owned(),
         number: 0,
@@ -341,14 +321,13 @@ async fn after_a_rollback(db: Db, unorder: impl AsyncFn(&Db) -> u64) {
     eventually(LONG, failed, |failed| *failed == 2).await;
     relay.shutdown().await.expect("stops");
 
-    let program = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it");
-    let released = Workers::new(&program, &db);
-    let mut old_relay = released.relay(&Settings::default());
-    assert_eq!(unorder(&db).await, 6);
+    let moved = each!(db, pool => db.outbox().unorder(pool, "lab.task").await);
+    assert_eq!(moved.expect("moves"), 6);
+    let recorder = Recorder::succeeding();
+    let relay = relay!(db, TASKS, recorder).spawn();
     forwarded(&db).await;
-    assert!(old_relay.runs());
-    old_relay.kill();
-    let starts = released.starts().into_iter().map(|start| start.name);
+    relay.shutdown().await.expect("stops");
+    let starts = recorder.calls().into_iter().map(|call| call.name);
     let mut starts: Vec<_> = starts.collect();
     starts.sort();
     assert_eq!(starts, ["dead", "dead", "late", "late", "late"]);

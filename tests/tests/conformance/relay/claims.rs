@@ -348,7 +348,7 @@ async fn a_relay_claims_only_the_topics_it_serves(db: Db) {
             vec!["of the other".to_owned()]
         )
     );
-    let untouched = "topic = 'nobodys' AND state = 'pending' AND attempts = 0 AND unsettled = 0 AND token IS NULL";
+    let untouched = "topic = 'nobodys' AND state = 'pending' AND attempts = 0 AND unsettled = 0 AND fencing_token IS NULL";
     assert_eq!(
         db.count(untouched).await,
         1,
@@ -403,7 +403,7 @@ async fn a_flood_of_one_topic_does_not_starve_another(db: Db) {
 async fn an_expired_lease_behind_many_live_ones_is_found(db: Db) {
     db.insert_tasks(TASK, 1_000).await;
     let lease = format!(
-        "UPDATE outbox SET state = 'processing', attempts = 1, unsettled = 1, token = {}, leased_until =",
+        "UPDATE outbox SET state = 'processing', attempts = 1, unsettled = 1, fencing_token = {}, leased_until =",
         db.uuid(uuid::Uuid::new_v4())
     );
     db.execute(&format!("{lease} {}", db.ahead(secs(3600))))
@@ -438,7 +438,7 @@ async fn rows_leased_elsewhere_are_left_alone(db: Db) {
         ("state", "'processing'"),
         ("attempts", "1"),
         ("unsettled", "1"),
-        ("token", &token),
+        ("fencing_token", &token),
         ("leased_until", &db.ahead(secs(3600))),
     ];
     let leased = insert(&db, "leased", &columns).await;

@@ -91,7 +91,7 @@ fn give_up() -> Result<(), HandlerError> {
 /// The changes that a newer claim by another relay makes to a row.
 fn reclaimed(db: &Db, attempts: u32) -> String {
     format!(
-        "token = {}, attempts = {attempts}, leased_until = {}",
+        "fencing_token = {}, attempts = {attempts}, leased_until = {}",
         db.uuid(Uuid::new_v4()),
         db.ahead(secs(3600))
     )
