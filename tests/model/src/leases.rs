@@ -1,11 +1,11 @@
-//! Several relays on a few messages: claims, leases, settles that come late, twice or never, crashes, and an
-//! operator who redrives and purges.
+//! Several relays working on a few messages: claims, leases, late, repeated and missing settles, crashes, and an operator who
+//! redrives and purges.
 
 use stateright::{Model, Property};
 
 use crate::row::{After, End, Event, Row, Rules, State};
 
-/// How many there are of each, and how much may happen: the search ends where these do.
+/// The bounds of the search.
 #[derive(Debug, Clone)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Leases {
@@ -17,17 +17,17 @@ pub struct Leases {
     pub redrives: u32,
 }
 
-/// All that is the case at one time.
+/// One state of the model.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct World {
     messages: Vec<Message>,
-    /// What each relay holds, or believes to hold.
+    /// The leases that each relay holds, or believes that it holds.
     relays: Vec<Vec<Lease>>,
-    /// Claims made so far: the next one's token.
+    /// The number of claims so far, which is also the next claim's token.
     claims: u64,
     crashes: u32,
     redrives: u32,
-    /// A purge has picked these messages, and waits for their locks.
+    /// The messages that a purge has selected, while it waits for their locks.
     purge: Vec<usize>,
     seen: Seen,
 }
@@ -35,7 +35,7 @@ pub struct World {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Message {
     fate: Fate,
-    /// The claim that truly holds it. No protocol sees this: it is what the fence is judged by.
+    /// The claim that really holds the row. The protocol cannot see it; the model uses it to check the fencing.
     holder: Option<u64>,
 }
 
@@ -45,9 +45,9 @@ enum Fate {
     RolledBack,
     InTable(Row),
     Delivered,
-    /// An operator deleted it when it was dead.
+    /// An operator deleted the message while it was a dead letter.
     Purged,
-    /// Nobody wanted this.
+    /// The message was lost, which must never happen.
     Lost,
 }
 
@@ -58,11 +58,11 @@ struct Lease {
     token: u64,
     claim: u64,
     before: (u32, u32),
-    /// A settle was sent, and no answer came back: it will be sent again.
+    /// A settle whose response was lost. The relay will send it again.
     sent: Option<End>,
 }
 
-/// What has happened on the way; without some of it a search has not shown much.
+/// The rare events that have occurred. A search that never reaches them proves little.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 struct Seen {
     stale_accepted: bool,
@@ -70,7 +70,7 @@ struct Seen {
     purge_met_a_redriven_row: bool,
 }
 
-/// What can happen next. Relays and messages by their number.
+/// The possible next steps. Relays and messages are identified by their index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the names are the protocol's")]
 pub enum Action {
@@ -88,7 +88,7 @@ pub enum Action {
         relay: usize,
         lease: usize,
     },
-    /// The answer may be lost.
+    /// The response may be lost.
     Settle {
         relay: usize,
         lease: usize,
@@ -100,7 +100,7 @@ pub enum Action {
         lease: usize,
     },
     Lapse(usize),
-    /// A relay sees that its lease is over. One that stands still does not.
+    /// A relay notices that its lease has expired. A frozen relay does not.
     Notice {
         relay: usize,
         lease: usize,
@@ -119,7 +119,7 @@ impl World {
         }
     }
 
-    /// Lets the row's function decide; whether it was done.
+    /// Applies an event to a row, and returns whether it was accepted.
     fn apply(&mut self, message: usize, event: Event, rules: &Rules) -> bool {
         let Some(row) = self.row(message) else {
             return false;
@@ -142,7 +142,7 @@ impl World {
         true
     }
 
-    /// What the holder of a claim asks: judged by who truly holds the row.
+    /// Applies an event from a claim's holder, and checks the result against the claim that really holds the row.
     fn ask(&mut self, lease: Lease, event: Event, rules: &Rules) -> bool {
         let truly_held = self.messages[lease.message].holder == Some(lease.claim);
         let accepted = self.apply(lease.message, event, rules);
@@ -175,15 +175,15 @@ impl World {
         true
     }
 
-    /// One relay that nothing happens to, from here on: whether everything is settled in the end. A
-    /// schedule is fair if it lets some relay do so.
+    /// Whether one relay that suffers no more faults eventually settles every message. A schedule is fair if it lets some relay run
+    /// like that.
     fn settles(&self, rules: &Rules) -> bool {
         let mut world = self.clone();
         for relay in &mut world.relays {
             relay.clear();
         }
         for message in 0..world.messages.len() {
-            // Each round spends an attempt.
+            // Each round uses up an attempt.
             for _ in 0..3 * rules.max_attempts + 3 {
                 world.apply(message, Event::Lapse, rules);
                 let token = world.claims;
@@ -304,7 +304,7 @@ impl Model for Leases {
                 heard,
             } => {
                 let lease = next.relays[relay][at];
-                // A settle is sent again as it was.
+                // A resent settle has the same outcome as the first.
                 if lease.sent.is_some_and(|sent| sent != end) {
                     return None;
                 }

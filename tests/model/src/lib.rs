@@ -1,7 +1,7 @@
-//! The outbox's protocol as a model: small enough to be searched through to its end.
+//! A model of the outbox's protocol, small enough to be searched exhaustively.
 //!
-//! [`row`] holds the life of one row as one pure function. The models search what relays, operators and
-//! faults can do with it; the conformance suite holds the real stores against it.
+//! [`row`] defines the state transitions of one row as a pure function. The models explore what relays, operators and faults can do
+//! to rows, and the conformance suite compares the real stores with that function.
 
 pub mod lanes;
 pub mod leases;

@@ -1,25 +1,25 @@
-//! One row of the outbox, and all that can happen to it.
+//! One row of the outbox, and its state transitions.
 
-/// A row. What it carries makes no difference here.
+/// A row, without its payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Row {
-    /// Where it is in its life; one that was delivered is gone.
+    /// The row's state. A delivered row is deleted, and has none.
     pub state: State,
-    /// Claims so far.
+    /// The number of claims so far.
     pub attempts: u32,
-    /// Claims in a row that ended without a settle; 1 while the first of them runs.
+    /// The number of consecutive claims that were not settled, including a running one.
     pub unsettled: u32,
-    /// The fencing token of the claim that holds it.
+    /// The fencing token of the claim that holds the row.
     pub token: Option<u64>,
-    /// Its lease has run out.
+    /// Whether the row's lease has expired.
     pub expired: bool,
-    /// How often it was redriven.
+    /// How often the row was redriven.
     pub redrives: u32,
-    /// Failures written down, the last ten.
+    /// The number of recorded failures, at most ten.
     pub failures: u32,
 }
 
-/// What state a row is in.
+/// The state of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the names are the protocol's")]
 pub enum State {
@@ -28,51 +28,51 @@ pub enum State {
     Dead,
 }
 
-/// What somebody asks of a row. Whoever names a token holds a claim, or believes so.
+/// An operation on a row. An event with a token comes from a relay that holds that claim, or believes that it does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Event {
     /// A relay claims a due row.
     Claim {
-        /// Of this claim alone.
+        /// The claim's unique fencing token.
         token: u64,
     },
     /// A relay reclaims a row whose lease expired.
     Reclaim {
-        /// Of this claim alone.
+        /// The claim's unique fencing token.
         token: u64,
-        /// The relay holds nothing else.
+        /// Whether the relay has no other rows in flight.
         alone: bool,
     },
     /// The holder renews its lease.
     Renew {
-        /// Its claim's.
+        /// The claim's fencing token.
         token: u64,
     },
-    /// The holder tells how the handler ended.
+    /// The holder records the handler's outcome.
     Settle {
-        /// Its claim's.
+        /// The claim's fencing token.
         token: u64,
-        /// How.
+        /// The outcome.
         end: End,
     },
-    /// The holder stops, and has not started the handler.
+    /// The holder releases the row without having started the handler.
     GiveBack {
-        /// Its claim's.
+        /// The claim's fencing token.
         token: u64,
         /// `attempts` and `unsettled` as they were before the claim.
         before: (u32, u32),
     },
-    /// The lease runs out.
+    /// The lease expires.
     Lapse,
-    /// An operator lets a dead letter try again.
+    /// An operator redrives a dead letter.
     Redrive,
-    /// An operator deletes a dead letter, which was dead when it was picked.
+    /// An operator deletes a row that was a dead letter when it was selected.
     Purge,
-    /// Somebody cancels a message that waits.
+    /// A publisher or an operator cancels a waiting message.
     Cancel,
 }
 
-/// How a handler ended.
+/// The outcome of a handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum End {
@@ -81,32 +81,32 @@ pub enum End {
     Cancelled,
 }
 
-/// What an event made of a row.
+/// The result of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum After {
-    /// It is still there.
+    /// The row still exists.
     Row(Row),
-    /// It is deleted.
+    /// The row is deleted.
     Gone,
 }
 
-/// The rules of the game, and how they may be broken.
+/// The protocol's settings, and an optional deliberate fault.
 #[derive(Debug, Clone, Copy)]
 pub struct Rules {
-    /// After so many claims a row is dead.
+    /// A row is dead-lettered after this many claims.
     pub max_attempts: u32,
-    /// What is wrong with the protocol, if anything.
+    /// The deliberate fault, if any.
     pub fault: Option<Fault>,
 }
 
-/// Mistakes that real outboxes made.
+/// Bugs that real outbox libraries have had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// `attempts` is the fencing token, which a redrive sets back.
+    /// `attempts` serves as the fencing token, although a redrive resets it.
     AttemptsAsFence,
-    /// A token is enough, whatever the row's state; and a row keeps its last one.
+    /// A settle checks the token but not the state, and a row keeps its last token.
     NoStateCheck,
-    /// A purge deletes what it picked, without another look.
+    /// A purge deletes the rows that it selected without checking their state again.
     PurgeWithoutRecheck,
 }
 
@@ -125,7 +125,7 @@ impl Row {
         }
     }
 
-    /// What the event makes of the row; `None` if it is refused, and changes nothing.
+    /// Applies an event to the row. Returns `None` if the event is rejected and changes nothing.
     #[must_use]
     pub fn after(self, event: Event, rules: &Rules) -> Option<After> {
         let free = self.state == State::Pending && self.unsettled == 0;
@@ -150,7 +150,7 @@ impl Row {
             } if self.is_held(token, rules) => Self {
                 attempts,
                 unsettled,
-                // One that was left behind before stays with those who reclaim.
+                // A row that was already unsettled before this claim has to be reclaimed.
                 expired: unsettled > 0,
                 ..self.left(State::Pending, rules)
             },
@@ -174,7 +174,7 @@ impl Row {
         Some(After::Row(row))
     }
 
-    /// The fence: whether the row is in the hands of this claim.
+    /// The fencing check: whether the claim with this token holds the row.
     fn is_held(&self, token: u64, rules: &Rules) -> bool {
         let processing = self.state == State::Processing;
         match rules.fault {
@@ -200,8 +200,8 @@ impl Row {
         }
     }
 
-    /// A row whose last claims ended without a word: run among others at first, then alone, so that what
-    /// kills its process is found out, then dead.
+    /// Reclaims a row whose last claims ended without an outcome. It first runs with other rows, then alone, to find out whether it
+    /// crashes the process, and is then dead-lettered.
     fn reclaimed(self, token: u64, alone: bool, rules: &Rules) -> Option<Self> {
         let suspect_at = rules.max_attempts.saturating_sub(1).clamp(1, 2);
         let used_up = self.attempts >= rules.max_attempts;
@@ -224,7 +224,7 @@ impl Row {
         }
     }
 
-    /// In nobody's hands.
+    /// Returns the row in this state, with no claim holding it.
     fn left(self, state: State, rules: &Rules) -> Self {
         let keeps_token = rules.fault == Some(Fault::NoStateCheck);
         Self {

@@ -1,14 +1,14 @@
-//! What the searches of all models share.
+//! The search that all models share.
 
 use std::{fmt::Debug, hash::Hash};
 
 use stateright::{Checker as _, HasDiscoveries, Model};
 
-/// Searches a model with this fault for a way to break this property, and prints it.
+/// Searches a model with this fault for a counterexample to this property, and prints it.
 ///
 /// # Panics
 ///
-/// If there is none.
+/// If there is no counterexample.
 pub fn found<M>(model: M, fault: impl Debug, property: &'static str)
 where
     M: Model + Send + Sync + 'static,

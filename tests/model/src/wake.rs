@@ -1,9 +1,9 @@
-//! Who is woken when a message is committed: relays arm when they are idle, and publishers notify while
-//! somebody is armed. A window has room for one message here.
+//! Notifications: an idle relay turns them on (it *arms*), and publishers notify while some relay is armed. In this model, a relay
+//! can prefetch only one message.
 
 use stateright::{Model, Property};
 
-/// How many there are of each, and what may go wrong.
+/// The bounds of the search, and the faults that may occur.
 #[derive(Debug, Clone)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Wake {
@@ -14,18 +14,18 @@ pub struct Wake {
     pub fault: Option<WakeFault>,
 }
 
-/// Mistakes in arming.
+/// Deliberate faults in arming.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WakeFault {
-    /// What was committed between the empty look and the arming is not looked for.
+    /// The relay does not probe after arming, and misses a message that was committed since its last probe.
     NoLookAfterArming,
-    /// The publisher asks whether somebody is armed, and does not hold them off until its commit.
+    /// The publisher checks whether a relay is armed, but does not keep relays from arming until its commit.
     AskWithoutHolding,
-    /// A relay whose window fills up disarms without a word.
+    /// A relay that runs out of capacity disarms without notifying the others.
     DisarmInSilence,
 }
 
-/// All that is the case at one time.
+/// One state of the model.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct World {
     messages: Vec<Stage>,
@@ -37,13 +37,13 @@ pub struct World {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Stage {
     Unborn,
-    /// Inserted by an open transaction, which will notify at its commit or not.
+    /// Inserted by an open transaction, which may or may not notify at its commit.
     Open {
         notifies: bool,
     },
     Committed,
     Held,
-    /// Handled; or left by a crash to its lease, which is the clock's matter.
+    /// Handled, or claimed by a crashed relay. In that case, delivery depends on the lease and not on notifications.
     Over,
 }
 
@@ -52,23 +52,23 @@ struct Relay {
     mode: Mode,
     armed: bool,
     holds: Option<usize>,
-    /// A notification is on its way to it.
+    /// Whether a notification is on its way to the relay.
     note: bool,
-    /// It did not arm since another one was.
+    /// Whether the relay did not arm because another relay was armed.
     stood_aside: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Mode {
-    /// Looks for messages.
+    /// Probes for messages.
     Looking,
-    /// Has found none, and tries to arm.
+    /// Has found no message, and tries to arm.
     Arming,
-    /// Waits for a notification, or its next poll.
+    /// Waits for a notification or for its next poll.
     Asleep,
 }
 
-/// What can happen next. Relays and messages by their number.
+/// The possible next steps. Relays and messages are identified by their index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the names are the protocol's")]
 pub enum Action {
@@ -101,13 +101,13 @@ impl World {
             .position(|stage| *stage == Stage::Committed)
     }
 
-    /// A relay with room looks: it takes a message, or goes on to arm.
+    /// A relay with free capacity probes. It claims a message, or else tries to arm.
     fn look(&mut self, n: usize, fault: Option<WakeFault>) {
         match self.due() {
             Some(message) => {
                 self.messages[message] = Stage::Held;
                 self.relays[n].holds = Some(message);
-                // Its window is full: others should arm in its place.
+                // The relay has no capacity left, so another relay should arm instead.
                 if std::mem::take(&mut self.relays[n].armed)
                     && fault != Some(WakeFault::DisarmInSilence)
                 {
@@ -126,7 +126,7 @@ impl World {
 }
 
 impl Wake {
-    /// Who has inserted without being refused the shared lock holds it until the commit.
+    /// Whether a publisher holds the shared lock, which it keeps from its INSERT until its commit.
     fn held_off(&self, world: &World) -> bool {
         world.messages.contains(&Stage::Open { notifies: false })
             && self.fault != Some(WakeFault::AskWithoutHolding)
@@ -233,7 +233,7 @@ impl Model for Wake {
                 if let Some(message) = world.relays[n].holds {
                     next.messages[message] = Stage::Over;
                 }
-                // The server drops its lock with its session; it starts again.
+                // The server releases the relay's lock when its session ends. The relay then restarts.
                 next.relays[n] = Relay {
                     mode: Mode::Looking,
                     armed: false,
@@ -249,7 +249,7 @@ impl Model for Wake {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            // As long as no notification was lost.
+            // This holds only if no notification was lost.
             Property::always(
                 "an armed relay does not sleep over a message",
                 |_, world: &World| {

@@ -1,4 +1,4 @@
-//! The protocol of lanes, searched to the end of its bounds.
+//! An exhaustive search of the protocol of lanes, within bounds.
 
 use outbox_model::{
     lanes::{Fault, Lanes},
@@ -38,7 +38,7 @@ fn the_order_holds() {
     }
 }
 
-/// The search must find what is wrong with these, and by which property.
+/// Asserts that the search finds a counterexample to this property in a model with this fault.
 fn found(fault: Fault, property: &'static str) {
     let twice = Lanes {
         losses: 2,

@@ -1,4 +1,4 @@
-//! The protocol of claims and settles, searched to the end of its bounds.
+//! An exhaustive search of the protocol of claims and settles, within bounds.
 
 use outbox_model::{
     leases::Leases,
@@ -7,8 +7,8 @@ use outbox_model::{
 };
 use stateright::{Checker as _, Model as _};
 
-/// Small enough for seconds, large enough for each fault: a redrive, a crash, and claims enough for one
-/// relay to come back too late.
+/// The bounds are small enough for a search of seconds, and large enough to expose each fault: a redrive, a crash, and enough claims
+/// for one relay to settle too late.
 fn leases(fault: Option<Fault>) -> Leases {
     Leases {
         rules: Rules {
@@ -48,7 +48,7 @@ fn the_lease_protocol_keeps_its_invariants() {
     }
 }
 
-/// The search must find what is wrong with these, and by which property.
+/// Asserts that the search finds a counterexample to this property in a model with this fault.
 fn found(fault: Fault, property: &'static str) {
     search::found(leases(Some(fault)), fault, property);
 }

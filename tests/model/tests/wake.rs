@@ -1,4 +1,4 @@
-//! The protocol of arming and notifying, searched to the end of its bounds.
+//! An exhaustive search of the protocol of notifications, within bounds.
 
 use outbox_model::{
     search,

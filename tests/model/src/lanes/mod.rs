@@ -1,5 +1,5 @@
-//! Relays that take over a lane from each other, with a few messages of one key: claims, failures and lines, settles and
-//! renewals that come late, crashes, and an operator who redrives.
+//! Relays that take over a lane from each other, with a few messages of one key: claims, failures, the key's queue (`line`), late
+//! settles and renewals, crashes, and an operator who redrives.
 
 mod world;
 
@@ -8,7 +8,7 @@ use stateright::{Model, Property};
 pub use self::world::World;
 use self::world::{Relay, Row, Seen, State};
 
-/// How many there are of each, and how much may happen: the search ends where these do.
+/// The bounds of the search.
 #[derive(Debug, Clone)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Lanes {
@@ -18,35 +18,35 @@ pub struct Lanes {
     pub claims: u32,
     pub failures: u32,
     pub crashes: u32,
-    /// How often a lane runs out although its holder is there.
+    /// How often the hold on the lane may expire although its holder is alive.
     pub losses: u32,
 }
 
-/// Mistakes that were made on the way to the protocol.
+/// Deliberate faults, each of which the protocol prevents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// Whoever holds a lane again goes on as if there had been nobody else.
+    /// A relay that takes a lane again continues as if no other relay had held it in between.
     HeldAgainIsKept,
-    /// What the last holder left is restored row by row, as leases run out.
+    /// The previous holder's rows are restored one at a time, as their leases expire.
     RestoredRowByRow,
-    /// Whether a lease lasts is asked first, and the rows are restored by another statement.
+    /// One statement checks the leases, and a later statement restores the rows.
     RestoredAfterALook,
-    /// What the table said of a key counts, though the key was busy when it was asked.
+    /// The table's answer about a blocked key is trusted, although the key had rows in flight when the query was sent.
     OldLookCounts,
 }
 
-/// What can happen next. Relays and messages by their number.
+/// The possible next steps. Relays and messages are identified by their index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "the names are the protocol's")]
 pub enum Action {
     Publish,
-    /// The lane runs out, or its holder leaves it.
+    /// The hold on the lane expires, or its holder releases it.
     LoseLane,
     Take(usize),
     Keep(usize),
     Restore(usize),
     Look(usize),
-    /// The task that claims goes on with what it has asked for.
+    /// The claiming task continues with its pending query.
     Go(usize),
     BeginAnew(usize),
     Claim {
@@ -57,7 +57,7 @@ pub enum Action {
     },
     Start(usize),
     End(usize, Outcome),
-    /// The relay sees that a lease is over. One that stands still does not.
+    /// The relay notices that a lease has expired. A frozen relay does not.
     Notice(usize),
     Settle {
         relay: usize,
@@ -65,27 +65,27 @@ pub enum Action {
     },
     Renew(usize, usize),
     Lapse(usize),
-    /// A message may be tried again.
+    /// A message's retry becomes due.
     Due(usize),
     Redrive(usize),
     Crash(usize),
 }
 
-/// How a handler ended, or what became of a message that did not run.
+/// The outcome of a handler, or of a message that did not run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Outcome {
     Delivered,
     Failed,
     Dead,
-    /// Into the line of its key.
+    /// The message moves to its key's queue.
     Behind,
-    /// Back to its place.
+    /// The message returns to its position.
     Released,
 }
 
 impl Lanes {
-    /// Whether all is delivered once nothing happens any more but that this relay goes on, and an operator redrives.
+    /// Whether every message is eventually delivered if there are no more faults, this relay keeps running, and an operator redrives.
     fn delivers(&self, world: &World, at: usize) -> bool {
         let mut world = world.clone();
         for other in (0..self.relays).filter(|other| *other != at) {
@@ -107,7 +107,7 @@ impl Lanes {
             for message in 0..self.messages {
                 world.act(Action::Due(message), fault);
                 world.act(Action::Redrive(message), fault);
-                // Nobody renews what it has dropped.
+                // A relay does not renew the lease of a message that it has dropped.
                 let is_dropped = !world.relays[at].has(message);
                 if is_dropped {
                     world.act(Action::Lapse(message), fault);

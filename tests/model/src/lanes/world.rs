@@ -1,15 +1,15 @@
-//! The lane, the key's rows in it, and what relays believe of them.
+//! The lane, the key's rows in it, and each relay's view of them.
 
 use stateright::Representative;
 
 use super::{Action, Fault, Outcome};
 
-/// All that is the case at one time.
+/// One state of the model.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct World {
-    /// In the order of the key.
+    /// The key's rows, in order.
     pub(super) rows: Vec<Row>,
-    /// Who holds the lane by the table.
+    /// The lane's holder, according to the table.
     pub(super) holder: Option<usize>,
     pub(super) relays: Vec<Relay>,
     pub(super) claims: u32,
@@ -22,9 +22,9 @@ pub struct World {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Row {
     pub(super) state: State,
-    /// In the line of its key, and not in the lane.
+    /// Whether the row is in its key's queue, rather than in the lane itself.
     pub(super) in_line: bool,
-    /// Not to be tried again yet.
+    /// Whether the row's retry is not due yet.
     pub(super) waits: bool,
 }
 
@@ -37,23 +37,23 @@ pub(super) enum State {
         expired: bool,
     },
     Dead,
-    /// Delivered, and deleted.
+    /// Delivered and deleted.
     Gone,
 }
 
-/// A relay, and what it believes.
+/// A relay, and its view of the lane.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Relay {
     lane: Lane,
-    /// Claimed, and not yet handled.
+    /// Rows that are claimed but not yet handled.
     waiting: Vec<Claim>,
     running: Option<Claim>,
-    /// On their way to the table, in this order.
+    /// Outcomes that are waiting to be recorded, in this order.
     outcomes: Vec<(Claim, Outcome)>,
     held_up: Option<HeldUp>,
-    /// An outcome could not be told in time. The next ones are not told either, or what they belong to would be done first.
+    /// An outcome could not be recorded in time. Later outcomes are dropped too, or their messages would be settled first.
     loses: bool,
-    /// All goes back, and it begins anew.
+    /// The relay is releasing all its rows, and will then restart the topic.
     ends: bool,
     step: Step,
 }
@@ -62,24 +62,24 @@ pub(super) struct Relay {
 enum Lane {
     #[default]
     Free,
-    /// What the last holder left is not restored.
+    /// The previous holder's rows have not been restored yet.
     Taken,
     Held,
 }
 
-/// What the task that claims waits for.
+/// The step that the claiming task is waiting for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Step {
     #[default]
     None,
-    /// It will ask the table which keys are held up.
+    /// The task is about to query the blocked keys.
     Looks { was_busy: bool },
-    /// The answer is on its way.
+    /// The response is on its way.
     Looked {
         was_busy: bool,
         found: Option<HeldUp>,
     },
-    /// No lease lasted when it asked.
+    /// The task has found that no lease is still valid.
     Restores,
 }
 
@@ -95,7 +95,7 @@ enum HeldUp {
     ByDeadLetter,
 }
 
-/// What has happened on the way; without some of it a search has not shown much.
+/// The rare events that have occurred. A search that never reaches them proves little.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(super) struct Seen {
     pub(super) started_out_of_order: bool,
@@ -105,7 +105,7 @@ pub(super) struct Seen {
 }
 
 impl Relay {
-    /// The key's claims, in their order.
+    /// The key's claims, in order.
     fn claims(&self) -> impl Iterator<Item = Claim> {
         let outcomes = self.outcomes.iter().map(|(claim, _)| *claim);
         outcomes
@@ -128,7 +128,7 @@ impl Relay {
         }
     }
 
-    /// All that waits goes back, or behind the one that failed.
+    /// Releases all waiting rows, or moves them behind the row that failed.
     fn empty(&mut self, outcome: Outcome) {
         let waiting = std::mem::take(&mut self.waiting);
         self.tell(waiting, outcome);
@@ -136,7 +136,7 @@ impl Relay {
 }
 
 impl World {
-    /// Whether the claim still has its row, and its lease lasts. The relay's own clock ends a lease before the table does.
+    /// Whether the claim still holds its row, with a valid lease. A lease ends by the relay's clock before it ends in the table.
     fn is_live(&self, Claim { message, token }: Claim) -> bool {
         let live = State::Claimed {
             token,
@@ -149,7 +149,7 @@ impl World {
         matches!(self.rows[message].state, State::Claimed { token: of, .. } if of == token)
     }
 
-    /// The line of the key, as the table has it.
+    /// The state of the key's queue, according to the table.
     fn line(&self) -> Option<HeldUp> {
         let mut in_line = self.rows.iter().filter(|row| row.in_line);
         if in_line.clone().any(|row| row.state == State::Dead) {
@@ -159,7 +159,7 @@ impl World {
         waits.then_some(HeldUp::ForNow)
     }
 
-    /// It makes no difference which token a claim has, but only whether it is still that of its row.
+    /// Normalizes the tokens. Their values do not matter, only whether a claim's token is still that of its row.
     pub(super) fn renumber(&mut self) {
         const STALE: u32 = 0;
         let rows = self.rows.clone();
@@ -179,13 +179,13 @@ impl World {
         }
     }
 
-    /// Whether a lease lasts.
+    /// Whether any lease is still valid.
     fn is_leased(&self) -> bool {
         let lasts = |row: &Row| matches!(row.state, State::Claimed { expired: false, .. });
         self.rows.iter().any(lasts)
     }
 
-    /// Puts back what the last holder left. `None` while a lease lasts, or else whether there was something.
+    /// Restores the previous holder's rows. Returns `None` while a lease is valid, and otherwise whether any row was restored.
     fn restore(&mut self, is_asked: bool) -> Option<bool> {
         if is_asked && self.is_leased() {
             return None;
@@ -219,7 +219,7 @@ impl World {
         claims.collect()
     }
 
-    /// Judges the start of a handler: all that came before is done, and nobody else is at it.
+    /// Checks the start of a handler: all earlier messages must be done, and no other relay may be handling the key.
     fn start(&mut self, relay: usize, claim: Claim) {
         let own = &self.relays[relay].outcomes;
         let is_done = |message: usize| {
@@ -236,7 +236,7 @@ impl World {
         self.relays[relay].running = Some(claim);
     }
 
-    /// Writes an outcome into the table; whether the claim still had the row.
+    /// Records an outcome in the table. Returns whether the claim still held the row.
     fn settle(&mut self, claim: Claim, outcome: Outcome) -> bool {
         if !self.is_claimed(claim) {
             self.seen.refused = true;
@@ -256,7 +256,7 @@ impl World {
         true
     }
 
-    /// The relay sees that a lease is over; what comes behind it goes back or is dropped as well.
+    /// The relay notices that a lease has expired. The rows behind that row are released or dropped too.
     fn notice(&mut self, at: usize) -> bool {
         let is_over = |claim: &Claim| !self.is_live(*claim);
         let relay = &self.relays[at];
@@ -275,7 +275,7 @@ impl World {
         true
     }
 
-    /// The next step of what the claiming task does.
+    /// Takes the next step of the claiming task.
     fn go(&mut self, at: usize, fault: Option<Fault>) -> bool {
         let relay = &self.relays[at];
         match relay.step {
@@ -311,7 +311,7 @@ impl World {
         }
     }
 
-    /// Does it if it can be done now; whether anything was done.
+    /// Performs the action if it is possible now. Returns whether anything changed.
     pub(super) fn act(&mut self, action: Action, fault: Option<Fault>) -> bool {
         match action {
             Action::Publish => {
@@ -375,7 +375,7 @@ impl World {
         }
     }
 
-    /// The next message of the key starts; or all go back, if the relay begins anew.
+    /// Starts the key's next message, or releases all rows if the relay is restarting the topic.
     fn next(&mut self, at: usize) -> bool {
         let relay = &mut self.relays[at];
         if relay.running.is_some() || relay.waiting.is_empty() {
@@ -411,7 +411,7 @@ impl World {
         true
     }
 
-    /// What the task does that holds lanes and claims.
+    /// The actions of the task that holds lanes and claims.
     fn hold(&mut self, at: usize, action: Action, fault: Option<Fault>) -> bool {
         let is_holder = self.holder == Some(at);
         let relay = &mut self.relays[at];
@@ -479,7 +479,7 @@ impl World {
     }
 }
 
-/// Which relay is which makes no difference.
+/// Relays are interchangeable.
 impl Representative for World {
     fn representative(&self) -> Self {
         let mut relays: Vec<_> = self.relays.iter().enumerate().collect();
