@@ -4,7 +4,7 @@ use crate::{
     Error, Outbox,
     config::check_environment,
     error::Context as _,
-    store::{self, DatabasePool, Pausing, environment},
+    store::{self, DatabasePool},
 };
 
 impl Outbox {
@@ -26,13 +26,9 @@ impl Outbox {
         const ADOPTING: &str = "assigning the tables to an environment";
         check_environment(name)?;
         let store = store::reach(self.prepared(), pool)?;
-        let admin = store.admin();
-        if environment(&admin.paused().await.context(ADOPTING)?) == Some(name) {
-            return Ok(false);
-        }
         let mut entry = self.entry("adopt");
         entry.filter = Some(serde_json::json!({ "environment": name }).to_string());
-        let adopt = Pausing::Adopt { environment: name };
-        admin.change_pauses(&adopt, &entry).await.context(ADOPTING)
+        let adopted = store.admin().adopt(name, false, &entry).await;
+        adopted.context(ADOPTING)
     }
 }

@@ -1,15 +1,15 @@
 //! Pausing and resuming topics. No relay claims from a paused topic.
 
-use std::{collections::BTreeSet, time::SystemTime};
-
 use crate::{
-    Error, Outbox, Paused, Unavailable,
+    Error, Outbox,
     error::Context as _,
     operator::journal::told,
-    store::{self, ALIVE, Admin, DatabasePool, Entry, Pausing, has_subscribers, is_own_reason},
-    subscriber::{is_of_topic, place, published_to},
-    topic,
+    route::Queue,
+    store::{self, ALL, DatabasePool, Entry},
 };
+
+const PAUSING: &str = "pausing a topic";
+const RESUMING: &str = "resuming a topic";
 
 impl Outbox {
     /// Pauses a topic: relays stop claiming its messages, in all versions.
@@ -18,8 +18,8 @@ impl Outbox {
     /// can keep publishing to the topic; the messages wait. Returns `false`, and keeps the existing reason, if the topic was
     /// already paused.
     ///
-    /// You can pause a topic that has no messages. Pausing a topic with subscribers pauses all of them. To pause only one, pass a
-    /// name such as `orders.placed@mailer`.
+    /// You can pause a topic that has no messages. Pausing a topic pauses all its subscribers, including those that subscribe
+    /// later. To pause only one, pass a name such as `orders.placed@mailer`.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -40,31 +40,12 @@ impl Outbox {
         reason: Option<&str>,
     ) -> Result<bool, Error> {
         Error::check_topic_or_subscriber(topic)?;
-        let mut entry = self.pausing(reason)?;
+        let mut entry = self.pausing(reason);
         entry.topic = Some(topic.to_owned());
         let store = store::reach(self.prepared(), pool)?;
-        let (admin, reason) = (store.admin(), entry.reason.clone());
-        let reason = reason.as_deref();
-        let pause = Pausing::Pause { topic, reason };
-        if change(admin, pause, &entry).await? {
-            return Ok(true);
-        }
-        if !is_fenced(admin, topic).await.context(PAUSING)? {
-            return Ok(false);
-        }
-        let subscribers = admin.subscribers().await.context(PAUSING)?.into_iter();
-        let mut any = false;
-        for subscriber in subscribers.filter(|subscriber| subscriber.topic == topic) {
-            let place = place(topic, &subscriber.name);
-            entry.next();
-            entry.topic = Some(place.clone());
-            let pause = Pausing::Pause {
-                topic: &place,
-                reason,
-            };
-            any |= change(admin, pause, &entry).await?;
-        }
-        Ok(any)
+        let (queue, reason) = (Queue::parse(topic), entry.reason.as_deref());
+        let paused = store.admin().pause(queue, reason, &entry).await;
+        paused.context(PAUSING)
     }
 
     /// Resumes a paused topic. Relays continue within one poll interval, or immediately if they receive commit notifications.
@@ -72,6 +53,9 @@ impl Outbox {
     ///
     /// This also ends the wait of handlers that reported an outage [until a given time](crate::HandlerError::until): they try
     /// again immediately.
+    ///
+    /// Resuming a topic also resumes all its subscribers. If you resume one subscriber while its whole topic is paused, the topic's
+    /// pause is replaced by a pause for each of its other subscribers, and no longer covers those that subscribe later.
     ///
     /// While [all topics are paused](Self::pause_all), the topic stays paused with them.
     ///
@@ -93,41 +77,14 @@ impl Outbox {
         let mut entry = self.entry("resume");
         entry.topic = Some(topic.to_owned());
         let store = store::reach(self.prepared(), pool)?;
-        let admin = store.admin();
-        let paused = admin.paused().await.context(RESUMING)?;
-        let mut any = false;
-        for waits in unavailable(admin, &paused).await.context(RESUMING)? {
-            if is_of_topic(topic, &waits.topic) {
-                let end = Pausing::EndWait {
-                    topic: &waits.topic,
-                };
-                any |= change(admin, end, &entry).await?;
-                entry.next();
-            }
-        }
-        if !has_subscribers(&paused, topic) {
-            return Ok(change(admin, Pausing::Resume { topic }, &entry).await? || any);
-        }
-        for paused in paused.iter().filter(|paused| paused.is_by_person()) {
-            if paused.topic != topic && published_to(&paused.topic) == topic {
-                entry.next();
-                entry.topic = Some(paused.topic.clone());
-                let resume = Pausing::Resume {
-                    topic: &paused.topic,
-                };
-                any |= change(admin, resume, &entry).await?;
-            }
-        }
-        Ok(any)
+        let resumed = store.admin().resume(Queue::parse(topic), &entry).await;
+        resumed.context(RESUMING)
     }
 
     /// Pauses all topics, for example during a release.
     ///
     /// This works like [`pause`](Self::pause), and also covers relays that start later and topics that get their first message
     /// later. Returns `false`, and keeps the existing reason, if all topics were already paused.
-    ///
-    /// For older relays, the pause covers only the topics that have messages, or that a running relay serves, at the time of this
-    /// call.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -147,22 +104,11 @@ impl Outbox {
         pool: &impl DatabasePool,
         reason: Option<&str>,
     ) -> Result<bool, Error> {
-        let entry = self.pausing(reason)?;
+        let entry = self.pausing(reason);
         let store = store::reach(self.prepared(), pool)?;
-        let admin = store.admin();
-        let counts = admin.stats(Some(1)).await.context(PAUSING)?;
-        let relays = admin.relays(ALIVE).await.context(PAUSING)?;
-        let served = relays.into_iter().flat_map(|relay| relay.routes);
-        let known = counts.into_iter().map(|count| count.topic);
-        let known = known.chain(served.map(|(topic, _)| topic));
-        // Sorted, so that concurrent calls lock the topics in the same order and cannot deadlock.
-        let topics: BTreeSet<_> = known.filter(|known| topic::check(known).is_ok()).collect();
-        let topics = Vec::from_iter(topics);
-        let pause = Pausing::PauseAll {
-            topics: &topics,
-            reason: entry.reason.as_deref(),
-        };
-        change(admin, pause, &entry).await
+        let (all, reason) = (Queue::published(ALL), entry.reason.as_deref());
+        let paused = store.admin().pause(all, reason, &entry).await;
+        paused.context(PAUSING)
     }
 
     /// Ends the pause of [all topics](Self::pause_all). Relays continue as they do after [`resume`](Self::resume).
@@ -184,52 +130,14 @@ impl Outbox {
     pub async fn resume_all(&self, pool: &impl DatabasePool) -> Result<bool, Error> {
         let store = store::reach(self.prepared(), pool)?;
         let entry = self.entry("resume");
-        change(store.admin(), Pausing::ResumeAll, &entry).await
+        let resumed = store.admin().resume(Queue::published(ALL), &entry).await;
+        resumed.context(RESUMING)
     }
 
-    /// Creates the journal entry for a pause. Fails if the reason is reserved for internal pauses.
-    fn pausing(&self, reason: Option<&str>) -> Result<Entry, Error> {
+    /// Creates the journal entry for a pause.
+    fn pausing(&self, reason: Option<&str>) -> Entry {
         let mut entry = self.entry("pause");
         entry.reason = reason.map(told).or(entry.reason);
-        match &entry.reason {
-            Some(reason) if is_own_reason(reason) => Err(Error::config(format!(
-                "the pause reason {reason:?} is reserved for the library's internal pauses; use a different reason"
-            ))),
-            _ => Ok(entry),
-        }
+        entry
     }
-}
-
-const PAUSING: &str = "pausing a topic";
-const RESUMING: &str = "resuming a topic";
-
-async fn change(admin: &Admin, change: Pausing<'_>, entry: &Entry) -> Result<bool, Error> {
-    let doing = match change {
-        Pausing::Pause { .. } | Pausing::PauseAll { .. } => PAUSING,
-        _ => RESUMING,
-    };
-    admin.change_pauses(&change, entry).await.context(doing)
-}
-
-/// Whether the topic has a fan-out guard, the internal pause that exists while it has subscribers.
-pub(crate) async fn is_fenced(admin: &Admin, topic: &str) -> Result<bool, sqlx::Error> {
-    Ok(has_subscribers(&admin.paused().await?, topic))
-}
-
-/// Finds, among the pauses, the topics whose handlers reported an outage until a given time.
-pub(crate) async fn unavailable(
-    admin: &Admin,
-    paused: &[Paused],
-) -> Result<Vec<Unavailable>, sqlx::Error> {
-    let mut waits = paused
-        .iter()
-        .filter_map(|paused| paused.unavailable(SystemTime::UNIX_EPOCH));
-    if waits.next().is_none() {
-        return Ok(Vec::new());
-    }
-    let now = admin.clock().await?.into();
-    Ok(paused
-        .iter()
-        .filter_map(|paused| paused.unavailable(now))
-        .collect())
 }

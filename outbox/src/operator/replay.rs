@@ -1,8 +1,7 @@
 //! Replaying stored messages to a subscriber.
 
 use std::{
-    cmp::Reverse,
-    collections::{HashSet, VecDeque},
+    collections::{BTreeSet, HashSet, VecDeque},
     sync::Arc,
     time::SystemTime,
 };
@@ -12,18 +11,14 @@ use uuid::Uuid;
 
 use super::{
     bulk::{Bulk, Work},
-    subscribers::stand_still,
+    standstill::HeldLanes,
 };
 use crate::{
     Error, Outbox,
     error::Context as _,
-    lane::number_at,
     retention::{CHUNK, Step},
-    store::{
-        self, Cursor, DatabasePool, DbTime, Entry, Look, MessageVersion, Phase, RouteCount, Store,
-        Subscribed, Subscribing,
-    },
-    subscriber::{is_of_topic, published_to},
+    route::{Queue, Route},
+    store::{self, Cursor, DatabasePool, DbTime, Entry, Look, Phase, Store, Subscribing},
 };
 
 /// The default rate, the same as for redrives: the relays and the services that their handlers call have to keep up.
@@ -36,7 +31,9 @@ impl Outbox {
     ///
     /// The subscriber gets a copy of every message that was published since `since` and is still in the table: delivered and
     /// retained, dead-lettered, or waiting for another subscriber. Each message is replayed once, however many subscribers have a
-    /// copy. Messages that this subscriber has yet to handle are skipped.
+    /// copy. Messages that this subscriber has yet to handle are skipped, and so are [erased](Self::erase) ones.
+    ///
+    /// On an ordered topic, the subscriber receives no messages until the replay has ended, and then receives them in order.
     ///
     /// Replay is never automatic: starting a relay or adding a handler does not replay anything. If a replay is interrupted, the
     /// copies made so far remain, and a second call can deliver those messages again.
@@ -73,13 +70,14 @@ impl Outbox {
                     topic: Some(subscriber.to_owned()),
                     ..self.entry("replay")
                 },
-                to: subscriber.to_owned(),
+                to: Queue::parse(subscriber).owned(),
                 since: since.into().into(),
                 until: None,
                 left: None,
                 after: None,
                 seen: HashSet::new(),
-                in_order: Vec::new(),
+                in_order: BTreeSet::new(),
+                lanes: None,
             })
         });
         Bulk::new(work, None).per_second(PER_SECOND)
@@ -89,116 +87,108 @@ impl Outbox {
 struct Replay {
     store: Arc<dyn Store>,
     entry: Entry,
-    to: String,
+    to: Queue<String>,
     since: DbTime,
     /// The start of the replay. The subscriber receives later messages through normal fan-out.
     until: Option<DbTime>,
     /// The parts of the table that remain to be scanned; `None` until the replay starts.
-    left: Option<VecDeque<Place>>,
+    left: Option<VecDeque<Part>>,
     after: Option<Cursor>,
     /// The messages that the subscriber already has, or that this replay has found for it.
     seen: HashSet<Uuid>,
-    /// Messages of an ordered topic that remain to be copied, with their lanes. Scans return the newest messages first, so they
-    /// are collected here and then copied oldest first.
-    in_order: Vec<(String, Vec<(Uuid, Uuid)>)>,
+    /// The positions and ids of an ordered topic's rows that remain to be copied. Scans go route by route and return the newest rows
+    /// first, so the rows are collected here and then copied oldest first. A replay that ends early then leaves no gap.
+    in_order: BTreeSet<((DbTime, i64), Uuid)>,
+    lanes: Option<HeldLanes>,
 }
 
-struct Place {
-    /// A topic, or a lane or key queue of an ordered topic.
-    name: String,
-    version: MessageVersion,
+struct Part {
+    route: Route<String>,
     phase: Phase,
     /// Whether these messages already belong to the subscriber, or will reach it through fan-out.
     is_its_own: bool,
 }
 
 impl Replay {
-    async fn places(&self) -> Result<VecDeque<Place>, Error> {
-        let (admin, topic) = (self.store.admin(), published_to(&self.to));
+    async fn begin(&mut self, only_counts: bool) -> Result<(), Error> {
+        let (admin, to) = (self.store.admin(), self.to.borrowed());
         let subscribers = admin.subscribers().await.context(DOING)?;
-        let is_listed = |subscriber: &Subscribed| {
-            subscriber.topic == topic && self.to[topic.len() + 1..] == *subscriber.name
-        };
-        if !subscribers.iter().any(is_listed) {
+        if !subscribers.iter().any(|listed| listed.queue() == to) {
             return Err(Error::config(format!(
-                "subscriber `{}` does not exist; start a relay with its handler first",
-                self.to
+                "subscriber `{to}` does not exist; start a relay with its handler first"
             )));
         }
+        if !only_counts && self.lanes.is_none() {
+            self.lanes = HeldLanes::take(&*self.store, to).await?;
+        }
+        self.until = Some(admin.clock().await.context(DOING)?);
         let counts = admin.stats(Some(1)).await.context(DOING)?;
-        let places = counts.into_iter();
-        let places = places.filter(|count| is_of_topic(topic, &count.topic));
-        let places: Vec<_> = places.collect();
-        let of = |count: &RouteCount, phase, is_its_own| Place {
-            name: count.place.clone(),
-            version: count.version,
-            phase,
-            is_its_own,
+        let routes = counts.into_iter().map(|count| count.route);
+        let routes = Vec::from_iter(routes.filter(|route| route.queue.topic == to.topic));
+        let mut left = VecDeque::new();
+        let mut scan = |is_of: &dyn Fn(Queue<&str>) -> bool, phases: [Phase; 2], is_its_own| {
+            for route in routes.iter().filter(|route| is_of(route.queue.borrowed())) {
+                left.extend(phases.map(|phase| Part {
+                    route: route.clone(),
+                    phase,
+                    is_its_own,
+                }));
+            }
         };
-        let (waiting, kept_phases) = (
-            [Phase::Waiting, Phase::Leased],
-            [Phase::Delivered, Phase::Dead],
-        );
+        let waiting = [Phase::Waiting, Phase::Leased];
         // A concurrent fan-out moves messages from the topic to its subscribers. Scanning in the same order misses none.
-        let published = places.iter().filter(|count| count.topic == topic);
-        let own = published.chain(places.iter().filter(|count| count.topic == self.to));
-        let own = own.flat_map(|place| waiting.map(|phase| of(place, phase, true)));
-        let is_of_others = |count: &&RouteCount| count.topic != self.to && count.topic != topic;
-        let others = places.iter().filter(is_of_others);
-        let others = others.flat_map(|place| waiting.map(|phase| of(place, phase, false)));
-        let kept = places.iter();
-        let kept = kept.flat_map(|place| kept_phases.map(|phase| of(place, phase, false)));
-        Ok(own.chain(kept).chain(others).collect())
+        scan(&|queue| queue.is_published(), waiting, true);
+        scan(&|queue| queue == to, waiting, true);
+        scan(&|_| true, [Phase::Delivered, Phase::Dead], false);
+        scan(&|queue| !queue.is_published() && queue != to, waiting, false);
+        self.left = Some(left);
+        Ok(())
     }
 
     /// Scans the next chunk of rows, and copies the messages that the subscriber does not have yet.
     async fn next(&mut self, limit: u64, only_counts: bool) -> Result<Step, Error> {
         if self.left.is_none() {
-            if !only_counts {
-                stand_still(self.store.admin(), &self.to, true).await?;
-            }
-            self.until = Some(self.store.admin().clock().await.context(DOING)?);
-            self.left = Some(self.places().await?);
+            self.begin(only_counts).await?;
         }
-        let Some(place) = self.left.as_ref().and_then(VecDeque::front) else {
+        let admin = self.store.admin();
+        if let Some(lanes) = &mut self.lanes {
+            lanes.keep(admin).await?;
+        }
+        let Some(part) = self.left.as_ref().and_then(VecDeque::front) else {
             return self.next_in_order(limit).await;
         };
         let limit = u32::try_from(limit.min(CHUNK)).unwrap_or(u32::MAX);
         let look = Look {
-            place: &place.name,
-            version: place.version,
-            phase: place.phase,
+            route: part.route.borrowed(),
+            phase: part.phase,
             key: None,
             after: self.after,
             limit,
         };
-        let admin = self.store.admin();
         let looked = admin.look(&look).await.context(DOING)?;
-        let time = (self.since, self.until);
-        let found = admin.published_as(&looked.found, time).await;
+        let found = admin.candidates(&looked.found, self.to.borrowed()).await;
         let mut new = found.context(DOING)?;
         let mut messages = HashSet::new();
-        new.retain(|(_, message)| !self.seen.contains(message) && messages.insert(*message));
-        if place.is_its_own {
-            new.clear();
-        }
-        let lane = number_at(&place.name).map(|lane| format!("{}/{lane}", self.to));
-        let mut changed = new.len() as u64;
-        if lane.is_some() {
-            let place = |id: &Uuid| looked.found.iter().position(|found| found == id);
-            new.sort_by_cached_key(|(id, _)| Reverse(place(id)));
-        }
-        let is_kept = matches!(place.phase, Phase::Delivered | Phase::Dead);
-        match lane {
-            _ if new.is_empty() || only_counts => {}
-            // Copy immediately, because other subscribers may soon deliver and delete these rows.
-            Some(lane) if !is_kept => self.copy(&new, &lane).await?,
-            Some(lane) => {
-                self.in_order.push((lane, new));
-                changed = 0;
-            }
-            None => self.copy(&new, &self.to.clone()).await?,
-        }
+        new.retain(|row| {
+            let is_asked = self.since <= row.created_at && Some(row.created_at) <= self.until;
+            is_asked
+                && !row.is_erased
+                && !self.seen.contains(&row.message)
+                && messages.insert(row.message)
+                && !(part.is_its_own || row.is_waiting_there)
+        });
+        let is_kept = matches!(part.phase, Phase::Delivered | Phase::Dead);
+        let changed = if new.is_empty() || only_counts {
+            new.len() as u64
+        } else if is_kept && part.route.lane.is_some() {
+            let rows = new.iter().map(|row| (row.position, row.id));
+            self.in_order.extend(rows);
+            0
+        } else {
+            // Waiting rows of a lane are also copied immediately, because other subscribers may soon deliver and delete them.
+            let ids: Vec<_> = new.iter().map(|row| row.id).collect();
+            self.copy(&ids).await?
+        };
         self.seen.extend(messages);
         self.after = looked.last;
         let left = self.left.get_or_insert_default();
@@ -212,37 +202,31 @@ impl Replay {
         })
     }
 
-    /// Copies the oldest of the messages that were collected for an ordered topic.
+    /// Copies the oldest of the rows that were collected for an ordered topic.
     async fn next_in_order(&mut self, limit: u64) -> Result<Step, Error> {
-        let Some((lane, mut messages)) = self.in_order.pop() else {
-            return Ok(Step {
-                changed: 0,
-                over: true,
-            });
-        };
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let rest = messages.split_off(limit.min(messages.len()));
-        let copied = self.copy(&messages, &lane).await;
-        let left = match &copied {
-            Ok(()) => rest,
-            Err(_) => [messages.as_slice(), &rest].concat(),
+        let oldest = self.in_order.iter().take(limit);
+        let ids: Vec<_> = oldest.map(|(_, id)| *id).collect();
+        let changed = match ids.is_empty() {
+            true => 0,
+            false => self.copy(&ids).await?,
         };
-        if !left.is_empty() {
-            self.in_order.push((lane, left));
+        for _ in &ids {
+            self.in_order.pop_first();
         }
-        copied.map(|()| Step {
-            changed: messages.len() as u64,
+        Ok(Step {
+            changed,
             over: self.in_order.is_empty(),
         })
     }
 
-    async fn copy(&mut self, messages: &[(Uuid, Uuid)], to: &str) -> Result<(), Error> {
-        let copy = Subscribing::Copy { messages, to };
-        let admin = self.store.admin();
+    async fn copy(&mut self, ids: &[Uuid]) -> Result<u64, Error> {
+        let (admin, to) = (self.store.admin(), self.to.borrowed());
+        let copy = Subscribing::Copy { ids, to };
         let copied = admin.change_subscribers(&copy, Some(&self.entry)).await;
-        copied.context(DOING)?;
+        let copied = copied.context(DOING)?;
         self.entry.next();
-        Ok(())
+        Ok(copied)
     }
 }
 
@@ -262,5 +246,13 @@ impl Work for Replay {
 
     fn step(&mut self, limit: u64) -> BoxFuture<'_, Result<Step, Error>> {
         Box::pin(self.next(limit, false))
+    }
+
+    fn end(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Some(lanes) = self.lanes.take() {
+                lanes.release(&*self.store).await;
+            }
+        })
     }
 }

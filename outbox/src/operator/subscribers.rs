@@ -1,7 +1,7 @@
 //! Listing subscribers, ending subscriptions, and transferring messages between subscribers.
 
 use std::{
-    collections::{HashSet, VecDeque},
+    collections::VecDeque,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -12,16 +12,17 @@ use uuid::Uuid;
 use super::{
     bulk::{Bulk, Work},
     held_up::{TIMEOUT, restore},
+    standstill::{is_ordered, stand_still},
 };
 use crate::{
     Error, Outbox,
     error::Context as _,
     retention::Step,
+    route::{Queue, Route},
     store::{
-        self, ALIVE, ALL, Admin, Cursor, DatabasePool, DbTime, Entry, Look, MessageVersion,
-        Pausing, Phase, RouteCount, Store, Subscribing,
+        self, Admin, Candidate, Cursor, DatabasePool, DbTime, Entry, Look, Phase, RouteCount, Store,
+        Subscribing,
     },
-    subscriber::{is_of_topic, place, published_to},
 };
 
 /// A subscriber of a topic. Each subscriber receives its own copy of every message.
@@ -41,7 +42,8 @@ pub struct Subscriber {
 
 const DOING: &str = "changing a subscriber's messages";
 
-/// Maximum time until relays include a new subscriber in fan-out.
+/// A message that was published this long after a subscriber joined was certainly fanned out to it. This decides only for rows that
+/// do not record the subscribers of their fan-out: replays, and rows from before table format 9.
 const JOINED: Duration = Duration::from_secs(10);
 
 impl Outbox {
@@ -65,7 +67,7 @@ impl Outbox {
         let listed = store.admin().subscribers().await;
         let listed = listed.context("listing subscribers")?.into_iter();
         let subscribers = listed.map(|subscribed| Subscriber {
-            place: place(&subscribed.topic, &subscribed.name),
+            place: subscribed.queue().to_string(),
             topic: subscribed.topic,
             name: subscribed.name,
             since: subscribed.since.into(),
@@ -102,9 +104,8 @@ impl Outbox {
     /// Transfers a subscriber's messages to the subscriber `name` of the same topic, which replaces it. Use this when you rename
     /// a subscriber. Returns the number of messages affected: pending messages, dead letters and retained delivered messages.
     ///
-    /// If the new subscriber already exists, it has its own copies of the messages published since it subscribed, so the old
-    /// subscriber's pending copies of those are deleted. It receives a message twice if the message was published before it
-    /// subscribed but fanned out afterwards.
+    /// If the new subscriber already exists, it got its own copies of the messages that were fanned out since it subscribed, so the
+    /// old subscriber's pending copies of those are deleted.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -119,7 +120,7 @@ impl Outbox {
     /// delivering its messages.
     pub fn hand_over(&self, pool: &impl DatabasePool, subscriber: &str, name: &str) -> Bulk {
         self.end(pool, subscriber, |topic| {
-            let to = place(topic, name);
+            let to = format!("{topic}@{name}");
             Error::check_subscriber(&to)?;
             if to == subscriber {
                 return Err(Error::config(format!(
@@ -127,17 +128,16 @@ impl Outbox {
                 )));
             }
             Ok(Fate::HandedOver {
-                name: name.to_owned(),
-                to,
-                had_since: None,
+                to: Queue::of_subscriber(topic, name).owned(),
+                since: None,
             })
         })
     }
 
     /// Ends all subscriptions to a topic, so that its messages go to a single unnamed handler again.
     ///
-    /// The unnamed handler's pending copies move back to the plain topic, so that older relays can deliver them after a rollback.
-    /// The undelivered copies of named subscribers are kept, and are delivered if those subscribers subscribe again.
+    /// The unnamed handler's pending copies move back to the plain topic. The undelivered copies of named subscribers are kept,
+    /// and are delivered if those subscribers subscribe again.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -152,9 +152,8 @@ impl Outbox {
     /// delivering its messages.
     pub fn unsubscribe_all(&self, pool: &impl DatabasePool, topic: &str) -> Bulk {
         let checked = Error::check_topic(topic);
-        let from = place(topic, "");
-        let to = topic.to_owned();
-        let work = checked.and_then(|()| self.ending(pool, from, Fate::Returned { to }));
+        let from = Queue::of_subscriber(topic, "");
+        let work = checked.and_then(|()| self.ending(pool, from, Fate::Returned));
         Bulk::new(work, None)
     }
 
@@ -165,25 +164,26 @@ impl Outbox {
         fate: impl FnOnce(&str) -> Result<Fate, Error>,
     ) -> Bulk {
         let checked = Error::check_subscriber(subscriber);
-        let fate = checked.and_then(|()| fate(published_to(subscriber)));
-        let work = fate.and_then(|fate| self.ending(pool, subscriber.to_owned(), fate));
+        let from = Queue::parse(subscriber);
+        let fate = checked.and_then(|()| fate(from.topic));
+        let work = fate.and_then(|fate| self.ending(pool, from, fate));
         Bulk::new(work, None)
     }
 
     fn ending(
         &self,
         pool: &impl DatabasePool,
-        from: String,
+        from: Queue<&str>,
         fate: Fate,
     ) -> Result<Box<dyn Work>, Error> {
         let entry = Entry {
-            topic: Some(from.clone()),
+            topic: Some(from.to_string()),
             ..self.entry("unsubscribe")
         };
         Ok(Box::new(Ending {
             store: store::reach(self.prepared(), pool)?,
             entry,
-            from,
+            from: from.owned(),
             fate,
             left: None,
             after: None,
@@ -192,163 +192,66 @@ impl Outbox {
     }
 }
 
-/// Whether the topic is ordered, judging by the live relays and the stored messages.
-async fn is_ordered(admin: &Admin, topic: &str) -> Result<bool, Error> {
-    let relays = admin.relays(ALIVE).await.context(DOING)?;
-    let mut ordered = relays.iter().flat_map(|relay| &relay.ordered);
-    let counts = admin.stats(Some(1)).await.context(DOING)?;
-    let is_ordered = |count: &RouteCount| count.is_ordered && is_of_topic(topic, &count.topic);
-    Ok(ordered.any(|ordered| is_of_topic(topic, ordered)) || counts.iter().any(is_ordered))
-}
-
-/// Upper bound on the time that relays take to notice a pause.
-const FOLLOWED: Duration = Duration::from_secs(10);
-
-/// Fails if a relay is delivering this subscriber's messages in order, because adding or removing messages could break that
-/// order. With `may_be_paused`, a running relay is allowed if the subscriber has been paused for long enough.
-pub(super) async fn stand_still(
-    admin: &Admin,
-    place: &str,
-    may_be_paused: bool,
-) -> Result<(), Error> {
-    let relays = admin.relays(ALIVE).await.context(DOING)?;
-    let topic = published_to(place);
-    let is_served = relays.iter().any(|relay| {
-        let is_ordered = |place: &str| relay.ordered.iter().any(|ordered| ordered == place);
-        // The relay of an unnamed handler may have only just learned that the topic has subscribers.
-        let has_handler = relay.routes.iter().any(|(route, _)| route == topic);
-        is_ordered(place) || (place.ends_with('@') && has_handler && is_ordered(topic))
-    });
-    if !is_served {
-        return Ok(());
-    }
-    let paused = admin.paused().await.context(DOING)?;
-    let now = admin.clock().await.context(DOING)?;
-    let long_ago = SystemTime::from(now.minus(FOLLOWED));
-    let mut paused = paused
-        .iter()
-        .filter(|paused| [place, ALL].contains(&&*paused.topic));
-    if may_be_paused && paused.any(|paused| paused.paused_at <= long_ago) {
-        return Ok(());
-    }
-    let pause = match may_be_paused {
-        true => format!(", or pause `{place}` and wait {} s", FOLLOWED.as_secs()),
-        false => String::new(),
-    };
-    Err(Error::config(format!(
-        "a relay is delivering the ordered messages of `{place}`; stop it{pause} (a killed relay counts as running for {} s)",
-        ALIVE.as_secs()
-    )))
-}
-
 /// What happens to a subscriber's messages when its subscription ends.
 enum Fate {
     Deleted,
     HandedOver {
-        name: String,
-        to: String,
-        /// The new subscriber has its own copies of the messages published from this time on.
-        had_since: Option<DbTime>,
+        to: Queue<String>,
+        /// When the new subscriber joined; `None` until the operation starts.
+        since: Option<DbTime>,
     },
     /// Moved back to the plain topic, for the unnamed handler.
-    Returned {
-        to: String,
-    },
+    Returned,
 }
 
 /// The state of a bulk operation that ends a subscription.
 struct Ending {
     store: Arc<dyn Store>,
     entry: Entry,
-    from: String,
+    from: Queue<String>,
     fate: Fate,
     /// The parts of the table that remain to be scanned; `None` until the operation starts.
-    left: Option<VecDeque<(String, MessageVersion, Phase)>>,
+    left: Option<VecDeque<(Route<String>, Phase)>>,
     after: Option<Cursor>,
     /// Whether the operation has reached its last stage, which moves the unnamed handler's messages back to the topic.
     is_rest: bool,
 }
 
 impl Ending {
-    /// Ends the subscription, so that fan-out adds no more copies. Returns the parts of the table to scan.
-    async fn begin(&mut self) -> Result<VecDeque<(String, MessageVersion, Phase)>, Error> {
-        let admin = self.store.admin();
-        let topic = published_to(&self.from);
-        let name = &self.from[topic.len() + 1..];
+    /// Ends the subscription, so that fan-out adds no more copies.
+    async fn begin(&mut self) -> Result<(), Error> {
+        let (admin, from) = (self.store.admin(), self.from.borrowed());
+        let (topic, name) = (from.topic, self.from.name().unwrap_or_default());
         let in_order = is_ordered(admin, topic).await?;
         // Deleting a named subscriber's pending messages does not depend on their order, so it needs no check.
         if in_order && (name.is_empty() || !matches!(self.fate, Fate::Deleted)) {
-            stand_still(admin, &self.from, false).await?;
+            stand_still(admin, from, false).await?;
             if let Fate::HandedOver { to, .. } = &self.fate {
-                stand_still(admin, to, true).await?;
+                stand_still(admin, to.borrowed(), true).await?;
             }
             let mut session = self.store.open(TIMEOUT.into()).await?;
-            let restored = restore(&mut *session, &self.from).await;
+            let restored = restore(&mut *session, from).await;
             session.close().await;
             restored?;
         }
-        let (mut changes, mut paused) = (Vec::new(), None);
-        match &mut self.fate {
-            Fate::Deleted => changes.push(Subscribing::Leave {
-                topic,
-                name: Some(name),
-                in_order,
-            }),
-            Fate::HandedOver {
-                name: new,
-                had_since,
-                ..
-            } => {
-                let mut listed = admin.subscribers().await.context(DOING)?;
-                listed.retain(|subscriber| subscriber.topic == topic);
-                if listed.is_empty() {
-                    return Err(Error::config(format!(
-                        "topic `{topic}` has no subscribers; start a relay with a handler named `{new}` first"
-                    )));
-                }
-                let other = listed.iter().find(|other| other.name == *new);
-                *had_since = other.map(|other| other.since.plus(JOINED));
-                let mut listed = admin.paused().await.context(DOING)?.into_iter();
-                paused = listed.find(|paused| paused.topic == self.from);
-                // Join before leaving. Otherwise neither subscriber would get the messages published in between.
-                changes.push(Subscribing::Join {
-                    topic,
-                    name: new,
-                    all_have_names: true,
-                });
-                changes.push(Subscribing::Leave {
-                    topic,
-                    name: Some(name),
-                    in_order,
-                });
-            }
-            Fate::Returned { .. } => changes.push(Subscribing::Leave {
-                topic,
-                name: None,
-                in_order,
-            }),
+        if let Fate::HandedOver { to, since } = &mut self.fate {
+            // Join before leaving. Otherwise neither subscriber would get the messages published in between.
+            *since = succeed(admin, from, to.borrowed(), &mut self.entry).await?;
         }
-        for change in changes {
-            let changed = admin.change_subscribers(&change, Some(&self.entry)).await;
-            if changed.context(DOING)? > 0 {
-                self.entry.next();
-            }
+        let leave = Subscribing::Leave {
+            topic,
+            name: (!matches!(self.fate, Fate::Returned)).then_some(name),
+            in_order,
+        };
+        let gone = admin.change_subscribers(&leave, Some(&self.entry)).await;
+        if gone.context(DOING)? > 0 {
+            self.entry.next();
         }
-        if let (Some(paused), Fate::HandedOver { to, .. }) = (paused, &self.fate) {
-            let reason = paused.reason.as_deref();
-            let pause = Pausing::Pause { topic: to, reason };
-            if admin
-                .change_pauses(&pause, &self.entry)
-                .await
-                .context(DOING)?
-            {
-                self.entry.next();
-            }
-        }
-        self.places().await
+        Ok(())
     }
 
-    async fn places(&self) -> Result<VecDeque<(String, MessageVersion, Phase)>, Error> {
+    /// Lists the parts of the table to scan.
+    async fn parts(&self) -> Result<VecDeque<(Route<String>, Phase)>, Error> {
         let phases: &[_] = match self.fate {
             // `Waiting` is scanned twice, for messages that are released or retried in the meantime.
             Fate::Deleted => &[Phase::Waiting, Phase::Leased, Phase::Waiting],
@@ -361,35 +264,33 @@ impl Ending {
             ],
         };
         let counts = self.counts(Some(1)).await?;
-        let left = counts.iter().flat_map(|count| {
-            let phases = phases.iter();
-            phases.map(|phase| (count.place.clone(), count.version, *phase))
-        });
+        let left = counts
+            .iter()
+            .flat_map(|count| phases.iter().map(|phase| (count.route.clone(), *phase)));
         Ok(left.collect())
     }
 
     async fn counts(&self, limit: Option<u64>) -> Result<Vec<RouteCount>, Error> {
-        let counts = self.store.admin().stats(limit).await.context(DOING)?;
-        let ours = counts.into_iter().filter(|count| count.topic == self.from);
-        Ok(ours.collect())
+        let mut counts = self.store.admin().stats(limit).await.context(DOING)?;
+        counts.retain(|count| count.route.queue == self.from);
+        Ok(counts)
     }
 
     async fn next(&mut self, limit: u64) -> Result<Step, Error> {
         if self.left.is_none() {
-            self.left = Some(self.begin().await?);
+            self.begin().await?;
+            self.left = Some(self.parts().await?);
         }
-        let Some((place, version, phase)) = self.left.as_ref().and_then(VecDeque::front) else {
+        let Some((route, phase)) = self.left.as_ref().and_then(VecDeque::front) else {
             return Ok(Step {
                 changed: 0,
                 over: !self.returns_the_rest().await?,
             });
         };
         let limit = u32::try_from(limit).unwrap_or(u32::MAX);
-        let (version, phase) = (*version, *phase);
         let look = Look {
-            place,
-            version,
-            phase,
+            route: route.borrowed(),
+            phase: *phase,
             key: None,
             after: self.after,
             limit,
@@ -397,16 +298,15 @@ impl Ending {
         let admin = self.store.admin();
         let looked = admin.look(&look).await.context(DOING)?;
         let mut changed = 0;
-        // A message in a lane or key queue moves to the destination's matching lane or queue.
-        let to = |to: &String| format!("{to}{}", &place[self.from.len()..]);
         let to = match &self.fate {
             Fate::Deleted => None,
-            Fate::HandedOver { to: new, .. } | Fate::Returned { to: new } => Some(to(new)),
+            Fate::HandedOver { to, .. } => Some(to.borrowed()),
+            Fate::Returned => Some(Queue::published(&self.from.topic)),
         };
-        let (had, new) = self.told_apart(phase, looked.found).await?;
+        let (had, new) = self.told_apart(*phase, looked.found).await?;
         let changes = [
             (!had.is_empty()).then_some(Subscribing::Drop { ids: &had }),
-            (!new.is_empty()).then_some(match &to {
+            (!new.is_empty()).then_some(match to {
                 None => Subscribing::Drop { ids: &new },
                 Some(to) => Subscribing::Move { ids: &new, to },
             }),
@@ -432,43 +332,83 @@ impl Ending {
     /// If the topic has no subscribers left, prepares to move the unnamed handler's messages back to it. Returns whether there
     /// are any to move.
     async fn returns_the_rest(&mut self) -> Result<bool, Error> {
-        let topic = published_to(&self.from).to_owned();
-        let rest = place(&topic, "");
+        let rest = Queue::of_subscriber(&self.from.topic, "").owned();
         if self.from == rest {
             return Ok(false);
         }
         let listed = self.store.admin().subscribers().await.context(DOING)?;
-        if listed.iter().any(|subscriber| subscriber.topic == topic) {
+        if listed.iter().any(|listed| listed.topic == rest.topic) {
             return Ok(false);
         }
         self.is_rest = true;
-        self.entry.topic = Some(rest.clone());
+        self.entry.topic = Some(rest.to_string());
         self.from = rest;
-        self.fate = Fate::Returned { to: topic };
-        let left = self.places().await?;
+        self.fate = Fate::Returned;
+        let left = self.parts().await?;
         Ok(!self.left.insert(left).is_empty())
     }
 
-    /// Splits messages into those that the new subscriber has its own copy of, and the rest.
+    /// Splits rows into those whose message the new subscriber got its own copy of, and the rest.
     async fn told_apart(
         &self,
         phase: Phase,
         ids: Vec<Uuid>,
     ) -> Result<(Vec<Uuid>, Vec<Uuid>), Error> {
-        let (
-            Fate::HandedOver {
-                had_since: Some(since),
-                ..
-            },
-            Phase::Waiting | Phase::Leased,
-        ) = (&self.fate, phase)
+        let (Fate::HandedOver { to, since }, Phase::Waiting | Phase::Leased) = (&self.fate, phase)
         else {
             return Ok((Vec::new(), ids));
         };
-        let had = self.store.admin().published_as(&ids, (*since, None)).await;
-        let had: HashSet<_> = had.context(DOING)?.into_iter().map(|(id, _)| id).collect();
-        Ok(ids.into_iter().partition(|id| had.contains(id)))
+        let was_subscribed = |row: &Candidate, since: DbTime| match row.subscribers_as_of {
+            Some(as_of) => since <= as_of,
+            None => since.plus(JOINED) <= row.created_at,
+        };
+        let (mut had, mut new) = (Vec::new(), Vec::new());
+        let rows = self.store.admin().candidates(&ids, to.borrowed()).await;
+        for row in rows.context(DOING)? {
+            match row.is_waiting_there || since.is_some_and(|since| was_subscribed(&row, since)) {
+                true => had.push(row.id),
+                false => new.push(row.id),
+            }
+        }
+        Ok((had, new))
     }
+}
+
+/// Subscribes `to` as the successor of `from`, and pauses it if `from` is paused. Returns the time at which it joined.
+async fn succeed(
+    admin: &Admin,
+    from: Queue<&str>,
+    to: Queue<&str>,
+    entry: &mut Entry,
+) -> Result<Option<DbTime>, Error> {
+    let (topic, name) = (to.topic, to.name().unwrap_or_default());
+    let listed = admin.subscribers().await.context(DOING)?;
+    if listed.iter().all(|listed| listed.topic != topic) {
+        return Err(Error::config(format!(
+            "topic `{topic}` has no subscribers; start a relay with a handler named `{name}` first"
+        )));
+    }
+    // Pause first, so that no relay delivers a copy in between.
+    let pauses = admin.pauses().await.context(DOING)?;
+    let own = pauses.iter().find(|own| Queue::parse(&own.topic) == from);
+    if let Some(own) = own {
+        let paused = admin.pause(to, own.reason.as_deref(), entry).await;
+        if paused.context(DOING)? {
+            entry.next();
+        }
+    }
+    let join = Subscribing::Join {
+        topic,
+        name,
+        all_have_names: true,
+    };
+    let joined = admin.change_subscribers(&join, Some(&*entry)).await;
+    if joined.context(DOING)? > 0 {
+        entry.next();
+    }
+    let listed = admin.subscribers().await.context(DOING)?;
+    let new = listed.iter().find(|listed| listed.queue() == to);
+    Ok(new.map(|new| new.since))
 }
 
 impl Work for Ending {

@@ -91,9 +91,9 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
     async fn all_due(&mut self) -> Result<Instant, Error> {
         let setup = &self.run.setup;
         setup.check_tables().await?;
-        let names: Vec<_> = setup.schedules.iter().map(|one| &*one.name).collect();
+        let ids: Vec<_> = setup.schedules.iter().map(|one| &one.id).collect();
         let ticks = with_session!(self.connection, "reading the last ticks", |session| {
-            session.last_ticks(&names)
+            session.last_ticks(&ids)
         })?;
         let asked_at = Instant::now();
         let (mut wait, mut failed) = (LONGEST, None);
@@ -108,37 +108,17 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
         failed.map_or(Ok(asked_at + wait), Err)
     }
 
-    /// Records that a pattern is new or has been restored, so that it counts as replacing the topic's other patterns from this
-    /// point on.
-    async fn enable(&mut self, scheduled: &Scheduled, ticks: &LastTicks) -> Result<(), Error> {
-        let name = &*scheduled.enabled_name;
-        let Some(&enabled) = ticks.last.get(name) else {
-            // Querying a missing row creates it, with the current time.
-            let names = [name];
-            return with_session!(self.connection, "enabling a schedule", |session| session
-                .last_ticks(&names))
-            .map(drop);
-        };
-        let step = NextTick {
-            schedule: name,
-            from: enabled,
-            to: ticks.now,
-            messages: &[],
-        };
-        let stepped = with_session!(self.connection, "enabling a schedule", |session| session
-            .tick(&step))?;
-        stepped.map(drop)
-    }
-
     /// Publishes the due ticks of one schedule, unless another relay publishes them first.
     async fn publish(&mut self, scheduled: &Scheduled, ticks: &LastTicks) -> Result<(), Error> {
         let (run, topic, now) = (self.run, scheduled.topic(), ticks.now);
         let replaced_until = scheduled.replaced_until(&run.setup.schedules, ticks);
-        let mut last = ticks.last.get(&scheduled.name).copied().unwrap_or(now);
+        let mut last = ticks.of(&scheduled.id).unwrap_or(now);
         // A pattern counts as restored only when a relay starts. If this relay was already running, the other pattern runs
-        // alongside this one. A pattern that older relays have published is not new, so it replaces nothing.
-        if (last == now || replaced_until.is_some()) && !scheduled.has_started.load(Relaxed) {
-            self.enable(scheduled, ticks).await?;
+        // alongside this one. A restored pattern counts as replacing the topic's other patterns from this point on.
+        if replaced_until.is_some() && !scheduled.has_started.load(Relaxed) {
+            with_session!(self.connection, "enabling a schedule", |session| {
+                session.enable_schedule(&scheduled.id, now)
+            })?;
         }
         scheduled.has_started.store(true, Relaxed);
         while let Some(due) = scheduled.due(last, replaced_until, now) {
@@ -158,7 +138,7 @@ impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
             }
             let until = if failed.is_some() { made } else { due.until };
             let tick = NextTick {
-                schedule: &scheduled.name,
+                schedule: &scheduled.id,
                 from: last,
                 to: until,
                 messages: &messages,

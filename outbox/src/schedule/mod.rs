@@ -17,7 +17,8 @@ use crate::{
     fnv::hash_64,
     publish::check_json,
     router::check::HandlerInfo,
-    store::{DbTime, Envelope, MessageVersion},
+    route::Variant,
+    store::{DbTime, Envelope, ScheduleId},
 };
 
 /// A list of recurring messages that a relay publishes. Create it with [`schedule!`](crate::schedule!), and pass it to
@@ -76,7 +77,7 @@ impl Schedule {
         let mut read: Vec<Scheduled> = Vec::new();
         for entry in &self.0 {
             let scheduled = entry.read()?;
-            if let Some(other) = read.iter().find(|other| other.name == scheduled.name) {
+            if let Some(other) = read.iter().find(|other| other.id == scheduled.id) {
                 let at = other.recurring.at;
                 return Err(entry.refused(&format!(
                     "the same entry is also listed at {at}; remove one"
@@ -131,20 +132,17 @@ impl Recurring {
             );
             self.refused(&why)
         })?;
-        let name = self.name();
         Ok(Scheduled {
-            enabled_name: replaced::enabled_name(&name),
+            id: self.id(),
             has_started: AtomicBool::new(false),
-            name,
             times,
             sample,
             recurring: self,
         })
     }
 
-    /// The name of the entry's row in the `duties` table. The leading slash prevents collisions with lanes and maintenance locks.
-    fn name(&self) -> String {
-        const LONGEST: usize = 255 - "/schedule/0123456789abcdef/".len();
+    /// The key of the entry's row in `outbox_schedules`. It must be the same in every release.
+    fn id(&self) -> ScheduleId {
         let fields: Vec<_> = self.pattern.split_whitespace().collect();
         let hash = hash_64(&format!(
             "{} {} {}",
@@ -152,8 +150,10 @@ impl Recurring {
             fields.join(" "),
             self.zone
         ));
-        let topic = self.topic.get(..LONGEST).unwrap_or(self.topic);
-        format!("/schedule/{hash:016x}/{topic}")
+        ScheduleId {
+            topic: self.topic.to_owned(),
+            pattern_hash: format!("{hash:016x}"),
+        }
     }
 
     fn refused(&self, why: &str) -> Error {
@@ -166,10 +166,8 @@ impl Recurring {
 
 /// A parsed entry, ready for a relay to use.
 pub(crate) struct Scheduled {
-    pub(crate) name: String,
-    /// The name of the row that records when the entry was added, or was restored after another pattern had replaced it.
-    pub(crate) enabled_name: String,
-    /// Whether this relay has brought that row up to date.
+    pub(crate) id: ScheduleId,
+    /// Whether this relay has checked if it restores the entry after another pattern had replaced it.
     pub(crate) has_started: AtomicBool,
     times: Times,
     /// An upcoming tick, used to check the message at startup.
@@ -227,9 +225,9 @@ impl Scheduled {
     ) -> Result<(), Error> {
         self.warn_of_day_fields();
         let Envelope {
-            version, payload, ..
+            variant, payload, ..
         } = self.unsealed(self.sample.clone(), outbox)?;
-        let (topic, version) = (self.topic(), version.number());
+        let (topic, version) = (self.topic(), variant.number());
         let mut is_handled = false;
         for handler in handlers.filter(|handler| handler.topic == topic) {
             is_handled = true;
@@ -280,14 +278,17 @@ impl Scheduled {
             return Ok(Envelope {
                 id: Uuid::now_v7(),
                 topic,
-                place: topic.into(),
-                version: MessageVersion::new(topic, 1)?,
+                lane: 0,
+                variant: Variant::new(topic, 1)?,
                 key: None,
                 payload,
                 depth,
                 headers: None,
                 due: crate::store::Due::In(std::time::Duration::ZERO),
                 dedup_key: None,
+                expires: None,
+                replaces: false,
+                has_own_id: false,
                 fresh: true,
             });
         };

@@ -1,139 +1,143 @@
-//! Pauses, which stop relays from claiming from one topic or from all topics.
-//!
-//! Relays of format 2 only understand pauses of a single topic. While all topics are paused, each topic therefore also has its own
-//! row.
+//! Operators' pauses, which stop relays from claiming from one subscriber, one topic, or all topics.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use serde_json::{Value, json};
-
-use super::{Access, Admin, register::SQL};
-use crate::{
-    store::{Dialect, Entry, Unavailable, by_text, row::Columns, wake::Signals},
-    subscriber::FENCE,
+use super::{
+    Access, Admin, Executor,
+    statement::{File, Statement, sql_file},
 };
+use crate::{
+    route::Queue,
+    store::{Dialect, Entry, fault::is_duplicate, row::Columns, wake::Signals},
+};
+
+const SQL: &File = sql_file!("pauses");
 
 /// The `topic` of the row that pauses all topics. No real topic can contain this character.
 pub(crate) const ALL: &str = "*";
 
-/// The reason of a topic's pause that exists only because all topics are paused. This text must never change, because resuming all
-/// topics finds these rows by it.
-pub(in crate::store) const WITH_ALL: &str = "all topics are paused until `outbox resume --all`";
-
-/// The suffix of `topic` in a row that says until when the topic's handlers are unavailable. That time is stored in `paused_at`. No
-/// real topic can contain a slash.
-const UNTIL: &str = "/until";
-
-/// The `topic` of the row whose `reason` names the tables' environment. Relays of another environment do not deliver from them.
-pub(crate) const ENVIRONMENT: &str = "/environment";
-
-/// Returns the `topic` of the row that says until when this topic's handlers are unavailable.
-pub(in crate::store) fn wait_of(topic: &str) -> String {
-    format!("{topic}{UNTIL}")
-}
-
 impl Admin {
-    /// Makes one change and journals it. Returns false if there was nothing to change.
-    pub(crate) async fn change_pauses(
-        &self,
-        change: &Pausing<'_>,
-        entry: &Entry,
-    ) -> Result<bool, sqlx::Error> {
-        let settings = self.outbox.settings();
-        let mut tx = self.executor(Access::Transaction).await?;
-        let changed = async {
-            let changed = by_text::change_pauses(&self.outbox, &mut tx.on(), change).await?;
-            if changed {
-                tx.note(entry).await?;
-            }
-            if changed && change.resumes() && settings.wake && tx.dialect == Dialect::Postgres {
-                let channel = Signals::of(&settings.table).channel();
-                tx.change(SQL.statement("notify").bind(&*channel)).await?;
-            }
-            Ok(changed)
-        }
-        .await;
-        tx.end(changed).await
-    }
-
-    /// Keeps all relays from calling the handlers of a topic for `left`. Never shortens an existing wait.
-    pub(crate) async fn wait(
-        &self,
-        unavailable: &Unavailable,
-        left: Duration,
-    ) -> Result<(), sqlx::Error> {
-        let mut db = self.executor(Access::Write).await?;
-        let done = by_text::wait(&self.outbox, &mut db.on(), unavailable, left).await;
-        db.end(done).await
-    }
-
     /// Lists all pauses, in no particular order.
-    pub(crate) async fn paused(&self) -> Result<Vec<Paused>, sqlx::Error> {
-        let rows = self.read(SQL.statement("paused")).await?;
+    pub(crate) async fn pauses(&self) -> Result<Vec<Paused>, sqlx::Error> {
+        let rows = self.read(SQL.statement("list")).await?;
         rows.iter().map(Paused::read).collect()
     }
-}
 
-/// A change to the pauses.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Pausing<'a> {
-    /// Stops relays from claiming from this topic. An existing pause of the topic is left unchanged.
-    Pause {
-        topic: &'a str,
-        reason: Option<&'a str>,
-    },
-    /// Ends the pause of this topic. The topic stays paused while all topics are paused.
-    Resume { topic: &'a str },
-    /// Ends the wait of this topic's unavailable handlers.
-    EndWait { topic: &'a str },
-    /// Assigns the tables to an environment.
-    Adopt { environment: &'a str },
-    /// Stops relays from claiming from any topic. Relays of format 2 only stop claiming from the listed `topics`.
-    PauseAll {
-        topics: &'a [String],
-        reason: Option<&'a str>,
-    },
-    /// Ends the pause of all topics. Topics that an operator paused individually stay paused.
-    ResumeAll,
-}
+    /// Pauses a queue, and journals that. Returns false, and keeps the existing reason, if the queue already has its own pause.
+    pub(crate) async fn pause(
+        &self,
+        queue: Queue<&str>,
+        reason: Option<&str>,
+        entry: &Entry,
+    ) -> Result<bool, sqlx::Error> {
+        let mut tx = self.executor(Access::Transaction).await?;
+        let paused = async {
+            let pause = SQL.statement("pause").bind_queue(&queue).bind(reason);
+            let is_new = tx.insert_new(pause).await?;
+            if is_new {
+                tx.note(entry).await?;
+            }
+            Ok(is_new)
+        }
+        .await;
+        tx.end(paused).await
+    }
 
-impl Pausing<'_> {
-    pub(in crate::store) fn resumes(&self) -> bool {
-        !matches!(self, Self::Pause { .. } | Self::PauseAll { .. })
+    /// Ends the pauses and outages of a queue, and journals that. A topic includes its subscribers. Returns false if there was
+    /// nothing to end.
+    pub(crate) async fn resume(
+        &self,
+        queue: Queue<&str>,
+        entry: &Entry,
+    ) -> Result<bool, sqlx::Error> {
+        let mut tx = self.executor(Access::Transaction).await?;
+        let resumed = async {
+            let pauses = tx.end_pauses(queue).await?;
+            let has_changed = pauses + tx.end_outages(queue).await? > 0;
+            if has_changed {
+                tx.note(entry).await?;
+                tx.notify().await?;
+            }
+            Ok(has_changed)
+        }
+        .await;
+        tx.end(resumed).await
     }
 }
 
-/// Whether this topic has a fan-out guard, which means that it has subscribers.
-pub(crate) fn has_subscribers(paused: &[Paused], topic: &str) -> bool {
-    let mut of_topic = paused.iter().filter(|paused| paused.topic == topic);
-    of_topic.any(Paused::is_fence)
+impl Executor<'_> {
+    /// Returns the number of pauses that were ended.
+    async fn end_pauses(&mut self, queue: Queue<&str>) -> Result<u64, sqlx::Error> {
+        let topic = Queue::published(queue.topic);
+        // Lock the topic's pause first. Another transaction may be replacing it by the rows that this one has to delete.
+        let lock = SQL.statement("lock").bind_queue(&topic);
+        let is_topic_paused = !self.rows(lock).await?.is_empty();
+        let Some(name) = queue.name() else {
+            let end = SQL.statement("end_of_topic").bind(queue.topic);
+            return self.change(end).await;
+        };
+        let mut ended = 0;
+        if is_topic_paused {
+            let subscribers = self.subscribers_of(queue.topic).await?;
+            // A misspelled name must not end the topic's pause.
+            if subscribers.iter().any(|listed| listed.name == name) {
+                for listed in subscribers.iter().filter(|listed| listed.name != name) {
+                    self.copy_pause(topic, listed.queue()).await?;
+                }
+                ended += self.end_pause(topic).await?;
+            }
+        }
+        Ok(ended + self.end_pause(queue).await?)
+    }
+
+    /// Deletes the queue's own pause, and returns the number of rows.
+    pub(super) async fn end_pause(&mut self, queue: Queue<&str>) -> Result<u64, sqlx::Error> {
+        self.change(SQL.statement("end").bind_queue(&queue)).await
+    }
+
+    /// If `from` has its own pause, gives `to` one with the same reason and time, unless it already has one. Both are queues of the
+    /// same topic.
+    pub(super) async fn copy_pause(
+        &mut self,
+        from: Queue<&str>,
+        to: Queue<&str>,
+    ) -> Result<(), sqlx::Error> {
+        let copy = SQL.statement("copy").bind_queue(&from).bind(to.subscriber);
+        self.insert_new(copy).await.map(drop)
+    }
+
+    /// Runs an INSERT, and returns false if its row already exists. On MySQL the statement fails in that case, because an
+    /// upsert there reports one affected row either way. The failure does not end the transaction.
+    pub(super) async fn insert_new(&mut self, insert: Statement) -> Result<bool, sqlx::Error> {
+        match self.change(insert).await {
+            Err(error) if self.dialect == Dialect::Mysql && is_duplicate(&error) => Ok(false),
+            inserted => inserted.map(|rows| rows > 0),
+        }
+    }
+
+    /// Makes Postgres notify listening relays at the commit.
+    pub(super) async fn notify(&mut self) -> Result<(), sqlx::Error> {
+        let settings = self.outbox.settings();
+        if settings.wake && self.dialect == Dialect::Postgres {
+            let channel = Signals::of(&settings.table).channel();
+            self.change(SQL.statement("notify").bind(&*channel)).await?;
+        }
+        Ok(())
+    }
 }
 
-/// Returns the environment that the tables belong to, if one is set.
-pub(crate) fn environment(paused: &[Paused]) -> Option<&str> {
-    let mut named = paused.iter().filter(|paused| paused.topic == ENVIRONMENT);
-    named.next()?.reason.as_deref()
-}
-
-/// Returns the operator's pause that applies to a topic: its own, or otherwise the pause of all topics.
-pub(crate) fn pause_of<'p>(paused: &'p [Paused], topic: &str) -> Option<&'p Paused> {
-    let named = |name: &str| {
-        let mut by_person = paused.iter().filter(|paused| paused.is_by_person());
-        by_person.find(|paused| paused.topic == name)
-    };
-    named(topic).or_else(|| named(ALL))
-}
-
-/// Whether this reason marks one of the library's internal pauses.
-pub(crate) fn is_own_reason(reason: &str) -> bool {
-    [FENCE, WITH_ALL].contains(&reason)
+/// Returns the pause that applies to a queue: its own, otherwise its topic's, otherwise the pause of all topics.
+pub(crate) fn pause_of<'p>(pauses: &'p [Paused], queue: Queue<&str>) -> Option<&'p Paused> {
+    let candidates = [queue, Queue::published(queue.topic), Queue::published(ALL)];
+    let own = |queue: Queue<&str>| pauses.iter().find(|pause| Queue::parse(&pause.topic) == queue);
+    candidates.into_iter().find_map(own)
 }
 
 /// A paused topic, from which no relay claims messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Paused {
-    /// The topic, or `*` if [all topics](crate::Outbox::pause_all) are paused.
+    /// The topic, a subscriber such as `orders.placed@mailer`, or `*` if [all topics](crate::Outbox::pause_all) are paused.
     pub topic: String,
     /// The reason for the pause, if the operator gave one.
     pub reason: Option<String>,
@@ -142,45 +146,12 @@ pub struct Paused {
 }
 
 impl Paused {
-    /// Whether this is a fan-out guard, which keeps older relays off the topic, and not an operator's pause.
-    pub(crate) fn is_fence(&self) -> bool {
-        self.reason.as_deref() == Some(FENCE)
-    }
-
-    /// Whether an operator created this pause directly, as opposed to the library creating the row for its own use.
-    pub(crate) fn is_by_person(&self) -> bool {
-        let is_topic = self.topic != ENVIRONMENT && !self.topic.ends_with(UNTIL);
-        is_topic && !self.reason.as_deref().is_some_and(is_own_reason)
-    }
-
-    /// Returns the outage that this row describes, if it describes one that lasts beyond `now`.
-    pub(crate) fn unavailable(&self, now: SystemTime) -> Option<Unavailable> {
-        let topic = self.topic.strip_suffix(UNTIL)?;
-        let told: Value = serde_json::from_str(self.reason.as_deref()?).ok()?;
-        let since = SystemTime::UNIX_EPOCH + Duration::from_secs(told["since"].as_u64()?);
-        let mut unavailable = Unavailable::new(topic, told["why"].as_str()?, since);
-        unavailable.handler = told["handler"].as_str().map(str::to_owned);
-        unavailable.until = Some(self.paused_at);
-        (self.paused_at > now).then_some(unavailable)
-    }
-
-    /// Reads topic, reason and time.
-    pub(in crate::store) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
+    /// Reads topic, subscriber, reason and time.
+    fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
         Ok(Self {
-            topic: row.text(0)?,
-            reason: row.maybe_text(1)?,
-            paused_at: row.time(2)?.into(),
+            topic: row.queue(0)?.to_string(),
+            reason: row.maybe_text(2)?,
+            paused_at: row.time(3)?.into(),
         })
     }
-}
-
-/// Encodes an outage as the JSON that is stored in the `reason` column of its row.
-pub(in crate::store) fn told(unavailable: &Unavailable) -> String {
-    let since = unavailable.since.duration_since(SystemTime::UNIX_EPOCH);
-    json!({
-        "handler": unavailable.handler,
-        "why": unavailable.why,
-        "since": since.unwrap_or_default().as_secs(),
-    })
-    .to_string()
 }

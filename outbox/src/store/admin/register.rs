@@ -6,28 +6,82 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{
-    Access,
-    statement::{File, sql_file},
+    Access, Admin,
+    statement::{File, Statement, sql_file},
 };
 use crate::{
-    lane::{is_in_order, topic_of},
-    store::{MessageVersion, Route, Session, migrate::LATEST, retry::retry, row::Columns},
+    route::{Queue, Route, Variant},
+    store::{DbTime, Session, Unavailable, migrate::LATEST, retry::retry, row::Columns},
 };
 
-pub(super) const SQL: &File = sql_file!("register");
+const SQL: &File = sql_file!("register");
+
+/// A relay counts as alive for this long after its last heartbeat, which is three heartbeat intervals.
+pub(crate) const ALIVE: Duration = Duration::from_secs(30);
+
+/// What a relay reports about itself in a heartbeat.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Registration<'a> {
+    pub(crate) name: Option<&'a str>,
+    /// Every queue and variant that the relay serves, including those of ordered topics. Lanes are ignored.
+    pub(crate) routes: &'a [Route],
+    /// The queues that the relay serves in order.
+    pub(crate) ordered: &'a [Queue],
+    pub(crate) unavailable: &'a [Unavailable],
+}
+
+impl Registration<'_> {
+    /// The column `routes`: an object for each route, followed by one for each queue that is served in order.
+    fn routes_json(&self) -> String {
+        let routes = self.routes.iter().map(|Route { queue, variant, .. }| {
+            json!({
+                "topic": queue.topic,
+                "subscriber": queue.subscriber,
+                "version": variant.version,
+                "sealed": variant.sealed,
+                "share": variant.share,
+            })
+        });
+        let ordered = self.ordered.iter().map(
+            |queue| json!({ "topic": queue.topic, "subscriber": queue.subscriber, "ordered": true }),
+        );
+        Value::from_iter(routes.chain(ordered)).to_string()
+    }
+
+    /// The column `unavailable`: an object for each outage, whose `since` is in seconds since 1970. It is NULL without outages.
+    fn unavailable_json(&self) -> Option<String> {
+        let outages = self.unavailable.iter().map(|outage| {
+            let queue = Queue::parse(&outage.topic);
+            json!({
+                "topic": queue.topic,
+                "subscriber": queue.subscriber,
+                "reason": outage.why,
+                "since": outage.since_seconds(),
+            })
+        });
+        (!self.unavailable.is_empty()).then(|| Value::from_iter(outages).to_string())
+    }
+}
 
 impl dyn Session + '_ {
-    /// Records that this relay is alive and what it [serves](served). Deletes the relays that were not seen for `forget`.
+    /// Records that this relay is alive and what it serves. Deletes the relays that were not seen for `forget`.
     pub(crate) async fn heartbeat(
         &mut self,
         relay: Uuid,
-        served: &str,
+        registration: &Registration<'_>,
         forget: Duration,
     ) -> Result<(), sqlx::Error> {
+        let heartbeat = SQL
+            .statement("heartbeat")
+            .bind(relay)
+            .bind(Some(registration.routes_json()))
+            .bind(LATEST)
+            .bind(registration.name)
+            .bind(registration.unavailable_json());
         retry!(
             self.patience(),
             "register",
-            self.try_heartbeat(relay, served, forget)
+            self.try_heartbeat(heartbeat.clone(), forget)
         )
     }
 
@@ -42,19 +96,12 @@ impl dyn Session + '_ {
     /// Needs no transaction. On MySQL, two relays would deadlock in one, because each deletion scans the other relay's locked row.
     async fn try_heartbeat(
         &mut self,
-        relay: Uuid,
-        served: &str,
+        heartbeat: Statement,
         forget: Duration,
     ) -> Result<(), sqlx::Error> {
         let mut db = self.executor(Access::Write).await?;
         let done = async {
-            db.change(
-                SQL.statement("heartbeat")
-                    .bind(relay)
-                    .bind(served)
-                    .bind(LATEST),
-            )
-            .await?;
+            db.change(heartbeat).await?;
             db.change(SQL.statement("forget").bind(forget)).await
         }
         .await;
@@ -62,65 +109,13 @@ impl dyn Session + '_ {
     }
 }
 
-/// Encodes a relay's routes and outages as the register stores them: `[["topic", version], ...]`.
-///
-/// Older builds parse this format, so each outage is written as one more entry. Its first element is the topic, followed by [`LACKS`]
-/// and the reason. Its second element is the start of the outage, in seconds since 1970.
-pub(crate) fn served(routes: &[Route], lacks: &[Unavailable]) -> String {
-    let routes = routes
-        .iter()
-        .map(|route| json!([route.topic, route.version]));
-    let lacks = lacks.iter().map(|lack| {
-        let since = lack.since.duration_since(SystemTime::UNIX_EPOCH);
-        let since = u32::try_from(since.unwrap_or_default().as_secs());
-        json!([
-            format!("{}{LACKS}{}", lack.topic, lack.why),
-            since.unwrap_or(u32::MAX)
-        ])
-    });
-    Value::from_iter(routes.chain(lacks)).to_string()
-}
-
-/// Marks an entry as an outage. The name of a lane or of a key's queue never contains this text.
-const LACKS: &str = "/lacks ";
-
-/// A topic whose messages wait because a dependency of its handler or sink, such as a mail server or a broker, is unavailable.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Unavailable {
-    /// The topic.
-    pub topic: String,
-    /// The latest reason that the handler or sink reported.
-    pub why: String,
-    /// When the outage began, by the relay's clock, truncated to whole seconds.
-    pub since: SystemTime,
-    /// The time until which no relay calls the handler, by the database's clock. See
-    /// [`HandlerError::until`](crate::HandlerError::until).
-    pub until: Option<SystemTime>,
-    /// The name of the handler that reported the outage.
-    pub handler: Option<String>,
-}
-
-impl Unavailable {
-    pub(crate) fn new(topic: &str, why: &str, since: SystemTime) -> Self {
-        Self {
-            topic: topic.to_owned(),
-            why: why.to_owned(),
-            since,
-            until: None,
-            handler: None,
-        }
-    }
-
-    fn read(entry: &str, since: u32) -> Option<Self> {
-        let (topic, why) = entry.split_once(LACKS)?;
-        let since = SystemTime::UNIX_EPOCH + Duration::from_secs(since.into());
-        Some(Self::new(topic, why, since))
+impl Admin {
+    /// Lists the relays that were seen within `alive`, in the order in which they started.
+    pub(crate) async fn relays(&self, alive: Duration) -> Result<Vec<LiveRelay>, sqlx::Error> {
+        let rows = self.read(SQL.statement("relays").bind(alive)).await?;
+        rows.iter().map(LiveRelay::read).collect()
     }
 }
-
-/// A relay counts as alive for this long after its last heartbeat, which is three heartbeat intervals.
-pub(crate) const ALIVE: Duration = Duration::from_secs(30);
 
 /// A relay that has recently sent a heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,42 +131,85 @@ pub struct LiveRelay {
     pub seen: Duration,
     /// The topics that the relay serves but currently can't deliver, because their handlers are unavailable.
     pub unavailable: Vec<Unavailable>,
-    /// The topics that the relay delivers in order.
-    pub(crate) ordered: Vec<String>,
-    /// The relay's routes, including their version tags.
-    pub(crate) claims: Vec<(String, MessageVersion)>,
+    pub(crate) name: Option<String>,
+    /// The queues that the relay serves in order.
+    pub(crate) ordered: Vec<Queue<String>>,
+    /// The queues and variants that the relay serves. None of these routes has a lane.
+    pub(crate) claims: Vec<Route<String>>,
 }
 
 impl LiveRelay {
-    /// Reads the id, the routes, the start time, and the time since the last heartbeat.
-    pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
-        // A value in any other format was written by another program, and is ignored.
-        let routes: Vec<(String, u32)> = serde_json::from_str(&row.text(1)?).unwrap_or_default();
-        let lacks = routes.iter();
-        let lacks = lacks.filter_map(|(entry, since)| Unavailable::read(entry, *since));
-        let unavailable = lacks.collect();
-        let routes = routes
-            .into_iter()
-            .filter(|(entry, _)| !entry.contains(LACKS));
-        let (lanes, routes): (Vec<_>, _) = routes.partition(|(topic, _)| is_in_order(topic));
-        let ordered = lanes.iter().map(|(lane, _)| topic_of(lane).to_owned());
-        let claims = routes
-            .into_iter()
-            .map(|(topic, column)| (topic, MessageVersion::of_column(column.cast_signed())));
-        let claims: Vec<_> = claims.collect();
+    /// Returns true if the relay has this [name](crate::RelayBuilder::name).
+    ///
+    /// ```no_run
+    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// let relays = outbox::Outbox::default().stats(pool).await?.relays;
+    /// let copies = relays.iter().filter(|relay| relay.is_named("billing")).count();
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn is_named(&self, name: &str) -> bool {
+        self.name.as_deref() == Some(name)
+    }
+
+    /// Whether this relay claims the rows of a route, or fans them out.
+    pub(crate) fn serves(&self, route: &Route<String>) -> bool {
+        // A subscriber's relay also fans out the published messages of its topic.
+        let mut claims = self.claims.iter();
+        claims.any(|claim| {
+            route.queue.includes(&claim.queue)
+                && match self.ordered.contains(&claim.queue) {
+                    // The holder of a lane takes its rows whatever their seals, and moves rows without a lane into one.
+                    true => claim.variant.version == route.variant.version,
+                    false => route.lane.is_none() && claim.variant == route.variant,
+                }
+        })
+    }
+
+    /// Reads the id, the routes, the start time, the time since the last heartbeat, the name, and the outages.
+    fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
+        // A value or an entry in any other format was written by another program, and is ignored.
+        let entries = |json: String| serde_json::from_str::<Vec<Value>>(&json).unwrap_or_default();
+        let (served, outages) = (entries(row.text(1)?), entries(row.text(5)?));
+        let claims: Vec<_> = served.iter().filter_map(route_of).collect();
+        let ordered = served.iter().filter(|entry| entry["ordered"] == true);
         let routes = claims
             .iter()
-            .map(|(topic, version)| (topic.clone(), version.number()));
+            .map(|route| (route.queue.to_string(), route.variant.number()));
         let mut routes: Vec<_> = routes.collect();
         routes.dedup();
         Ok(Self {
             id: row.id(0)?,
             routes,
-            unavailable,
-            ordered: ordered.collect(),
-            claims,
             started_at: row.time(2)?.into(),
             seen: row.maybe_age(3)?.unwrap_or_default(),
+            unavailable: outages.iter().filter_map(outage_of).collect(),
+            name: row.maybe_text(4)?,
+            ordered: ordered.filter_map(queue_of).collect(),
+            claims,
         })
     }
+}
+
+fn queue_of(entry: &Value) -> Option<Queue<String>> {
+    Some(Queue {
+        topic: entry["topic"].as_str()?.to_owned(),
+        subscriber: entry["subscriber"].as_str()?.to_owned(),
+    })
+}
+
+fn route_of(entry: &Value) -> Option<Route<String>> {
+    let variant = Variant {
+        version: entry["version"].as_i64()?.try_into().ok()?,
+        sealed: entry["sealed"].as_bool()?,
+        share: entry["share"].as_i64()?.try_into().ok()?,
+    };
+    Some(Route::unordered(queue_of(entry)?, variant))
+}
+
+fn outage_of(entry: &Value) -> Option<Unavailable> {
+    let since = DbTime::default().plus(Duration::from_secs(entry["since"].as_u64()?));
+    let (topic, why) = (queue_of(entry)?.to_string(), entry["reason"].as_str()?);
+    Some(Unavailable::new(&topic, why, since.into()))
 }

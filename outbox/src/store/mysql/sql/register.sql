@@ -1,6 +1,6 @@
 -- name: heartbeat
-INSERT INTO `outbox_relays` (id, routes) VALUES (?1, ?2)
-    ON DUPLICATE KEY UPDATE routes = ?2, seen_at = UTC_TIMESTAMP(6);
+INSERT INTO `outbox_relays` (id, routes, knows, name, unavailable) VALUES (?1, ?2, ?3, ?4, ?5)
+ON DUPLICATE KEY UPDATE routes = ?2, seen_at = UTC_TIMESTAMP(6), knows = ?3, unavailable = ?5;
 
 -- name: forget
 DELETE FROM `outbox_relays` WHERE seen_at < UTC_TIMESTAMP(6) - INTERVAL ?1 MICROSECOND;
@@ -8,5 +8,9 @@ DELETE FROM `outbox_relays` WHERE seen_at < UTC_TIMESTAMP(6) - INTERVAL ?1 MICRO
 -- name: unregister
 DELETE FROM `outbox_relays` WHERE id = ?1;
 
--- name: paused
-SELECT topic, reason, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', paused_at) FROM `outbox_paused`;
+-- name: relays
+SELECT id, routes, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', started_at), TIMESTAMPDIFF(MICROSECOND, seen_at, UTC_TIMESTAMP(6)),
+    name, unavailable
+FROM `outbox_relays`
+WHERE seen_at > UTC_TIMESTAMP(6) - INTERVAL ?1 MICROSECOND
+ORDER BY started_at, id;

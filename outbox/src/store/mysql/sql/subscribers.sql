@@ -1,10 +1,47 @@
--- name: fresh
-SELECT o.id, IF(o.dedup_key IS NULL, 0, 1) FROM `outbox` AS o FORCE INDEX (phase)
-WHERE o.topic = ? AND o.version = ? AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
-    AND o.phase_at >= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND), '1970-01-01')
-ORDER BY o.phase_at, o.id
-LIMIT ?
-FOR UPDATE SKIP LOCKED;
-
 -- name: list
-SELECT topic, name, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', since) FROM `outbox_subscribers` ORDER BY topic, name;
+SELECT topic, subscriber, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', since) FROM `outbox_subscribers` ORDER BY topic, subscriber;
+
+-- name: of_topic
+SELECT topic, subscriber, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', since) FROM `outbox_subscribers` WHERE topic = ?1;
+
+-- name: subscribe
+-- `since` is later than that of the topic's newest subscriber, whatever the clock says. The column `subscribers_as_of` relies on that.
+INSERT INTO `outbox_subscribers` (topic, subscriber, since)
+VALUES (?1, ?2, GREATEST(UTC_TIMESTAMP(6), TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?3 MICROSECOND + INTERVAL 1 MICROSECOND));
+
+-- name: unsubscribe
+DELETE FROM `outbox_subscribers` WHERE topic = ?1 AND subscriber = ?2;
+
+-- name: candidates
+SELECT o.id, coalesce(o.message_id, o.id), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at), CAST(o.seq AS SIGNED),
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.subscribers_as_of), o.erased_at IS NOT NULL,
+    (SELECT there.id FROM `outbox` AS there FORCE INDEX (copies)
+        WHERE there.message_id = coalesce(o.message_id, o.id) AND there.subscriber = ?2 AND there.state IN ('pending', 'processing')
+        LIMIT 1) IS NOT NULL
+FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id);
+
+-- name: move
+-- A row loses its dedup key if the key is already taken in the new queue.
+UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+LEFT JOIN `outbox` AS taken FORCE INDEX (dedup) ON taken.topic = o.topic AND taken.dedup_key = o.dedup_key AND taken.subscriber = ?2
+SET o.subscriber = ?2, o.dedup_key = IF(taken.id IS NULL, o.dedup_key, NULL)
+WHERE o.state <> 'processing' OR o.leased_until <= UTC_TIMESTAMP(6);
+
+-- name: as_published
+-- An original that has moved back to its topic is no longer a subscriber's row. A copy keeps the id of its message.
+UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+SET o.message_id = NULL, o.copies = NULL, o.subscribers_as_of = NULL
+WHERE o.subscriber = '' AND o.id = o.message_id;
+
+-- name: drop
+DELETE o FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+WHERE o.state = 'pending' OR (o.state = 'processing' AND o.leased_until <= UTC_TIMESTAMP(6));
+
+-- name: keep_lanes
+UPDATE `outbox_lanes` SET held_until = UTC_TIMESTAMP(6) + INTERVAL ?4 MICROSECOND
+WHERE topic = ?1 AND subscriber = ?2 AND holder = ?3 AND held_until > UTC_TIMESTAMP(6);

@@ -1,6 +1,7 @@
 -- name: heartbeat
-INSERT INTO "public"."outbox_relays" (id, routes, knows) VALUES ($1, $2::jsonb, $3)
-ON CONFLICT (id) DO UPDATE SET routes = excluded.routes, seen_at = excluded.seen_at, knows = excluded.knows;
+INSERT INTO "public"."outbox_relays" (id, routes, knows, name, unavailable) VALUES ($1, $2::jsonb, $3, $4, $5::jsonb)
+ON CONFLICT (id) DO UPDATE
+SET routes = excluded.routes, seen_at = excluded.seen_at, knows = excluded.knows, unavailable = excluded.unavailable;
 
 -- name: forget
 DELETE FROM "public"."outbox_relays" AS relay
@@ -13,9 +14,8 @@ WHERE relay.id = ANY(ARRAY(
 -- name: unregister
 DELETE FROM "public"."outbox_relays" WHERE id = $1;
 
--- name: paused
-SELECT topic, reason, paused_at
-FROM "public"."outbox_paused";
-
--- name: notify
-SELECT pg_notify($1, '');
+-- name: relays
+SELECT id, routes::text, started_at, (extract(epoch FROM statement_timestamp() - seen_at) * 1000000)::bigint, name, unavailable::text
+FROM "public"."outbox_relays"
+WHERE seen_at > statement_timestamp() - $1 * interval '1 microsecond'
+ORDER BY started_at, id;

@@ -1,31 +1,45 @@
--- name: fresh
-SELECT o.id, (o.dedup_key IS NOT NULL)::int::bigint FROM "public"."outbox" AS o
-WHERE o.topic = $1 COLLATE "C" AND o.version = $2 AND o.state = 'pending' AND o.unsettled = 0
-    AND o.available_at <= statement_timestamp()
-    AND o.available_at >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + $4 * interval '1 microsecond')
-ORDER BY o.available_at, o.id
-LIMIT $3
-FOR UPDATE SKIP LOCKED;
-
--- name: copy
--- Binds three parallel arrays: the target place, the id of the message, and the id of its copy. The headers are edited as text,
--- because `jsonb` rejects \u0000.
-INSERT INTO "public"."outbox" (id, topic, version, key, payload, headers, available_at, created_at, dedup_key)
-SELECT asked.copy, asked.place, o.version, o.key, o.payload, (CASE
-        WHEN o.headers IS NULL OR o.headers::text ~ '^\s*\{\s*\}' THEN '{"outbox-message-id":"' || o.id || '"}'
-        ELSE regexp_replace(o.headers::text, '\}\s*$', ',"outbox-message-id":"' || o.id || '"}') END)::json,
-    o.available_at, o.created_at, o.dedup_key
-FROM unnest($1::text[], $2::uuid[], $3::uuid[]) AS asked (place, id, copy), LATERAL (
-    SELECT * FROM "public"."outbox" WHERE id = asked.id LIMIT 1
-) AS o
-ON CONFLICT DO NOTHING;
-
--- name: move_to
--- Moves the original rows to a subscriber, which must not already have any of their dedup keys.
-UPDATE "public"."outbox" AS o SET topic = $1, state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL
-WHERE o.id = ANY(ARRAY(SELECT unnest($2::uuid[])))
-    AND (o.state || '' = 'pending' AND o.unsettled + 0 = 0 OR o.fencing_token = '00000000-0000-0000-0000-000000000000')
-RETURNING o.id;
-
 -- name: list
-SELECT topic, name, since FROM "public"."outbox_subscribers" ORDER BY topic, name;
+SELECT topic, subscriber, since FROM "public"."outbox_subscribers" ORDER BY topic, subscriber;
+
+-- name: of_topic
+SELECT topic, subscriber, since FROM "public"."outbox_subscribers" WHERE topic = $1;
+
+-- name: subscribe
+-- `since` is later than that of the topic's newest subscriber, whatever the clock says. The column `subscribers_as_of` relies on that.
+INSERT INTO "public"."outbox_subscribers" (topic, subscriber, since)
+VALUES ($1, $2, GREATEST(clock_timestamp(), timestamptz 'epoch' + ($3 + 1) * interval '1 microsecond'));
+
+-- name: unsubscribe
+DELETE FROM "public"."outbox_subscribers" WHERE topic = $1 AND subscriber = $2;
+
+-- name: candidates
+SELECT o.id, coalesce(o.message_id, o.id), o.created_at, o.available_at, o.seq, o.subscribers_as_of, o.erased_at IS NOT NULL,
+    (SELECT there.id FROM "public"."outbox" AS there
+        WHERE there.message_id = coalesce(o.message_id, o.id) AND there.subscriber || '' = $2
+            AND there.state || '' IN ('pending', 'processing')
+        LIMIT 1) IS NOT NULL
+FROM "public"."outbox" AS o
+WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[])));
+
+-- name: move
+-- A row loses its dedup key if the key is already taken in the new queue. A pending row of a lane loses the token from its publish.
+UPDATE "public"."outbox" AS o
+SET subscriber = $2, fencing_token = CASE WHEN o.state <> 'pending' THEN o.fencing_token END,
+    dedup_key = CASE WHEN o.dedup_key IS NULL OR (SELECT taken.id FROM "public"."outbox" AS taken
+        WHERE taken.topic = o.topic COLLATE "C" AND taken.dedup_key = o.dedup_key COLLATE "C" AND taken.subscriber = $2
+        LIMIT 1) IS NOT NULL THEN NULL ELSE o.dedup_key END
+WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND (o.state <> 'processing' OR o.leased_until <= statement_timestamp());
+
+-- name: as_published
+-- An original that has moved back to its topic is no longer a subscriber's row. A copy keeps the id of its message.
+UPDATE "public"."outbox" AS o SET message_id = NULL, copies = NULL, subscribers_as_of = NULL
+WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.subscriber || '' = '' AND o.id::text = o.message_id::text;
+
+-- name: drop
+DELETE FROM "public"."outbox" AS o
+WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[])))
+    AND (o.state || '' = 'pending' OR (o.state || '' = 'processing' AND o.leased_until <= statement_timestamp()));
+
+-- name: keep_lanes
+UPDATE "public"."outbox_lanes" SET held_until = statement_timestamp() + $4 * interval '1 microsecond'
+WHERE topic = $1 AND subscriber = $2 AND holder = $3 AND held_until > statement_timestamp();

@@ -1,9 +1,44 @@
--- name: fresh
-SELECT id, dedup_key IS NOT NULL FROM "main"."outbox" INDEXED BY "outbox_claim"
-WHERE topic = ?1 AND version = ?2 AND state = 'pending' AND unsettled = 0
-    AND available_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
-ORDER BY available_at, id
-LIMIT ?3;
-
 -- name: list
-SELECT topic, name, since FROM "main"."outbox_subscribers" ORDER BY topic, name;
+SELECT topic, subscriber, since FROM "main"."outbox_subscribers" ORDER BY topic, subscriber;
+
+-- name: of_topic
+SELECT topic, subscriber, since FROM "main"."outbox_subscribers" WHERE topic = ?1;
+
+-- name: subscribe
+-- `since` is later than that of the topic's newest subscriber, whatever the clock says. The column `subscribers_as_of` relies on that.
+INSERT INTO "main"."outbox_subscribers" (topic, subscriber, since)
+VALUES (?1, ?2, max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?3 + 1));
+
+-- name: unsubscribe
+DELETE FROM "main"."outbox_subscribers" WHERE topic = ?1 AND subscriber = ?2;
+
+-- name: candidates
+SELECT o.id, coalesce(o.message_id, o.id), o.created_at, o.available_at, ifnull(o.seq, o.rowid), o.subscribers_as_of,
+    o.erased_at IS NOT NULL,
+    EXISTS (SELECT 1 FROM "main"."outbox" AS there INDEXED BY "outbox_copies"
+        WHERE there.message_id = coalesce(o.message_id, o.id) AND there.subscriber = ?2 AND there.state IN ('pending', 'processing'))
+FROM "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE o.id IN (SELECT value FROM json_each(?1));
+
+-- name: move
+-- A row loses its dedup key if the key is already taken in the new queue.
+UPDATE "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
+SET subscriber = ?2, dedup_key = CASE WHEN EXISTS (SELECT 1 FROM "main"."outbox" AS taken INDEXED BY "outbox_dedup_keys"
+    WHERE taken.topic = o.topic AND taken.dedup_key = o.dedup_key AND taken.subscriber = ?2) THEN NULL ELSE o.dedup_key END
+WHERE o.id IN (SELECT value FROM json_each(?1))
+    AND (o.state <> 'processing' OR o.leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER));
+
+-- name: as_published
+-- An original that has moved back to its topic is no longer a subscriber's row. A copy keeps the id of its message.
+UPDATE "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" SET message_id = NULL, copies = NULL, subscribers_as_of = NULL
+WHERE o.id IN (SELECT value FROM json_each(?1)) AND o.subscriber = '' AND o.id = o.message_id;
+
+-- name: drop
+DELETE FROM "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE o.id IN (SELECT value FROM json_each(?1)) AND (o.state = 'pending'
+    OR (o.state = 'processing' AND o.leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)));
+
+-- name: keep_lanes
+UPDATE "main"."outbox_lanes" SET held_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?4
+WHERE topic = ?1 AND subscriber = ?2 AND holder = ?3
+    AND held_until > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);

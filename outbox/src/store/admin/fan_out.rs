@@ -1,0 +1,198 @@
+//! Makes the subscribers' copies of messages that the caller has selected and locked.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value as Json, json};
+use uuid::Uuid;
+
+use super::{
+    Executor,
+    statement::{File, Statement, Value, sql_file},
+    subscriptions::Subscribed,
+};
+use crate::{
+    fnv::hash_64,
+    lane::LaneKey,
+    route::lane_column,
+    store::{
+        DbTime, Dialect, HandOutInOrder,
+        subscribers::{Fresh, FreshInOrder},
+    },
+};
+
+const SQL: &File = sql_file!("copies");
+
+/// A row to insert for a subscriber.
+struct NewRow<'a> {
+    original: Uuid,
+    id: Uuid,
+    subscriber: &'a str,
+}
+
+impl Executor<'_> {
+    /// Gives each named subscriber a copy of these messages. The original rows move to the unnamed handler if it is subscribed, and
+    /// are deleted otherwise. Returns `None`, and leaves the messages waiting, if the topic has no subscribers.
+    pub(in crate::store) async fn fan_out(
+        &mut self,
+        topic: &str,
+        messages: &[Fresh],
+    ) -> Result<Option<u64>, sqlx::Error> {
+        // The list is read after the messages were selected, so every subscriber that joined before a message was published gets it.
+        let rows = self.rows(SQL.statement("subscribers").bind(topic)).await?;
+        let subscribers = Subscribed::read_all(&rows)?;
+        let Some(as_of) = subscribers.iter().map(|listed| listed.since).max() else {
+            return Ok(None);
+        };
+        if messages.is_empty() {
+            return Ok(Some(0));
+        }
+        let ids: Vec<_> = messages.iter().map(|(id, _)| *id).collect();
+        let keyed = messages.iter().filter(|(_, has_dedup_key)| *has_dedup_key);
+        let keyed: Vec<_> = keyed.map(|(id, _)| *id).collect();
+        if !keyed.is_empty() {
+            let free = SQL.statement("free_dedup_keys").bind(&*keyed);
+            self.change(free).await?;
+        }
+
+        let count = i32::try_from(subscribers.len()).unwrap_or(i32::MAX);
+        let mut copies = Vec::new();
+        for Subscribed { name, .. } in &subscribers {
+            if !name.is_empty() {
+                let name_hash = hash_64(name);
+                copies.extend(ids.iter().map(|id| NewRow {
+                    original: *id,
+                    id: id_of_copy(*id, name_hash),
+                    subscriber: name,
+                }));
+            }
+        }
+        if !copies.is_empty() {
+            let copy = self.copy(&copies, Some((count, as_of)));
+            self.change(copy).await?;
+        }
+
+        // Each original is changed by one of the statements below, so they also wake the relays for the copies.
+        if subscribers.iter().any(|listed| listed.name.is_empty()) {
+            if !keyed.is_empty() {
+                let repeated = SQL.statement("drop_repeated").bind(&*keyed);
+                self.change(repeated.waking()).await?;
+            }
+            let keep = SQL.statement("to_unnamed").bind(&*ids);
+            self.change(keep.bind(count).bind(as_of).waking()).await?;
+        } else {
+            let delete = SQL.statement("delete").bind(&*ids);
+            self.change(delete.waking()).await?;
+        }
+        Ok(Some(messages.len() as u64))
+    }
+
+    /// Fans out the next rows of an ordered topic, and moves the rows of blocked keys to their keys' queues instead. Returns the
+    /// total number of rows of both kinds.
+    pub(in crate::store) async fn fan_out_in_order(
+        &mut self,
+        hand_out: &HandOutInOrder,
+        rows: Vec<FreshInOrder>,
+    ) -> Result<u64, sqlx::Error> {
+        let (mut fresh, mut blocked) = (Vec::new(), BTreeMap::<LaneKey, Vec<Uuid>>::new());
+        for (message, key) in rows {
+            let key = LaneKey::of(key.as_deref());
+            match hand_out.held_up.contains(&key) {
+                true => blocked.entry(key).or_default().push(message.0),
+                false => fresh.push(message),
+            }
+        }
+        let mut messages = 0;
+        for (key, ids) in blocked {
+            let block = SQL.statement("block").bind(&*ids);
+            let block = block.bind(lane_column(Some(key.lane()))).bind(key.column());
+            self.change(block).await?;
+            messages += ids.len() as u64;
+        }
+        if !fresh.is_empty() {
+            let fanned_out = self.fan_out(hand_out.next.queue.topic, &fresh).await?;
+            messages += fanned_out.unwrap_or_default();
+        }
+        Ok(messages)
+    }
+
+    /// Gives a subscriber new copies of these rows, except for erased ones. Returns the number of copies.
+    pub(super) async fn replay(
+        &mut self,
+        ids: &[Uuid],
+        subscriber: &str,
+    ) -> Result<u64, sqlx::Error> {
+        // The subscriber may have had the message before, and must not recognize the replay as a duplicate.
+        let copies = ids.iter().map(|id| NewRow {
+            original: *id,
+            id: Uuid::from_u64_pair(id.as_u64_pair().0, Uuid::new_v4().as_u64_pair().1),
+            subscriber,
+        });
+        let copy = self.copy(&Vec::from_iter(copies), None);
+        self.change(copy).await
+    }
+
+    /// Builds the INSERT. `fan_out` holds the values of the columns `copies` and `subscribers_as_of`, and is `None` for a replay.
+    fn copy(&self, rows: &[NewRow<'_>], fan_out: Option<(i32, DbTime)>) -> Statement {
+        let (count, as_of) = fan_out.unzip();
+        let copy = SQL.statement("copy").bind(Value::Int(count)).bind(as_of);
+        if self.dialect == Dialect::Postgres {
+            let subscribers = rows.iter().map(|row| row.subscriber.to_owned());
+            return copy
+                .bind(Value::Ids(rows.iter().map(|row| row.original).collect()))
+                .bind(Value::Ids(rows.iter().map(|row| row.id).collect()))
+                .bind(Value::Texts(subscribers.collect()));
+        }
+        let text = |id: Uuid| match self.dialect {
+            Dialect::Mysql => id.simple().to_string(),
+            Dialect::Postgres | Dialect::Sqlite => id.to_string(),
+        };
+        let rows = rows
+            .iter()
+            .map(|row| json!([text(row.original), text(row.id), row.subscriber]));
+        copy.bind(Some(Json::from_iter(rows).to_string()))
+    }
+}
+
+/// Derives the id of a subscriber's copy from the message's id and the hash of the subscriber's name. The result must be the same
+/// in every release, because consumers deduplicate by it.
+///
+/// The first eight bytes and the variant bits are kept, so the copy has the message's timestamp and sorts next to it. The other 62
+/// bits go through the finalizer of splitmix64, reduced to that width. Each step is a bijection, so two messages never get the same
+/// id for one subscriber. A plain XOR would let the copies of consecutive ids collide between subscribers.
+fn id_of_copy(message: Uuid, name_hash: u64) -> Uuid {
+    const MIXED: u64 = u64::MAX >> 2;
+    let (high, low) = message.as_u64_pair();
+    let mut bits = (low ^ name_hash) & MIXED;
+    bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9) & MIXED;
+    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb) & MIXED;
+    Uuid::from_u64_pair(high, (low & !MIXED) | (bits ^ (bits >> 31)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+
+    #[test]
+    fn the_id_of_a_copy_never_changes() {
+        let message = Uuid::from_u128(0x0192_f3a4_5b6c_7d8e_9fa0_b1c2_d3e4_f506);
+        for (name, expected) in [
+            ("mailer", "0192f3a4-5b6c-7d8e-b389-902fc571a8df"),
+            ("search", "0192f3a4-5b6c-7d8e-8541-4a3899d59594"),
+        ] {
+            assert_eq!(id_of_copy(message, hash_64(name)).to_string(), expected);
+        }
+    }
+
+    #[test]
+    fn copies_of_consecutive_ids_are_distinct() {
+        let mut ids = HashSet::new();
+        for message in (0..10_000).map(Uuid::from_u128) {
+            assert!(ids.insert(message));
+            for name in ["a", "b", "c"] {
+                assert!(ids.insert(id_of_copy(message, hash_64(name))));
+            }
+        }
+    }
+}

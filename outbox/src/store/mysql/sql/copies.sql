@@ -1,0 +1,57 @@
+-- name: subscribers
+-- No subscriber can leave until this transaction ends.
+SELECT topic, subscriber, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', since) FROM `outbox_subscribers`
+WHERE topic = ?1 ORDER BY topic, subscriber
+/*!80001 FOR SHARE */ /*M! LOCK IN SHARE MODE */;
+
+-- name: free_dedup_keys
+-- Takes the dedup keys of the messages that were published with `replace` away from earlier copies. Otherwise, a subscriber that still
+-- has an earlier message with the same dedup key would not get the newer one.
+UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+STRAIGHT_JOIN `outbox` AS earlier FORCE INDEX (dedup) ON earlier.topic = o.topic AND earlier.dedup_key = o.dedup_key
+SET earlier.dedup_key = NULL
+WHERE o.late_replacements IS NOT NULL AND earlier.subscriber <> '';
+
+-- name: copy
+-- Binds `copies` and `subscribers_as_of`, and then `[[id of the original, id of the copy, subscriber], ...]`.
+-- A replay has no `copies`, and drops the dedup key. A copy is skipped if its subscriber still has its id or its dedup key.
+INSERT INTO `outbox` (id, subscriber, topic, lane, version, sealed, share, seq, `key`, payload, headers, available_at,
+    created_at, expires_from, expires_after_ms, on_expiry, message_id, copies, subscribers_as_of, dedup_key, late_replacements)
+SELECT UNHEX(asked.m_copy), asked.m_subscriber, o.topic, o.lane, o.version, o.sealed, o.share, o.seq, o.`key`, o.payload,
+    o.headers, o.available_at, o.created_at, o.expires_from, o.expires_after_ms, o.on_expiry, coalesce(o.message_id, o.id), ?1,
+    TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND,
+    CASE WHEN ?1 IS NOT NULL THEN o.dedup_key END, CASE WHEN ?1 IS NOT NULL THEN o.late_replacements END
+FROM JSON_TABLE(?3, '$[*]' COLUMNS (m_id CHAR(32) PATH '$[0]', m_copy CHAR(32) PATH '$[1]',
+    m_subscriber VARCHAR(255) PATH '$[2]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.m_id)
+WHERE o.erased_at IS NULL
+ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
+
+-- name: drop_repeated
+-- The unnamed handler does not get a message if it still has one with the same dedup key.
+DELETE o FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+STRAIGHT_JOIN `outbox` AS taken FORCE INDEX (dedup)
+    ON taken.topic = o.topic AND taken.dedup_key = o.dedup_key AND taken.subscriber = '(unnamed)'
+WHERE o.state = 'pending' AND o.subscriber = '';
+
+-- name: to_unnamed
+UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+SET o.subscriber = '(unnamed)', o.blocked_key = 0, o.retry_at = NULL, o.unsettled = 0, o.leased_until = NULL, o.fencing_token = NULL,
+    o.message_id = coalesce(o.message_id, o.id), o.copies = ?2,
+    o.subscribers_as_of = TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?3 MICROSECOND
+WHERE o.state = 'pending' AND o.subscriber = '';
+
+-- name: delete
+DELETE o FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+WHERE o.state = 'pending' AND o.subscriber = '';
+
+-- name: block
+-- Moves rows to the queue of their blocked key.
+UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+SET o.lane = ?2, o.blocked_key = ?3
+WHERE o.state = 'pending' AND o.subscriber = '';

@@ -1,0 +1,58 @@
+-- name: subscribers
+-- No subscriber can leave until this transaction ends.
+SELECT topic, subscriber, since FROM "public"."outbox_subscribers"
+WHERE topic = $1 ORDER BY topic, subscriber
+FOR SHARE;
+
+-- name: free_dedup_keys
+-- Takes the dedup keys of the messages that were published with `replace` away from earlier copies. Otherwise, a subscriber that still
+-- has an earlier message with the same dedup key would not get the newer one. OFFSET makes the planner look up one key at a time.
+UPDATE "public"."outbox" AS copy SET dedup_key = NULL
+WHERE copy.id = ANY(ARRAY(
+    SELECT earlier.id FROM unnest($1::uuid[]) AS asked (id),
+        LATERAL (SELECT topic, dedup_key, late_replacements FROM "public"."outbox" WHERE id = asked.id LIMIT 1) AS o,
+        LATERAL (SELECT id, subscriber FROM "public"."outbox"
+            WHERE topic = o.topic COLLATE "C" AND dedup_key = o.dedup_key COLLATE "C" OFFSET 0) AS earlier
+    WHERE o.late_replacements IS NOT NULL AND earlier.subscriber <> ''));
+
+-- name: copy
+-- Binds `copies` and `subscribers_as_of`, and then three parallel arrays: the original's id, the copy's id, and the subscriber.
+-- A replay has no `copies`, and drops the dedup key. A copy is skipped if its subscriber still has its id or its dedup key.
+INSERT INTO "public"."outbox" (id, subscriber, topic, lane, version, sealed, share, seq, key, payload, headers, available_at,
+    created_at, expires_from, expires_after_ms, on_expiry, message_id, copies, subscribers_as_of, dedup_key, late_replacements)
+SELECT asked.copy, asked.subscriber, o.topic, o.lane, o.version, o.sealed, o.share, o.seq, o.key, o.payload,
+    o.headers, o.available_at, o.created_at, o.expires_from, o.expires_after_ms, o.on_expiry, coalesce(o.message_id, o.id), $1,
+    timestamptz 'epoch' + $2 * interval '1 microsecond',
+    CASE WHEN $1 IS NOT NULL THEN o.dedup_key END, CASE WHEN $1 IS NOT NULL THEN o.late_replacements END
+FROM unnest($3::uuid[], $4::uuid[], $5::text[]) AS asked (id, copy, subscriber), LATERAL (
+    SELECT * FROM "public"."outbox" WHERE id = asked.id LIMIT 1
+) AS o
+WHERE o.erased_at IS NULL
+ON CONFLICT DO NOTHING;
+
+-- name: drop_repeated
+-- The unnamed handler does not get a message if it still has one with the same dedup key.
+DELETE FROM "public"."outbox" AS o
+WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.state || '' = 'pending' AND o.subscriber || '' = ''
+    AND (SELECT taken.id FROM "public"."outbox" AS taken
+        WHERE taken.topic = o.topic COLLATE "C" AND taken.dedup_key = o.dedup_key COLLATE "C" AND taken.subscriber = '(unnamed)'
+        LIMIT 1) IS NOT NULL
+RETURNING o.id;
+
+-- name: to_unnamed
+-- The concatenations keep the planner on the primary key.
+UPDATE "public"."outbox" AS o
+SET subscriber = '(unnamed)', blocked_key = 0, retry_at = NULL, unsettled = 0, leased_until = NULL, fencing_token = NULL,
+    message_id = coalesce(o.message_id, o.id), copies = $2, subscribers_as_of = timestamptz 'epoch' + $3 * interval '1 microsecond'
+WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.state || '' = 'pending' AND o.subscriber || '' = ''
+RETURNING o.id;
+
+-- name: delete
+DELETE FROM "public"."outbox" AS o
+WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.state || '' = 'pending' AND o.subscriber || '' = ''
+RETURNING o.id;
+
+-- name: block
+-- Moves rows to the queue of their blocked key.
+UPDATE "public"."outbox" AS o SET lane = $2, blocked_key = $3, fencing_token = NULL
+WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.state || '' = 'pending' AND o.subscriber || '' = '';

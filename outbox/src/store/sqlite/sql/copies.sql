@@ -1,0 +1,48 @@
+-- name: subscribers
+SELECT topic, subscriber, since FROM "main"."outbox_subscribers"
+WHERE topic = ?1 ORDER BY topic, subscriber;
+
+-- name: free_dedup_keys
+-- Takes the dedup keys of the messages that were published with `replace` away from earlier copies. Otherwise, a subscriber that still
+-- has an earlier message with the same dedup key would not get the newer one.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET dedup_key = NULL
+WHERE id IN (
+    SELECT earlier.id FROM json_each(?1) AS asked
+    CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = asked.value
+    CROSS JOIN "main"."outbox" AS earlier INDEXED BY "outbox_dedup_keys" ON earlier.topic = o.topic AND earlier.dedup_key = o.dedup_key
+    WHERE o.late_replacements IS NOT NULL AND earlier.subscriber <> '');
+
+-- name: copy
+-- Binds `copies` and `subscribers_as_of`, and then `[[id of the original, id of the copy, subscriber], ...]`.
+-- A replay has no `copies`, and drops the dedup key. A copy is skipped if its subscriber still has its id or its dedup key.
+INSERT INTO "main"."outbox" (id, subscriber, topic, lane, version, sealed, share, seq, key, payload, headers, available_at,
+    created_at, expires_from, expires_after_ms, on_expiry, message_id, copies, subscribers_as_of, dedup_key, late_replacements)
+SELECT asked.value->>1, asked.value->>2, o.topic, o.lane, o.version, o.sealed, o.share, ifnull(o.seq, o.rowid), o.key, o.payload,
+    o.headers, o.available_at, o.created_at, o.expires_from, o.expires_after_ms, o.on_expiry, coalesce(o.message_id, o.id), ?1,
+    ?2, CASE WHEN ?1 IS NOT NULL THEN o.dedup_key END, CASE WHEN ?1 IS NOT NULL THEN o.late_replacements END
+FROM json_each(?3) AS asked
+CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = asked.value->>0
+WHERE o.erased_at IS NULL
+ON CONFLICT DO NOTHING;
+
+-- name: drop_repeated
+-- The unnamed handler does not get a message if it still has one with the same dedup key.
+DELETE FROM "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE o.id IN (SELECT value FROM json_each(?1)) AND o.state = 'pending' AND o.subscriber = ''
+    AND EXISTS (SELECT 1 FROM "main"."outbox" AS taken INDEXED BY "outbox_dedup_keys"
+        WHERE taken.topic = o.topic AND taken.dedup_key = o.dedup_key AND taken.subscriber = '(unnamed)');
+
+-- name: to_unnamed
+UPDATE "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
+SET subscriber = '(unnamed)', blocked_key = 0, retry_at = NULL, unsettled = 0, leased_until = NULL, fencing_token = NULL,
+    message_id = coalesce(o.message_id, o.id), copies = ?2, subscribers_as_of = ?3
+WHERE o.id IN (SELECT value FROM json_each(?1)) AND o.state = 'pending' AND o.subscriber = '';
+
+-- name: delete
+DELETE FROM "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE o.id IN (SELECT value FROM json_each(?1)) AND o.state = 'pending' AND o.subscriber = '';
+
+-- name: block
+-- Moves rows to the queue of their blocked key.
+UPDATE "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" SET lane = ?2, blocked_key = ?3
+WHERE o.id IN (SELECT value FROM json_each(?1)) AND o.state = 'pending' AND o.subscriber = '';
