@@ -24,7 +24,7 @@ async fn a_topic_is_paused_and_resumed(db: Db) {
         "lab.task is paused; run `outbox resume lab.task` to resume it\n"
     );
     outbox(&db, &["pause", "lab.task"]).await.fails(3);
-    assert_eq!(db.scalar("SELECT count(*) FROM outbox_paused").await, 1);
+    assert_eq!(db.scalar("SELECT count(*) FROM outbox_pauses").await, 1);
     assert_eq!(
         outbox(&db, &["resume", "lab.task"]).await.ok(),
         "lab.task is resumed\n"
@@ -140,8 +140,9 @@ async fn all_topics_are_paused_and_resumed(db: Db) {
 async fn a_timed_outage_is_shown_and_ended_by_resume(db: Db) {
     waiting(&db, "orders.placed", &db.ago(secs(5))).await;
     db.execute(&format!(
-        "INSERT INTO outbox_paused (topic, paused_at, reason) VALUES ('orders.placed/until', {}, \
-         '{{\"handler\":\"charge\",\"why\":\"429\",\"since\":1700000000}}')",
+        "INSERT INTO outbox_outages (topic, subscriber, handler, reason, since, until) \
+         VALUES ('orders.placed', '', 'charge', '429', {}, {})",
+        db.ago(secs(60)),
         db.ahead(secs(600))
     ))
     .await;

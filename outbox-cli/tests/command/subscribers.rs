@@ -2,7 +2,7 @@
 
 use outbox_tests::{
     Db, Recorder, on_every_database,
-    recorder::Task,
+    recorder::{TASKS, Task},
     relay,
     wait::{LONG, within},
 };
@@ -24,6 +24,8 @@ static ROUTER: outbox::Router<Recorder> = outbox::router![mail, index];
 async fn a_subscription_is_shown_and_ended(db: Db) {
     let none = outbox(&db, &["subscribers"]).await;
     assert_eq!(none.ok(), "no topic has several subscribers\n");
+    // The topic has had an unnamed handler, so its first subscriber also subscribes that one.
+    drop(relay!(db, TASKS, Recorder::succeeding()));
     let relay = relay!(db, ROUTER, Recorder::succeeding());
     db.publish_all(&Task::numbered(3)).await;
     within(LONG, relay.drain()).await.expect("drains");
@@ -40,7 +42,7 @@ async fn a_subscription_is_shown_and_ended(db: Db) {
     assert_eq!(dry.ok(), "3 messages would be deleted\n");
     outbox(&db, &search).await.fails(2);
     // Simulate an unsubscribe that was interrupted halfway.
-    db.execute("DELETE FROM outbox_subscribers WHERE name = 'search'")
+    db.execute("DELETE FROM outbox_subscribers WHERE subscriber = 'search'")
         .await;
     let ended = outbox(&db, &[&search[..], &["--yes"]].concat()).await;
     assert_eq!(
@@ -59,6 +61,6 @@ async fn a_subscription_is_shown_and_ended(db: Db) {
         all.ok(),
         "the subscription of lab.task has ended; 3 messages returned to the topic\n"
     );
-    assert_eq!(db.count("topic = 'lab.task'").await, 3);
+    assert_eq!(db.count("subscriber = ''").await, 3);
     assert_eq!(db.count("1 = 1").await, 3);
 }

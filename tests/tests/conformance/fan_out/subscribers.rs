@@ -23,7 +23,7 @@ use outbox_tests::{
 use uuid::Uuid;
 
 use crate::{
-    fan_out::subscriptions::{pause, resume, subscribers},
+    fan_out::subscriptions::{pause, record_an_unnamed_handler, resume, subscribers},
     relay::damaged::{curse, lift_the_curse},
     support::{all_delivered, delivered, drained, insert, insert_expired, rows_at, rows_left},
 };
@@ -38,9 +38,11 @@ on_every_database! {
         a_subscriber_that_joins_during_publishing_receives_the_messages,
         a_message_whose_fan_out_fails_does_not_block_others,
         a_dedup_key_applies_to_each_subscriber,
+        nothing_is_kept_for_an_unnamed_handler_that_never_existed,
+        upgraded_tables_keep_copies_for_an_unnamed_handler,
         copies_keep_the_published_id_in_a_table_with_a_custom_name,
         each_version_waits_for_a_subscriber_that_can_read_it,
-        a_message_cannot_be_cancelled_after_fan_out,
+        a_waiting_message_can_be_cancelled_before_and_after_fan_out,
         expired_leases_and_plain_sql_rows_are_fanned_out,
         no_subscriber_misses_a_message_when_relays_are_killed,
         the_test_kit_delivers_to_all_subscribers,
@@ -153,6 +155,7 @@ async fn an_unnamed_handler_continues_when_a_subscriber_joins(db: Db) {
 }
 
 async fn an_unnamed_handler_misses_nothing_while_its_relay_is_stopped(db: Db) {
+    record_an_unnamed_handler(&db).await;
     let (first, second) = (Team::succeeding(), Team::succeeding());
     // This subscriber's relay is not running, so it cannot register itself.
     let other = relay!(db, MAILER, second);
@@ -161,6 +164,26 @@ async fn an_unnamed_handler_misses_nothing_while_its_relay_is_stopped(db: Db) {
     assert_eq!(drained(&other).await.delivered, 1);
     drained(&relay!(db, PLAIN, first)).await;
     assert_eq!(first.starts()[2], once(&["meanwhile"]));
+}
+
+async fn nothing_is_kept_for_an_unnamed_handler_that_never_existed(db: Db) {
+    let team = Team::succeeding();
+    let relay = relay!(db, MAILER, team);
+    assert_eq!(subscribers(&db).await, ["lab.task@mailer"]);
+    let published = db.publish(&Task::named("one")).await.id;
+    assert_eq!(drained(&relay).await.delivered, 1);
+    assert_eq!(db.count("1 = 1").await, 0);
+    let delivery = &team.mailer.0.calls()[0].delivery;
+    assert_eq!(delivery.message_id(), published);
+    assert_ne!(delivery.id(), published);
+}
+
+async fn upgraded_tables_keep_copies_for_an_unnamed_handler(db: Db) {
+    // The upgrade writes this setting, because older relays did not record their topics.
+    db.execute("INSERT INTO outbox_settings (name, value) VALUES ('unnamed handlers', 'unknown')")
+        .await;
+    drop(relay!(db, MAILER, Team::succeeding()));
+    assert_eq!(subscribers(&db).await, ["lab.task@", "lab.task@mailer"]);
 }
 
 async fn dead_letters_of_an_unnamed_handler_report_the_plain_topic(db: Db) {
@@ -306,13 +329,13 @@ async fn each_version_waits_for_a_subscriber_that_can_read_it(db: Db) {
     drained(&new).await;
     assert_eq!(team.starts()[..2], [once(&["old"]), once(&["old", "new"])]);
     assert_eq!(
-        db.count("topic = 'lab.task@mailer' AND version = 2").await,
+        db.count("subscriber = 'mailer' AND version = 2").await,
         1,
         "it waits for a build that reads it"
     );
 }
 
-async fn a_message_cannot_be_cancelled_after_fan_out(db: Db) {
+async fn a_waiting_message_can_be_cancelled_before_and_after_fan_out(db: Db) {
     let team = Team::succeeding();
     drop(relay!(db, ALL, team));
     assert!(pause(&db, TASK).await);
@@ -327,12 +350,12 @@ async fn a_message_cannot_be_cancelled_after_fan_out(db: Db) {
     let published = db.publish(&Task::named("handed out")).await.id;
     drained(&relay!(db, ALL, team)).await;
     assert_eq!(db.count("1 = 1").await, 3);
-    assert_eq!(cancel(published).await, Cancellation::Running);
-    assert_eq!(db.count("1 = 1").await, 3);
+    assert_eq!(cancel(published).await, Cancellation::Cancelled);
+    assert_eq!(db.count("1 = 1").await, 0);
 }
 
 async fn expired_leases_and_plain_sql_rows_are_fanned_out(db: Db) {
-    // A row in the state in which a killed relay of the released version leaves it.
+    // A row in the state in which a killed relay leaves it.
     let expired = insert_expired(&db, "expired").await;
     let headers = [("headers", "' { } '")];
     insert(&db, "by hand", &headers).await;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::SystemTime};
 
-use outbox::{Delivery, HandlerError, Outbox, Retention, State, Stats};
+use outbox::{Delivery, HandlerError, Retention, State, Stats};
 use outbox_tests::{
     Call, Db, Recorder, each, eventually, on_every_database,
     recorder::{TASK, TASKS, Task},
@@ -10,16 +10,15 @@ use outbox_tests::{
     team::{ALL, MAILER, Mailer, PLAIN, SEARCH, Team, once},
     try_relay,
     wait::{LONG, millis, secs},
-    worker::{Settings, Workers},
 };
 
-use crate::support::{all_delivered, delivered, drained, in_state, insert, rows_at, rows_left};
+use crate::support::{delivered, drained, in_state, insert, rows_at, rows_left};
 
 on_every_database! {
     all: [
         pausing_a_topic_pauses_all_its_subscribers,
         an_existing_pause_applies_to_new_subscribers,
-        a_running_relay_notices_when_the_fan_out_guard_replaces_a_pause,
+        a_running_relay_notices_a_subscriber_that_joined_during_a_pause,
         an_unnamed_handler_can_join_named_subscribers,
         messages_stay_pending_after_the_last_subscriber_is_removed,
         fan_out_ends_when_only_the_unnamed_handler_remains,
@@ -27,7 +26,8 @@ on_every_database! {
         an_absent_subscriber_is_reported_and_can_be_unsubscribed,
         a_transfer_moves_messages_to_a_renamed_subscriber,
         a_transfer_does_not_duplicate_copies_that_the_target_has,
-        the_released_relay_waits_during_fan_out_and_resumes_afterwards,
+        a_transfer_judges_upgraded_copies_by_their_age,
+        a_replay_identifies_messages_by_their_ids_and_not_by_a_header,
         retained_messages_are_replayed_once,
     ],
     direct: [the_error_names_the_privileges_that_subscribers_need]
@@ -43,6 +43,11 @@ pub(crate) async fn subscribers(db: &Db) -> Vec<String> {
         .into_iter()
         .map(|subscriber| subscriber.place)
         .collect()
+}
+
+/// Builds a relay with an unnamed handler and drops it. The topic's first named subscriber then also subscribes that handler.
+pub(crate) async fn record_an_unnamed_handler(db: &Db) {
+    drop(relay!(db, PLAIN, Team::succeeding()));
 }
 
 pub(crate) async fn pause(db: &Db, topic: &str) -> bool {
@@ -66,42 +71,38 @@ async fn pausing_a_topic_pauses_all_its_subscribers(db: Db) {
     assert!(!resume(&db, TASK).await, "nor can one resume it");
     assert!(pause(&db, TASK).await);
     assert!(!pause(&db, TASK).await, "it is paused already");
-    assert_eq!(
-        paused(&db).await,
-        ["lab.task@", "lab.task@mailer", "lab.task@search"]
-    );
+    assert!(!resume(&db, "lab.task@nobody").await);
+    assert_eq!(paused(&db).await, [TASK]);
     db.publish(&Task::named("waits")).await;
     drained(&relay).await;
     assert_eq!(team.starts(), [(); 3].map(|()| once(&[])));
     assert!(resume(&db, "lab.task@search").await);
+    assert_eq!(paused(&db).await, ["lab.task@", "lab.task@mailer"]);
+    for pause in stats(&db).await.paused {
+        assert_eq!(pause.reason.as_deref(), Some("a bad release"));
+    }
     drained(&relay).await;
     assert_eq!(team.starts(), [once(&[]), once(&["waits"]), once(&[])]);
     assert!(resume(&db, TASK).await);
     drained(&relay).await;
     assert_eq!(team.starts(), [(); 3].map(|()| once(&["waits"])));
-
-    let fence = "DELETE FROM outbox_paused WHERE topic = 'lab.task'";
-    let refused = each!(db, pool => {
-        let refused = sqlx::raw_sql(fence).execute(pool).await;
-        refused.map(drop).expect_err("the topic has subscribers")
-    });
-    assert!(refused.to_string().contains("unsubscribe"), "{refused}");
 }
 
 async fn an_existing_pause_applies_to_new_subscribers(db: Db) {
     assert!(pause(&db, TASK).await);
     let team = Team::succeeding();
-    let relay = relay!(db, MAILER, team);
-    assert_eq!(paused(&db).await, ["lab.task@", "lab.task@mailer"]);
+    drop(relay!(db, MAILER, team));
+    let relay = relay!(db, ALL, team);
+    assert_eq!(paused(&db).await, [TASK]);
     db.publish(&Task::named("waits")).await;
     drained(&relay).await;
-    assert_eq!(team.starts()[0], once(&[]));
+    assert_eq!(team.starts(), [(); 3].map(|()| once(&[])));
     assert!(resume(&db, TASK).await);
     drained(&relay).await;
-    assert_eq!(team.starts()[0], once(&["waits"]));
+    assert_eq!(team.starts(), [(); 3].map(|()| once(&["waits"])));
 }
 
-async fn a_running_relay_notices_when_the_fan_out_guard_replaces_a_pause(db: Db) {
+async fn a_running_relay_notices_a_subscriber_that_joined_during_a_pause(db: Db) {
     let team = Team::succeeding();
     let there = relay!(db, PLAIN, team).spawn();
     assert!(pause(&db, TASK).await);
@@ -134,6 +135,8 @@ static TEAMS: outbox::Router<Team> = outbox::router![mail_of_teams];
 
 async fn an_unnamed_handler_can_join_named_subscribers(db: Db) {
     let team = Team::succeeding();
+    // The message type says that all handlers have names, whatever has run before.
+    record_an_unnamed_handler(&db).await;
     drop(relay!(db, TEAMS, team));
     assert_eq!(subscribers(&db).await, ["lab.task@mailer"]);
     // A build whose message type does not require named subscribers yet.
@@ -152,6 +155,7 @@ async fn an_unnamed_handler_can_join_named_subscribers(db: Db) {
 }
 
 async fn messages_stay_pending_after_the_last_subscriber_is_removed(db: Db) {
+    record_an_unnamed_handler(&db).await;
     let team = Team::succeeding();
     let (relay, other) = (relay!(db, MAILER, team).spawn(), relay!(db, MAILER, team));
     for subscriber in ["lab.task@", "lab.task@mailer"] {
@@ -175,16 +179,17 @@ async fn messages_stay_pending_after_the_last_subscriber_is_removed(db: Db) {
 }
 
 async fn fan_out_ends_when_only_the_unnamed_handler_remains(db: Db) {
+    record_an_unnamed_handler(&db).await;
     let team = Team::succeeding();
     let mailer = relay!(db, MAILER, team);
     db.publish(&Task::named("one")).await;
     drained(&mailer).await;
-    assert_eq!(db.count("topic = 'lab.task@'").await, 1);
+    assert_eq!(db.count("subscriber = '(unnamed)'").await, 1);
     let ended = each!(db, pool => db.outbox().unsubscribe(pool, "lab.task@mailer").await);
     assert_eq!(ended.expect("ends"), 0);
     assert_eq!(subscribers(&db).await, [""; 0]);
-    assert_eq!(db.count("topic = 'lab.task'").await, 1);
-    // The topic is back in the state that a relay of format 2 expects.
+    let as_published = "subscriber = '' AND message_id IS NULL AND copies IS NULL";
+    assert_eq!(db.count(as_published).await, 1);
     drained(&relay!(db, TASKS, team.plain.clone())).await;
     assert_eq!(team.starts(), [once(&["one"]), once(&[]), once(&["one"])]);
 }
@@ -192,13 +197,18 @@ async fn fan_out_ends_when_only_the_unnamed_handler_remains(db: Db) {
 async fn a_pause_outlives_the_subscriptions(db: Db) {
     let team = Team::succeeding();
     drop(relay!(db, ALL, team));
-    assert!(pause(&db, TASK).await);
+    for subscriber in ["lab.task@", "lab.task@mailer", "lab.task@search"] {
+        assert!(pause(&db, subscriber).await);
+    }
     let outbox = db.outbox();
     each!(db, pool => outbox.hand_over(pool, "lab.task@mailer", "post").await).expect("ends");
     assert_eq!(
         paused(&db).await,
         ["lab.task@", "lab.task@post", "lab.task@search"]
     );
+    each!(db, pool => outbox.unsubscribe_all(pool, TASK).await).expect("ends");
+    assert_eq!(paused(&db).await, [TASK]);
+    drop(relay!(db, ALL, team));
     each!(db, pool => outbox.unsubscribe_all(pool, TASK).await).expect("ends");
     assert_eq!(paused(&db).await, [TASK]);
     assert!(resume(&db, TASK).await);
@@ -221,14 +231,14 @@ async fn an_absent_subscriber_is_reported_and_can_be_unsubscribed(db: Db) {
     let search = "lab.task@search";
     let would_be = each!(db, pool => outbox.unsubscribe(pool, search).dry_run(true).await);
     assert_eq!(would_be.expect("counts"), 300);
-    assert_eq!(db.count("topic = 'lab.task@search'").await, 300);
+    assert_eq!(db.count("subscriber = 'search'").await, 300);
     let ended = each!(db, pool => outbox.unsubscribe(pool, search).await);
     assert_eq!(ended.expect("ends"), 300);
     assert_eq!(subscribers(&db).await, ["lab.task@", "lab.task@mailer"]);
     db.publish(&Task::named("later")).await;
     rows_at(&db, "lab.task@", 301).await;
     relay.shutdown().await.expect("stops");
-    assert_eq!(db.count("topic = 'lab.task@search'").await, 0);
+    assert_eq!(db.count("subscriber = 'search'").await, 0);
     let journal = each!(db, pool => outbox.journal(pool).topic(search).list().await);
     let journal = journal.expect("lists");
     assert_eq!(journal.iter().map(|entry| entry.count).sum::<u64>(), 301);
@@ -241,6 +251,7 @@ async fn an_absent_subscriber_is_reported_and_can_be_unsubscribed(db: Db) {
 }
 
 async fn a_transfer_moves_messages_to_a_renamed_subscriber(db: Db) {
+    record_an_unnamed_handler(&db).await;
     let team = Team {
         mailer: Mailer(Recorder::new(|call: Call| async move {
             match call.number {
@@ -259,7 +270,7 @@ async fn a_transfer_moves_messages_to_a_renamed_subscriber(db: Db) {
         each!(db, pool => db.outbox().hand_over(pool, "lab.task@mailer", "search").await);
     assert_eq!(handed_over.expect("hands over"), 3);
     assert_eq!(subscribers(&db).await, ["lab.task@", "lab.task@search"]);
-    assert_eq!(db.count("topic = 'lab.task@mailer'").await, 0);
+    assert_eq!(db.count("subscriber = 'mailer'").await, 0);
     let letters = each!(db, pool => db.outbox().dead_letters(pool).redrive_all().await);
     assert_eq!(letters.expect("redrives"), 1);
     drained(&relay!(db, SEARCH, team)).await;
@@ -268,14 +279,16 @@ async fn a_transfer_moves_messages_to_a_renamed_subscriber(db: Db) {
 
 async fn a_transfer_does_not_duplicate_copies_that_the_target_has(db: Db) {
     let team = Team::succeeding();
-    drop(relay!(db, ALL, team));
-    let since = db.ago(secs(3_600));
-    db.execute(&format!("UPDATE outbox_subscribers SET since = {since}"))
-        .await;
-    assert!(pause(&db, TASK).await);
-    insert(&db, "old", &[("created_at", &db.ago(secs(7_200)))]).await;
-    db.publish(&Task::named("new")).await;
-    drained(&relay!(db, ALL, team)).await;
+    let old = relay!(db, MAILER, team);
+    assert!(pause(&db, "lab.task@mailer").await);
+    db.publish(&Task::named("fanned out before")).await;
+    drained(&old).await;
+    db.publish(&Task::named("published before")).await;
+    let new = relay!(db, SEARCH, team);
+    db.publish(&Task::named("handled")).await;
+    assert_eq!(drained(&new).await.delivered, 2);
+    db.publish(&Task::named("waits for both")).await;
+    drained(&old).await;
     let hand_over = async |name: &str| each!(db, pool => db.outbox().hand_over(pool, "lab.task@mailer", name).await);
     assert!(
         hand_over("mailer")
@@ -283,7 +296,34 @@ async fn a_transfer_does_not_duplicate_copies_that_the_target_has(db: Db) {
             .expect_err("to itself")
             .is_config()
     );
-    assert_eq!(hand_over("search").await.expect("hands over"), 2);
+    assert_eq!(hand_over("search").await.expect("hands over"), 4);
+    assert!(resume(&db, TASK).await);
+    drained(&new).await;
+    let all = [
+        "fanned out before",
+        "published before",
+        "handled",
+        "waits for both",
+    ];
+    assert_eq!(team.starts()[1], once(&all));
+}
+
+/// Copies from before table format 9 do not say which subscribers their fan-out knew.
+async fn a_transfer_judges_upgraded_copies_by_their_age(db: Db) {
+    let team = Team::succeeding();
+    let relay = relay!(db, ALL, team);
+    let since = db.ago(secs(3_600));
+    db.execute(&format!("UPDATE outbox_subscribers SET since = {since}"))
+        .await;
+    assert!(pause(&db, "lab.task@mailer").await);
+    insert(&db, "old", &[("created_at", &db.ago(secs(7_200)))]).await;
+    db.publish(&Task::named("new")).await;
+    drained(&relay).await;
+    db.execute("UPDATE outbox SET copies = NULL, subscribers_as_of = NULL")
+        .await;
+    let handed_over =
+        each!(db, pool => db.outbox().hand_over(pool, "lab.task@mailer", "search").await);
+    assert_eq!(handed_over.expect("hands over"), 2);
     assert!(resume(&db, TASK).await);
     drained(&relay!(db, SEARCH, team)).await;
     let twice = [("new", 1), ("old", 2)];
@@ -291,34 +331,21 @@ async fn a_transfer_does_not_duplicate_copies_that_the_target_has(db: Db) {
     assert_eq!(team.starts()[1], twice.into());
 }
 
-async fn the_released_relay_waits_during_fan_out_and_resumes_afterwards(db: Db) {
-    let program = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it");
-    let released = Workers::new(&program, &db);
-    let mut old_relay = released.relay(&Settings::default());
-    db.publish(&Task::named("before")).await;
-    all_delivered(&db).await;
+async fn a_replay_identifies_messages_by_their_ids_and_not_by_a_header(db: Db) {
     let team = Team::succeeding();
-    let relay = relay!(db, MAILER, team).spawn();
-    // The relay notices the change within one poll.
-    tokio::time::sleep(millis(500)).await;
-    db.publish(&Task::named("between")).await;
-    rows_at(&db, "lab.task@", 1).await;
-    rows_left(&db, 1).await;
-    relay.shutdown().await.expect("stops");
-    db.publish(&Task::named("after")).await;
-
-    let outbox: Outbox = db.outbox();
-    let returned = each!(db, pool => outbox.unsubscribe_all(pool, TASK).await);
-    assert_eq!(returned.expect("returns"), 1);
-    all_delivered(&db).await;
-    assert!(old_relay.runs());
-    old_relay.kill();
-    let starts = released.starts().into_iter().map(|start| start.name);
-    let mut starts: Vec<_> = starts.collect();
-    starts.sort();
-    assert_eq!(starts, ["after", "before", "between"]);
-    assert_eq!(team.starts()[0], once(&["between"]));
-    drained(&relay!(db, TASKS, Recorder::succeeding())).await;
+    let keeping = relay!(db, MAILER, team; retention(Retention::new().delivered(secs(86_400))));
+    let parent = db.publish(&Task::named("parent")).await.id;
+    let headers = format!(r#"'{{"outbox-message-id":"{parent}"}}'"#);
+    for name in ["one", "two", "three"] {
+        insert(&db, name, &[("headers", headers.as_str())]).await;
+    }
+    assert_eq!(drained(&keeping).await.delivered, 4);
+    let relay = relay!(db, SEARCH, team);
+    let since = SystemTime::UNIX_EPOCH;
+    let replayed = each!(db, pool => db.outbox().replay(pool, "lab.task@search", since).await);
+    assert_eq!(replayed.expect("replays"), 4);
+    drained(&relay).await;
+    assert_eq!(team.starts()[1], once(&["parent", "one", "two", "three"]));
 }
 
 async fn retained_messages_are_replayed_once(db: Db) {
@@ -389,7 +416,8 @@ async fn retained_messages_are_replayed_once(db: Db) {
 async fn the_error_names_the_privileges_that_subscribers_need(db: Db) {
     db.execute(
         "CREATE ROLE relay_of_01 LOGIN; GRANT SELECT, UPDATE, DELETE ON outbox TO relay_of_01; \
-         GRANT SELECT ON outbox_history, outbox_paused TO relay_of_01; \
+         GRANT SELECT ON outbox_history, outbox_pauses, outbox_outages, outbox_settings TO relay_of_01; \
+         GRANT SELECT ON outbox_subscribers, outbox_lanes TO relay_of_01; GRANT SELECT, INSERT, UPDATE ON outbox_topics TO relay_of_01; \
          GRANT SELECT, INSERT, UPDATE, DELETE ON outbox_relays TO relay_of_01",
     )
     .await;
@@ -416,6 +444,7 @@ async fn the_error_names_the_privileges_that_subscribers_need(db: Db) {
 
 /// A relay registers a named subscriber and an operator manages it, each with only its own privileges.
 pub(crate) async fn rights_are_enough(relay: &Db, operator: &Db) {
+    record_an_unnamed_handler(relay).await;
     let team = Team::succeeding();
     let mailer = relay!(relay, MAILER, team);
     drained(&mailer).await;

@@ -52,8 +52,7 @@ async fn unavailable(db: &Db) -> Option<Unavailable> {
 /// Simulates reaching the end of the wait.
 async fn pass_the_time(db: &Db) {
     let passed = db.ago(secs(1));
-    let sql =
-        format!("UPDATE outbox_paused SET paused_at = {passed} WHERE topic = 'lab.task/until'");
+    let sql = format!("UPDATE outbox_outages SET until = {passed} WHERE topic = 'lab.task'");
     assert_eq!(db.execute(&sql).await, 1);
 }
 
@@ -186,7 +185,8 @@ async fn an_outage_wait_applies_to_ordered_topics(db: Db) {
 async fn without_the_privilege_an_outage_wait_applies_to_one_relay_only(db: Db) {
     db.execute(
         "CREATE ROLE waits_alone LOGIN; GRANT SELECT, UPDATE, DELETE ON outbox TO waits_alone; \
-         GRANT SELECT ON outbox_history, outbox_paused TO waits_alone; \
+         GRANT SELECT ON outbox_history, outbox_pauses, outbox_outages, outbox_settings TO waits_alone; \
+         GRANT SELECT ON outbox_subscribers, outbox_lanes TO waits_alone; GRANT SELECT, INSERT, UPDATE ON outbox_topics TO waits_alone; \
          GRANT SELECT, INSERT, UPDATE, DELETE ON outbox_relays TO waits_alone",
     )
     .await;
@@ -196,7 +196,7 @@ async fn without_the_privilege_an_outage_wait_applies_to_one_relay_only(db: Db) 
         .await;
     all_delivered(&db).await;
     relay.shutdown().await.expect("stops");
-    assert_eq!(db.scalar("SELECT count(*) FROM outbox_paused").await, 0);
+    assert_eq!(db.scalar("SELECT count(*) FROM outbox_outages").await, 0);
     let calls = recorder.calls();
     assert_eq!(calls.len(), 3);
     assert!(calls[2].at - calls[0].at >= secs(1), "it waits");

@@ -181,5 +181,5 @@ async fn only_a_topic_can_be_paused(db: Db) {
         assert!(error.is_config(), "{error}");
         assert!(error.to_string().contains("lowercase"), "{error}");
     }
-    assert_eq!(db.scalar("SELECT count(*) FROM outbox_paused").await, 0);
+    assert_eq!(db.scalar("SELECT count(*) FROM outbox_pauses").await, 0);
 }

@@ -8,12 +8,11 @@ use outbox_tests::{
     relay,
     team::{ALL, MAILER, Team, once},
     wait::{LONG, millis, within},
-    worker::{Settings, Workers},
 };
 
 use crate::{
     fan_out::subscriptions::{pause, resume},
-    support::{all_delivered, drained, rows_left},
+    support::{drained, rows_left},
 };
 
 on_every_database! {
@@ -22,13 +21,12 @@ on_every_database! {
         resume_all_keeps_topics_that_were_paused_individually,
         individual_pauses_can_be_added_and_removed_during_pause_all,
         pause_all_covers_ordered_topics,
-        pause_all_covers_subscribers_and_keeps_the_fan_out_guard,
+        pause_all_covers_subscribers,
         subscribing_and_unsubscribing_do_not_affect_pause_all,
-        a_released_relay_respects_pause_all,
         pause_all_is_reported_and_journaled,
-        reserved_pause_reasons_are_rejected,
+        any_text_can_be_the_reason_for_a_pause,
     ],
-    servers: [a_topic_resumed_concurrently_with_pause_all_stays_paused]
+    servers: [two_subscribers_of_a_paused_topic_can_be_resumed_concurrently]
 }
 
 async fn pause_all(db: &Db, reason: Option<&str>) -> bool {
@@ -66,7 +64,7 @@ async fn pause_all_covers_existing_and_future_topics(db: Db) {
     rows_left(&db, 1).await;
     relay.shutdown().await.expect("stops");
     assert_eq!(finds(&db).await, 1);
-    assert_eq!(db.scalar("SELECT count(*) FROM outbox_paused").await, 0);
+    assert_eq!(db.scalar("SELECT count(*) FROM outbox_pauses").await, 0);
 }
 
 async fn resume_all_keeps_topics_that_were_paused_individually(db: Db) {
@@ -90,8 +88,8 @@ async fn individual_pauses_can_be_added_and_removed_during_pause_all(db: Db) {
     assert!(!pause(&db, TASK).await, "now it is");
     assert!(resume(&db, OTHER_TASK).await);
     assert!(!resume(&db, OTHER_TASK).await, "now it is not");
-    let rows = "SELECT count(*) FROM outbox_paused";
-    assert_eq!(db.scalar(rows).await, 3, "one of each, for released relays");
+    let rows = "SELECT count(*) FROM outbox_pauses";
+    assert_eq!(db.scalar(rows).await, 2, "of all topics, and of one");
     assert_eq!(finds(&db).await, 0);
     assert!(resume_all(&db).await);
     assert_eq!(finds(&db).await, 1);
@@ -110,7 +108,7 @@ async fn pause_all_covers_ordered_topics(db: Db) {
     assert_eq!(drained(&relay).await.delivered, 2);
 }
 
-async fn pause_all_covers_subscribers_and_keeps_the_fan_out_guard(db: Db) {
+async fn pause_all_covers_subscribers(db: Db) {
     let team = Team::succeeding();
     let relay = relay!(db, ALL, team);
     assert!(pause_all(&db, None).await);
@@ -121,10 +119,7 @@ async fn pause_all_covers_subscribers_and_keeps_the_fan_out_guard(db: Db) {
     assert!(resume_all(&db).await);
     drained(&relay).await;
     assert_eq!(team.starts(), [once(&["one"]), once(&[]), once(&["one"])]);
-    let paused = "SELECT count(*) FROM outbox_paused WHERE topic = ";
-    let paused = async |topic: &str| db.scalar(&format!("{paused}'{topic}'")).await;
-    assert_eq!(paused(TASK).await, 1, "for relays that know no subscribers");
-    assert_eq!(paused("lab.task@search").await, 1);
+    assert_eq!(db.scalar("SELECT count(*) FROM outbox_pauses").await, 1);
 }
 
 async fn subscribing_and_unsubscribing_do_not_affect_pause_all(db: Db) {
@@ -140,29 +135,10 @@ async fn subscribing_and_unsubscribing_do_not_affect_pause_all(db: Db) {
 
     assert!(pause_all(&db, None).await);
     each!(db, pool => db.outbox().unsubscribe_all(pool, TASK).await).expect("ends");
-    let paused = "SELECT count(*) FROM outbox_paused WHERE topic = 'lab.task'";
-    assert_eq!(db.scalar(paused).await, 1, "for released relays");
+    db.publish(&Task::named("two")).await;
+    assert_eq!(finds(&db).await, 0);
     assert!(resume_all(&db).await);
-    assert_eq!(db.scalar(paused).await, 0);
-}
-
-async fn a_released_relay_respects_pause_all(db: Db) {
-    let program = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it");
-    let released = Workers::new(&program, &db);
-    let mut old_relay = released.relay(&Settings::default());
-    db.publish(&Task::named("before")).await;
-    all_delivered(&db).await;
-    // The relay's topic has no messages at this point.
-    assert!(pause_all(&db, None).await);
-    // The relay notices the change within one poll.
-    tokio::time::sleep(millis(500)).await;
-    db.publish(&Task::named("after")).await;
-    tokio::time::sleep(millis(500)).await;
-    assert_eq!(db.count("state = 'pending' AND attempts = 0").await, 1);
-    assert!(resume_all(&db).await);
-    all_delivered(&db).await;
-    assert!(old_relay.runs());
-    old_relay.kill();
+    assert_eq!(finds(&db).await, 1);
 }
 
 async fn pause_all_is_reported_and_journaled(db: Db) {
@@ -196,47 +172,36 @@ async fn pause_all_is_reported_and_journaled(db: Db) {
     );
 }
 
-async fn reserved_pause_reasons_are_rejected(db: Db) {
-    assert!(pause_all(&db, Some(r#"it's "1\2" {é}"#)).await);
-    let rows = "SELECT count(*) FROM outbox_paused";
-    let before = db.scalar(rows).await;
-    for own in [
-        "delivered to subscribers",
-        "all topics are paused until `outbox resume --all`",
-    ] {
-        let paused = each!(db, pool => db.outbox().pause(pool, TASK, Some(own)).await);
-        let error = paused.expect_err("it would be taken for the library's");
-        assert!(error.is_config() && error.to_string().contains("is reserved"));
-    }
-    assert_eq!(db.scalar(rows).await, before);
+async fn any_text_can_be_the_reason_for_a_pause(db: Db) {
+    let reason = r#"it's "1\2" {é}"#;
+    assert!(pause_all(&db, Some(reason)).await);
+    let other = "delivered to subscribers";
+    let paused = each!(db, pool => db.outbox().pause(pool, TASK, Some(other)).await);
+    assert!(paused.expect("pauses"));
     let stats = each!(db, pool => db.outbox().stats(pool).await).expect("counts");
-    let reason = stats.all_paused.and_then(|all| all.reason);
-    assert_eq!(reason.as_deref(), Some(r#"it's "1\2" {é}"#));
+    assert_eq!(stats.paused[0].reason.as_deref(), Some(other));
+    let of_all = stats.all_paused.and_then(|all| all.reason);
+    assert_eq!(of_all.as_deref(), Some(reason));
 }
 
-/// Another operator resumes a topic that the global pause skipped because it was already paused. The topic must stay paused, or
-/// released relays would deliver its messages.
-async fn a_topic_resumed_concurrently_with_pause_all_stays_paused(db: Db) {
-    db.publish(&errand()).await;
-    db.publish(&Task::named("waits")).await;
-    assert!(pause(&db, OTHER_TASK).await);
+/// The first call replaces the topic's pause by pauses of the other subscribers. The second call must end one of those.
+async fn two_subscribers_of_a_paused_topic_can_be_resumed_concurrently(db: Db) {
+    drop(relay!(db, ALL, Team::succeeding()));
     assert!(pause(&db, TASK).await);
     let mut held = db.begin().await;
-    held.execute("UPDATE outbox_paused SET reason = 'held' WHERE topic = 'lab.task'")
+    held.execute("UPDATE outbox_pauses SET reason = 'held'")
         .await;
-    let operator = db.clone();
-    let pausing = tokio::spawn(async move { pause_all(&operator, None).await });
-    // The global pause reaches the locked topic after it has passed the other one.
+    let calls = ["lab.task@mailer", "lab.task@search"].map(|subscriber| {
+        let operator = db.clone();
+        tokio::spawn(async move { resume(&operator, subscriber).await })
+    });
     tokio::time::sleep(millis(300)).await;
-    let operator = db.clone();
-    let resuming = tokio::spawn(async move { resume(&operator, OTHER_TASK).await });
-    tokio::time::sleep(millis(300)).await;
-    assert!(!pausing.is_finished());
+    assert!(calls.iter().all(|call| !call.is_finished()));
     held.commit().await;
-    assert!(within(LONG, pausing).await.expect("runs"));
-    assert!(within(LONG, resuming).await.expect("runs"));
-    let paused = "SELECT count(*) FROM outbox_paused WHERE topic = 'lab.errand'";
-    assert_eq!(db.scalar(paused).await, 1);
-    assert!(resume_all(&db).await);
-    assert_eq!(db.scalar(paused).await, 0);
+    for call in calls {
+        assert!(within(LONG, call).await.expect("runs"));
+    }
+    let stats = each!(db, pool => db.outbox().stats(pool).await).expect("counts");
+    let paused = stats.paused.iter().map(|paused| &*paused.topic);
+    assert_eq!(Vec::from_iter(paused), ["lab.task@"]);
 }

@@ -45,7 +45,7 @@ on_every_database! {
         a_message_whose_fan_out_fails_blocks_its_lane,
         a_stopping_relay_does_not_block_other_relays,
     ],
-    direct: [ordered_subscribers_work_with_the_privileges_of_the_first_release]
+    direct: [an_unnamed_ordered_handler_needs_no_privileges_for_fan_out]
 }
 
 /// Waits until each subscriber has handled the expected number of changes.
@@ -211,7 +211,7 @@ async fn plain_sql_messages_reach_all_ordered_subscribers(db: Db) {
 }
 
 #[outbox::message(topic = "lab.account", ordered, version = 2, from = AccountChanged)]
-struct Rechanged {
+pub(super) struct Rechanged {
     #[outbox(key)]
     account: String,
     number: u32,
@@ -232,9 +232,9 @@ async fn read_both(change: Rechanged, State(seen): State<Seen>) {
     seen.push((change.account, change.number));
 }
 
-type Seen = Arc<std::sync::Mutex<Vec<(String, u32)>>>;
+pub(super) type Seen = Arc<std::sync::Mutex<Vec<(String, u32)>>>;
 
-static NEWER: outbox::Router<Seen> = outbox::router![read_both];
+pub(super) static NEWER: outbox::Router<Seen> = outbox::router![read_both];
 
 async fn a_newer_relay_gets_the_versions_that_the_lane_holder_cannot_read(db: Db) {
     let readers = Readers::content();
@@ -309,12 +309,14 @@ async fn a_transfer_includes_blocked_keys_and_their_queues(db: Db) {
     handled(&readers, [7, 6, 0]).await;
     relay.shutdown().await.expect("stops");
     assert_eq!(readers.books.0.done()["a"], [2, 3, 4, 5, 6]);
-    let left = db.count("topic LIKE 'lab.account@books/%k%'").await;
+    let left = db.count("subscriber = 'books' AND blocked_key <> 0").await;
     assert_eq!(left, 5, "b waits for its next attempt");
 }
 
 async fn the_last_remaining_ordered_subscriber_keeps_its_subscription(db: Db) {
     let readers = Readers::content();
+    // The first subscriber also subscribes the unnamed handler, which was there before it.
+    drop(relay!(db, PLAIN, readers));
     drop(relay!(db, AUDIT, readers));
     let relay = relay!(db, PLAIN, readers).spawn();
     change(&db, &["a"], 1..=2).await;
@@ -340,6 +342,8 @@ async fn order_is_kept_after_the_last_subscriber_is_removed(db: Db) {
         plain: dying_once(),
         ..Readers::content()
     };
+    // The first subscriber also subscribes the unnamed handler, which was there before it.
+    drop(relay!(db, PLAIN, readers));
     drop(relay!(db, AUDIT, readers));
     let plain = relay!(db, PLAIN, readers);
     change(&db, &["a", "b"], 1..=5).await;
@@ -349,7 +353,7 @@ async fn order_is_kept_after_the_last_subscriber_is_removed(db: Db) {
     let outbox = db.outbox();
     let returned = each!(db, pool => outbox.unsubscribe_all(pool, "lab.account").await);
     assert_eq!(returned.expect("returns"), 4);
-    assert_eq!(db.count("topic LIKE 'lab.account@audit/%'").await, 10);
+    assert_eq!(db.count("subscriber = 'audit' AND lane > 0").await, 10);
     drained(&plain).await;
     assert_eq!(readers.counts(), [0, 0, 8]);
     let redriven = each!(db, pool => db.outbox().dead_letters(pool).redrive_all().await);
@@ -357,11 +361,10 @@ async fn order_is_kept_after_the_last_subscriber_is_removed(db: Db) {
     drained(&plain).await;
     assert_eq!(readers.counts(), [0, 0, 14]);
     assert_eq!(readers.violations(), Vec::<String>::new());
-    // The topic is back in the state that relays of format 2 expect.
     change(&db, &["a", "b"], 8..=9).await;
     let moved = each!(db, pool => outbox.unorder(pool, "lab.account").await);
     assert_eq!(moved.expect("moves"), 4);
-    assert_eq!(db.count("topic = 'lab.account'").await, 4);
+    assert_eq!(db.count("subscriber = '' AND lane = 0").await, 4);
 }
 
 async fn retained_messages_are_replayed_in_order(db: Db) {
@@ -386,7 +389,7 @@ async fn retained_messages_are_replayed_in_order(db: Db) {
     assert!(pause(&db, "lab.account@books").await);
     assert!(replay().await.is_err());
     db.execute(&format!(
-        "UPDATE outbox_paused SET paused_at = {} WHERE topic = 'lab.account@books'",
+        "UPDATE outbox_pauses SET paused_at = {} WHERE subscriber = 'books'",
         db.ago(secs(60))
     ))
     .await;
@@ -434,12 +437,13 @@ async fn a_stopping_relay_does_not_block_other_relays(db: Db) {
     assert_eq!(readers.books.0.done()["a"], [2]);
 }
 
-async fn ordered_subscribers_work_with_the_privileges_of_the_first_release(db: Db) {
+async fn an_unnamed_ordered_handler_needs_no_privileges_for_fan_out(db: Db) {
     db.execute(
         "CREATE ROLE ordered_of_01 LOGIN; GRANT SELECT, UPDATE, DELETE ON outbox TO ordered_of_01; \
-         GRANT SELECT ON outbox_history, outbox_paused TO ordered_of_01; \
+         GRANT SELECT ON outbox_history, outbox_pauses, outbox_outages, outbox_settings TO ordered_of_01; \
+         GRANT SELECT ON outbox_subscribers, outbox_lanes TO ordered_of_01; GRANT SELECT, INSERT, UPDATE ON outbox_topics TO ordered_of_01; \
          GRANT SELECT, DELETE ON outbox_discarded TO ordered_of_01; \
-         GRANT SELECT, INSERT, UPDATE, DELETE ON outbox_relays, outbox_duties TO ordered_of_01",
+         GRANT SELECT, INSERT, UPDATE, DELETE ON outbox_relays, outbox_lanes, outbox_locks TO ordered_of_01",
     )
     .await;
     let role = db.as_role("ordered_of_01");

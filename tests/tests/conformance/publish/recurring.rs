@@ -377,7 +377,8 @@ async fn the_error_names_the_privileges_that_a_schedule_needs(db: Db) {
     let role = format!("{}_relay", inner.name());
     db.execute(&format!(
         "CREATE ROLE {role} LOGIN; GRANT SELECT, UPDATE, DELETE ON outbox TO {role}; \
-         GRANT SELECT ON outbox_history, outbox_paused TO {role}; \
+         GRANT SELECT ON outbox_history, outbox_pauses, outbox_outages, outbox_settings TO {role}; \
+         GRANT SELECT ON outbox_subscribers, outbox_lanes TO {role}; GRANT SELECT, INSERT, UPDATE ON outbox_topics TO {role}; \
          GRANT SELECT, INSERT, UPDATE, DELETE ON outbox_relays TO {role}"
     ))
     .await;
@@ -391,7 +392,7 @@ async fn the_error_names_the_privileges_that_a_schedule_needs(db: Db) {
     db.execute(grants).await;
     let relay = relay!(limited, ROUTER, Recorder::succeeding(); schedule(yearly()));
     drained(&relay).await;
-    let moved = "UPDATE outbox_duties SET held_until = held_until - interval '365 days'";
+    let moved = "UPDATE outbox_schedules SET last_tick = last_tick - interval '365 days'";
     db.execute(moved).await;
     assert_eq!(drained(&relay).await.delivered, 1);
     db.execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))

@@ -84,8 +84,8 @@ async fn upgrading_another_service_during_an_outage_loses_no_tick(db: Db) {
     for relay in &relays {
         assert_eq!(drained(relay).await.delivered, 0);
     }
-    // Older relays do not record when a pattern was enabled.
-    db.execute("DELETE FROM outbox_duties WHERE name LIKE '/enabled/%'")
+    // Tables that were upgraded may not say when a pattern was enabled.
+    db.execute("UPDATE outbox_schedules SET enabled_at = NULL")
         .await;
     let_years_pass(&relays[0], 3).await;
     for schedule in [&seven, &six] {

@@ -109,7 +109,7 @@ async fn a_relay_without_an_environment_name_skips_the_check(db: Db) {
     db.publish(&Task::named("one")).await;
     let relay = relay!(db, TASKS, Recorder::succeeding());
     assert_eq!(drained(&relay).await.delivered, 1);
-    assert_eq!(db.scalar("SELECT count(*) FROM outbox_paused").await, 0);
+    assert_eq!(db.scalar("SELECT count(*) FROM outbox_settings").await, 0);
     assert!(adopt(&db, "prod").await);
     db.publish(&Task::named("two")).await;
     assert_eq!(drained(&relay).await.delivered, 1);
@@ -152,7 +152,8 @@ async fn environment_names_are_validated_and_stored_verbatim(db: Db) {
 async fn a_relay_delivers_without_the_privilege_to_record_its_environment(db: Db) {
     db.execute(
         "CREATE ROLE names_nothing LOGIN; GRANT SELECT, UPDATE, DELETE ON outbox TO names_nothing; \
-         GRANT SELECT ON outbox_history, outbox_paused TO names_nothing; \
+         GRANT SELECT ON outbox_history, outbox_pauses, outbox_outages, outbox_settings TO names_nothing; \
+         GRANT SELECT ON outbox_subscribers, outbox_lanes TO names_nothing; GRANT SELECT, INSERT, UPDATE ON outbox_topics TO names_nothing; \
          GRANT SELECT, INSERT, UPDATE, DELETE ON outbox_relays TO names_nothing",
     )
     .await;
@@ -160,7 +161,7 @@ async fn a_relay_delivers_without_the_privilege_to_record_its_environment(db: Db
     let relay = relay!(role, TASKS, Recorder::succeeding(); outbox(&outbox_of(&db, "prod")));
     db.publish(&Task::named("one")).await;
     assert_eq!(drained(&relay).await.delivered, 1);
-    assert_eq!(db.scalar("SELECT count(*) FROM outbox_paused").await, 0);
+    assert_eq!(db.scalar("SELECT count(*) FROM outbox_settings").await, 0);
     assert!(adopt(&db, "staging").await);
     let relay = relay!(role, TASKS, Recorder::succeeding(); outbox(&outbox_of(&db, "prod")));
     within(LONG, relay.drain())
