@@ -15,6 +15,8 @@ on_every_database! {
     sqlite: [
         no_table_of_the_outbox_is_strict,
         check_constraints_accept_the_same_values_as_strict_tables,
+        the_columns_of_format_9_reject_values_of_another_type,
+        the_definitions_use_no_recent_syntax,
         a_file_is_migrated_while_other_connections_use_it,
         a_migration_leaves_the_applications_tables_unchanged,
         a_migration_that_fails_changes_nothing,
@@ -144,6 +146,9 @@ async fn check_constraints_accept_the_same_values_as_strict_tables(db: Db) {
         "'{}'",
     ];
     let strict = strict(&db).await;
+    // Format 6 is the last one that has all the tables of format 2.
+    let format_6 = db.empty().await;
+    format_6.execute(&scripts(&db, 1..=6, "outbox")).await;
     let tables = [
         "outbox",
         "outbox_history",
@@ -154,18 +159,79 @@ async fn check_constraints_accept_the_same_values_as_strict_tables(db: Db) {
     ];
     for table in tables {
         let columns = columns(&strict, table).await;
+        let renamed = |name: &str| name.replace("token", "fencing_token");
+        let latest = columns.iter().map(|(name, fits)| (renamed(name), *fits));
+        let mut latest: Vec<_> = latest.collect();
+        if table == "outbox_discarded" {
+            latest.push(("subscriber".to_owned(), "''"));
+        }
         for (column, _) in &columns {
             let mut refused = 0;
             for value in VALUES {
                 let before = stored(&strict, table, &columns, (column, value)).await;
-                let now = stored(&db, table, &columns, (column, value)).await;
+                let now = stored(&format_6, table, &columns, (column, value)).await;
                 assert_eq!(now, before, "{value} in {table}.{column}");
+                if !["outbox_paused", "outbox_duties"].contains(&table) {
+                    let now = stored(&db, table, &latest, (&renamed(column), value)).await;
+                    assert_eq!(now, before, "{value} in {table}.{column} of format 9");
+                }
                 refused += usize::from(now.is_none());
             }
             assert!(refused > 0, "{table}.{column} refuses something");
         }
     }
+    format_6.remove().await;
     strict.remove().await;
+}
+
+async fn the_columns_of_format_9_reject_values_of_another_type(db: Db) {
+    const ID: &str = "'00000000-0000-4000-8000-000000000001'";
+    let row = [("topic".to_owned(), "'a'"), ("payload".to_owned(), "'1'")];
+    let mut in_lane = row.to_vec();
+    in_lane.push(("lane".to_owned(), "1"));
+    for (column, valid) in [
+        ("subscriber", "'a'"),
+        ("lane", "16"),
+        ("blocked_key", "-1"),
+        ("sealed", "1"),
+        ("share", "16"),
+        ("seq", "1"),
+        ("claimed_by", ID),
+        ("retry_at", "1"),
+        ("message_id", ID),
+        ("copies", "1"),
+        ("subscribers_as_of", "1"),
+        ("expires_from", "1"),
+        ("expires_after_ms", "1"),
+        ("on_expiry", "'delete'"),
+        ("late_replacements", "1"),
+        ("erased_at", "1"),
+    ] {
+        let row: &[(String, &str)] = match column {
+            "blocked_key" => &in_lane,
+            _ => &row,
+        };
+        let accepted = stored(&db, "outbox", row, (column, valid)).await;
+        assert!(accepted.is_some(), "{valid} in {column}");
+        let all = ["x'35'", "5.5", "'x'"];
+        // Any text, and any number as text, is a value of the right type for `subscriber`.
+        let invalid = if column == "subscriber" { &all[..1] } else { &all[..] };
+        for &value in invalid {
+            let accepted = stored(&db, "outbox", row, (column, value)).await;
+            assert_eq!(accepted, None, "{value} in {column}");
+        }
+    }
+}
+
+/// SQLite parses every definition when it opens a file, including the triggers of the transition, which an INSERT also runs.
+async fn the_definitions_use_no_recent_syntax(db: Db) {
+    let file = strict(&db).await;
+    each!(file, pool => outbox::migrate(pool).await).expect("migrates");
+    for recent in ["->", "iif(", "unixepoch(", "RETURNING", "MATERIALIZED"] {
+        let sql = format!("SELECT count(*) FROM sqlite_schema WHERE instr(sql, '{recent}') > 0");
+        assert_eq!(file.scalar(&sql).await, 0, "{recent}");
+    }
+    file.remove().await;
 }
 
 /// The statements with which builds of format 2 publish and claim.
@@ -181,33 +247,39 @@ async fn a_file_is_migrated_while_other_connections_use_it(db: Db) {
     db.insert_tasks(TASK, 2_000).await;
     insert(&db, "dead", &[("state", "'dead'")]).await;
     let mut released = pool(&db).acquire().await.expect("connects");
-    let mut work = async |claimed: bool| {
+    let mut work = async |may_claim: bool| {
         let id = uuid::Uuid::now_v7().to_string();
         let published = sqlx::query(PUBLISH).bind(id).bind(TASK);
         let published = published.fetch_all(&mut *released).await;
         assert_eq!(published.expect("publishes").len(), 1);
         let claim = sqlx::query(CLAIM).bind("token").bind(TASK);
         let claim = claim.fetch_all(&mut *released).await;
-        assert_eq!(claim.expect("claims").len() == 1, claimed);
+        match may_claim {
+            true => assert_eq!(claim.expect("claims").len(), 1),
+            false => {
+                let error = claim.expect_err("the migration stops older relays");
+                assert!(error.to_string().contains("token"), "{error}");
+            }
+        }
     };
     work(true).await;
     let pages = "SELECT page_count FROM pragma_page_count";
     let rows = "SELECT sum(rowid * length(payload)) FROM outbox";
-    let before = (db.scalar(pages).await, db.scalar(rows).await);
+    let root = "SELECT rootpage FROM sqlite_schema WHERE name = 'outbox'";
+    let pages_before = db.scalar(pages).await;
+    let before = (db.scalar(root).await, db.scalar(rows).await);
     let other = db.another_pool(1).await;
     each!(other, pool => outbox::migrate(pool).await).expect("migrates");
-    let after = (db.scalar(pages).await, db.scalar(rows).await);
-    // The journal adds a table with three indexes, and subscribers add a table with one index.
-    assert!(
-        after.0 <= before.0 + 8 && after.1 == before.1,
-        "{before:?}, {after:?}"
-    );
+    // The table is not copied. The file only grows by the new tables, the transition's triggers and a wider index.
+    assert_eq!((db.scalar(root).await, db.scalar(rows).await), before);
+    let added = db.scalar(pages).await - pages_before;
+    assert!(added <= 36, "{added} pages were added to {pages_before}");
     assert_eq!(db.scalar(STRICT).await, 0);
-    work(true).await;
+    work(false).await;
     is_whole(&db).await;
     let counts = within(LONG, relay!(db, TASKS, Recorder::succeeding()).drain()).await;
     assert_eq!(counts.expect("drains").delivered, 2_002);
-    work(true).await;
+    work(false).await;
     drop(released);
     db.remove().await;
 }
@@ -229,7 +301,7 @@ async fn a_migration_leaves_the_applications_tables_unchanged(db: Db) {
     };
     let before = read().await;
     // Apply the scripts by hand, as any tool could, one format after the other and with a custom table name.
-    for versions in [1..=2, 3..=3, 4..=4, 5..=5, 6..=6] {
+    for versions in [1..=2, 3..=3, 4..=4, 5..=5, 6..=6, 7..=7, 8..=8, 9..=9] {
         file.execute(&scripts(&db, versions, "naïve-Outbox")).await;
     }
     assert_eq!(read().await, before);
