@@ -3,21 +3,26 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use sqlx::{Row as _, SqliteConnection};
 use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Route, Watermark,
+        Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Watermark,
         reclaim::{Expired, ExpiredRows, Run, reclaim},
         row::{Columns as _, routes_json},
         sql::statements,
     },
     Connected, Query,
-    values::millis,
+    values::{millis, of_route},
 };
-use crate::lifecycle::Retry;
+use crate::{
+    expiry::{OnExpiry, StoredExpiry},
+    lifecycle::Retry,
+    route::Route,
+};
 
 statements!("sql/claim.sql": now, probe, claim, claimed, claimed_at_once, expired, reclaim, dead_letter);
 
@@ -51,8 +56,7 @@ impl Claims for Connected {
         let query = super::query(&self.outbox.sqlite().claim.probe)
             .bind(routes_json(routes))
             .bind(cutoff.map(DbTime::floor_millis));
-        let rows = query.fetch_all(&mut self.connection).await?;
-        Probe::read(&rows, |route| rows[route].try_get(3))
+        Probe::read(&query.fetch_all(&mut self.connection).await?)
     }
 
     async fn claim(&mut self, claim: &Claim) -> Result<Vec<Claimed>, sqlx::Error> {
@@ -63,16 +67,15 @@ impl Claims for Connected {
         let mut tx = self.begin().await?;
         let now = now(&outbox).fetch_one(&mut *tx).await?.time(0)?;
         let of_claim = |sql| {
-            super::query(sql)
-                .bind(claim.route.topic)
-                .bind(claim.route.version.column())
+            of_route(sql, &claim.route)
                 .bind(claim.token.to_string())
                 .bind(now.floor_millis() + millis(claim.lease))
         };
         let due = claim.cutoff.map_or(now, |cutoff| cutoff.min(now));
         let query = of_claim(&statements.claim)
             .bind(due.floor_millis())
-            .bind(claim.limit);
+            .bind(claim.limit)
+            .bind(claim.relay.to_string());
         let claimed = query.execute(&mut *tx).await?.rows_affected();
         let all = of_claim(&statements.claimed_at_once)
             .fetch_one(&mut *tx)
@@ -102,9 +105,7 @@ impl Claims for Connected {
         alone: bool,
     ) -> Result<Reclaimed, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let expired = super::query(&outbox.sqlite().claim.expired)
-            .bind(claim.route.topic)
-            .bind(claim.route.version.column())
+        let expired = of_route(&outbox.sqlite().claim.expired, &claim.route)
             .bind(claim.limit)
             .bind(claim.cutoff.map(DbTime::floor_millis));
         let write_lock = Arc::clone(&self.write_lock);
@@ -117,26 +118,56 @@ impl Claims for Connected {
     }
 }
 
+/// A row in the JSON text that `claimed_at_once` returns. The fields are in the order of its columns.
+#[derive(Deserialize)]
+struct Packed<'a> {
+    id: Uuid,
+    key: Option<String>,
+    payload: String,
+    headers: Option<String>,
+    attempts: u32,
+    created_at: i64,
+    due_at: i64,
+    message_id: Option<Uuid>,
+    expires_from: Option<i64>,
+    expires_after_ms: Option<i64>,
+    #[serde(borrow)]
+    on_expiry: Option<&'a str>,
+}
+
+impl Packed<'_> {
+    fn claimed(self, claimed_at: DbTime) -> Claimed {
+        let expiry = StoredExpiry {
+            from: self.expires_from.map(DbTime::from_millis),
+            after: self.expires_after_ms.map(StoredExpiry::duration),
+            then: self.on_expiry.map(OnExpiry::of_column),
+        };
+        Claimed {
+            id: self.id,
+            message_id: self.message_id,
+            expiry: (expiry != StoredExpiry::default()).then(|| Box::new(expiry)),
+            key: self.key,
+            payload: self.payload,
+            headers: self.headers,
+            attempts: self.attempts,
+            unsettled_before: 0,
+            created_at: DbTime::from_millis(self.created_at),
+            unreadable: false,
+            due_at: DbTime::from_millis(self.due_at),
+            claimed_at,
+            address: None,
+        }
+    }
+}
+
 /// Parses the JSON text that `claimed_at_once` returns.
 fn unpacked(text: &str, claimed_at: DbTime) -> Result<Vec<Claimed>, sqlx::Error> {
     // Discard serde's error message, because it would quote the value.
     let damaged =
         |_| sqlx::Error::Decode("a claimed row has a value that is invalid for its column".into());
-    let rows: Vec<_> = serde_json::from_str(text).map_err(damaged)?;
-    let claimed = |(id, key, payload, headers, attempts, created_at, due_at)| Claimed {
-        id,
-        key,
-        payload,
-        headers,
-        attempts,
-        unsettled_before: 0,
-        created_at: DbTime::from_millis(created_at),
-        unreadable: false,
-        due_at: DbTime::from_millis(due_at),
-        claimed_at,
-        address: None,
-    };
-    Ok(rows.into_iter().map(claimed).collect())
+    let rows: Vec<Packed<'_>> = serde_json::from_str(text).map_err(damaged)?;
+    let rows = rows.into_iter().map(|row| row.claimed(claimed_at));
+    Ok(rows.collect())
 }
 
 /// Expired rows, found by a query.
@@ -178,7 +209,8 @@ impl ExpiredRows for Rows<'_> {
         let query = super::query(&self.outbox.sqlite().claim.reclaim)
             .bind(Value::from_iter(unsettled).to_string())
             .bind(self.claim.token.to_string())
-            .bind(millis(self.claim.lease));
+            .bind(millis(self.claim.lease))
+            .bind(self.claim.relay.to_string());
         Claimed::read(&query.fetch_all(&mut *self.tx).await?)
     }
 

@@ -1,7 +1,7 @@
 //! Lanes of ordered topics.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashSet},
     sync::Arc,
     time::Duration,
 };
@@ -14,16 +14,23 @@ use uuid::Uuid;
 use super::{
     super::{
         COUNTED, DbTime, Entry, Executor, FirstInLine, KeptLane, Lanes, Line, On, OrderedClaim,
-        OrderedRow, Place, Prepared, Restored, Restorer, row::Columns as _, sql::statements,
+        OrderedRow, Prepared, Restored, Restorer,
+        lanes::{FirstInLane, LaneProbe},
+        row::Columns as _,
+        sql::statements,
+        subscribers::FreshInOrder,
     },
     Connected, Query,
-    values::millis,
+    claim::data_version,
+    values::{millis, of_queue},
 };
-use crate::lane::{LaneKey, lane};
+use crate::{
+    lane::LaneKey,
+    route::{Queue, lane_column, lane_of_column},
+};
 
 statements!("sql/lanes.sql":
-    take, keep, leave, live, restore, lines, held, unread, dead, due, claim, settled, plain, spread,
-    first, pass_over, gather,
+    take, keep, leave, live, restore, lines, probe, held, due, claim, unsorted, spread, first, pass_over, gather,
 );
 
 #[async_trait]
@@ -31,11 +38,15 @@ impl Lanes for Connected {
     async fn take_lanes(
         &mut self,
         relay: Uuid,
-        lanes: &[String],
+        queue: Queue<&str>,
+        lanes: &[usize],
         hold: Duration,
-    ) -> Result<Vec<String>, sqlx::Error> {
-        let take = super::query(&self.outbox.sqlite().lanes.take);
-        self.hold(take, relay, lanes, hold).await
+    ) -> Result<Vec<usize>, sqlx::Error> {
+        let query = of_queue(&self.outbox.sqlite().lanes.take, queue)
+            .bind(lanes_json(lanes.iter().copied()))
+            .bind(relay.to_string())
+            .bind(millis(hold));
+        read_lanes(&self.write(query).await?)
     }
 
     async fn keep_lanes(
@@ -43,42 +54,101 @@ impl Lanes for Connected {
         relay: Uuid,
         lanes: &[KeptLane],
         hold: Duration,
-    ) -> Result<Vec<String>, sqlx::Error> {
-        let keep = super::query(&self.outbox.sqlite().lanes.keep);
-        let lanes: Vec<_> = lanes.iter().map(|lane| lane.name.clone()).collect();
-        self.hold(keep, relay, &lanes, hold).await
+    ) -> Result<Vec<usize>, sqlx::Error> {
+        let asked = lanes.iter().map(|KeptLane { queue, lane, .. }| {
+            (queue.topic, queue.subscriber, lane_column(Some(*lane)))
+        });
+        let asked = json!(Vec::from_iter(asked)).to_string();
+        let query = super::query(&self.outbox.sqlite().lanes.keep)
+            .bind(asked)
+            .bind(relay.to_string())
+            .bind(millis(hold));
+        let mut kept = HashSet::new();
+        for row in self.write(query).await? {
+            kept.insert((row.queue(0)?, lane_of_column(row.small(2)?)));
+        }
+        let is_kept = |n: &usize| kept.contains(&(lanes[*n].queue.owned(), Some(lanes[*n].lane)));
+        Ok((0..lanes.len()).filter(is_kept).collect())
     }
 
-    async fn leave_lanes(&mut self, relay: Uuid, lanes: &[String]) -> Result<(), sqlx::Error> {
-        let query = super::query(&self.outbox.sqlite().lanes.leave)
-            .bind(json!(lanes).to_string())
+    async fn leave_lanes(
+        &mut self,
+        relay: Uuid,
+        queue: Queue<&str>,
+        lanes: &[usize],
+    ) -> Result<(), sqlx::Error> {
+        let query = of_queue(&self.outbox.sqlite().lanes.leave, queue)
+            .bind(lanes_json(lanes.iter().copied()))
             .bind(relay.to_string());
-        self.write(vec![query]).await.map(drop)
+        self.write(query).await.map(drop)
     }
 
-    async fn restore_lane(&mut self, lane: &str, _by: Restorer) -> Result<Restored, sqlx::Error> {
+    async fn restore_lane(
+        &mut self,
+        queue: Queue<&str>,
+        lane: usize,
+        _by: Restorer,
+    ) -> Result<Restored, sqlx::Error> {
         let outbox = self.outbox.clone();
         let statements = &outbox.sqlite().lanes;
+        let lane = lane_column(Some(lane));
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;
         // One transaction, so that no lease is renewed between the two statements.
         let mut tx = self.begin().await?;
-        let live = super::query(&statements.live).bind(lane.to_owned());
+        let live = of_queue(&statements.live, queue).bind(lane);
         let live = live.fetch_one(&mut *tx).await?.maybe_age(0)?;
         if let Some(wait) = live.filter(|wait| !wait.is_zero()) {
             return Ok(Restored::Wait(wait));
         }
-        let restore = super::query(&statements.restore).bind(lane.to_owned());
+        let restore = of_queue(&statements.restore, queue).bind(lane);
         let restored = restore.execute(&mut *tx).await?.rows_affected();
         tx.commit().await?;
         Ok(Restored::Rows(restored))
     }
 
-    async fn lines(&mut self, topic: &str) -> Result<Vec<Line>, sqlx::Error> {
-        let query = super::query(&self.outbox.sqlite().lanes.lines).bind(topic.to_owned());
+    async fn lines(&mut self, queue: Queue<&str>) -> Result<Vec<Line>, sqlx::Error> {
+        let query = of_queue(&self.outbox.sqlite().lanes.lines, queue);
         let rows = query.fetch_all(&mut self.connection).await?;
         let lines = rows.iter().filter_map(|row| Line::read(row).transpose());
         lines.collect()
+    }
+
+    /// Ignores the watermarks, because SQLite has no unwritten rows.
+    async fn probe_lanes(
+        &mut self,
+        queue: Queue<&str>,
+        lanes: &[(usize, Option<DbTime>)],
+        cutoff: Option<DbTime>,
+    ) -> Result<LaneProbe, sqlx::Error> {
+        // Read this before the probe, so that any commit after the probe counts as a change.
+        self.data_version = data_version(&mut self.connection).await?;
+        let asked = lanes_json(lanes.iter().map(|(lane, _)| *lane));
+        let query = of_queue(&self.outbox.sqlite().lanes.probe, queue)
+            .bind(asked)
+            .bind(cutoff.map(DbTime::floor_millis));
+        let row = query.fetch_one(&mut self.connection).await?;
+        let variants: Vec<(i16, Option<i64>)> = serde_json::from_str(&row.text(6)?)
+            .map_err(|error| sqlx::Error::Decode(Box::new(error)))?;
+        let first_in = |lane: usize| {
+            let of_lane = variants
+                .iter()
+                .filter(|(column, _)| lane_of_column(*column) == Some(lane));
+            let due_at = of_lane.filter_map(|(_, due_at)| *due_at).min();
+            FirstInLane {
+                written: due_at.map(DbTime::from_millis),
+                unwritten: None,
+            }
+        };
+        let unsorted = [row.maybe_time(4)?, row.maybe_time(5)?];
+        Ok(LaneProbe {
+            now: row.time(0)?,
+            is_paused: row.flag(1)?,
+            has_subscribers: row.flag(2)?,
+            unavailable_until: row.maybe_time(3)?,
+            unsorted: unsorted.into_iter().flatten().min(),
+            lanes: lanes.iter().map(|(lane, _)| first_in(*lane)).collect(),
+        })
     }
 
     async fn claim_in_order(
@@ -90,39 +160,30 @@ impl Lanes for Connected {
         let _held = write_lock.acquire().await;
         let mut tx = self.begin().await?;
         let first = next(&outbox, &mut tx, claim).await?;
-        let ids: Vec<_> = first.iter().map(|found| found.id).collect();
+        let ids: Vec<_> = first.iter().map(|found| found.position.id).collect();
         let query = super::query(&outbox.sqlite().lanes.claim)
             .bind(json!(ids).to_string())
             .bind(claim.token.to_string())
-            .bind(millis(claim.lease));
+            .bind(millis(claim.lease))
+            .bind(claim.relay.to_string());
         let rows = query.fetch_all(&mut *tx).await?;
         tx.commit().await?;
-        let mut rows = OrderedRow::read(&rows, |_| Ok(claim.token))?;
-        // Many rows can share a millisecond, so sort them in the order in which they were selected.
-        let places = first.iter().enumerate();
-        let places: HashMap<_, _> = places
-            .map(|(n, found)| (found.id, (n, found.rowid.unwrap_or_default())))
-            .collect();
-        rows.sort_by_key(|found| places.get(&found.row.id).copied());
-        for found in &mut rows {
-            found.place = places.get(&found.row.id).map_or(0, |(_, rowid)| *rowid);
-        }
-        Ok(rows)
+        OrderedRow::read(&rows, |_| Ok(claim.token))
     }
 
-    async fn spread(&mut self, topic: &'static str, limit: u32) -> Result<u64, sqlx::Error> {
+    async fn spread(&mut self, queue: Queue<&str>, limit: u32) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();
         let statements = &outbox.sqlite().lanes;
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;
         let mut tx = self.begin().await?;
-        let settled = super::query(&statements.settled).bind(topic);
-        settled.execute(&mut *tx).await?;
-        let plain = super::query(&statements.plain).bind(topic).bind(limit);
+        let expired = of_queue(&statements.restore, queue).bind(lane_column(None));
+        expired.execute(&mut *tx).await?;
+        let unsorted = of_queue(&statements.unsorted, queue).bind(limit);
         let mut lanes = BTreeMap::new();
-        for row in plain.fetch_all(&mut *tx).await? {
-            let key = LaneKey::of(row.maybe_text(1)?.as_deref());
-            lanes.insert(row.id(0)?, lane(topic, key.lane()));
+        for row in unsorted.fetch_all(&mut *tx).await? {
+            let key = LaneKey::of(row.maybe_text(3)?.as_deref());
+            lanes.insert(row.id(0)?, lane_column(Some(key.lane())));
         }
         let spread = super::query(&statements.spread).bind(json!(lanes).to_string());
         let moved = spread.execute(&mut *tx).await?.rows_affected();
@@ -130,30 +191,33 @@ impl Lanes for Connected {
         Ok(moved)
     }
 
-    async fn first_in_line(&mut self, line: &str) -> Result<Option<FirstInLine>, sqlx::Error> {
-        let query = super::query(&self.outbox.sqlite().lanes.first)
-            .bind(line.to_owned())
-            .bind(COUNTED);
+    async fn first_in_line(
+        &mut self,
+        queue: Queue<&str>,
+        key: LaneKey,
+    ) -> Result<Option<FirstInLine>, sqlx::Error> {
+        let query = of_line(&self.outbox.sqlite().lanes.first, queue, key).bind(COUNTED);
         let row = query.fetch_optional(&mut self.connection).await?;
         row.as_ref().map(FirstInLine::read).transpose()
     }
 
     async fn pass_over(
         &mut self,
-        line: &str,
-        lane: &str,
+        queue: Queue<&str>,
+        key: LaneKey,
         entry: &Entry,
     ) -> Result<u64, sqlx::Error> {
-        let query = super::query(&self.outbox.sqlite().lanes.pass_over)
-            .bind(line.to_owned())
-            .bind(lane.to_owned());
+        let query = of_line(&self.outbox.sqlite().lanes.pass_over, queue, key);
         self.change(query, entry).await
     }
 
-    async fn gather(&mut self, topic: &str, limit: u32, entry: &Entry) -> Result<u64, sqlx::Error> {
-        let query = super::query(&self.outbox.sqlite().lanes.gather)
-            .bind(topic.to_owned())
-            .bind(limit);
+    async fn gather(
+        &mut self,
+        queue: Queue<&str>,
+        limit: u32,
+        entry: &Entry,
+    ) -> Result<u64, sqlx::Error> {
+        let query = of_queue(&self.outbox.sqlite().lanes.gather, queue).bind(limit);
         self.change(query, entry).await
     }
 }
@@ -172,63 +236,65 @@ impl Connected {
         tx.commit().await.map(|()| changed)
     }
 
-    async fn hold(
-        &mut self,
-        query: Query,
-        relay: Uuid,
-        lanes: &[String],
-        hold: Duration,
-    ) -> Result<Vec<String>, sqlx::Error> {
-        let query = query
-            .bind(json!(lanes).to_string())
-            .bind(relay.to_string())
-            .bind(millis(hold));
-        let rows = self.write(vec![query]).await?;
-        rows.iter().map(|row| row.text(0)).collect()
-    }
-
-    /// Runs statements as one transaction.
-    async fn write(&mut self, statements: Vec<Query>) -> Result<Vec<SqliteRow>, sqlx::Error> {
+    /// Runs a statement in a write transaction.
+    async fn write(&mut self, statement: Query) -> Result<Vec<SqliteRow>, sqlx::Error> {
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;
         let mut tx = self.begin().await?;
-        let mut rows = Vec::new();
-        for statement in statements {
-            rows.extend(statement.fetch_all(&mut *tx).await?);
-        }
+        let rows = statement.fetch_all(&mut *tx).await?;
         tx.commit().await?;
         Ok(rows)
     }
 }
 
-/// A due row, with the values that determine its order.
-pub(super) struct Next {
+/// Starts a query on a key's queue. Its first four parameters are `topic`, `subscriber`, `lane` and `blocked_key`.
+fn of_line(sql: &Arc<str>, queue: Queue<&str>, key: LaneKey) -> Query {
+    of_queue(sql, queue)
+        .bind(lane_column(Some(key.lane())))
+        .bind(key.column())
+}
+
+/// Encodes lanes as a JSON array of values of the `lane` column.
+fn lanes_json(lanes: impl Iterator<Item = usize>) -> String {
+    let columns = lanes.map(|lane| lane_column(Some(lane)));
+    serde_json::Value::from_iter(columns).to_string()
+}
+
+/// Reads the `lane` column of each row.
+fn read_lanes(rows: &[SqliteRow]) -> Result<Vec<usize>, sqlx::Error> {
+    let lanes = rows.iter().map(|row| row.small(0).map(lane_of_column));
+    lanes.filter_map(Result::transpose).collect()
+}
+
+/// The position of a row in the order of its queue.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
     due_at: DbTime,
-    rowid: Option<i64>,
-    pub(super) id: Uuid,
+    seq: i64,
+    id: Uuid,
+}
+
+impl Position {
+    /// Reads the first three columns of `due` and `unsorted`.
+    fn read(row: &SqliteRow) -> Result<Self, sqlx::Error> {
+        Ok(Self {
+            id: row.id(0)?,
+            due_at: row.time(1)?,
+            seq: row.maybe_big(2)?.unwrap_or_default(),
+        })
+    }
+}
+
+/// A row of the statement `due`.
+pub(super) struct Next {
+    position: Position,
     row: SqliteRow,
 }
 
 impl Next {
-    fn read(row: SqliteRow) -> Result<Self, sqlx::Error> {
-        Ok(Self {
-            id: row.id(0)?,
-            due_at: row.time(1)?,
-            rowid: row.maybe_big(2)?,
-            row,
-        })
-    }
-
-    fn waits(&self) -> Result<bool, sqlx::Error> {
-        Ok(self.row.maybe_big(3)? == Some(1))
-    }
-
-    pub(super) fn key(&self) -> Result<Option<String>, sqlx::Error> {
-        self.row.maybe_text(4)
-    }
-
-    fn place(&self) -> (DbTime, Option<i64>, Uuid) {
-        (self.due_at, self.rowid, self.id)
+    pub(super) fn fresh(&self) -> Result<FreshInOrder, sqlx::Error> {
+        let message = (self.position.id, self.row.flag(4)?);
+        Ok((message, self.row.maybe_text(3)?))
     }
 }
 
@@ -238,59 +304,33 @@ pub(super) async fn next(
     tx: &mut SqliteConnection,
     claim: &OrderedClaim,
 ) -> Result<Vec<Next>, sqlx::Error> {
+    let statements = &outbox.sqlite().lanes;
+    let held = of_queue(&statements.held, claim.queue).bind(claim.relay.to_string());
+    let held = read_lanes(&held.fetch_all(&mut *tx).await?)?;
+    // A row that is in no lane yet may have the same key as any later row.
+    let unsorted = of_queue(&statements.unsorted, claim.queue).bind(1);
+    let unsorted = unsorted.fetch_optional(&mut *tx).await?;
+    let unsorted = unsorted.as_ref().map(Position::read).transpose()?;
     let mut rows = Vec::new();
     for place in &claim.places {
-        rows.append(&mut due(outbox, &mut *tx, claim, place).await?);
+        if !held.contains(&place.number) {
+            continue;
+        }
+        let due = of_queue(&statements.due, claim.queue)
+            .bind(lane_column(Some(place.number)))
+            .bind(place.blocked_key.map_or(0, LaneKey::column))
+            .bind(claim.cutoff.map(DbTime::floor_millis))
+            .bind(place.limit);
+        for row in due.fetch_all(&mut *tx).await? {
+            let position = Position::read(&row)?;
+            let (is_readable, awaits_retry) = (claim.versions.contains(&row.int(5)?), row.flag(6)?);
+            if !is_readable || awaits_retry || unsorted.is_some_and(|first| first < position) {
+                break;
+            }
+            rows.push(Next { position, row });
+        }
     }
-    rows.sort_unstable_by_key(Next::place);
+    rows.sort_unstable_by_key(|next| next.position);
     rows.truncate(claim.limit as usize);
     Ok(rows)
-}
-
-/// Returns the rows that can be claimed from one lane or key's queue.
-async fn due(
-    outbox: &Prepared,
-    tx: &mut SqliteConnection,
-    claim: &OrderedClaim,
-    place: &Place,
-) -> Result<Vec<Next>, sqlx::Error> {
-    let statements = &outbox.sqlite().lanes;
-    let held = super::query(&statements.held)
-        .bind(place.lane.clone())
-        .bind(claim.relay.to_string());
-    if held.fetch_optional(&mut *tx).await?.is_none() {
-        return Ok(Vec::new());
-    }
-    if place.is_line() {
-        let dead = super::query(&statements.dead).bind(place.name.clone());
-        if dead.fetch_optional(&mut *tx).await?.is_some() {
-            return Ok(Vec::new());
-        }
-    }
-    let unread = super::query(&statements.unread)
-        .bind(place.name.clone())
-        .bind(*claim.versions.start())
-        .bind(*claim.versions.end());
-    let unread = unread.fetch_optional(&mut *tx).await?;
-    let unread = unread.map(|row| row.maybe_big(0)).transpose()?.flatten();
-    let mut due = Vec::new();
-    for version in claim.versions.clone() {
-        let query = super::query(&statements.due)
-            .bind(place.name.clone())
-            .bind(version)
-            .bind(claim.cutoff.map(DbTime::floor_millis))
-            .bind(unread)
-            .bind(place.limit);
-        for row in query.fetch_all(&mut *tx).await? {
-            due.push(Next::read(row)?);
-        }
-    }
-    due.sort_unstable_by_key(Next::place);
-    due.truncate(place.limit as usize);
-    for found in &due {
-        if found.waits()? {
-            return Ok(Vec::new());
-        }
-    }
-    Ok(due)
 }

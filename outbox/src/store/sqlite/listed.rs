@@ -13,7 +13,7 @@ use super::{
     },
     Connected,
     claim::Rows,
-    values::millis,
+    values::{millis, of_route},
 };
 use crate::lifecycle::Retry;
 
@@ -27,9 +27,7 @@ impl ListedClaims for Connected {
             false => &statements.due,
             true => &statements.expired,
         };
-        let query = super::query(sql)
-            .bind(claim.route.topic)
-            .bind(claim.route.version.column())
+        let query = of_route(sql, &claim.route)
             .bind(claim.limit)
             .bind(claim.cutoff.map(DbTime::floor_millis));
         let rows = query.fetch_all(&mut self.connection).await?;
@@ -48,7 +46,8 @@ impl ListedClaims for Connected {
         let due = super::query(&statements.claim)
             .bind(json!(ids).to_string())
             .bind(claim.token.to_string())
-            .bind(millis(claim.lease));
+            .bind(millis(claim.lease))
+            .bind(claim.relay.to_string());
         let expired = super::query(&statements.reclaim).bind(json!(ids).to_string());
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;

@@ -20,13 +20,21 @@ const MIGRATIONS: Migrations = Migrations {
 
 /// Returns the migration scripts. The script for table format 3 creates a temporary trigger that guards its history entry, so a
 /// statement that drops the trigger is appended after that entry.
-pub(super) fn scripts(table: &Table) -> Vec<MigrationScript> {
+pub(super) fn scripts(table: &Table, is_new: bool) -> Vec<MigrationScript> {
     const END: &str = "DROP TRIGGER temp.\"outbox_any_reader\";\n";
-    let mut scripts = MIGRATIONS.rendered(table);
+    let mut scripts = MIGRATIONS.rendered(table, is_new);
     for script in scripts.iter_mut().filter(|script| script.version == 3) {
         script.sql += &table.render(END, DEFAULT_SCHEMA);
     }
     scripts
+}
+
+pub(super) fn transition_end_script(table: &Table) -> String {
+    MIGRATIONS.transition_end(table)
+}
+
+pub(super) fn down_script(table: &Table) -> String {
+    MIGRATIONS.down(table)
 }
 
 pub(super) fn inbox_script(table: &Table) -> String {
@@ -35,13 +43,20 @@ pub(super) fn inbox_script(table: &Table) -> String {
 }
 
 pub(super) async fn migrate_inbox(store: &Sqlite) -> Result<(), Error> {
-    const OPERATION: &str = "creating the inbox table";
-    let begin = store.pool.begin_with("BEGIN IMMEDIATE").await;
-    let mut tx = begin.context(OPERATION)?;
     let script = inbox_script(&store.outbox.settings().table);
-    let made = tx.execute(AssertSqlSafe(script)).await;
-    made.context(OPERATION)?;
-    tx.commit().await.context(OPERATION)
+    run(store, script).await.context("creating the inbox table")
+}
+
+pub(super) async fn end_transition(store: &Sqlite) -> Result<(), Error> {
+    let script = transition_end_script(&store.outbox.settings().table);
+    run(store, script).await.context("ending the transition")
+}
+
+/// Runs a script in one transaction, with the file's write lock.
+async fn run(store: &Sqlite, script: String) -> Result<(), sqlx::Error> {
+    let mut tx = store.pool.begin_with("BEGIN IMMEDIATE").await?;
+    tx.execute(AssertSqlSafe(script)).await?;
+    tx.commit().await
 }
 
 pub(super) async fn migrate(store: &Sqlite) -> Result<(), Error> {
@@ -70,7 +85,7 @@ async fn migrate_on(store: &Sqlite, connection: &mut SqliteConnection) -> Result
         return compatible(&known);
     }
     let newest = known.iter().map(|step| step.version).max().unwrap_or(0);
-    for script in scripts(table) {
+    for script in scripts(table, newest == 0) {
         if script.version > newest.unsigned_abs() {
             tx.execute(AssertSqlSafe(script.sql))
                 .await

@@ -7,7 +7,6 @@
 //! * `INDEXED BY` selects an index, which may be the primary key's. The planner's own choice depends on statistics, and those are
 //!   likely to have been collected while the outbox was empty, as it usually is.
 
-mod amend;
 mod claim;
 mod lanes;
 mod listed;
@@ -33,7 +32,7 @@ use sqlx::{
 #[cfg(feature = "testing")]
 pub(super) use self::testing::take_one;
 use self::write_lock::WriteLock;
-pub(super) use self::{amend::amend, publish::insert, values::bind};
+pub(super) use self::{publish::insert, values::bind};
 use super::{
     Access, Admin, Executor, Limits, ListenerAddress, ListenerFactory, MigrationScript,
     MissingRights, On, Prepared, Session, Settings, Store, Uses, Version, admin::Connection,
@@ -49,7 +48,6 @@ pub(super) struct Statements {
     lanes: lanes::Statements,
     listed: listed::Statements,
     settle: settle::Statements,
-    amend: amend::Statements,
     subscribers: subscribers::Statements,
     #[cfg(feature = "testing")]
     testing: testing::Statements,
@@ -67,7 +65,6 @@ impl Statements {
             lanes: lanes::Statements::new(render),
             listed: listed::Statements::new(render),
             settle: settle::Statements::new(render),
-            amend: amend::Statements::new(render),
             subscribers: subscribers::Statements::new(render),
             #[cfg(feature = "testing")]
             testing: testing::Statements::new(render),
@@ -164,8 +161,20 @@ impl Store for Sqlite {
         migrate::migrate(self).await
     }
 
-    fn migration_scripts(&self) -> Vec<MigrationScript> {
-        migrate::scripts(&self.outbox.settings().table)
+    fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript> {
+        migrate::scripts(&self.outbox.settings().table, is_new)
+    }
+
+    async fn end_transition(&self) -> Result<(), Error> {
+        migrate::end_transition(self).await
+    }
+
+    fn transition_end_script(&self) -> String {
+        migrate::transition_end_script(&self.outbox.settings().table)
+    }
+
+    fn down_script(&self) -> String {
+        migrate::down_script(&self.outbox.settings().table)
     }
 
     async fn migrate_inbox(&self) -> Result<(), Error> {

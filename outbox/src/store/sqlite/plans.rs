@@ -4,7 +4,7 @@ use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use sqlx::{AssertSqlSafe, Connection as _, Row as _, SqliteConnection, SqlitePool};
 
-use super::{DEFAULT_SCHEMA, amend, claim, listed, publish, settle};
+use super::{DEFAULT_SCHEMA, claim, lanes, listed, publish, settle, subscribers};
 use crate::store::{Table, sql::find};
 
 /// Returns the query plan of each statement.
@@ -40,12 +40,12 @@ async fn no_plan_depends_on_statistics() {
     claim::Statements::new(render);
     listed::Statements::new(render);
     settle::Statements::new(render);
-    amend::Statements::new(render);
+    lanes::Statements::new(render);
+    subscribers::Statements::new(render);
     for file in [
         include_str!("sql/dead_letters.sql"),
         include_str!("sql/purge.sql"),
         include_str!("sql/register.sql"),
-        include_str!("sql/stats.sql"),
     ] {
         for name in file
             .lines()
@@ -53,6 +53,10 @@ async fn no_plan_depends_on_statistics() {
         {
             render(find(file, name));
         }
+    }
+    for name in ["stats", "failing"] {
+        let walk = find(include_str!("sql/routes.sql"), "walk");
+        render(&format!("{walk}\n{}", find(include_str!("sql/stats.sql"), name)));
     }
     let statements = statements.take();
     assert!(statements.len() > 30);

@@ -24,6 +24,8 @@ pub(super) struct Statements {
     returning: [Arc<str>; 2],
     /// The same statements without RETURNING, which makes SQLite create a temporary table.
     counting: [Arc<str>; 2],
+    /// The same statements for ids that a publisher chose, which subscribers' copies may have as their `message_id`.
+    with_own_ids: [Arc<str>; 2],
     existing: Arc<str>,
 }
 
@@ -36,6 +38,10 @@ const PLAIN_CAPTURED: &str = r#"INSERT INTO "main"."outbox" ("topic", "payload",
 VALUES ('orders.placed', '{"order": 42}', 'pending', NULL);
 "#;
 
+/// The condition of `one_with_own_id`, for the statement `many`.
+const UNLESS_COPIED: &str = r#"WHERE NOT EXISTS (
+    SELECT 1 FROM "main"."outbox" AS copy INDEXED BY "outbox_copies" WHERE copy.message_id = value->>0)"#;
+
 impl Statements {
     pub(super) fn new(render: impl Fn(&str) -> Arc<str>, captured: bool) -> Self {
         let writing = |sql: &str| render(&written(sql, captured));
@@ -46,6 +52,10 @@ impl Statements {
         Self {
             returning: inserts.map(writing),
             counting: inserts.map(|sql| writing(sql.trim_end_matches("RETURNING id"))),
+            with_own_ids: [
+                writing(block!("sql/publish.sql", one_with_own_id)),
+                writing(&inserts[1].replace("WHERE true", UNLESS_COPIED)),
+            ],
             existing: render(block!("sql/publish.sql", existing)),
         }
     }
@@ -89,34 +99,53 @@ impl Inserts<'_> {
         match chunk {
             [row] => {
                 let (delay, at) = row.due.millis();
+                let (expires_after, on_expiry, late_replacements) = row.options();
                 super::query(one)
                     .bind(row.id.to_string())
-                    .bind(row.place.clone())
-                    .bind(row.version.column())
+                    .bind(row.topic)
+                    .bind(row.variant.version)
                     .bind(row.key.clone())
                     .bind(row.payload.clone())
                     .bind(row.headers.clone())
                     .bind(delay)
                     .bind(at)
                     .bind(row.dedup_key.clone())
+                    .bind(row.lane)
+                    .bind(row.variant.sealed)
+                    .bind(row.variant.share)
+                    .bind(expires_after)
+                    .bind(on_expiry)
+                    .bind(late_replacements)
             }
             rows => {
+                let has_options = rows.iter().any(|row| {
+                    let has_variant = row.variant.sealed || row.variant.share != 0;
+                    has_variant || row.expires.is_some() || row.replaces
+                });
                 let rows = rows.iter().map(|row| {
                     let (delay, at) = row.due.millis();
-                    json!([
+                    let (expires_after, on_expiry, late_replacements) = row.options();
+                    (
                         row.id,
-                        row.place,
-                        row.version,
-                        row.key,
-                        row.payload,
-                        row.headers,
+                        row.topic,
+                        row.variant.version,
+                        &row.key,
+                        &row.payload,
+                        &row.headers,
                         delay,
                         at,
-                        row.dedup_key
-                    ])
+                        &row.dedup_key,
+                        row.lane,
+                        u8::from(row.variant.sealed),
+                        row.variant.share,
+                        expires_after,
+                        on_expiry,
+                        late_replacements,
+                    )
                 });
-                let rows = serde_json::Value::from_iter(rows);
-                super::query(many).bind(rows.to_string())
+                // Strings and numbers always serialize.
+                let rows = serde_json::to_string(&Vec::from_iter(rows)).unwrap_or_default();
+                super::query(many).bind(rows).bind(has_options)
             }
         }
     }
@@ -125,7 +154,11 @@ impl Inserts<'_> {
 #[async_trait]
 impl Writer for Inserts<'_> {
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
-        let query = Self::bound(&self.outbox.sqlite().publish.returning, chunk);
+        let statements = &self.outbox.sqlite().publish;
+        let query = match chunk.iter().any(|row| row.has_own_id) {
+            true => Self::bound(&statements.with_own_ids, chunk),
+            false => Self::bound(&statements.returning, chunk),
+        };
         let rows = query.fetch_all(&mut *self.connection).await;
         let ids = rows.and_then(|rows| rows.iter().map(|row| row.id(0)).collect());
         ids.context("publishing")

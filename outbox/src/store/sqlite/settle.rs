@@ -19,6 +19,7 @@ use super::{
     Connected,
     values::millis,
 };
+use crate::{lane::LaneKey, route::lane_column};
 
 statements!("sql/settle.sql":
     renew, kept, delete, delete_all, keep, retry, dead, postpone, release, held_up, dead_in_line, behind,
@@ -217,17 +218,21 @@ impl OfClaim {
                     .bind(id.to_string())
                     .bind(token.to_string())
             };
+            let lane = |key: LaneKey| lane_column(Some(key.lane()));
             let query = match verdict {
-                Verdict::HeldUp { line, delay, text } => {
-                    let held_up = bound(&statements.held_up).bind(text.stored()).bind(line);
-                    held_up.bind(millis(delay))
-                }
-                Verdict::DeadInLine { line, text } => bound(&statements.dead_in_line)
+                Verdict::HeldUp { key, delay, text } => bound(&statements.held_up)
                     .bind(text.stored())
-                    .bind(line),
-                Verdict::Behind { line, attempts } => {
-                    bound(&statements.behind).bind(attempts).bind(line)
-                }
+                    .bind(lane(key))
+                    .bind(key.column())
+                    .bind(millis(delay)),
+                Verdict::DeadInLine { blocks, text } => bound(&statements.dead_in_line)
+                    .bind(text.stored())
+                    .bind(blocks.map(lane))
+                    .bind(blocks.map(LaneKey::column)),
+                Verdict::Behind { key, attempts } => bound(&statements.behind)
+                    .bind(attempts)
+                    .bind(lane(key))
+                    .bind(key.column()),
                 _ => continue,
             };
             rows.extend(query.fetch_all(&mut *tx).await?);

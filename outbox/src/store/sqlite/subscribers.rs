@@ -5,35 +5,34 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use super::{
-    super::{
-        HandOut, HandOutInOrder, HandsOut, On, by_text, sql::statements, subscribers::InOrder,
-    },
+    super::{Executor, HandOut, HandOutInOrder, HandsOut, On, sql::statements},
     Connected, lanes,
+    values::{of_queue, of_route},
 };
+use crate::route::lane_column;
 
-statements!("sql/subscribers.sql": fresh);
+statements!("sql/fan_out.sql": fresh);
 
 #[async_trait]
 impl HandsOut for Connected {
     async fn hand_out(&mut self, hand_out: &mut HandOut) -> Result<u64, sqlx::Error> {
-        let topic = hand_out.route.topic;
+        let route = hand_out.route;
         let outbox = self.outbox.clone();
         let statements = outbox.sqlite();
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;
         let mut tx = self.begin().await?;
-        let fresh = super::query(&statements.subscribers.fresh)
-            .bind(topic)
-            .bind(hand_out.route.version.column())
-            .bind(hand_out.asked());
+        let fresh = of_route(&statements.subscribers.fresh, &route).bind(hand_out.asked());
         let fresh = hand_out.begins(&fresh.fetch_all(&mut *tx).await?)?;
-        let on = &mut On::Sqlite(&mut tx);
-        let Some(mut messages) = by_text::hand_out(&outbox, on, topic, &fresh).await? else {
+        let fanned_out = Executor::borrowing(&outbox, On::Sqlite(&mut tx))
+            .fan_out(route.queue.topic, &fresh)
+            .await?;
+        let Some(mut messages) = fanned_out else {
             return Ok(0);
         };
         if hand_out.expired {
-            let settled = super::query(&statements.lanes.settled).bind(topic);
-            messages += settled.execute(&mut *tx).await?.rows_affected();
+            let expired = of_queue(&statements.lanes.restore, route.queue).bind(lane_column(None));
+            messages += expired.execute(&mut *tx).await?.rows_affected();
         }
         tx.commit().await.map(|()| messages)
     }
@@ -44,10 +43,11 @@ impl HandsOut for Connected {
         let _held = write_lock.acquire().await;
         let mut tx = self.begin().await?;
         let rows = lanes::next(&outbox, &mut tx, &hand_out.next).await?;
-        let rows = rows.iter().map(|found| Ok((found.id, found.key()?)));
+        let rows = rows.iter().map(lanes::Next::fresh);
         let rows: Vec<_> = rows.collect::<Result<_, sqlx::Error>>()?;
-        let next = InOrder::of(hand_out, rows);
-        let messages = by_text::hand_out_in_order(&outbox, &mut On::Sqlite(&mut tx), next).await?;
+        let messages = Executor::borrowing(&outbox, On::Sqlite(&mut tx))
+            .fan_out_in_order(hand_out, rows)
+            .await?;
         tx.commit().await.map(|()| messages)
     }
 }

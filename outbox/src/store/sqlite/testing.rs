@@ -23,7 +23,8 @@ pub(crate) async fn take_one(
     let due = super::query(&statements.claim)
         .bind(id.to_string())
         .bind(claim.token.to_string())
-        .bind(millis(claim.lease));
+        .bind(millis(claim.lease))
+        .bind(claim.relay.to_string());
     let rows = Claimed::read(&due.fetch_all(&mut *tx).await?)?;
     if !rows.is_empty() {
         return Ok(rows.into());

@@ -1,6 +1,6 @@
 //! Reads and binds SQLite values. Ids are stored as text, and times as milliseconds.
 
-use std::{string::FromUtf8Error, time::Duration};
+use std::{string::FromUtf8Error, sync::Arc, time::Duration};
 
 use serde_json::json;
 use sqlx::{Row as _, sqlite::SqliteRow};
@@ -15,6 +15,7 @@ use super::{
     },
     Query,
 };
+use crate::route::{Queue, Route};
 
 impl Columns for SqliteRow {
     fn id(&self, column: usize) -> Result<Uuid, sqlx::Error> {
@@ -46,6 +47,14 @@ impl Columns for SqliteRow {
         Ok(i32::try_from(value).unwrap_or(if value < 0 { 0 } else { i32::MAX }))
     }
 
+    fn small(&self, column: usize) -> Result<i16, sqlx::Error> {
+        self.try_get(column)
+    }
+
+    fn flag(&self, column: usize) -> Result<bool, sqlx::Error> {
+        Ok(self.maybe_big(column)?.is_some_and(|value| value != 0))
+    }
+
     fn maybe_big(&self, column: usize) -> Result<Option<i64>, sqlx::Error> {
         self.try_get(column)
     }
@@ -65,6 +74,19 @@ pub(super) fn millis(duration: Duration) -> i64 {
     DbTime::from_micros(micros(duration)).ceil_millis()
 }
 
+/// Starts a query whose first two parameters are `topic` and `subscriber`.
+pub(super) fn of_queue(sql: &Arc<str>, queue: Queue<&str>) -> Query {
+    super::query(sql).bind(queue.topic).bind(queue.subscriber)
+}
+
+/// Starts a query on a route outside the lanes. Its first five parameters are `topic`, `subscriber`, `version`, `sealed` and `share`.
+pub(super) fn of_route(sql: &Arc<str>, route: &Route) -> Query {
+    of_queue(sql, route.queue)
+        .bind(route.variant.version)
+        .bind(route.variant.sealed)
+        .bind(route.variant.share)
+}
+
 pub(in crate::store) fn bind(Sql { text, values }: Sql) -> Query {
     values
         .into_iter()
@@ -74,6 +96,7 @@ pub(in crate::store) fn bind(Sql { text, values }: Sql) -> Query {
             Value::Id(id) => query.bind(id.map(|id| id.to_string())),
             Value::Ids(ids) => query.bind(json!(ids).to_string()),
             Value::Int(number) => query.bind(number),
+            Value::Big(number) => query.bind(number),
             Value::Bool(flag) => query.bind(flag),
             Value::Count(rows) => query.bind(rows.map(limit)),
             Value::Time(time) => query.bind(time.map(DbTime::floor_millis)),

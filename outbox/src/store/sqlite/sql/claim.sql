@@ -2,61 +2,75 @@
 SELECT CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: probe
--- Needs one descent of each index per route. Times are in milliseconds.
+-- Needs one descent of each index per route. Times are in milliseconds. The unnamed handler reports outages under the plain topic.
 SELECT min(clock.now, ifnull(?2, clock.now)),
-    (SELECT available_at FROM "main"."outbox" AS o INDEXED BY "outbox_claim"
-     WHERE o.topic = route.value->>0 AND o.version = route.value->>1 AND o.state = 'pending'
-     AND o.unsettled = 0
+    (SELECT available_at FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+     WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+            = (route.value->>0, route.value->>1, 0, 0, route.value->>2, route.value->>3, route.value->>4)
+        AND o.state = 'pending' AND o.unsettled = 0
      ORDER BY available_at LIMIT 1),
-    (SELECT leased_until FROM "main"."outbox" AS o INDEXED BY "outbox_lease"
-     WHERE o.topic = route.value->>0 AND o.version = route.value->>1 AND o.unsettled > 0
+    (SELECT leased_until FROM "main"."outbox" AS o INDEXED BY "outbox_leases"
+     WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+            = (route.value->>0, route.value->>1, 0, 0, route.value->>2, route.value->>3, route.value->>4)
+        AND o.unsettled > 0
      ORDER BY leased_until LIMIT 1),
-    EXISTS (SELECT 1 FROM "main"."outbox_paused" AS paused WHERE paused.topic IN (route.value->>0, '*')),
-    (SELECT paused_at FROM "main"."outbox_paused" AS wait WHERE wait.topic = (route.value->>0) || '/until')
+    (SELECT until FROM "main"."outbox_outages" AS outage
+     WHERE outage.topic = route.value->>0 AND outage.subscriber = replace(route.value->>1, '(unnamed)', '')),
+    EXISTS (SELECT 1 FROM "main"."outbox_pauses" AS pause
+        WHERE pause.topic IN (route.value->>0, '*') AND +pause.subscriber IN ('', route.value->>1)),
+    route.value->>1 = '' AND EXISTS (SELECT 1 FROM "main"."outbox_subscribers" AS s WHERE s.topic = route.value->>0),
+    EXISTS (SELECT 1 FROM "main"."outbox_lanes" AS l
+        WHERE l.topic = route.value->>0 AND l.subscriber = route.value->>1 AND l.held_until > clock.now)
 FROM json_each(?1) AS route,
     (SELECT CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) AS now) AS clock
 ORDER BY route.key;
 
 -- name: claim
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?3, leased_until = ?4
+SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?6, leased_until = ?7,
+    claimed_by = ?10
 WHERE id IN (
-        SELECT id FROM "main"."outbox" INDEXED BY "outbox_claim"
-        WHERE topic = ?1 AND version = ?2 AND state = 'pending' AND unsettled = 0 AND available_at <= ?5
+        SELECT id FROM "main"."outbox" INDEXED BY "outbox_waiting"
+        WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
+            AND state = 'pending' AND unsettled = 0 AND available_at <= ?8
         ORDER BY available_at, id
-        LIMIT ?6)
+        LIMIT ?9)
     AND state = 'pending' AND unsettled = 0;
 
 -- name: claimed
-SELECT id, key, payload, headers, attempts, created_at, available_at
-FROM "main"."outbox" INDEXED BY "outbox_lease"
-WHERE topic = ?1 AND version = ?2 AND unsettled > 0 AND fencing_token = ?3 AND leased_until = ?4;
+SELECT id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry
+FROM "main"."outbox" INDEXED BY "outbox_leases"
+WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
+    AND unsettled > 0 AND fencing_token = ?6 AND leased_until = ?7;
 
 -- name: claimed_at_once
 -- Returns the small claimed rows as one JSON text. Otherwise each value passes separately from SQLite's thread to the relay's, which
 -- costs as much as the claim itself.
-SELECT json_group_array(json_array(id, key, payload, headers, attempts, created_at, available_at)), count(*)
-FROM "main"."outbox" INDEXED BY "outbox_lease"
-WHERE topic = ?1 AND version = ?2 AND unsettled > 0 AND fencing_token = ?3 AND leased_until = ?4
+SELECT json_group_array(json_array(
+        id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry)),
+    count(*)
+FROM "main"."outbox" INDEXED BY "outbox_leases"
+WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
+    AND unsettled > 0 AND fencing_token = ?6 AND leased_until = ?7
     AND length(payload) + ifnull(length(headers), 0) + ifnull(length(key), 0) <= 2000;
 
 -- name: expired
-SELECT id, attempts, unsettled FROM "main"."outbox" INDEXED BY "outbox_lease"
-WHERE topic = ?1 AND version = ?2 AND unsettled > 0 AND state IN ('pending', 'processing')
-    AND leased_until <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER),
-        ifnull(?4, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)))
+SELECT id, attempts, unsettled FROM "main"."outbox" INDEXED BY "outbox_leases"
+WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
+    AND unsettled > 0 AND state IN ('pending', 'processing')
+    AND leased_until <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ifnull(?7, 253402300799999))
 ORDER BY leased_until, id
-LIMIT ?3;
+LIMIT ?6;
 
 -- name: reclaim
 -- Binds a JSON object that maps each id to its new `unsettled` value.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET state = 'processing', attempts = min(attempts + 1, 2000000000),
-    unsettled = min(json_extract(?1, '$."' || id || '"'), 2000000000), fencing_token = ?2,
+    unsettled = min(json_extract(?1, '$."' || id || '"'), 2000000000), fencing_token = ?2, claimed_by = ?4,
     leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
 WHERE id IN (SELECT key FROM json_each(?1)) AND unsettled > 0 AND state IN ('pending', 'processing')
     AND leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
-RETURNING id, key, payload, headers, attempts, created_at, available_at,
+RETURNING id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
     CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: dead_letter

@@ -1,145 +1,235 @@
+-- The order within a lane is `available_at`, then `ifnull(seq, rowid)`: many rows can share a millisecond, and a new row gets a higher
+-- rowid than all existing rows.
+--
+-- The index has a separate range for each variant, so a statement that needs the first rows lists the variants with one descent each,
+-- and reads the start of each range. To step to the next range, it compares with `>=` and adds 1 to the last column, because SQLite
+-- reads all equal rows when it compares row values with `>`.
+
 -- name: take
--- Binds a JSON array of lane names. This cannot wait for another relay, because the transaction already has the file's write lock.
-INSERT INTO "main"."outbox_duties" AS duty (name, holder, held_until)
-SELECT lane.value, ?2, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
-FROM json_each(?1) AS lane WHERE true
-ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, held_until = excluded.held_until
-WHERE duty.holder = excluded.holder
-    OR duty.held_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
-RETURNING name;
+-- Binds a JSON array of lanes. This cannot wait for another relay, because the transaction already has the file's write lock.
+INSERT INTO "main"."outbox_lanes" AS l (topic, subscriber, lane, holder, held_until)
+SELECT ?1, ?2, asked.value, ?4, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?5
+FROM json_each(?3) AS asked WHERE true
+ON CONFLICT (topic, subscriber, lane) DO UPDATE SET holder = excluded.holder, held_until = excluded.held_until
+WHERE l.holder = excluded.holder OR l.held_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+RETURNING lane;
 
 -- name: keep
-UPDATE "main"."outbox_duties"
+-- Binds `[[topic, subscriber, lane], ...]`.
+UPDATE "main"."outbox_lanes"
 SET held_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
-WHERE name IN (SELECT value FROM json_each(?1)) AND holder = ?2
+WHERE (topic, subscriber, lane) IN (SELECT value->>0, value->>1, value->>2 FROM json_each(?1)) AND holder = ?2
     AND held_until > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
-RETURNING name;
+RETURNING topic, subscriber, lane;
 
 -- name: leave
-UPDATE "main"."outbox_duties"
+UPDATE "main"."outbox_lanes"
 SET held_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
-WHERE name IN (SELECT value FROM json_each(?1)) AND holder = ?2;
+WHERE topic = ?1 AND subscriber = ?2 AND lane IN (SELECT value FROM json_each(?3)) AND holder = ?4;
 
 -- name: live
--- Returns the time left on the longest lease in a lane and its keys' queues. For lane `07`, that covers `07` and `07k...`, and
--- nothing from `07l` on.
+-- Returns the time left on the longest lease in a lane and its keys' queues.
 SELECT max(leased_until) - CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
-FROM "main"."outbox" INDEXED BY "outbox_lease"
-WHERE topic >= ?1 AND topic < ?1 || 'l' AND unsettled > 0 AND state = 'processing';
+FROM "main"."outbox" INDEXED BY "outbox_leases"
+WHERE (topic, subscriber, lane) = (?1, ?2, ?3) AND unsettled > 0 AND state = 'processing';
 
 -- name: restore
-UPDATE "main"."outbox" INDEXED BY "outbox_lease"
+-- Makes rows with expired leases pending again, in a lane and its keys' queues. Lane 0 stands for the rows that are in no lane.
+UPDATE "main"."outbox" INDEXED BY "outbox_leases"
 SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL
-WHERE topic >= ?1 AND topic < ?1 || 'l' AND unsettled > 0 AND state IN ('pending', 'processing')
+WHERE (topic, subscriber, lane) = (?1, ?2, ?3) AND unsettled > 0 AND state IN ('pending', 'processing')
     AND leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: lines
--- Finds each lane and each key's queue with one index descent.
-WITH RECURSIVE waiting (topic) AS (
-    SELECT min(topic) FROM "main"."outbox" INDEXED BY "outbox_claim"
-    WHERE state = 'pending' AND unsettled = 0 AND topic >= ?1 || '/' AND topic < ?1 || '0'
+-- The row that blocks a key is the first of its variant, and the only one with a retry time.
+WITH RECURSIVE waiting (parts) AS (
+    SELECT json_array(1, -1e19, 0, 0)
     UNION ALL
-    SELECT (SELECT min(o.topic) FROM "main"."outbox" AS o INDEXED BY "outbox_claim"
-        WHERE o.state = 'pending' AND o.unsettled = 0 AND o.topic > waiting.topic AND o.topic < ?1 || '0')
-    FROM waiting WHERE waiting.topic IS NOT NULL
-), dead (topic) AS (
-    SELECT min(topic) FROM "main"."outbox" INDEXED BY "outbox_dead_route"
-    WHERE state = 'dead' AND topic >= ?1 || '/' AND topic < ?1 || '0'
+    SELECT (SELECT json_array(o.lane, o.blocked_key, o.version, o.sealed) FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.state = 'pending' AND o.unsettled = 0
+            AND (o.lane, o.blocked_key, o.version, o.sealed) >= (parts->>0, parts->>1, parts->>2, (parts->>3) + 1)
+        ORDER BY o.lane, o.blocked_key, o.version, o.sealed LIMIT 1)
+    FROM waiting WHERE parts IS NOT NULL
+), dead (parts) AS (
+    SELECT json_array(1, -1e19, 0)
     UNION ALL
-    SELECT (SELECT min(o.topic) FROM "main"."outbox" AS o INDEXED BY "outbox_dead_route"
-        WHERE o.state = 'dead' AND o.topic > dead.topic AND o.topic < ?1 || '0')
-    FROM dead WHERE dead.topic IS NOT NULL
+    SELECT (SELECT json_array(o.lane, o.blocked_key, o.version) FROM "main"."outbox" AS o INDEXED BY "outbox_dead_routes"
+        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.state = 'dead'
+            AND (o.lane, o.blocked_key, o.version) >= (parts->>0, parts->>1, (parts->>2) + 1)
+        ORDER BY o.lane, o.blocked_key, o.version LIMIT 1)
+    FROM dead WHERE parts IS NOT NULL
 )
-SELECT line.topic, line.topic IN (SELECT topic FROM dead WHERE topic IS NOT NULL),
-    (SELECT o.leased_until FROM "main"."outbox" AS o INDEXED BY "outbox_claim"
-        WHERE o.topic = line.topic AND o.state = 'pending' AND o.unsettled = 0
-        ORDER BY o.version, o.available_at, o.id LIMIT 1)
-        - CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
-FROM (SELECT topic FROM waiting UNION SELECT topic FROM dead) AS line
-WHERE line.topic IS NOT NULL;
+SELECT blocked, max(is_dead), max(retry) - CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+FROM (
+    SELECT parts->>1 AS blocked, 0 AS is_dead,
+        (SELECT o.retry_at FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+         WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+                = (?1, ?2, parts->>0, parts->>1, parts->>2, parts->>3, 0)
+            AND o.state = 'pending' AND o.unsettled = 0
+         ORDER BY o.available_at, ifnull(o.seq, o.rowid), o.id LIMIT 1) AS retry
+    FROM waiting WHERE parts->>2 > 0 AND parts->>1 <> 0
+    UNION ALL
+    SELECT parts->>1, 1, NULL FROM dead WHERE parts->>2 > 0 AND parts->>1 <> 0)
+GROUP BY blocked;
+
+-- name: probe
+-- Binds a JSON array of lanes. The last column is a JSON array of `[lane, due time]`, with an entry for each variant of a lane. The
+-- unnamed handler reports outages under the plain topic.
+WITH RECURSIVE variant (parts) AS (
+    SELECT json_array(0, 0, 0)
+    UNION ALL
+    SELECT (SELECT json_array(o.version, o.sealed, o.share) FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, 0, 0) AND o.state = 'pending' AND o.unsettled = 0
+            AND (o.version, o.sealed, o.share) >= (parts->>0, parts->>1, (parts->>2) + 1)
+        ORDER BY o.version, o.sealed, o.share LIMIT 1)
+    FROM variant WHERE parts IS NOT NULL
+), versions (asked, number) AS (
+    SELECT value, 0 FROM json_each(?3)
+    UNION ALL
+    SELECT asked, (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, asked, 0) AND o.state = 'pending' AND o.unsettled = 0
+            AND o.version > number
+        ORDER BY o.version LIMIT 1)
+    FROM versions WHERE number IS NOT NULL
+)
+SELECT min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ifnull(?4, 253402300799999)),
+    EXISTS (SELECT 1 FROM "main"."outbox_pauses" WHERE topic IN (?1, '*') AND +subscriber IN ('', ?2)),
+    ?2 = '' AND EXISTS (SELECT 1 FROM "main"."outbox_subscribers" WHERE topic = ?1),
+    (SELECT until FROM "main"."outbox_outages" WHERE topic = ?1 AND subscriber = replace(?2, '(unnamed)', '')),
+    (SELECT min((SELECT o.available_at FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+                = (?1, ?2, 0, 0, parts->>0, parts->>1, parts->>2)
+            AND o.state = 'pending' AND o.unsettled = 0
+        ORDER BY o.available_at LIMIT 1))
+     FROM variant WHERE parts->>0 > 0),
+    (SELECT min(leased_until) FROM "main"."outbox" INDEXED BY "outbox_leases"
+     WHERE (topic, subscriber, lane) = (?1, ?2, 0) AND unsettled > 0 AND state IN ('pending', 'processing')),
+    (SELECT json_group_array(json_array(asked, (SELECT o.available_at FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?1, ?2, asked, 0, number, seal, 0)
+            AND o.state = 'pending' AND o.unsettled = 0
+        ORDER BY o.available_at LIMIT 1)))
+     FROM versions CROSS JOIN (SELECT 0 AS seal UNION ALL SELECT 1) WHERE number > 0);
 
 -- name: held
-SELECT 1 FROM "main"."outbox_duties"
-WHERE name = ?1 AND holder = ?2 AND held_until > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
-
--- name: unread
--- Returns the due time of the first row with a version that this relay cannot read. Rows after it have to wait.
-SELECT available_at FROM "main"."outbox" INDEXED BY "outbox_claim"
-WHERE topic = ?1 AND state = 'pending' AND unsettled = 0 AND version > ?3
-UNION ALL
-SELECT available_at FROM "main"."outbox" INDEXED BY "outbox_claim"
-WHERE topic = ?1 AND state = 'pending' AND unsettled = 0 AND version < ?2
-ORDER BY 1 LIMIT 1;
-
--- name: dead
-SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_dead_route" WHERE topic = ?1 AND state = 'dead' LIMIT 1;
+SELECT lane FROM "main"."outbox_lanes"
+WHERE topic = ?1 AND subscriber = ?2 AND holder = ?3
+    AND held_until > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: due
--- Many rows can share a millisecond, so the rowid breaks ties: a new row gets a higher rowid than all existing rows.
-SELECT id, available_at, rowid, leased_until > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), key
-FROM "main"."outbox" INDEXED BY "outbox_claim"
-WHERE topic = ?1 AND version = ?2 AND state = 'pending' AND unsettled = 0
-    AND available_at <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER),
-        ifnull(?3, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)))
-    AND available_at < ifnull(?4, 9e18)
-ORDER BY available_at, rowid
-LIMIT ?5;
+-- Returns the first due rows of a lane or a key's queue, whatever their versions. A dead letter blocks a key's queue.
+WITH RECURSIVE versions (number) AS (
+    SELECT (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'pending' AND o.unsettled = 0
+        ORDER BY o.version LIMIT 1)
+    UNION ALL
+    SELECT (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'pending' AND o.unsettled = 0
+            AND o.version > number
+        ORDER BY o.version LIMIT 1)
+    FROM versions WHERE number IS NOT NULL
+)
+SELECT next.id, next.available_at, ifnull(next.seq, next.rowid), next.key, next.dedup_key IS NOT NULL, next.version,
+    next.retry_at > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+FROM versions CROSS JOIN (SELECT 0 AS seal UNION ALL SELECT 1)
+CROSS JOIN "main"."outbox" AS next INDEXED BY "sqlite_autoindex_outbox_1" ON next.id IN (
+    SELECT o.id FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+    WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?1, ?2, ?3, ?4, number, seal, 0)
+        AND o.state = 'pending' AND o.unsettled = 0
+        AND o.available_at <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ifnull(?5, 253402300799999))
+    ORDER BY o.available_at, ifnull(o.seq, o.rowid), o.id
+    LIMIT ?6)
+WHERE number IS NOT NULL AND (?4 = 0 OR NOT EXISTS (
+    SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_dead_routes"
+    WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'dead'))
+ORDER BY 2, 3, 1
+LIMIT ?6;
 
 -- name: claim
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?2,
-    leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
+SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?2, claimed_by = ?4,
+    retry_at = NULL, leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
 WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0
-RETURNING id, key, payload, headers, attempts, created_at, available_at,
+RETURNING id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
     CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), version,
-    ifnull(json_extract(errors, '$[#-1].attempt'), 0);
+    ifnull(json_extract(errors, '$[#-1].attempt'), 0), sealed, ifnull(seq, rowid);
 
--- name: settled
--- Makes rows with expired leases pending again, where older relays that do not support lanes left them under the plain topic.
-UPDATE "main"."outbox" INDEXED BY "outbox_lease"
-SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL
-WHERE topic = ?1 AND unsettled > 0 AND state IN ('pending', 'processing')
-    AND leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
-
--- name: plain
-SELECT id, key FROM "main"."outbox" INDEXED BY "outbox_claim"
-WHERE topic = ?1 AND state = 'pending' AND unsettled = 0
-    AND available_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
-ORDER BY version, available_at, id
-LIMIT ?2;
+-- name: unsorted
+-- Returns the first rows that are in no lane, and are due or have an expired lease.
+WITH RECURSIVE variant (parts) AS (
+    SELECT json_array(0, 0, 0)
+    UNION ALL
+    SELECT (SELECT json_array(o.version, o.sealed, o.share) FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, 0, 0) AND o.state = 'pending' AND o.unsettled = 0
+            AND (o.version, o.sealed, o.share) >= (parts->>0, parts->>1, (parts->>2) + 1)
+        ORDER BY o.version, o.sealed, o.share LIMIT 1)
+    FROM variant WHERE parts IS NOT NULL
+)
+SELECT next.id, next.available_at, ifnull(next.seq, next.rowid), next.key
+FROM variant
+CROSS JOIN "main"."outbox" AS next INDEXED BY "sqlite_autoindex_outbox_1" ON next.id IN (
+    SELECT o.id FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+    WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+            = (?1, ?2, 0, 0, parts->>0, parts->>1, parts->>2)
+        AND o.state = 'pending' AND o.unsettled = 0
+        AND o.available_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+    ORDER BY o.available_at, ifnull(o.seq, o.rowid), o.id
+    LIMIT ?3)
+WHERE parts->>0 > 0
+UNION ALL
+SELECT id, available_at, ifnull(seq, rowid), key FROM "main"."outbox" INDEXED BY "outbox_leases"
+WHERE (topic, subscriber, lane) = (?1, ?2, 0) AND unsettled > 0 AND state IN ('pending', 'processing')
+    AND leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+ORDER BY 2, 3, 1
+LIMIT ?3;
 
 -- name: spread
--- Binds a JSON object that maps ids to lanes. Removes the version tag, because rows in a lane have none; see `message_version.rs`.
--- Clears the dedup key, which would only be unique within one lane.
+-- Binds a JSON object that maps ids to lanes.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET topic = json_extract(?1, '$."' || id || '"'), dedup_key = NULL,
-    version = CASE WHEN version BETWEEN 2140010000 AND 2141169999 THEN version % 10000 ELSE version END
-WHERE id IN (SELECT key FROM json_each(?1)) AND state = 'pending' AND unsettled = 0;
+SET lane = json_extract(?1, '$."' || id || '"'), share = 0
+WHERE id IN (SELECT key FROM json_each(?1)) AND state = 'pending' AND unsettled = 0 AND lane = 0;
 
 -- name: first
-SELECT o.id, o.key, o.state = 'dead', o.errors,
-    (SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" AS w INDEXED BY "outbox_claim"
-        WHERE w.topic = ?1 AND w.state = 'pending' AND w.unsettled = 0 LIMIT ?2))
-FROM "main"."outbox" AS o
-WHERE o.id = ifnull(
-    (SELECT id FROM "main"."outbox" INDEXED BY "outbox_dead_route" WHERE topic = ?1 AND state = 'dead' LIMIT 1),
-    (SELECT id FROM "main"."outbox" INDEXED BY "outbox_claim"
-        WHERE topic = ?1 AND state = 'pending' AND unsettled = 0 ORDER BY version, available_at, id LIMIT 1));
+WITH RECURSIVE versions (number) AS (
+    SELECT (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'pending' AND o.unsettled = 0
+        ORDER BY o.version LIMIT 1)
+    UNION ALL
+    SELECT (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'pending' AND o.unsettled = 0
+            AND o.version > number
+        ORDER BY o.version LIMIT 1)
+    FROM versions WHERE number IS NOT NULL
+)
+SELECT first.id, first.key, first.state = 'dead', first.errors,
+    (SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'pending' AND o.unsettled = 0
+        LIMIT ?5))
+FROM "main"."outbox" AS first INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE first.id IN (
+    SELECT o.id FROM "main"."outbox" AS o INDEXED BY "outbox_dead_routes"
+    WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'dead'
+    UNION ALL
+    SELECT (SELECT o.id FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?1, ?2, ?3, ?4, number, seal, 0)
+            AND o.state = 'pending' AND o.unsettled = 0
+        ORDER BY o.available_at, ifnull(o.seq, o.rowid), o.id LIMIT 1)
+    FROM versions CROSS JOIN (SELECT 0 AS seal UNION ALL SELECT 1))
+ORDER BY first.state <> 'dead', first.available_at, ifnull(first.seq, first.rowid), first.id
+LIMIT 1;
 
 -- name: pass_over
-UPDATE "main"."outbox" INDEXED BY "outbox_dead_route" SET topic = ?2 WHERE topic = ?1 AND state = 'dead';
+UPDATE "main"."outbox" INDEXED BY "outbox_dead_routes" SET blocked_key = 0, retry_at = NULL
+WHERE (topic, subscriber, lane, blocked_key) = (?1, ?2, ?3, ?4) AND state = 'dead';
 
 -- name: gather
--- Adds the version tag that a sealed row needs outside a lane; see `message_version.rs`.
-UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET topic = ?1, leased_until = NULL,
-    version = CASE WHEN version < 10000 AND substr(payload, 1, 17) = '{"outbox-sealed":' THEN version + 2141000000 ELSE version END
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET lane = 0, blocked_key = 0, retry_at = NULL
 WHERE id IN (
-        SELECT id FROM (SELECT id FROM "main"."outbox" INDEXED BY "outbox_claim"
-            WHERE state = 'pending' AND unsettled = 0 AND topic >= ?1 || '/' AND topic < ?1 || '0' LIMIT ?2)
+        SELECT id FROM (SELECT id FROM "main"."outbox" INDEXED BY "outbox_waiting"
+            WHERE state = 'pending' AND unsettled = 0 AND topic = ?1 AND subscriber = ?2 AND lane > 0 LIMIT ?3)
         UNION ALL
-        SELECT id FROM (SELECT id FROM "main"."outbox" INDEXED BY "outbox_dead_route"
-            WHERE state = 'dead' AND topic >= ?1 || '/' AND topic < ?1 || '0' LIMIT ?2)
+        SELECT id FROM (SELECT id FROM "main"."outbox" INDEXED BY "outbox_dead_routes"
+            WHERE state = 'dead' AND topic = ?1 AND subscriber = ?2 AND lane > 0 LIMIT ?3)
         UNION ALL
-        SELECT id FROM (SELECT id FROM "main"."outbox" INDEXED BY "outbox_delivered"
-            WHERE state = 'delivered' AND topic >= ?1 || '/' AND topic < ?1 || '0' LIMIT ?2))
+        SELECT id FROM (SELECT id FROM "main"."outbox" INDEXED BY "outbox_kept"
+            WHERE state = 'delivered' AND topic = ?1 AND subscriber = ?2 AND lane > 0 LIMIT ?3))
     AND state <> 'processing' AND unsettled = 0;

@@ -1,31 +1,32 @@
 -- name: due
 -- Selects only the ids, so that an unreadable value in another column cannot fail the query.
-SELECT id FROM "main"."outbox" INDEXED BY "outbox_claim"
-WHERE topic = ?1 AND version = ?2 AND state = 'pending' AND unsettled = 0
-    AND available_at <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER),
-        ifnull(?4, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)))
+SELECT id FROM "main"."outbox" INDEXED BY "outbox_waiting"
+WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
+    AND state = 'pending' AND unsettled = 0
+    AND available_at <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ifnull(?7, 253402300799999))
 ORDER BY available_at, id
-LIMIT ?3;
+LIMIT ?6;
 
 -- name: expired
-SELECT id FROM "main"."outbox" INDEXED BY "outbox_lease"
-WHERE topic = ?1 AND version = ?2 AND unsettled > 0 AND state IN ('pending', 'processing')
-    AND leased_until <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER),
-        ifnull(?4, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)))
+SELECT id FROM "main"."outbox" INDEXED BY "outbox_leases"
+WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
+    AND unsettled > 0 AND state IN ('pending', 'processing')
+    AND leased_until <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ifnull(?7, 253402300799999))
 ORDER BY leased_until, id
-LIMIT ?3;
+LIMIT ?6;
 
 -- name: claim
+-- A listed row may have been moved to a lane since it was listed.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?2,
+SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?2, claimed_by = ?4,
     leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
-WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0
+WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0 AND lane = 0
     AND available_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
-RETURNING id, key, payload, headers, attempts, created_at, available_at,
+RETURNING id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
     CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: reclaim
 SELECT id, attempts, unsettled FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-WHERE id IN (SELECT value FROM json_each(?1)) AND unsettled > 0 AND state IN ('pending', 'processing')
+WHERE id IN (SELECT value FROM json_each(?1)) AND unsettled > 0 AND state IN ('pending', 'processing') AND lane = 0
     AND leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 ORDER BY leased_until, id;

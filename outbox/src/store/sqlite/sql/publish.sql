@@ -1,21 +1,45 @@
 -- name: one
--- A delay counts from this statement. A due time in the past becomes the current time.
+-- A delay counts from this statement. A due time in the past becomes the current time. An expiry counts from the due time.
 INSERT INTO "main"."outbox"
-    (id, topic, version, key, payload, headers, available_at, dedup_key, state, settled_at)
+    (id, topic, version, key, payload, headers, available_at, dedup_key, lane, sealed, share,
+        expires_from, expires_after_ms, on_expiry, late_replacements, state, settled_at)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6,
     ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?7,
-        max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?8)), ?9, 'pending', NULL)
+        max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?8)), ?9, ?10, ?11, ?12,
+    CASE WHEN ?13 IS NOT NULL THEN ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?7,
+        max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?8)) END, ?13, ?14, ?15, 'pending', NULL)
+ON CONFLICT DO NOTHING
+RETURNING id;
+
+-- name: one_with_own_id
+-- After a fan-out, the published id exists only as the `message_id` of the copies. An INSERT that reads its own table needs a
+-- temporary table, so other messages do without this check.
+INSERT INTO "main"."outbox"
+    (id, topic, version, key, payload, headers, available_at, dedup_key, lane, sealed, share,
+        expires_from, expires_after_ms, on_expiry, late_replacements, state, settled_at)
+SELECT ?1, ?2, ?3, ?4, ?5, ?6,
+    ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?7,
+        max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?8)), ?9, ?10, ?11, ?12,
+    CASE WHEN ?13 IS NOT NULL THEN ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?7,
+        max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?8)) END, ?13, ?14, ?15, 'pending', NULL
+WHERE NOT EXISTS (SELECT 1 FROM "main"."outbox" AS copy INDEXED BY "outbox_copies" WHERE copy.message_id = ?1)
 ON CONFLICT DO NOTHING
 RETURNING id;
 
 -- name: many
--- `WHERE true` keeps the parser from reading ON CONFLICT as a join's condition.
+-- Binds an array that holds the parameters of `one` for each row. Each `->>` takes time, so ?2 says whether any row sets one of the
+-- last five. `WHERE true` keeps the parser from reading ON CONFLICT as a join's condition. If a publisher chose one of the ids, the
+-- condition of `one_with_own_id` takes its place.
 INSERT INTO "main"."outbox"
-    (id, topic, version, key, payload, headers, available_at, dedup_key, state, settled_at)
+    (id, topic, version, key, payload, headers, available_at, dedup_key, lane, sealed, share,
+        expires_from, expires_after_ms, on_expiry, late_replacements, state, settled_at)
 SELECT value->>0, value->>1, value->>2, value->>3, value->>4, value->>5,
     ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + (value->>6),
-        max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), value->>7)), value->>8,
-            'pending', NULL
+        max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), value->>7)),
+    value->>8, value->>9, iif(?2, value->>10, 0), iif(?2, value->>11, 0),
+    CASE WHEN ?2 AND value->>12 IS NOT NULL THEN ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + (value->>6),
+        max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), value->>7)) END,
+    iif(?2, value->>12, NULL), iif(?2, value->>13, NULL), iif(?2, value->>14, NULL), 'pending', NULL
 FROM json_each(?1)
 WHERE true
 ORDER BY key
@@ -23,11 +47,15 @@ ON CONFLICT DO NOTHING
 RETURNING id;
 
 -- name: existing
--- CROSS JOIN makes SQLite use the list of keys as the outer loop.
-SELECT id, topic, dedup_key, state FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+-- Looks up each dedup key in a subquery. For a join, the planner may read the whole table to build a Bloom filter.
+SELECT message_id, topic, NULL, state FROM "main"."outbox" INDEXED BY "outbox_copies"
+WHERE message_id IN (SELECT value FROM json_each(?1)) AND message_id IS NOT NULL
+UNION ALL
+SELECT id, topic, iif(subscriber = '', dedup_key, NULL), state FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (SELECT value FROM json_each(?1))
 UNION ALL
-SELECT o.id, o.topic, o.dedup_key, o.state
-FROM json_each(?2) AS taken
-CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_dedup"
-    ON o.topic = taken.value->>0 AND o.dedup_key = taken.value->>1;
+SELECT id, topic, dedup_key, state FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE id IN (
+    SELECT (SELECT o.id FROM "main"."outbox" AS o INDEXED BY "outbox_dedup_keys"
+        WHERE o.topic = taken.value->>0 AND o.dedup_key = taken.value->>1 AND o.subscriber = '')
+    FROM json_each(?2) AS taken);

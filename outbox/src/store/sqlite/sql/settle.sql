@@ -20,8 +20,9 @@ DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2 AND state = 'processing';
 
 -- name: keep
+-- A delivered row blocks nothing, so it leaves its key's queue.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET fencing_token = NULL, state = 'delivered', unsettled = 0, leased_until = NULL,
+SET fencing_token = NULL, state = 'delivered', unsettled = 0, leased_until = NULL, blocked_key = 0,
     settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 WHERE id IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2 AND state = 'processing'
 RETURNING id;
@@ -74,10 +75,10 @@ WHERE id IN (SELECT key FROM json_each(?1)) AND fencing_token = ?2 AND state = '
 RETURNING id;
 
 -- name: held_up
--- Moves a failed message to its key's queue, keeping its position. `leased_until` of the queue's first row is the time of the retry.
+-- Moves a failed message to its key's queue, keeping its position.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET topic = ?4, state = 'pending', unsettled = 0, fencing_token = NULL,
-    leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?5, errors = json_insert(
+SET lane = ?4, blocked_key = ?5, state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL,
+    retry_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?6, errors = json_insert(
         CASE WHEN json_array_length(errors) >= 10 THEN json_remove(errors, '$[0]') ELSE errors END,
         '$[#]', json_object('attempt', attempts, 'at',
             CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), 'text',
@@ -86,8 +87,9 @@ WHERE id = ?1 AND fencing_token = ?2 AND state = 'processing'
 RETURNING id;
 
 -- name: dead_in_line
+-- ?4 and ?5 are NULL if the dead letter does not block its key.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET topic = ?4, state = 'dead', unsettled = 0, fencing_token = NULL, leased_until = NULL,
+SET lane = ifnull(?4, lane), blocked_key = ifnull(?5, 0), state = 'dead', unsettled = 0, fencing_token = NULL, leased_until = NULL,
     settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), errors = json_insert(
         CASE WHEN json_array_length(errors) >= 10 THEN json_remove(errors, '$[0]') ELSE errors END,
         '$[#]', json_object('attempt', attempts, 'at',
@@ -99,6 +101,6 @@ RETURNING id;
 -- name: behind
 -- Undoes the claim, and moves the message to its key's queue.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET topic = ?4, state = 'pending', attempts = ?3, unsettled = 0, fencing_token = NULL, leased_until = NULL
+SET lane = ?4, blocked_key = ?5, state = 'pending', attempts = ?3, unsettled = 0, fencing_token = NULL, leased_until = NULL
 WHERE id = ?1 AND fencing_token = ?2 AND state = 'processing'
 RETURNING id;
