@@ -37,7 +37,8 @@ SELECT value->>0, value->>1, value->>2, value->>3, value->>4, value->>5,
     ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + (value->>6),
         max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), value->>7)),
     value->>8, value->>9, iif(?2, value->>10, 0), iif(?2, value->>11, 0),
-    CASE WHEN ?2 AND value->>12 IS NOT NULL THEN ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + (value->>6),
+    CASE WHEN ?2 AND value->>12 IS NOT NULL THEN ifnull(
+        CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + (value->>6),
         max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), value->>7)) END,
     iif(?2, value->>12, NULL), iif(?2, value->>13, NULL), iif(?2, value->>14, NULL), 'pending', NULL
 FROM json_each(?1)
