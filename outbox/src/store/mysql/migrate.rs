@@ -3,6 +3,7 @@
 //! MySQL commits each DDL statement separately. So every statement is safe to repeat, and the history is written last: an
 //! interrupted migration starts again from its beginning.
 
+use outbox_migrations::{MYSQL, Scripts};
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, MySqlConnection, Row as _,
 };
@@ -10,9 +11,10 @@ use sqlx::{
 use super::{
     super::{
         Table,
-        migrate::{LATEST, MigrationScript, Migrations, Version, compatible},
+        migrate::{DECODE, LATEST, MigrationScript, Migrations, SWITCH, Version, compatible},
     },
-    Mysql, rendered,
+    Mysql, code, rendered,
+    rights::role,
     version::Server,
 };
 use crate::{
@@ -21,21 +23,67 @@ use crate::{
 };
 
 const MIGRATIONS: Migrations = Migrations {
-    render: rendered,
-    scripts: outbox_migrations::MYSQL,
+    render: rendered_script,
+    scripts: MYSQL,
     note: "INSERT IGNORE INTO `outbox_history` (`version`, `min_reader`) VALUES",
 };
 
 const OPERATION: &str = "migrating the outbox's tables";
 
-/// Limits the wait for a table lock. `LOCK` has the same limit for the wait for another migrator.
-const SETTINGS: &str = "SET SESSION lock_wait_timeout = 10";
+/// At REPEATABLE READ, decoding would lock the gaps between rows, into which publishers insert.
+const SETTINGS: &str =
+    "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET SESSION autocommit = 1";
+
+/// How many seconds each attempt of a statement waits for a lock. Publishers queue behind a statement that waits for the table, so the
+/// first attempts give up early. Together they wait as long as `LOCK` does.
+const LOCK_WAITS: [u32; 4] = [1, 2, 3, 4];
 
 /// One lock per outbox. It belongs to the migrator's dedicated session, and is released when that session ends.
 const LOCK: &str =
     "SELECT GET_LOCK(CONCAT('outbox ', SHA2(CONCAT(IFNULL(?, DATABASE()), '.', ?), 224)), 10)";
 
+/// Divides `transition_start.sql` into the part that tries the account's privileges, and the part that creates the triggers.
+const SWITCH_RUNS_HERE: &str = "-- Migration 8 runs here.\n";
+
+/// How many rows one transaction decodes at most.
+const CHUNK: u32 = 1_000;
+
 pub(super) async fn migrate(store: &Mysql) -> Result<(), Error> {
+    let table = &store.outbox.settings().table;
+    let mut connection = locked(store).await?;
+    let known = history(table, &mut connection).await.context(OPERATION)?;
+    if known.iter().any(|step| step.version >= LATEST) {
+        // The tables are up to date or newer than this build, so there is nothing to apply.
+        return compatible(&known);
+    }
+    let newest = known.iter().map(|step| step.version).max().unwrap_or(0);
+    let is_new = match newest {
+        0 => true,
+        // The first migration of new tables may have been interrupted here.
+        SWITCH => !has_transition(table, &mut connection).await?,
+        _ => false,
+    };
+    for script in scripts(table, is_new) {
+        if script.version <= newest.unsigned_abs() {
+            continue;
+        }
+        if script.version == DECODE.unsigned_abs() && !is_new {
+            decode(table, &mut connection, &script.sql).await?;
+        }
+        run(table, &mut connection, &script.sql).await?;
+    }
+    connection.close().await.context(OPERATION)
+}
+
+pub(super) async fn end_transition(store: &Mysql) -> Result<(), Error> {
+    let table = &store.outbox.settings().table;
+    let mut connection = locked(store).await?;
+    run(table, &mut connection, &transition_end_script(table)).await?;
+    connection.close().await.context(OPERATION)
+}
+
+/// Opens a dedicated session, and takes the migrator's lock.
+async fn locked(store: &Mysql) -> Result<MySqlConnection, Error> {
     let table = &store.outbox.settings().table;
     if store.pool.is_closed() {
         return Err(sqlx::Error::PoolClosed).context(OPERATION);
@@ -55,21 +103,101 @@ pub(super) async fn migrate(store: &Mysql) -> Result<(), Error> {
             "migrating the outbox's tables, which another migrator has blocked for 10 s",
         )));
     }
-    let known = history(table, &mut connection).await.context(OPERATION)?;
-    if known.iter().any(|step| step.version >= LATEST) {
-        // The tables are up to date or newer than this build, so there is nothing to apply.
-        return compatible(&known);
-    }
-    let newest = known.iter().map(|step| step.version).max().unwrap_or(0);
-    for script in scripts(table) {
-        if script.version > newest.unsigned_abs() {
-            connection
-                .execute(AssertSqlSafe(script.sql))
-                .await
-                .context(OPERATION)?;
+    Ok(connection)
+}
+
+async fn has_transition(table: &Table, connection: &mut MySqlConnection) -> Result<bool, Error> {
+    let sql = "SELECT 1 FROM `outbox_settings` WHERE name = 'transition'";
+    let query = sqlx::query(AssertSqlSafe(rendered(table, sql)));
+    let row = query.fetch_optional(connection).await.context(OPERATION)?;
+    Ok(row.is_some())
+}
+
+/// Runs a script, and starts it again if one of its statements does not get a lock in time.
+async fn run(table: &Table, connection: &mut MySqlConnection, sql: &str) -> Result<(), Error> {
+    for seconds in LOCK_WAITS {
+        let attempt = format!(
+            "ROLLBACK; SET SESSION lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds};\n{sql}"
+        );
+        let Err(error) = connection.execute(AssertSqlSafe(attempt)).await else {
+            return Ok(());
+        };
+        match code(&error) {
+            // ER_LOCK_WAIT_TIMEOUT, ER_LOCK_DEADLOCK
+            Some(1205 | 1213) => {}
+            // ER_TABLEACCESS_DENIED_ERROR, ER_BINLOG_CREATE_ROUTINE_NEED_SUPER
+            Some(1142 | 1419) => return Err(denied(table, connection, &error).await?),
+            _ => return Err(error).context(OPERATION),
         }
     }
-    connection.close().await.context(OPERATION)
+    Err(Error::new(Kind::Busy(
+        "migrating the outbox's tables, which an open transaction has blocked for 10 s",
+    )))
+}
+
+/// Builds the error for a missing privilege, which says what to grant.
+async fn denied(
+    table: &Table,
+    connection: &mut MySqlConnection,
+    error: &sqlx::Error,
+) -> Result<Error, Error> {
+    let role = role(connection).await.context(OPERATION)?;
+    if code(error) == Some(1419) {
+        return Ok(Error::config(format!(
+            "the upgrade of the outbox's tables needs triggers, which {role} may not create or drop while the server writes a \
+             binary log (error 1419); run `SET GLOBAL log_bin_trust_function_creators = ON` or `GRANT SUPER ON *.* TO {role}`, \
+             and try again"
+        )));
+    }
+    let row = sqlx::query("SELECT CAST(IFNULL(?, DATABASE()) AS CHAR)")
+        .bind(table.schema().map(str::to_owned))
+        .fetch_one(connection)
+        .await;
+    let schema: String = row.and_then(|row| row.try_get(0)).context(OPERATION)?;
+    let refusal = error
+        .as_database_error()
+        .map_or("", |error| error.message());
+    Ok(Error::config(format!(
+        "{role} lacks a privilege to migrate the outbox's tables ({refusal}); run \
+         GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, REFERENCES, CREATE VIEW, TRIGGER ON `{schema}`.* TO {role}; \
+         and try again (only an upgrade needs TRIGGER)"
+    )))
+}
+
+/// Runs the decoding script's UPDATE for one range of ids at a time, so that no row stays locked for long. A decoded row no longer
+/// matches, so an interrupted run loses only one chunk. Rows that are published meanwhile are decoded by the trigger.
+async fn decode(
+    table: &Table,
+    connection: &mut MySqlConnection,
+    script: &str,
+) -> Result<(), Error> {
+    let start = script.find(&rendered(table, "\nUPDATE `outbox` "));
+    let update = start.and_then(|start| script[start..].split(';').next());
+    let Some(update) = update else {
+        return Ok(());
+    };
+    let newest = "SELECT HEX(MAX(id)) FROM `outbox`";
+    let Some(newest) = hex_id(connection, rendered(table, newest)).await? else {
+        return Ok(());
+    };
+    let mut after = String::new();
+    loop {
+        let chunk = format!(
+            "SELECT HEX(MAX(id))
+             FROM (SELECT id FROM `outbox` WHERE id > X'{after}' AND id <= X'{newest}' ORDER BY id LIMIT {CHUNK}) AS chunk"
+        );
+        let Some(last) = hex_id(connection, rendered(table, &chunk)).await? else {
+            return Ok(());
+        };
+        let sql = format!("{update} AND id > X'{after}' AND id <= X'{last}'");
+        run(table, connection, &sql).await?;
+        after = last;
+    }
+}
+
+async fn hex_id(connection: &mut MySqlConnection, sql: String) -> Result<Option<String>, Error> {
+    let row = connection.fetch_one(AssertSqlSafe(sql)).await;
+    row.and_then(|row| row.try_get(0)).context(OPERATION)
 }
 
 pub(super) fn inbox_script(table: &Table) -> String {
@@ -86,14 +214,54 @@ pub(super) async fn migrate_inbox(store: &Mysql) -> Result<(), Error> {
 }
 
 /// Returns the migration scripts. If a schema is configured, the first script creates it, as a database.
-pub(super) fn scripts(table: &Table) -> Vec<MigrationScript> {
-    let mut scripts = MIGRATIONS.rendered(table);
+pub(super) fn scripts(table: &Table, is_new: bool) -> Vec<MigrationScript> {
+    let start = MYSQL.transition_start;
+    let (trial, transition_start) = start.split_once(SWITCH_RUNS_HERE).unwrap_or(("", start));
+    let migrations = Migrations {
+        scripts: Scripts {
+            transition_start,
+            ..MYSQL
+        },
+        ..MIGRATIONS
+    };
+    let mut scripts = migrations.rendered(table, is_new);
+    for script in &mut scripts {
+        if script.version == SWITCH.unsigned_abs() && !is_new {
+            script.sql.insert_str(0, &rendered_script(table, trial));
+        }
+    }
     if let (Some(schema), Some(first)) = (table.schema(), scripts.first_mut()) {
         first
             .sql
             .insert_str(0, &format!("CREATE DATABASE IF NOT EXISTS `{schema}`;\n"));
     }
     scripts
+}
+
+pub(super) fn transition_end_script(table: &Table) -> String {
+    MIGRATIONS.transition_end(table)
+}
+
+/// Returns the way back to format 6. It begins with the migration that adds the new columns and tables, which restores those that an
+/// interrupted run has already dropped.
+pub(super) fn down_script(table: &Table) -> String {
+    let migrations = MYSQL.migrations.iter();
+    let columns = migrations.filter(|migration| migration.version == SWITCH - 1);
+    let columns: String = columns.map(|migration| migration.sql).collect();
+    let columns = rendered_script(table, &columns);
+    format!("{columns}\n{}", MIGRATIONS.down(table))
+}
+
+/// Like [`rendered`], but also substitutes the names with which a script searches `information_schema`.
+fn rendered_script(table: &Table, sql: &str) -> String {
+    let schema = table.schema().map(|schema| format!("'{schema}'"));
+    let configured = format!(
+        "table_schema = {} AND table_name = '{}",
+        schema.as_deref().unwrap_or("DATABASE()"),
+        table.name()
+    );
+    let default = "table_schema = DATABASE() AND table_name = 'outbox";
+    rendered(table, sql).replace(default, &configured)
 }
 
 pub(super) async fn versions(store: &Mysql) -> Result<Vec<Version>, Error> {

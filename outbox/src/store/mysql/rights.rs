@@ -15,12 +15,12 @@ type Among = fn(Uses) -> bool;
 
 /// The tables and privileges that every relay needs. Each statement is run with EXPLAIN, which requires the same privileges but
 /// changes nothing.
-const NEEDED: [Rights; 4] = [
+const NEEDED: [Rights; 9] = [
     (
         "`outbox`",
         &[
             ("SELECT", "SELECT * FROM `outbox` WHERE id = ''"),
-            ("UPDATE", "UPDATE `outbox` SET token = '' WHERE id = ''"),
+            ("UPDATE", "UPDATE `outbox` SET attempts = 0 WHERE id = ''"),
             ("DELETE", "DELETE FROM `outbox` WHERE id = ''"),
         ],
     ),
@@ -44,26 +44,90 @@ const NEEDED: [Rights; 4] = [
         ],
     ),
     (
-        "`outbox_paused`",
-        &[("SELECT", "SELECT * FROM `outbox_paused`")],
+        "`outbox_pauses`",
+        &[("SELECT", "SELECT * FROM `outbox_pauses`")],
+    ),
+    (
+        "`outbox_outages`",
+        &[("SELECT", "SELECT * FROM `outbox_outages`")],
+    ),
+    (
+        "`outbox_settings`",
+        &[("SELECT", "SELECT * FROM `outbox_settings`")],
+    ),
+    (
+        "`outbox_subscribers`",
+        &[("SELECT", "SELECT * FROM `outbox_subscribers`")],
+    ),
+    (
+        "`outbox_lanes`",
+        &[("SELECT", "SELECT * FROM `outbox_lanes`")],
+    ),
+    (
+        "`outbox_topics`",
+        &[
+            ("SELECT", "SELECT * FROM `outbox_topics`"),
+            (
+                "INSERT",
+                "INSERT INTO `outbox_topics` (topic) VALUES ('')",
+            ),
+            (
+                "UPDATE",
+                "UPDATE `outbox_topics` SET ordered = TRUE WHERE topic = ''",
+            ),
+        ],
     ),
 ];
 
 /// Additional privileges, each with the condition under which a relay needs them.
-const BESIDES: [(Among, Rights); 5] = [
+const BESIDES: [(Among, Rights); 6] = [
     (
-        |uses| uses.purges || uses.publishes,
+        |uses| uses.purges,
         (
-            "`outbox_duties`",
+            "`outbox_locks`",
             &[
-                ("SELECT", "SELECT * FROM `outbox_duties`"),
+                ("SELECT", "SELECT * FROM `outbox_locks`"),
                 (
                     "INSERT",
-                    "INSERT INTO `outbox_duties` (name, holder, held_until) VALUES ('', '', '2000-01-01')",
+                    "INSERT INTO `outbox_locks` (name, holder, held_until) VALUES ('', '', '2000-01-01')",
                 ),
                 (
                     "UPDATE",
-                    "UPDATE `outbox_duties` SET holder = '' WHERE name = ''",
+                    "UPDATE `outbox_locks` SET holder = '' WHERE name = ''",
+                ),
+            ],
+        ),
+    ),
+    (
+        |uses| uses.purges,
+        (
+            "`outbox_lanes`",
+            &[
+                ("SELECT", "SELECT * FROM `outbox_lanes`"),
+                (
+                    "INSERT",
+                    "INSERT INTO `outbox_lanes` (topic, lane, holder, held_until) VALUES ('', 1, '', '2000-01-01')",
+                ),
+                (
+                    "UPDATE",
+                    "UPDATE `outbox_lanes` SET holder = '' WHERE topic = ''",
+                ),
+            ],
+        ),
+    ),
+    (
+        |uses| uses.publishes,
+        (
+            "`outbox_schedules`",
+            &[
+                ("SELECT", "SELECT * FROM `outbox_schedules`"),
+                (
+                    "INSERT",
+                    "INSERT INTO `outbox_schedules` (topic, pattern_hash, last_tick) VALUES ('', '', '2000-01-01')",
+                ),
+                (
+                    "UPDATE",
+                    "UPDATE `outbox_schedules` SET enabled_at = NULL WHERE topic = ''",
                 ),
             ],
         ),
@@ -91,29 +155,16 @@ const BESIDES: [(Among, Rights); 5] = [
     (
         |uses| uses.subscribes,
         (
-            "`outbox_paused`",
-            &[
-                ("INSERT", "INSERT INTO `outbox_paused` (topic) VALUES ('')"),
-                (
-                    "UPDATE",
-                    "UPDATE `outbox_paused` SET reason = '' WHERE topic = ''",
-                ),
-            ],
-        ),
-    ),
-    (
-        |uses| uses.subscribes,
-        (
             "`outbox_subscribers`",
             &[
                 ("SELECT", "SELECT * FROM `outbox_subscribers`"),
                 (
                     "INSERT",
-                    "INSERT INTO `outbox_subscribers` (topic, name) VALUES ('', '')",
+                    "INSERT INTO `outbox_subscribers` (topic, subscriber) VALUES ('', '')",
                 ),
                 (
                     "UPDATE",
-                    "UPDATE `outbox_subscribers` SET name = '' WHERE topic = ''",
+                    "UPDATE `outbox_subscribers` SET subscriber = '' WHERE topic = ''",
                 ),
             ],
         ),
@@ -146,7 +197,10 @@ async fn found(
                 Ok(_) => {}
                 // ER_TABLEACCESS_DENIED_ERROR, ER_COLUMNACCESS_DENIED_ERROR
                 Err(error) if matches!(super::code(&error), Some(1142 | 1143)) => {
-                    missing.push(format!("{right} on {name}"));
+                    let right = format!("{right} on {name}");
+                    if !missing.contains(&right) {
+                        missing.push(right);
+                    }
                 }
                 // A missing table is reported by the table format check instead.
                 Err(error) if super::super::is_missing_table(&error) => {}
@@ -164,7 +218,7 @@ async fn found(
 }
 
 /// Returns the current account, in the form that GRANT expects.
-async fn role(connection: &mut MySqlConnection) -> Result<String, sqlx::Error> {
+pub(super) async fn role(connection: &mut MySqlConnection) -> Result<String, sqlx::Error> {
     let row = sqlx::query("SELECT CURRENT_USER()")
         .fetch_one(connection)
         .await?;
