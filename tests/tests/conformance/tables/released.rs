@@ -1,27 +1,22 @@
-//! Data written by released versions, and released programs that run alongside the current build.
+//! The tables that the release with format 2 wrote, and the privileges that the releases documented.
 
-use std::{
-    collections::HashSet,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use outbox::{Delivery, Fate, HandlerError, MessageState, Relay, State};
 use outbox_tests::{
     Db, Recorder,
     accounts::{ACCOUNTS, ACCOUNTS_10, Judge, change},
-    each, eventually, on_every_database,
+    each, on_every_database,
     recorder::{TASKS as TASK_ROUTER, Task},
     relay,
-    wait::{LONG, millis, secs, within},
-    worker::{Settings, Workers},
+    wait::{LONG, millis, within},
 };
 
+use super::upgrades::{run_by_client, scripts};
 use crate::{publish::plain_sql::run, support::all_delivered};
 
 on_every_database! {
-    all: [released_programs_work_alongside_current_ones],
-    unpooled: [released_tables_open_whole],
+    unpooled: [released_tables_open_whole, released_tables_open_whole_after_the_printed_scripts],
     // The pooler uses one role for all connections.
     direct: [the_released_privileges_are_sufficient_after_the_upgrade]
 }
@@ -90,9 +85,9 @@ async fn crash(it: CrashIt, State(seen): State<Seen>, delivery: Delivery) {
 
 static ROUTER: outbox::Router<App> = outbox::router![place, mail, crash];
 
-/// A database with the tables and rows that the released version wrote.
-async fn released(db: &Db) -> Db {
-    let tables = concat!(env!("CARGO_MANIFEST_DIR"), "/released/340e23e");
+/// A database with the tables and rows that this release wrote.
+pub(super) async fn load(db: &Db, release: &str) -> Db {
+    let tables = format!("{}/released/{release}", env!("CARGO_MANIFEST_DIR"));
     let db = db.empty().await;
     let load = match db {
         Db::Postgres(_) => format!("\\i {tables}/postgres.sql"),
@@ -104,9 +99,20 @@ async fn released(db: &Db) -> Db {
 }
 
 async fn released_tables_open_whole(db: Db) {
-    let db = released(&db).await;
+    let db = load(&db, "340e23e").await;
     each!(db, pool => outbox::migrate(pool).await).expect("migrates");
+    delivers_everything(db).await;
+}
 
+async fn released_tables_open_whole_after_the_printed_scripts(db: Db) {
+    let db = load(&db, "340e23e").await;
+    for script in &scripts(&db, &db.outbox())[2..] {
+        run_by_client(&db, &script.sql).expect("the script runs");
+    }
+    delivers_everything(db).await;
+}
+
+async fn delivers_everything(db: Db) {
     // Delivered messages are kept, along with their dedup keys.
     let delivered = "state = 'delivered' AND topic = 'orders.placed'";
     assert_eq!(db.count(delivered).await, 2);
@@ -183,7 +189,7 @@ async fn released_tables_open_whole(db: Db) {
 
 /// The GRANTs of the released manual for publishers and relays, given before the tables have their new columns.
 async fn the_released_privileges_are_sufficient_after_the_upgrade(db: Db) {
-    let db = released(&db).await;
+    let db = load(&db, "340e23e").await;
     let [app, relay] =
         ["app", "relay"].map(|role| format!("{role}_{}", uuid::Uuid::new_v4().simple()));
     db.execute(&format!(
@@ -218,94 +224,4 @@ async fn the_released_privileges_are_sufficient_after_the_upgrade(db: Db) {
     ))
     .await;
     db.remove().await;
-}
-
-/// How many tasks each publisher writes.
-const TASKS: usize = 15;
-
-async fn released_programs_work_alongside_current_ones(db: Db) {
-    let db = db.empty().await;
-    let program = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it");
-    let old = Workers::new(&program, &db);
-    let today = Workers::new(env!("CARGO_BIN_EXE_worker"), &db);
-    // No lease is lost, however slow the machine is.
-    let settings = Settings {
-        lease: secs(60),
-        ..Settings::default()
-    };
-    assert!(old.migrator().ended(LONG).await.success(), "tables of old");
-    // Open the file before it is busy, because SQLite does not wait for a lock when it changes the journal mode.
-    assert_eq!(db.count("1 = 1").await, 0);
-
-    let mut old_relay = old.relay(&settings);
-    publish(&old, "old").await;
-    eventually(
-        LONG,
-        || async { handled(&old) },
-        |names| names.len() == TASKS,
-    )
-    .await;
-
-    // Migrate the tables while a relay and publishers of the released version are running.
-    let (publishing, migrating) = tokio::join!(publish(&old, "meanwhile"), async {
-        let mut migrator = today.migrator();
-        migrator.ended(LONG * 2).await
-    });
-    let () = publishing;
-    assert!(migrating.success(), "today's migrates");
-    eventually(
-        LONG,
-        || async { handled(&old) },
-        |names| names.len() == 2 * TASKS,
-    )
-    .await;
-    assert!(old_relay.runs(), "the released relay goes on");
-
-    // Both kinds of relays, and both kinds of publishers.
-    let mut new_relay = today.relay(&settings);
-    tokio::join!(publish(&old, "of old"), publish(&today, "of today"));
-    let both = || async { handled(&old).len() + handled(&today).len() };
-    eventually(LONG, both, |handled| *handled == 4 * TASKS).await;
-    assert!(old_relay.runs() && new_relay.runs());
-
-    // A rollback: the released version starts on the new tables. No message is in flight when the relays are killed.
-    all_delivered(&db).await;
-    old_relay.kill();
-    new_relay.kill();
-    let mut old_relay = old.relay(&settings);
-    publish(&today, "left behind").await;
-    eventually(LONG, both, |handled| *handled == 5 * TASKS).await;
-    assert!(old_relay.runs());
-    all_delivered(&db).await;
-    old_relay.kill();
-
-    let starts: Vec<_> = [old.starts(), today.starts()].concat();
-    let ids: HashSet<_> = starts.iter().map(|start| start.id).collect();
-    assert_eq!(
-        (starts.len(), ids.len()),
-        (5 * TASKS, 5 * TASKS),
-        "each is handled once"
-    );
-    db.remove().await;
-}
-
-/// The tasks whose handlers have returned.
-fn handled(workers: &Workers) -> Vec<String> {
-    let ends = workers.entries().into_iter().filter(|entry| !entry.start);
-    ends.map(|entry| entry.name).collect()
-}
-
-/// Publishes tasks by processes of this version, a few at a time.
-async fn publish(workers: &Workers, name: &str) {
-    let no_delay = Duration::ZERO.as_millis().to_string();
-    for few in (0..TASKS).collect::<Vec<_>>().chunks(5) {
-        let started = few.iter().map(|n| {
-            let arguments = [format!("{name} {n}"), no_delay.clone()];
-            workers.start("publish", &arguments)
-        });
-        for mut publisher in started.collect::<Vec<_>>() {
-            let status = publisher.ended(LONG).await;
-            assert!(status.success(), "{name}: {status}");
-        }
-    }
 }

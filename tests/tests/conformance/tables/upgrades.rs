@@ -16,7 +16,10 @@ use outbox_tests::{
     wait::{LONG, millis, secs, within},
 };
 
-use crate::support::{all_delivered, insert};
+use crate::{
+    publish::plain_sql,
+    support::{all_delivered, insert},
+};
 
 on_every_database! {
     all: [
@@ -32,15 +35,26 @@ on_every_database! {
     direct: [the_scripts_make_a_schema_of_any_name]
 }
 
-fn scripts(db: &Db, outbox: &Outbox) -> Vec<MigrationScript> {
+pub(super) fn scripts(db: &Db, outbox: &Outbox) -> Vec<MigrationScript> {
     each!(db, pool => outbox.migration_scripts(pool)).expect("there are some")
 }
 
 /// Runs scripts as a person would, each in one transaction.
-async fn run(db: &Db, scripts: &[MigrationScript]) {
+pub(super) async fn run(db: &Db, scripts: &[MigrationScript]) {
     for script in scripts {
         db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
     }
+}
+
+/// Runs a script in one transaction, with the database's command-line client. Returns the client's error output if it fails.
+pub(super) fn run_by_client(db: &Db, sql: &str) -> Result<(), String> {
+    plain_sql::run(db, &format!("BEGIN;\n{sql}\nCOMMIT;\n"))
+}
+
+/// Takes the tables back to format 6.
+pub(super) fn go_down(db: &Db) -> Result<(), String> {
+    let script = each!(db, pool => db.outbox().down_script(pool)).expect("a script");
+    run_by_client(db, &script)
 }
 
 /// A database whose tables have the first table format.
@@ -50,7 +64,7 @@ async fn first_version(db: &Db) -> Db {
     old
 }
 
-async fn versions(db: &Db) -> Vec<i64> {
+pub(super) async fn versions(db: &Db) -> Vec<i64> {
     let version = db.as_number("version");
     db.scalars(&format!(
         "SELECT {version} FROM outbox_history ORDER BY outbox_history.version"
@@ -89,7 +103,7 @@ async fn the_scripts_make_a_schema_of_any_name(db: Db) {
     each!(db, pool => outbox.check(pool).await).expect("nothing is missing");
     let named =
         "SELECT count(*) FROM pg_tables WHERE schemaname = 'My-App' AND tablename LIKE 'order%'";
-    assert_eq!(db.scalar(named).await, 8);
+    assert_eq!(db.scalar(named).await, 13);
     db.execute("DROP SCHEMA \"My-App\" CASCADE").await;
 }
 
@@ -101,7 +115,7 @@ async fn an_older_table_is_refused_and_then_upgraded(db: Db) {
     assert!(error.is_schema_mismatch(), "{error}");
     let text = error.to_string();
     assert!(
-        text.contains("have format 1") && text.contains("needs format 6"),
+        text.contains("have format 1") && text.contains("needs format 9"),
         "{text}"
     );
     assert!(text.contains("outbox::migrate"), "{text}");
@@ -137,9 +151,9 @@ async fn messages_are_published_while_a_migration_runs(db: Db) {
             let (old, stop) = (old.clone(), Arc::clone(&stop));
             let published = Arc::clone(&published);
             tokio::spawn(async move {
-                // A publisher does not check the table format.
+                // The current library cannot publish before the migration, but plain SQL can.
                 while !stop.load(Ordering::Relaxed) {
-                    old.publish(&Task::named("meanwhile")).await;
+                    insert(&old, "meanwhile", &[]).await;
                     published.fetch_add(1, Ordering::Relaxed);
                     tokio::time::sleep(millis(2)).await;
                 }
@@ -179,7 +193,7 @@ async fn an_open_transaction_blocks_only_the_migration(db: Db) {
     let mut longest = millis(0);
     while began.elapsed() < secs(8) {
         let began = Instant::now();
-        old.publish(&Task::named("meanwhile")).await;
+        insert(&old, "meanwhile", &[]).await;
         longest = longest.max(began.elapsed());
         tokio::time::sleep(millis(20)).await;
     }
