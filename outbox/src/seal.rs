@@ -1,8 +1,7 @@
 //! Sealed (encrypted) payloads: the trait for your cipher, and its types. See [Sealed payloads](crate::docs::sealing).
 
-// The payload of a sealed row is `{"outbox-sealed":"name of the key","base64":"…"}`. The row has a version tag, so that relays
-// without a seal don't claim it. Rows in a lane have no tag and are recognized by their payload alone. Relays of format 2 never claim
-// from lanes.
+// The payload of a sealed row is `{"outbox-sealed":"name of the key","base64":"…"}`. The row's column `sealed` is set, so that
+// relays without a seal don't claim it. In a lane, such a relay claims the row and treats the topic as unavailable.
 
 use std::{
     fmt,
@@ -76,7 +75,7 @@ impl SealError {
     }
 }
 
-/// The prefix of every sealed payload. The SQL statements that move rows out of their lanes also depend on it.
+/// The prefix of every sealed payload.
 const BEGINNING: &str = r#"{"outbox-sealed":"#;
 
 const LONGEST_NAME: usize = 255;

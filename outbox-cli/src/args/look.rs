@@ -7,7 +7,8 @@ use super::id;
 
 /// Show a message's history: its state, why it is waiting, and its errors
 ///
-/// Works for messages in any state, including discarded ones. A message that was delivered and deleted has no history.
+/// Works for messages in any state, including discarded ones. A message that was delivered and deleted has no history. If the
+/// topic has subscribers, the output lists their copies, and the published id shows the copy that most needs attention.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:

@@ -78,7 +78,8 @@ macro_rules! outcome {
         pub enum $name {
             $(#[$done_doc])*
             $done,
-            /// Too late: a relay has claimed the message, and its handler may be running.
+            /// Too late: a relay has claimed the message, and its handler may be running. With subscribers, this also means that only
+            /// some of the copies are still pending. No copy was changed.
             Running,
             /// Too late: the message was delivered, and its row is retained.
             Delivered,
@@ -125,6 +126,9 @@ impl Outbox {
     /// No relay can claim the message while the transaction is open, and a rollback leaves the message unchanged. If a relay is
     /// claiming the message at that moment, this call waits for the claim and then returns [`Cancellation::Running`].
     ///
+    /// If the message has been copied for [subscribers](crate::docs::subscribers), this call deletes all copies or none, even if you
+    /// pass the id of one copy. It returns [`Cancellation::Running`] if only some of the copies are still pending.
+    ///
     /// It also waits for a handler that has called [`Delivery::begin`](crate::Delivery::begin) on the message, until that transaction
     /// ends. [Multi-step processes](crate::docs::processes) shows a lock order that avoids a deadlock with such a handler.
     ///
@@ -163,6 +167,9 @@ impl Outbox {
     ///
     /// The delay counts from the current time on the database's clock, not from the start of the transaction, and can be at most
     /// 100 years. A delay of zero makes the message due immediately, even if it is in backoff. The attempt count does not change.
+    ///
+    /// The published id or the dedup key reschedules the copies of all subscribers, or none. To reschedule a single copy, pass that
+    /// copy's id, or its dedup key with a topic such as `orders.placed@mailer`.
     ///
     /// ```no_run
     /// use std::time::Duration;

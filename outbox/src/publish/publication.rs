@@ -174,6 +174,9 @@ impl<'m> Publication<'m> {
 
     /// Attaches a header, replacing any earlier header with the same name. Headers do not count towards the payload's size limit.
     ///
+    /// The publish drops `outbox-message-id` and `outbox-position`, which the relay sets. It fails for the reserved names
+    /// `outbox-expires` and `outbox-replaces`.
+    ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
     /// # #[derive(Debug, Clone, PartialEq)]
@@ -189,8 +192,8 @@ impl<'m> Publication<'m> {
         self
     }
 
-    /// Gives the message this id instead of a new UUIDv7. If the table already has a message with this id, the result is
-    /// [`Fate::Duplicate`](crate::Fate::Duplicate).
+    /// Gives the message this id instead of a new UUIDv7. If the table already has a message with this id, or a subscriber's copy of
+    /// one, the result is [`Fate::Duplicate`](crate::Fate::Duplicate).
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]

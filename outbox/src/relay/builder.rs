@@ -411,7 +411,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// letter, the callback is not called, but [`Outbox::dead_letters`] still lists the message.
     ///
     /// The callback runs on one of the relay's tasks, so pass slow work to another task, for example through a channel. If the
-    /// callback panics, the relay logs the panic.
+    /// callback panics, the relay logs the panic. It is not called for a row with an invalid topic.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
