@@ -5,7 +5,7 @@
 //! history table.
 
 /// The current table format.
-pub const LATEST: i32 = 6;
+pub const LATEST: i32 = 9;
 
 /// One numbered migration.
 #[derive(Debug, Clone, Copy)]
@@ -25,6 +25,13 @@ pub struct Scripts {
     pub history: &'static str,
     /// The migrations, oldest first.
     pub migrations: [Migration; LATEST as usize],
+    /// Starts the transition, during which publishers of table formats 2 and 6 keep working. It runs as the last part of migration 8,
+    /// unless the database is new.
+    pub transition_start: &'static str,
+    /// Ends the transition. In a new database, it runs as the last part of migration 9.
+    pub transition_end: &'static str,
+    /// Returns from the current table format to format 6, or fails and names the data that format 6 cannot hold.
+    pub down: &'static str,
     /// Creates the inbox table, which is optional.
     pub inbox: &'static str,
     /// A template that moves the messages of a hand-written outbox into these tables.
@@ -41,7 +48,13 @@ pub const POSTGRES: Scripts = Scripts {
         migration(4, 1, include_str!("../postgres/0004_journal.sql")),
         migration(5, 1, include_str!("../postgres/0005_subscribers.sql")),
         migration(6, 1, include_str!("../postgres/0006_lanes.sql")),
+        migration(7, 1, include_str!("../postgres/0007_columns.sql")),
+        migration(8, 8, include_str!("../postgres/0008_switch.sql")),
+        migration(9, 8, include_str!("../postgres/0009_decode.sql")),
     ],
+    transition_start: include_str!("../postgres/transition_start.sql"),
+    transition_end: include_str!("../postgres/transition_end.sql"),
+    down: include_str!("../postgres/down.sql"),
     inbox: include_str!("../postgres/inbox.sql"),
     take_over: include_str!("../postgres/take_over.sql"),
 };
@@ -56,7 +69,13 @@ pub const MYSQL: Scripts = Scripts {
         migration(4, 1, include_str!("../mysql/0004_journal.sql")),
         migration(5, 1, include_str!("../mysql/0005_subscribers.sql")),
         migration(6, 1, include_str!("../mysql/0006_lanes.sql")),
+        migration(7, 1, include_str!("../mysql/0007_columns.sql")),
+        migration(8, 8, include_str!("../mysql/0008_switch.sql")),
+        migration(9, 8, include_str!("../mysql/0009_decode.sql")),
     ],
+    transition_start: include_str!("../mysql/transition_start.sql"),
+    transition_end: include_str!("../mysql/transition_end.sql"),
+    down: include_str!("../mysql/down.sql"),
     inbox: include_str!("../mysql/inbox.sql"),
     take_over: include_str!("../mysql/take_over.sql"),
 };
@@ -71,7 +90,13 @@ pub const SQLITE: Scripts = Scripts {
         migration(4, 1, include_str!("../sqlite/0004_journal.sql")),
         migration(5, 1, include_str!("../sqlite/0005_subscribers.sql")),
         migration(6, 1, include_str!("../sqlite/0006_lanes.sql")),
+        migration(7, 1, include_str!("../sqlite/0007_columns.sql")),
+        migration(8, 8, include_str!("../sqlite/0008_switch.sql")),
+        migration(9, 8, include_str!("../sqlite/0009_decode.sql")),
     ],
+    transition_start: include_str!("../sqlite/transition_start.sql"),
+    transition_end: include_str!("../sqlite/transition_end.sql"),
+    down: include_str!("../sqlite/down.sql"),
     inbox: include_str!("../sqlite/inbox.sql"),
     take_over: include_str!("../sqlite/take_over.sql"),
 };

@@ -109,15 +109,17 @@ pub(crate) enum Command {
 
 /// Create or update the outbox's tables
 ///
-/// You can run several migrations at once, and while relays and publishers are running. On Postgres and SQLite, the migration runs in
-/// one transaction, except for indexes that Postgres builds or drops concurrently. On MySQL and MariaDB, each statement commits
-/// separately; if the migration is interrupted, run it again to finish it.
+/// You can run several migrations at once, and while publishers are running. If a migration is interrupted, run it again to finish it.
+///
+/// An upgrade from table format 7 or earlier stops the relays of those formats. It starts a transition, during which their publishers
+/// keep working. End the transition once you have updated them all.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   outbox migrate
   outbox migrate --check && deploy
-  outbox migrate --print --from 1 | psql        upgrade from table format 1 manually")]
+  outbox migrate --print --from 6 | psql        upgrade from table format 6 manually
+  outbox migrate --end-transition               once every program is updated")]
 pub(crate) struct Migrate {
     /// Only check that this command supports the table format; exit with code 1 if it does not
     #[arg(long, conflicts_with = "print")]
@@ -125,12 +127,18 @@ pub(crate) struct Migrate {
     /// Print the SQL without connecting to the database
     #[arg(long)]
     pub(crate) print: bool,
-    /// With --print, print only the migrations after table format N
+    /// With --print, print the upgrade from table format N; 0 means a new database
     #[arg(long, requires = "print", value_name = "N", default_value_t = 0)]
     pub(crate) from: u32,
     /// Create the inbox table instead, which deduplicates messages from other services
     #[arg(long, conflicts_with_all = ["check", "from"])]
     pub(crate) inbox: bool,
+    /// End the transition, after which publishers of older table formats no longer work
+    #[arg(long, conflicts_with_all = ["check", "from", "inbox"])]
+    pub(crate) end_transition: bool,
+    /// With --print, print the script that takes the tables back to format 6
+    #[arg(long, requires = "print", conflicts_with_all = ["check", "from", "inbox", "end_transition"])]
+    pub(crate) down: bool,
 }
 
 /// Show message counts by topic and state, and the live relays
@@ -160,6 +168,8 @@ pub(crate) struct Stats {
 }
 
 /// Delete a pending message
+///
+/// If the topic has subscribers, this deletes all copies of the message, or none if only some of them are still pending.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -171,6 +181,8 @@ pub(crate) struct Cancel {
 }
 
 /// Change when a pending message is due
+///
+/// If the topic has subscribers, the published id changes all copies of the message or none, and a copy's id changes only that copy.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -271,7 +283,7 @@ pub(crate) struct Settled {
 /// Stop relays from claiming messages of a topic
 ///
 /// Each relay notices the pause within one poll interval, and still delivers the messages that it has claimed by then. You can keep
-/// publishing to a paused topic; the messages wait until you resume it.
+/// publishing to a paused topic; the messages wait until you resume it. The pause includes the topic's present and future subscribers.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -352,10 +364,11 @@ pub(crate) struct PassOver {
     pub(crate) key: String,
 }
 
-/// Make a topic's waiting messages unordered, so that older relays can deliver them
+/// Make a topic's waiting messages unordered
 ///
-/// Use this before you roll back to relays that do not support ordered topics. Stop the newer relays first, because they would order
-/// the messages again.
+/// Use this when you remove `ordered` from a message type, because a relay without it cannot deliver the messages that were published
+/// as ordered. First stop the publishers and relays that still have `ordered`. The change includes the topic's subscribers; to change
+/// only one, pass a name such as `accounts.changed@audit`.
 #[derive(Debug, Group)]
 #[command(after_help = "Example: outbox unorder accounts.changed")]
 pub(crate) struct Unorder {
@@ -365,8 +378,8 @@ pub(crate) struct Unorder {
 
 /// List the subscribers of each topic
 ///
-/// When a topic has several subscribers, each gets its own copy of every message, stored under a name such as `orders.placed@mailer`.
-/// The copies for the unnamed handler are stored under `orders.placed@`.
+/// When a topic has several subscribers, each gets its own copy of every message, shown under a name such as `orders.placed@mailer`.
+/// The copies for the unnamed handler are shown under `orders.placed@`.
 #[derive(Debug, Group)]
 pub(crate) struct Subscribers {
     /// Print JSON
@@ -383,7 +396,7 @@ pub(crate) struct Subscribers {
 Examples:
   outbox unsubscribe orders.placed@search --dry-run
   outbox unsubscribe orders.placed@search --to finder     rename the subscriber
-  outbox unsubscribe orders.placed --all                  before a rollback to older relays")]
+  outbox unsubscribe orders.placed --all                  return to a single unnamed handler")]
 pub(crate) struct Unsubscribe {
     /// The subscriber, as `topic@name`; with --all, only the topic
     #[arg(value_name = "TOPIC@NAME")]

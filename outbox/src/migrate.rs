@@ -2,6 +2,7 @@
 
 use crate::{
     Error, MigrationScript, Outbox,
+    error::Context as _,
     store::{self, DatabasePool, Uses},
 };
 
@@ -42,13 +43,16 @@ pub async fn check(pool: &impl DatabasePool) -> Result<(), Error> {
 impl Outbox {
     /// Creates or updates this outbox's tables, and creates its schema if that is missing.
     ///
-    /// On Postgres and SQLite, all changes are made in one transaction. The exception is indexes that Postgres builds concurrently
-    /// beforehand, while publishing continues. On MySQL and MariaDB, each statement commits by itself, and the next call completes an
-    /// interrupted migration.
+    /// Postgres and SQLite create new tables in one transaction. On MySQL and MariaDB, each statement commits by itself. An upgrade
+    /// can take several transactions, and the next call completes an interrupted one. Postgres builds the indexes of a large table
+    /// concurrently, and decodes its rows in chunks.
     ///
-    /// Any number of processes can call this at once, and relays and publishers can keep running. If the migration can't get a lock
-    /// within 300 ms, it lets them proceed and tries again. The migration history has its own table, separate from your application's
+    /// Any number of processes can call this at once, and publishers can keep running. If the migration can't get a lock within
+    /// 300 ms, it lets them proceed and tries again. The migration history has its own table, separate from your application's
     /// migrations.
+    ///
+    /// An upgrade from table format 7 or earlier stops the relays of those formats. It starts a transition, during which their
+    /// publishers keep working. Call [`end_transition`](Self::end_transition) once you have updated them all.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
@@ -65,6 +69,79 @@ impl Outbox {
     /// * [`Error::is_connection`] if the database is unreachable.
     pub async fn migrate(&self, pool: &impl DatabasePool) -> Result<(), Error> {
         store::reach(self.prepared(), pool)?.migrate().await
+    }
+
+    /// Returns whether the tables are in the transition that follows an upgrade; see [`end_transition`](Self::end_transition).
+    ///
+    /// ```no_run
+    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// if outbox::Outbox::default().is_in_transition(pool).await? {
+    ///     println!("publishers of older releases still work");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_schema_mismatch`] if this build can't use the tables. [`Error::is_connection`] if the database is unreachable.
+    pub async fn is_in_transition(&self, pool: &impl DatabasePool) -> Result<bool, Error> {
+        let store = store::reach(self.prepared(), pool)?;
+        store::compatible(&store.versions().await?)?;
+        let is_in_transition = store.admin().is_in_transition().await;
+        is_in_transition.context("reading the outbox's settings")
+    }
+
+    /// Ends the transition that follows an upgrade from table format 7 or earlier. Returns false if no transition was running.
+    ///
+    /// During the transition, triggers decode the rows that publishers of those formats write, which makes each publish slower.
+    /// Afterwards, such a publisher fails or writes rows that no relay delivers. Publishers don't register, so you must make sure that
+    /// none is left. Programs that publish with [plain SQL](crate::plain_sql) need no transition.
+    ///
+    /// ```no_run
+    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// outbox::Outbox::default().end_transition(pool).await?; // once every program is updated
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// * [`Error::is_config`] if a relay of an older format has sent a heartbeat in the last 30 s. Its program may also publish.
+    /// * Otherwise the errors of [`is_in_transition`](Self::is_in_transition) and [`migrate`](Self::migrate).
+    pub async fn end_transition(&self, pool: &impl DatabasePool) -> Result<bool, Error> {
+        if !self.is_in_transition(pool).await? {
+            return Ok(false);
+        }
+        let store = store::reach(self.prepared(), pool)?;
+        let older = store.admin().older_relays().await;
+        match older.context("looking for relays of older table formats")? {
+            0 => store.end_transition().await.map(|()| true),
+            older => Err(Error::config(format!(
+                "the transition cannot end while programs of an older table format are running: {older} of their relays sent a \
+                 heartbeat in the last 30 s; update or stop them first"
+            ))),
+        }
+    }
+
+    /// Checks that change data capture sees each message once. On Postgres, subscribers' copies have the topic of their message, so
+    /// a publication of the table needs the row filter `subscriber = ''`. Other databases have nothing to check.
+    ///
+    /// ```no_run
+    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// if let Err(error) = outbox::Outbox::default().check_capture(pool).await {
+    ///     eprintln!("{error}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_config`] if a topic has subscribers and a publication has no such filter. That is harmless if the publication's
+    /// reader skips the copies itself, or replicates the whole table.
+    pub async fn check_capture(&self, pool: &impl DatabasePool) -> Result<(), Error> {
+        store::reach(self.prepared(), pool)?.check_capture().await
     }
 
     /// Creates the [inbox](crate::Inbox) table that belongs to this outbox, if it does not exist. The inbox needs no other table, so a
@@ -123,8 +200,9 @@ impl Outbox {
     /// Returns the SQL of each migration of this outbox's tables, oldest first, so that you can apply it by hand or with your own
     /// migration tool. Run each script in one transaction.
     ///
-    /// This is the SQL that [`migrate`](Self::migrate) runs, so `migrate` has nothing to do afterwards. The database is not contacted,
-    /// and a pool from `connect_lazy` is enough.
+    /// This is the SQL with which [`migrate`](Self::migrate) upgrades tables, so `migrate` has nothing to do afterwards. The scripts
+    /// are safe for any database, and start a [transition](Self::end_transition). For a new database, you can avoid that with
+    /// [`creation_scripts`](Self::creation_scripts). The database is not contacted, and a pool from `connect_lazy` is enough.
     ///
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
@@ -143,14 +221,70 @@ impl Outbox {
         &self,
         pool: &impl DatabasePool,
     ) -> Result<Vec<MigrationScript>, Error> {
-        Ok(store::reach(self.prepared(), pool)?.migration_scripts())
+        Ok(store::reach(self.prepared(), pool)?.migration_scripts(false))
+    }
+
+    /// Like [`migration_scripts`](Self::migration_scripts), for a database that has no tables of this outbox yet. These scripts start
+    /// no transition, so run all of them before any program uses the tables.
+    ///
+    /// ```no_run
+    /// # fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// for script in outbox::Outbox::default().creation_scripts(pool)? {
+    ///     println!("{}", script.sql);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_config`] if the table name includes a schema on SQLite.
+    pub fn creation_scripts(
+        &self,
+        pool: &impl DatabasePool,
+    ) -> Result<Vec<MigrationScript>, Error> {
+        Ok(store::reach(self.prepared(), pool)?.migration_scripts(true))
+    }
+
+    /// Returns the SQL that [`end_transition`](Self::end_transition) runs, so that you can apply it by hand, in one transaction.
+    ///
+    /// ```no_run
+    /// # fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// println!("{}", outbox::Outbox::default().transition_end_script(pool)?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_config`] if the table name includes a schema on SQLite.
+    pub fn transition_end_script(&self, pool: &impl DatabasePool) -> Result<String, Error> {
+        Ok(store::reach(self.prepared(), pool)?.transition_end_script())
+    }
+
+    /// Returns the SQL that takes the tables back to format 6, so that older releases can use them again. Stop the programs that use
+    /// the current format, and run it in one transaction. If format 6 cannot hold some of the data, the script names it and fails.
+    ///
+    /// ```no_run
+    /// # fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// println!("{}", outbox::Outbox::default().down_script(pool)?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_config`] if the table name includes a schema on SQLite.
+    pub fn down_script(&self, pool: &impl DatabasePool) -> Result<String, Error> {
+        Ok(store::reach(self.prepared(), pool)?.down_script())
     }
 
     /// Returns SQL with which a program in any language can publish a message to this outbox.
     ///
     /// The SQL is an INSERT of the required columns, with an example topic and payload. On Postgres it also notifies listening relays,
-    /// unless you set [`wake(false)`](crate::OutboxBuilder::wake). See [`plain_sql`](crate::plain_sql) for the optional columns. The
-    /// database is not contacted, and a pool from `connect_lazy` is enough.
+    /// unless you set [`wake(false)`](crate::OutboxBuilder::wake), and a comment shows the function that does both. See
+    /// [`plain_sql`](crate::plain_sql) for the optional columns. The database is not contacted, and a pool from `connect_lazy` is
+    /// enough.
     ///
     /// ```no_run
     /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {

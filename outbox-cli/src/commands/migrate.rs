@@ -19,7 +19,10 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
         return print("the inbox table is ready");
     }
     if args.print {
-        return print(&scripts(database, args.from)?);
+        return print(&sql(database, args)?);
+    }
+    if args.end_transition {
+        return end_transition(database).await;
     }
     if args.check {
         database.check().await?;
@@ -29,17 +32,54 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
             "the tables are compatible with this command: table format {latest}, or a later compatible format"
         ))?;
         // A role that cannot purge the inbox can still run a relay, so this is only a warning.
-        return match each!(database, pool => outbox.check_inbox(pool).await) {
-            Err(error) if error.is_config() => print(&error.to_string()),
-            checked => Ok(checked?),
-        };
+        match each!(database, pool => outbox.check_inbox(pool).await) {
+            Err(error) if error.is_config() => print(&error.to_string())?,
+            checked => checked?,
+        }
+    } else {
+        each!(database, pool => outbox.migrate(pool).await)?;
+        print("the tables are up to date")?;
     }
-    each!(database, pool => outbox.migrate(pool).await)?;
-    print("the tables are up to date")
+    // These are only notes, and a role that can check the format may not be able to read the other tables.
+    if each!(database, pool => outbox.is_in_transition(pool).await).unwrap_or(false) {
+        print(
+            "a transition is running, so publishers of older table formats still work; \
+             once none is left, run `outbox migrate --end-transition`",
+        )?;
+    }
+    match each!(database, pool => outbox.check_capture(pool).await) {
+        Err(error) if error.is_config() => print(&error.to_string()),
+        _ => Ok(()),
+    }
+}
+
+async fn end_transition(database: &Database) -> Result<(), Failure> {
+    database.check().await?;
+    match each!(database, pool => database.outbox.end_transition(pool).await) {
+        Ok(true) => print("the transition has ended"),
+        Ok(false) => print("no transition is running"),
+        // The arguments are right, so a running relay is no usage error.
+        Err(error) => Err(Failure::Failed(Failure::from(error).text().to_owned())),
+    }
+}
+
+fn sql(database: &Database, args: &Migrate) -> Result<String, Failure> {
+    let outbox = &database.outbox;
+    let script = if args.down {
+        each!(database, pool => outbox.down_script(pool))?
+    } else if args.end_transition {
+        each!(database, pool => outbox.transition_end_script(pool))?
+    } else {
+        return scripts(database, args.from);
+    };
+    Ok(format!("BEGIN;\n{script}COMMIT;\n"))
 }
 
 fn scripts(database: &Database, from: u32) -> Result<String, Failure> {
-    let scripts = each!(database, pool => database.outbox.migration_scripts(pool))?;
+    let scripts = match from {
+        0 => each!(database, pool => database.outbox.creation_scripts(pool))?,
+        _ => each!(database, pool => database.outbox.migration_scripts(pool))?,
+    };
     let mut text = String::new();
     for script in scripts.iter().filter(|script| script.version > from) {
         // Writing to a string can't fail.

@@ -6,6 +6,12 @@ use outbox_migrations::{Migration, Scripts};
 use super::Table;
 use crate::Error;
 
+/// The migration that stops the relays of earlier formats, and starts the transition for their publishers.
+pub(crate) const SWITCH: i32 = 8;
+
+/// The migration that decodes the rows of earlier formats.
+pub(super) const DECODE: i32 = 9;
+
 /// One entry of the tables' migration history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Version {
@@ -38,7 +44,9 @@ pub(super) struct Migrations {
 
 impl Migrations {
     /// Returns the scripts of all table formats for this table, oldest first.
-    pub(super) fn rendered(&self, table: &Table) -> Vec<MigrationScript> {
+    ///
+    /// `is_new` means that the tables do not exist yet. No publisher of an earlier format can be using them, so they get no transition.
+    pub(super) fn rendered(&self, table: &Table, is_new: bool) -> Vec<MigrationScript> {
         let scripts = self.scripts.migrations.iter().map(|migration| {
             let Migration {
                 version,
@@ -50,16 +58,32 @@ impl Migrations {
             } else {
                 ""
             };
+            let transition = match (version, is_new) {
+                (SWITCH, false) => self.scripts.transition_start,
+                (DECODE, true) => self.scripts.transition_end,
+                _ => "",
+            };
+            let gap = if transition.is_empty() { "" } else { "\n" };
             let note = format!("{} ({version}, {min_reader});\n", self.note);
             MigrationScript {
                 version: version.unsigned_abs(),
                 min_reader: min_reader.unsigned_abs(),
-                sql: [history, sql, "\n", &note]
+                sql: [history, sql, gap, transition, "\n", &note]
                     .map(|sql| (self.render)(table, sql))
                     .concat(),
             }
         });
         scripts.collect()
+    }
+
+    /// Returns the script that ends the transition of this table.
+    pub(super) fn transition_end(&self, table: &Table) -> String {
+        (self.render)(table, self.scripts.transition_end)
+    }
+
+    /// Returns the script that takes this table back to format 6. The script itself removes the later formats from the history.
+    pub(super) fn down(&self, table: &Table) -> String {
+        (self.render)(table, self.scripts.down)
     }
 }
 

@@ -60,7 +60,7 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 
 #[cfg(feature = "schedule")]
-pub(crate) use self::admin::schedules::{LastTicks, NextTick, Ticked};
+pub(crate) use self::admin::schedules::{LastTicks, NextTick, ScheduleId};
 #[cfg(feature = "testing")]
 pub(crate) use self::admin::testing;
 #[cfg(feature = "axum-0_8")]
@@ -68,17 +68,17 @@ pub(crate) use self::by_text::{roll_back_request, start_request};
 pub(crate) use self::{
     admin::{
         Access, Admin, Executor,
-        dead_letters::{Action, Chunk, Corrected, Cursor, Filter, Page, PayloadType},
+        dead_letters::{Action, Chunk, Corrected, Cursor, Filter, Page},
         journal::{Entry, JournalPage, Signature},
-        pauses::{
-            ALL, ENVIRONMENT, Pausing, environment, has_subscribers, is_own_reason, pause_of,
-        },
+        pauses::{ALL, pause_of},
         purge::{PurgeKind, PurgeTarget, Settled},
-        register::{ALIVE, served},
+        register::{ALIVE, Registration},
+        routes::InLanes,
         stats::{FailingCount, RouteCount},
         story::{Look, MessageRow, Phase},
-        subscriptions::{Subscribed, Subscribing},
+        subscriptions::{Candidate, Subscribing},
         survey::Wanted,
+        topics::ServedTopic,
     },
     amend::{Amended, Amendment, Target, amend},
     by_text::{
@@ -110,10 +110,11 @@ pub(crate) use self::{
 };
 pub use self::{
     admin::{
-        dead_letters::{DeadLetter, DeadReason, Discarded, Failure, Inspected},
         journal::JournalEntry,
+        letters::{DeadLetter, DeadReason, Discarded, Failure, Inspected},
+        outages::Unavailable,
         pauses::Paused,
-        register::{LiveRelay, Unavailable},
+        register::LiveRelay,
         story::Contents,
     },
     driver::{Answering, Dialect, Driver, DriverError},
@@ -136,8 +137,24 @@ pub(crate) trait Store: Send + Sync {
     /// Migrates the tables to the latest format. Waits a limited time for a concurrent migration.
     async fn migrate(&self) -> Result<(), Error>;
 
-    /// The scripts that [`migrate`](Self::migrate) runs, oldest first.
-    fn migration_scripts(&self) -> Vec<MigrationScript>;
+    /// The scripts that [`migrate`](Self::migrate) runs, oldest first. With `is_new` they are for tables that do not exist yet, and
+    /// start no transition.
+    fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript>;
+
+    /// Runs the script that ends the transition, under the migration's lock. The caller has checked the table format, that a
+    /// transition is running, and that no relay of an older format is. Another process may end the transition at the same time.
+    async fn end_transition(&self) -> Result<(), Error>;
+
+    /// The script that [`end_transition`](Self::end_transition) runs.
+    fn transition_end_script(&self) -> String;
+
+    /// The script that takes the tables back to format 6.
+    fn down_script(&self) -> String;
+
+    /// Fails if a reader of the table's changes would see subscribers' copies as well as the published messages.
+    async fn check_capture(&self) -> Result<(), Error> {
+        Ok(())
+    }
 
     /// Creates the inbox table if it does not exist.
     async fn migrate_inbox(&self) -> Result<(), Error>;

@@ -9,13 +9,17 @@
 pub(super) mod dead_letters;
 mod erase;
 mod executor;
+mod fan_out;
 pub(super) mod journal;
+pub(super) mod letters;
+pub(super) mod outages;
 pub(super) mod pauses;
 pub(super) mod purge;
 pub(super) mod register;
-mod routes;
+pub(super) mod routes;
 #[cfg(feature = "schedule")]
 pub(super) mod schedules;
+mod settings;
 pub(super) mod statement;
 pub(super) mod stats;
 pub(super) mod story;
@@ -23,6 +27,9 @@ pub(super) mod subscriptions;
 pub(super) mod survey;
 #[cfg(feature = "testing")]
 pub(crate) mod testing;
+pub(super) mod topics;
+mod transition;
+mod undeliverable;
 
 pub(super) use self::executor::Connection;
 pub(crate) use self::executor::{Access, Executor};

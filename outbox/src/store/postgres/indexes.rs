@@ -1,5 +1,5 @@
-//! Creates and drops indexes without blocking publishers. The `CONCURRENTLY` statements that do this manage their own transactions,
-//! so they cannot be part of the migration's transaction.
+//! Builds indexes without blocking publishers. The `CONCURRENTLY` statements that do this manage their own transactions, so they
+//! cannot be part of the migration's transaction.
 
 use std::{
     pin::pin,
@@ -11,89 +11,49 @@ use sqlx::{
     Transaction,
 };
 
-use super::{DEFAULT_SCHEMA, Postgres};
+use super::{super::migrate::SWITCH, DEFAULT_SCHEMA, Postgres, migrate::MIGRATIONS};
 use crate::{Error, error::Context as _};
 
-/// The migration to table format 3. Its header comment contains the statements for tables that are in use.
-const SCRIPT: &str = outbox_migrations::POSTGRES.migrations[2].sql;
-
-/// Prefixes of the statements to run before the migration, and of those to run once no older build is left.
+/// Marks the statements in a script's comments that prepare a large table for the script.
 const BEFORE: &str = "--> ";
-const AFTER: &str = "--< ";
 
 /// How long a statement may wait for transactions that started before it.
 const PATIENCE: Duration = Duration::from_secs(10);
-
-/// The shorter limit for statements that can be left to a later migration.
-const LITTLE_PATIENCE: Duration = Duration::from_secs(1);
 
 /// How often the migrator checks whether its statement is blocked, or retries the lock on index changes.
 const LOOK: Duration = Duration::from_millis(100);
 
 const MAKING: &str = "building the outbox's indexes";
 
-/// Builds the migration's indexes concurrently, unless another migrator already has. The script would block publishers while it
+/// Builds the indexes of a migration concurrently, unless another migrator has applied it. The script would block publishers while it
 /// builds them. Small tables are left to the script, which takes only milliseconds there and, unlike a concurrent build, does not
 /// have to wait for every open transaction in the database.
-pub(super) async fn make(store: &Postgres) -> Result<(), Error> {
-    const WANTED: &str = r#"
-SELECT pg_relation_size('"public"."outbox"') > 1024 * 1024
-    AND (SELECT count(*) FROM pg_index WHERE indisvalid AND indexrelid IN (
-        to_regclass('"public"."outbox_dedup_c"'), to_regclass('"public"."outbox_claim_c"'), to_regclass('"public"."outbox_lease_c"'),
-        to_regclass('"public"."outbox_dead_route_c"'), to_regclass('"public"."outbox_delivered_c"'))) < 5"#;
-    const CUT_OFF: &str = r#"
-SELECT format('DROP INDEX CONCURRENTLY IF EXISTS %s', indexrelid::regclass) FROM pg_index
-WHERE indrelid = '"public"."outbox"'::regclass AND NOT indisvalid AND indexrelid IN (
-    to_regclass('"public"."outbox_dedup_c"'), to_regclass('"public"."outbox_claim_c"'), to_regclass('"public"."outbox_lease_c"'),
-    to_regclass('"public"."outbox_dead_route_c"'), to_regclass('"public"."outbox_delivered_c"'))"#;
+pub(super) async fn build(store: &Postgres, version: i32) -> Result<(), Error> {
+    const IS_LARGE: &str = r#"SELECT pg_relation_size('"public"."outbox"') > 1024 * 1024"#;
+    const APPLIED: &str = r#"SELECT max(version) FROM "public"."outbox_history""#;
     let turn = turn(store).await?;
-    let mut work = Work::begin(store, PATIENCE).await?;
-    let cut_off = sqlx::raw_sql(AssertSqlSafe(rendered(store, CUT_OFF)));
-    for row in cut_off.fetch_all(&mut work.foreman).await.context(MAKING)? {
-        work.run(row.try_get(0).context(MAKING)?).await?;
-    }
-    if truth(&mut work.foreman, rendered(store, WANTED)).await? {
-        for statement in statements(store, BEFORE) {
-            work.run(&statement).await?;
+    let mut work = Work::begin(store).await?;
+    let is_due = format!("SELECT ({}) < {version}", rendered(store, APPLIED));
+    if truth(&mut work.foreman, is_due).await? {
+        let statements = statements(store, &mut work.foreman, version).await?;
+        for statement in &statements {
+            let Some(name) = index_name(statement) else {
+                continue;
+            };
+            let index = rendered(store, &format!(r#""public".{name}"#));
+            let is_interrupted = format!(
+                "SELECT EXISTS (SELECT FROM pg_index WHERE indexrelid = to_regclass('{index}') AND NOT indisvalid)"
+            );
+            if truth(&mut work.foreman, is_interrupted).await? {
+                let drop = format!("DROP INDEX CONCURRENTLY IF EXISTS {index}");
+                work.run(&drop).await?;
+            }
         }
-    }
-    work.end().await;
-    turn.rollback().await.context(MAKING)
-}
-
-/// Drops the indexes that only older builds use, once no such build is running. They are kept for at least an hour after the
-/// migration, in case an older relay comes back. Relays report the table format that they support, but publishers do not, so the
-/// index that older publishers use to find duplicates is kept for a week.
-pub(super) async fn drop_old(store: &Postgres) -> Result<(), Error> {
-    const OLD: &str = r#"
-SELECT to_regclass('OLD') IS NOT NULL
-    AND EXISTS (SELECT FROM pg_index WHERE indexrelid = to_regclass('SECOND') AND indisvalid)
-    AND NOT EXISTS (SELECT FROM "public"."outbox_relays"
-        WHERE seen_at > statement_timestamp() - interval '5 minutes' AND coalesce(knows, 0) < 3)
-    AND EXISTS (SELECT FROM "public"."outbox_history" WHERE version = 3 AND applied_at < statement_timestamp()
-        - CASE 'OLD' WHEN '"public"."outbox_dedup"' THEN interval '7 days' ELSE interval '1 hour' END)"#;
-    let mut old = Vec::new();
-    for statement in statements(store, AFTER) {
-        let Some((_, index)) = statement.rsplit_once(' ') else {
-            continue;
-        };
-        let second = format!("{}_c\"", index.trim_end_matches('"'));
-        let unused = rendered(store, OLD)
-            .replace("'OLD'", &format!("'{index}'"))
-            .replace("'SECOND'", &format!("'{second}'"));
-        let pool = store.servers.pool().await.context(MAKING)?;
-        let mut connection = pool.acquire().await.context(MAKING)?;
-        if truth(&mut connection, unused).await? {
-            old.push(statement);
+        if truth(&mut work.foreman, rendered(store, IS_LARGE)).await? {
+            for statement in statements {
+                work.run(&rendered(store, statement)).await?;
+            }
         }
-    }
-    if old.is_empty() {
-        return Ok(());
-    }
-    let turn = turn(store).await?;
-    let mut work = Work::begin(store, LITTLE_PATIENCE).await?;
-    for statement in old {
-        work.run(&statement).await?;
     }
     work.end().await;
     turn.rollback().await.context(MAKING)
@@ -103,13 +63,31 @@ fn rendered(store: &Postgres, sql: &str) -> String {
     store.outbox.settings().table.render(sql, DEFAULT_SCHEMA)
 }
 
-/// Returns the statements in the script's header comment that have the prefix `mark`.
-fn statements(store: &Postgres, mark: &str) -> Vec<String> {
-    SCRIPT
-        .lines()
-        .filter_map(|line| line.strip_prefix(mark))
-        .map(|statement| rendered(store, statement.trim_end_matches(';')))
-        .collect()
+/// Returns the statements that prepare the table for a migration, written for the default names.
+async fn statements(
+    store: &Postgres,
+    connection: &mut PgConnection,
+    version: i32,
+) -> Result<Vec<&'static str>, Error> {
+    // Only then do publishers of format 2 need an index of their own during the transition.
+    const HAS_OTHER_COLLATION: &str = r#"
+SELECT collname <> 'C' FROM pg_attribute JOIN pg_collation ON pg_collation.oid = attcollation
+WHERE attrelid = '"public"."outbox"'::regclass AND attname = 'dedup_key'"#;
+    let mut migrations = MIGRATIONS.scripts.migrations.into_iter();
+    let migration = migrations.find(|migration| migration.version == version);
+    let mut scripts = Vec::from_iter(migration.map(|migration| migration.sql));
+    if version == SWITCH && truth(connection, rendered(store, HAS_OTHER_COLLATION)).await? {
+        scripts.push(MIGRATIONS.scripts.transition_start);
+    }
+    let lines = scripts.into_iter().flat_map(str::lines);
+    let marked = lines.filter_map(|line| line.strip_prefix(BEFORE));
+    Ok(marked.map(|line| line.trim_end_matches(';')).collect())
+}
+
+/// The quoted name of the index that a statement creates.
+fn index_name(statement: &str) -> Option<&str> {
+    let (_, rest) = statement.split_once("INDEX CONCURRENTLY IF NOT EXISTS ")?;
+    rest.split(' ').next()
 }
 
 /// Waits for the lock that lets only one migrator at a time change indexes. Two concurrent builds on one table would each wait for
@@ -135,11 +113,10 @@ struct Work {
     foreman: PgConnection,
     /// An SQL comment that identifies the worker's statements in `pg_stat_activity`, even through a pooler.
     mark: String,
-    patience: Duration,
 }
 
 impl Work {
-    async fn begin(store: &Postgres, patience: Duration) -> Result<Self, Error> {
+    async fn begin(store: &Postgres) -> Result<Self, Error> {
         let options = store.servers.choose().await.context(MAKING)?.options();
         let mut worker = options.connect().await.context(MAKING)?;
         if !store.outbox.settings().transaction_pooling {
@@ -155,11 +132,10 @@ impl Work {
             worker,
             foreman,
             mark,
-            patience,
         })
     }
 
-    /// Runs a statement with no time limit, but cancels it if other transactions block it for longer than `patience`.
+    /// Runs a statement with no time limit, but cancels it if other transactions block it for longer than [`PATIENCE`].
     async fn run(&mut self, statement: &str) -> Result<(), Error> {
         // This error code shows the caller that the failure is retryable.
         const KEPT_WAITING: &str = "DO $$ BEGIN RAISE lock_not_available \
@@ -173,7 +149,7 @@ impl Work {
             }
             let waits = of_marked(&mut self.foreman, WAITING, &self.mark).await?;
             waits_since = waits.then(|| waits_since.unwrap_or_else(Instant::now));
-            if waits_since.is_none_or(|since| since.elapsed() < self.patience) {
+            if waits_since.is_none_or(|since| since.elapsed() < PATIENCE) {
                 continue;
             }
             of_marked(&mut self.foreman, CANCELLED, &self.mark).await?;

@@ -1,23 +1,37 @@
-//! Applies the numbered SQL scripts from `migrations/postgres`, in one transaction and under one lock.
+//! Applies the numbered SQL scripts from `migrations/postgres`.
+//!
+//! New tables are created in one transaction. Existing tables are upgraded in steps, so that publishers only ever wait for a short
+//! transaction. Each step takes the migration lock and reads the history again, so any migrator can continue the work of another.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use sqlx::{AssertSqlSafe, Executor as _, PgConnection, Row as _};
+use sqlx::{AssertSqlSafe, Executor as _, PgConnection, Row as _, Transaction};
+use uuid::Uuid;
 
 use super::{
     super::{
         Table,
-        migrate::{LATEST, MigrationScript, Migrations, Version, compatible},
+        migrate::{DECODE, LATEST, MigrationScript, Migrations, SWITCH, Version, compatible},
+        sql::block,
     },
-    DEFAULT_SCHEMA, Postgres, indexes,
+    DEFAULT_SCHEMA, Postgres, Signals, indexes,
 };
 use crate::{Error, error::Context as _};
 
-const MIGRATIONS: Migrations = Migrations {
-    render: |table, sql| table.render(sql, DEFAULT_SCHEMA),
+pub(super) const MIGRATIONS: Migrations = Migrations {
+    render,
     scripts: outbox_migrations::POSTGRES,
     note: r#"INSERT INTO "public"."outbox_history" ("version", "min_reader") VALUES"#,
 };
+
+/// The migration that makes the indexes compare topics and dedup keys as bytes.
+const BYTES: i32 = 3;
+
+/// The number of rows that one transaction of the decoding reads.
+const CHUNK: i64 = 2_000;
 
 /// Starts the migration's transaction. `lock_timeout` limits the wait for another migrator.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; \
@@ -28,6 +42,10 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; \
 /// waits only briefly, and then retries.
 const SHORT_WAITS: &str = "SET LOCAL lock_timeout = '300ms'";
 
+/// Postgres cancels an autovacuum only for a session that has waited for it for a second, which is longer than [`SHORT_WAITS`]. This
+/// lock conflicts with autovacuum but not with publishers, so the migration can wait for it longer.
+const STOP_AUTOVACUUM: &str = r#"LOCK TABLE "public"."outbox" IN SHARE UPDATE EXCLUSIVE MODE"#;
+
 /// How long to keep retrying a migration that other sessions block.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -37,52 +55,97 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// One lock per outbox. It is transaction-scoped, so that it works through a pooler and cannot be leaked.
 const LOCK: &str = "SELECT pg_advisory_xact_lock(hashtext('outbox migration'), hashtext($1))";
 
+const MIGRATING: &str = "migrating the outbox's tables";
+
 const KEPT_WAITING: &str = "migrating the outbox's tables, which another migrator or an open \
     transaction has blocked for 10 s (find it in pg_stat_activity)";
 
-pub(super) async fn migrate(store: &Postgres) -> Result<(), Error> {
-    let newest = versions(store).await?.iter().map(|step| step.version).max();
-    match newest {
-        Some(newest) if newest < LATEST => match indexes::make(store).await {
-            Err(error) if error.is_retryable() => return Err(error.while_doing(KEPT_WAITING)),
-            made => made?,
-        },
-        _ => {}
-    }
-    let began = Instant::now();
-    loop {
-        match attempt(store).await {
-            Err(error) if error.is_retryable() && began.elapsed() < PATIENCE => {
-                tokio::time::sleep(PAUSE).await;
-            }
-            Err(error) if error.is_retryable() => {
-                return Err(error.while_doing(KEPT_WAITING));
-            }
-            Err(error) => return Err(error),
-            Ok(()) => break,
-        }
-    }
-    // If the role lacks the privilege or the drop is blocked, the next migration tries again.
-    let _ = indexes::drop_old(store).await;
-    Ok(())
+/// Substitutes the table's names, and its lock and channel for notifications.
+fn render(table: &Table, sql: &str) -> String {
+    let default = Signals::of(&Table::default()).notify();
+    let sql = table.render(sql, DEFAULT_SCHEMA);
+    sql.replace(&default, &Signals::of(table).notify())
 }
 
-async fn attempt(store: &Postgres) -> Result<(), Error> {
-    const OPERATION: &str = "migrating the outbox's tables";
-    let table = &store.outbox.settings().table;
-    let mut tx = store.servers.begin(BEGIN).await.context(OPERATION)?;
-    sqlx::query(LOCK)
-        .persistent(false)
-        .bind(table.render(r#""public"."outbox""#, DEFAULT_SCHEMA))
-        .execute(&mut *tx)
-        .await
-        .context(OPERATION)?;
-    let known = history(store, &mut tx).await.context(OPERATION)?;
-    if known.iter().any(|step| step.version >= LATEST) {
-        // The tables are up to date or newer than this build, so there is nothing to apply.
-        return compatible(&known);
+pub(super) async fn migrate(store: &Postgres) -> Result<(), Error> {
+    let found = newest(&versions(store).await?);
+    if (1..BYTES).contains(&found) {
+        indexes::build(store, BYTES).await.map_err(kept_waiting)?;
     }
-    tx.execute(SHORT_WAITS).await.context(OPERATION)?;
+    if (1..SWITCH).contains(&found) {
+        patiently(|| apply(store, SWITCH - 1)).await?;
+        indexes::build(store, SWITCH).await.map_err(kept_waiting)?;
+        patiently(|| apply(store, SWITCH)).await?;
+    }
+    if (1..DECODE).contains(&found) {
+        // An interrupted migration starts over, but only reads the rows that it has decoded.
+        let mut next = Some(Uuid::nil());
+        while let Some(after) = next {
+            next = patiently(|| decode(store, after)).await?;
+        }
+    }
+    patiently(|| apply(store, LATEST)).await
+}
+
+pub(super) async fn end_transition(store: &Postgres) -> Result<(), Error> {
+    patiently(|| try_to_end_transition(store)).await
+}
+
+/// Repeats a step while other sessions block it.
+async fn patiently<T, F: Future<Output = Result<T, Error>>>(
+    step: impl Fn() -> F,
+) -> Result<T, Error> {
+    let began = Instant::now();
+    loop {
+        match step().await {
+            Err(error) if error.is_retryable() && began.elapsed() < PATIENCE => {}
+            done => return done.map_err(kept_waiting),
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+fn kept_waiting(error: Error) -> Error {
+    match error.is_retryable() {
+        true => error.while_doing(KEPT_WAITING),
+        false => error,
+    }
+}
+
+/// The format of tables with this history, or 0 if there are none.
+fn newest(history: &[Version]) -> i32 {
+    history.iter().map(|step| step.version).max().unwrap_or(0)
+}
+
+/// Begins a transaction that holds the migration lock.
+async fn lock(store: &Postgres) -> Result<Transaction<'static, sqlx::Postgres>, sqlx::Error> {
+    let table = &store.outbox.settings().table;
+    let mut tx = store.servers.begin(BEGIN).await?;
+    let lock = sqlx::query(LOCK)
+        .persistent(false)
+        .bind(table.render(r#""public"."outbox""#, DEFAULT_SCHEMA));
+    lock.execute(&mut *tx).await?;
+    Ok(tx)
+}
+
+/// Applies the missing scripts up to format `last`, in one transaction.
+async fn apply(store: &Postgres, last: i32) -> Result<(), Error> {
+    let table = &store.outbox.settings().table;
+    let mut tx = lock(store).await.context(MIGRATING)?;
+    let known = history(store, &mut tx).await.context(MIGRATING)?;
+    let found = newest(&known);
+    if found >= last {
+        tx.rollback().await.context(MIGRATING)?;
+        return match found >= LATEST {
+            true => compatible(&known),
+            false => Ok(()),
+        };
+    }
+    if (1..SWITCH).contains(&found) {
+        let stop = AssertSqlSafe(render(table, STOP_AUTOVACUUM));
+        tx.execute(stop).await.context(MIGRATING)?;
+    }
+    tx.execute(SHORT_WAITS).await.context(MIGRATING)?;
     if let Some(schema) = table.schema() {
         let there: bool =
             sqlx::query("SELECT EXISTS (SELECT FROM pg_catalog.pg_namespace WHERE nspname = $1)")
@@ -91,22 +154,83 @@ async fn attempt(store: &Postgres) -> Result<(), Error> {
                 .fetch_one(&mut *tx)
                 .await
                 .and_then(|row| row.try_get(0))
-                .context(OPERATION)?;
+                .context(MIGRATING)?;
         if !there {
             tx.execute(AssertSqlSafe(create_schema(schema)))
                 .await
-                .context(OPERATION)?;
+                .context(MIGRATING)?;
         }
     }
-    let newest = known.iter().map(|step| step.version).max().unwrap_or(0);
-    for script in MIGRATIONS.rendered(table) {
-        if script.version > newest.unsigned_abs() {
+    for script in MIGRATIONS.rendered(table, found == 0) {
+        if (found + 1..=last).contains(&script.version.cast_signed()) {
             tx.execute(AssertSqlSafe(script.sql))
                 .await
-                .context(OPERATION)?;
+                .context(MIGRATING)?;
         }
     }
-    tx.commit().await.context(OPERATION)
+    tx.commit().await.context(MIGRATING)
+}
+
+/// Decodes one chunk of rows. Returns the id after which the next chunk begins, unless this one was the last.
+async fn decode(store: &Postgres, after: Uuid) -> Result<Option<Uuid>, Error> {
+    const DECODING: &str = "decoding the outbox's rows";
+    // The commit of the last migration also makes the chunks durable.
+    const SETTINGS: &str = "SET LOCAL synchronous_commit = off; SET LOCAL jit = off; \
+        SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off";
+    let mut tx = lock(store).await.context(DECODING)?;
+    let mut last = None;
+    if newest(&history(store, &mut tx).await.context(DECODING)?) < DECODE {
+        tx.execute(SETTINGS).await.context(DECODING)?;
+        let table = &store.outbox.settings().table;
+        let sql = render(table, block!("sql/migrate.sql", decode));
+        let chunk = sqlx::query_scalar::<_, Uuid>(AssertSqlSafe(sql))
+            .persistent(false)
+            .bind(after)
+            .bind(CHUNK);
+        last = chunk.fetch_all(&mut *tx).await.context(DECODING)?.pop();
+    }
+    tx.commit().await.context(DECODING)?;
+    Ok(last)
+}
+
+async fn try_to_end_transition(store: &Postgres) -> Result<(), Error> {
+    const ENDING: &str = "ending the transition";
+    let table = &store.outbox.settings().table;
+    let mut tx = lock(store).await.context(ENDING)?;
+    let end = MIGRATIONS.transition_end(table);
+    for sql in [render(table, STOP_AUTOVACUUM), SHORT_WAITS.to_owned(), end] {
+        tx.execute(AssertSqlSafe(sql)).await.context(ENDING)?;
+    }
+    tx.commit().await.context(ENDING)
+}
+
+/// Fails if there are subscribers, and a publication has the table's inserts without a row filter on `subscriber`.
+pub(super) async fn check_capture(store: &Postgres) -> Result<(), Error> {
+    const OPERATION: &str = "checking the publications of the outbox's table";
+    let table = &store.outbox.settings().table;
+    let schema = table.schema().unwrap_or(DEFAULT_SCHEMA);
+    let sql: Arc<str> = block!("sql/migrate.sql", unfiltered_publications).into();
+    let query = super::query(&store.outbox, &sql)
+        .bind(schema.to_owned())
+        .bind(table.name().to_owned());
+    let rows = store.run(query).await.context(OPERATION)?;
+    let names: Result<Vec<String>, sqlx::Error> = rows.iter().map(|row| row.try_get(0)).collect();
+    let names = names.context(OPERATION)?.join("`, `");
+    if names.is_empty() || store.admin.subscribers().await.context(OPERATION)?.is_empty() {
+        return Ok(());
+    }
+    Err(Error::config(format!(
+        "the publication `{names}` also has the subscribers' copies of each message, under the message's topic; if you use it for \
+         change data capture, give it the row filter `WHERE (subscriber = '')`, or make its reader skip rows that have a subscriber"
+    )))
+}
+
+/// A comment for the statements of plain SQL, which mentions the function that replaces them.
+pub(super) fn publish_function(table: &Table) -> String {
+    const COMMENT: &str = r#"-- Or call this function, which validates the message, inserts it, wakes the relays, and returns the id:
+-- SELECT "public"."outbox_publish"('orders.placed', '{"order": 42}', key => '42')
+"#;
+    render(table, COMMENT)
 }
 
 pub(super) fn inbox_script(table: &Table) -> String {
@@ -118,11 +242,7 @@ pub(super) fn inbox_script(table: &Table) -> String {
 pub(super) async fn migrate_inbox(store: &Postgres) -> Result<(), Error> {
     const OPERATION: &str = "creating the inbox table";
     let table = &store.outbox.settings().table;
-    let mut tx = store.servers.begin(BEGIN).await.context(OPERATION)?;
-    let lock = sqlx::query(LOCK)
-        .persistent(false)
-        .bind(table.render(r#""public"."outbox""#, DEFAULT_SCHEMA));
-    lock.execute(&mut *tx).await.context(OPERATION)?;
+    let mut tx = lock(store).await.context(OPERATION)?;
     let made = tx.execute(AssertSqlSafe(inbox_script(table))).await;
     made.context(OPERATION)?;
     tx.commit().await.context(OPERATION)
@@ -133,8 +253,8 @@ fn create_schema(schema: &str) -> String {
 }
 
 /// Returns the scripts for running by hand. If a schema is configured, the first script creates it.
-pub(super) fn scripts(table: &Table) -> Vec<MigrationScript> {
-    let mut scripts = MIGRATIONS.rendered(table);
+pub(super) fn scripts(table: &Table, is_new: bool) -> Vec<MigrationScript> {
+    let mut scripts = MIGRATIONS.rendered(table, is_new);
     if let (Some(schema), Some(first)) = (table.schema(), scripts.first_mut()) {
         first.sql.insert_str(0, &create_schema(schema));
     }

@@ -1,7 +1,7 @@
 //! Postgres 14 and later.
 
-mod amend;
 mod claim;
+mod in_order;
 mod indexes;
 mod lanes;
 mod listed;
@@ -30,7 +30,6 @@ use sqlx::{
 #[cfg(feature = "testing")]
 pub(super) use self::testing::take_one;
 pub(super) use self::{
-    amend::amend,
     publish::insert,
     servers::{Servers, addresses},
     values::bind,
@@ -50,7 +49,7 @@ pub(super) struct Statements {
     listed: listed::Statements,
     settle: settle::Statements,
     lanes: lanes::Statements,
-    amend: amend::Statements,
+    in_order: in_order::Statements,
     subscribers: subscribers::Statements,
     #[cfg(feature = "testing")]
     testing: testing::Statements,
@@ -69,9 +68,9 @@ impl Statements {
             claim: claim::Statements::new(render),
             listed: listed::Statements::new(render),
             settle: settle::Statements::new(render),
-            lanes: lanes::Statements::new(render).joined(),
-            amend: amend::Statements::new(render, signals),
-            subscribers: subscribers::Statements::new(render, signals),
+            lanes: lanes::Statements::new(render),
+            in_order: in_order::Statements::new(render, signals),
+            subscribers: subscribers::Statements::new(render),
             #[cfg(feature = "testing")]
             testing: testing::Statements::new(render),
         }
@@ -153,8 +152,24 @@ impl Store for Postgres {
         migrate::migrate(self).await
     }
 
-    fn migration_scripts(&self) -> Vec<MigrationScript> {
-        migrate::scripts(&self.outbox.settings().table)
+    fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript> {
+        migrate::scripts(&self.outbox.settings().table, is_new)
+    }
+
+    async fn end_transition(&self) -> Result<(), Error> {
+        migrate::end_transition(self).await
+    }
+
+    fn transition_end_script(&self) -> String {
+        migrate::MIGRATIONS.transition_end(&self.outbox.settings().table)
+    }
+
+    fn down_script(&self) -> String {
+        migrate::MIGRATIONS.down(&self.outbox.settings().table)
+    }
+
+    async fn check_capture(&self) -> Result<(), Error> {
+        migrate::check_capture(self).await
     }
 
     async fn migrate_inbox(&self) -> Result<(), Error> {
@@ -170,7 +185,11 @@ impl Store for Postgres {
     }
 
     fn plain_sql(&self) -> String {
-        publish::plain_sql(&self.outbox)
+        let (settings, statements) = (self.outbox.settings(), publish::plain_sql(&self.outbox));
+        match settings.wake && !settings.captured {
+            true => statements + &migrate::publish_function(&settings.table),
+            false => statements,
+        }
     }
 
     async fn versions(&self) -> Result<Vec<Version>, Error> {

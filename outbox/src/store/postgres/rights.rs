@@ -11,14 +11,19 @@ use super::{
 use crate::{Error, error::Context as _};
 
 /// The tables that every relay uses, and the privileges that it needs on them.
-const NEEDED: [(&str, &str); 4] = [
+const NEEDED: [(&str, &str); 9] = [
     (r#""public"."outbox""#, "SELECT, UPDATE, DELETE"),
     (r#""public"."outbox_history""#, "SELECT"),
     (
         r#""public"."outbox_relays""#,
         "SELECT, INSERT, UPDATE, DELETE",
     ),
-    (r#""public"."outbox_paused""#, "SELECT"),
+    (r#""public"."outbox_topics""#, "SELECT, INSERT, UPDATE"),
+    (r#""public"."outbox_pauses""#, "SELECT"),
+    (r#""public"."outbox_outages""#, "SELECT"),
+    (r#""public"."outbox_settings""#, "SELECT"),
+    (r#""public"."outbox_subscribers""#, "SELECT"),
+    (r#""public"."outbox_lanes""#, "SELECT"),
 ];
 
 /// Returns the tables and privileges that a relay needs for these uses.
@@ -30,18 +35,19 @@ pub(super) fn needed(uses: Uses) -> impl Iterator<Item = (&'static str, &'static
     } = uses;
     let besides = [
         (
-            purges || publishes,
-            (r#""public"."outbox_duties""#, "SELECT, INSERT, UPDATE"),
+            purges,
+            (r#""public"."outbox_locks""#, "SELECT, INSERT, UPDATE"),
         ),
+        (purges, (r#""public"."outbox_lanes""#, "INSERT, UPDATE")),
         (purges, (r#""public"."outbox_discarded""#, "SELECT, DELETE")),
+        (
+            publishes,
+            (r#""public"."outbox_schedules""#, "SELECT, INSERT, UPDATE"),
+        ),
         (subscribes || publishes, (r#""public"."outbox""#, "INSERT")),
         (
             subscribes,
-            (r#""public"."outbox_paused""#, "INSERT, UPDATE"),
-        ),
-        (
-            subscribes,
-            (r#""public"."outbox_subscribers""#, "SELECT, INSERT, UPDATE"),
+            (r#""public"."outbox_subscribers""#, "INSERT, UPDATE"),
         ),
     ];
     let besides = besides.into_iter();

@@ -2,7 +2,7 @@
 
 use outbox::Fate;
 use outbox_tests::{
-    Db, Recorder, each, eventually, on_every_database,
+    Db, Recorder, each, on_every_database,
     recorder::{Order, TASKS},
     relay,
     wait::{LONG, within},
@@ -12,7 +12,7 @@ use uuid::Uuid;
 on_every_database! {
     postgres: [
         a_changed_collation_hides_no_messages_or_dedup_keys,
-        old_indexes_are_dropped_once_no_older_build_needs_them,
+        an_upgrade_replaces_the_indexes_of_small_and_large_tables,
         a_duplicated_dedup_key_does_not_stop_a_migration,
     ]
 }
@@ -111,53 +111,41 @@ async fn a_changed_collation_hides_no_messages_or_dedup_keys(db: Db) {
     }
 }
 
-/// Returns the number of original indexes that remain, and the number of valid replacements with the C collation.
+/// Returns the number of indexes of earlier formats that remain, and the number of valid ones that begin with a topic in the C
+/// collation.
 async fn indexes(db: &Db) -> (i64, i64) {
-    let first = "SELECT count(*) FROM pg_class WHERE relname IN \
-                 ('outbox_claim', 'outbox_lease', 'outbox_dead_route', 'outbox_delivered', 'outbox_dedup')";
-    let second = r"SELECT count(*) FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
-                   WHERE relname LIKE 'outbox\_%\_c' AND indisvalid
-                   AND indcollation[0] = (SELECT oid FROM pg_collation WHERE collname = 'C')";
-    (db.scalar(first).await, db.scalar(second).await)
+    let old = "SELECT count(*) FROM pg_class WHERE relname ~ '^outbox_(claim|lease|dead_route|delivered|dedup)(_c)?$'";
+    let new = "SELECT count(*) FROM pg_index WHERE indrelid = 'outbox'::regclass AND indisvalid \
+               AND indcollation[0] = (SELECT oid FROM pg_collation WHERE collname = 'C')";
+    (db.scalar(old).await, db.scalar(new).await)
 }
 
-async fn old_indexes_are_dropped_once_no_older_build_needs_them(db: Db) {
-    let db = db.empty().await;
-    of_version_two(&db).await;
-    // Simulate the leftovers of an interrupted migration.
-    db.execute("CREATE INDEX outbox_claim_c ON outbox (topic)")
-        .await;
-    db.execute(
-        "UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'outbox_claim_c'::regclass",
-    )
-    .await;
-    let old_relay = Uuid::new_v4();
-    db.execute(&format!(
-        "INSERT INTO outbox_relays (id, routes) VALUES ('{old_relay}', '[]')"
-    ))
-    .await;
-    migrate(&db).await;
-    assert_eq!(indexes(&db).await, (5, 5));
-    let later = "UPDATE outbox_history SET applied_at = applied_at - interval '2 hours'";
-    db.execute(later).await;
-    migrate(&db).await;
-    assert_eq!(indexes(&db).await, (5, 5), "an older relay lives");
+async fn an_upgrade_replaces_the_indexes_of_small_and_large_tables(db: Db) {
+    for is_large in [false, true] {
+        let db = db.empty().await;
+        of_version_two(&db).await;
+        if is_large {
+            db.execute("INSERT INTO outbox (topic, payload) SELECT 'lab.more', '{}' FROM generate_series(1, 12000)")
+                .await;
+        }
+        // Simulate the leftovers of interrupted migrations.
+        for index in ["outbox_claim_c", "outbox_waiting", "outbox_old_dedup"] {
+            db.execute(&format!(
+                "CREATE INDEX {index} ON outbox (topic); \
+                 UPDATE pg_index SET indisvalid = false WHERE indexrelid = '{index}'::regclass"
+            ))
+            .await;
+        }
+        migrate(&db).await;
+        assert_eq!(indexes(&db).await, (0, 6), "large: {is_large}");
 
-    let relay = relay!(db, TASKS, Recorder::succeeding()).spawn();
-    let known = "SELECT count(*) FROM outbox_relays WHERE knows >= 3";
-    eventually(LONG, || db.scalar(known), |relays| *relays == 1).await;
-    db.execute(&format!(
-        "DELETE FROM outbox_relays WHERE id = '{old_relay}'"
-    ))
-    .await;
-    migrate(&db).await;
-    assert_eq!(indexes(&db).await, (1, 5), "there may be older publishers");
-    db.execute("UPDATE outbox_history SET applied_at = applied_at - interval '8 days'")
-        .await;
-    migrate(&db).await;
-    assert_eq!(indexes(&db).await, (0, 5));
-    relay.shutdown().await.expect("stops");
-    db.remove().await;
+        // Publishers of format 2 look up dedup keys in the database's collation.
+        let of_old_publishers = "SELECT count(*) FROM pg_index WHERE indexrelid = to_regclass('outbox_old_dedup') AND indisvalid";
+        assert_eq!(db.scalar(of_old_publishers).await, 1);
+        each!(db, pool => db.outbox().end_transition(pool).await).expect("ends");
+        assert_eq!(db.scalar(of_old_publishers).await, 0);
+        db.remove().await;
+    }
 }
 
 async fn a_duplicated_dedup_key_does_not_stop_a_migration(db: Db) {
@@ -173,12 +161,13 @@ async fn a_duplicated_dedup_key_does_not_stop_a_migration(db: Db) {
             .await;
         if by_hand {
             let scripts = each!(db, pool => db.outbox().migration_scripts(pool));
-            let script = &scripts.expect("there are some")[2];
-            db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
+            for script in &scripts.expect("there are some")[2..] {
+                db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
+            }
         } else {
             migrate(&db).await;
         }
-        assert_eq!(indexes(&db).await, (5, 5), "by hand: {by_hand}");
+        assert_eq!(indexes(&db).await, (0, 6), "by hand: {by_hand}");
         assert_eq!(db.count("topic = 'laba7'").await, 2, "no message is lost");
         assert_eq!(db.count("dedup_key = 'ka7'").await, 1);
         db.remove().await;

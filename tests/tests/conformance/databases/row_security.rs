@@ -15,6 +15,7 @@ on_every_database! {
         tables_that_are_hidden_from_the_relay_are_an_error,
         a_policy_with_a_condition_is_a_warning,
         a_pause_that_is_hidden_from_the_relay_is_an_error,
+        an_upgrade_keeps_privileges_and_policies,
         the_error_names_a_schema_that_the_relay_cannot_access,
     ]
 }
@@ -95,17 +96,39 @@ async fn a_policy_with_a_condition_is_a_warning(db: Db) {
 
 async fn a_pause_that_is_hidden_from_the_relay_is_an_error(db: Db) {
     let role = role(&db).await;
-    db.execute("ALTER TABLE outbox_paused ENABLE ROW LEVEL SECURITY")
+    db.execute("ALTER TABLE outbox_pauses ENABLE ROW LEVEL SECURITY")
         .await;
     let error = try_relay!(db.as_role(&role), TASKS, Recorder::succeeding())
         .expect_err("it would deliver from a paused topic");
     assert!(
         error
             .to_string()
-            .contains("SELECT on \"public\".\"outbox_paused\""),
+            .contains("SELECT on \"public\".\"outbox_pauses\""),
         "{error}"
     );
     gone(&db, &role).await;
+}
+
+async fn an_upgrade_keeps_privileges_and_policies(db: Db) {
+    let db = db.empty().await;
+    let scripts = each!(db, pool => db.outbox().migration_scripts(pool)).expect("the scripts");
+    for script in &scripts[..6] {
+        db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
+    }
+    let role = role(&db).await;
+    for table in ["outbox_paused", "outbox_duties", "outbox_relays"] {
+        db.execute(&format!(
+            "ALTER TABLE {table} ENABLE ROW LEVEL SECURITY; CREATE POLICY relay ON {table} TO {role} USING (true)"
+        ))
+        .await;
+    }
+    each!(db, pool => outbox::migrate(pool).await).expect("upgrades");
+    works(&db, &db.as_role(&role)).await;
+    let protected = "SELECT count(*) FROM pg_class WHERE relrowsecurity AND relname IN ('outbox_pauses', 'outbox_outages', \
+                     'outbox_settings', 'outbox_topics', 'outbox_lanes', 'outbox_schedules', 'outbox_locks')";
+    assert_eq!(db.scalar(protected).await, 7, "other roles stay locked out");
+    gone(&db, &role).await;
+    db.remove().await;
 }
 
 async fn the_error_names_a_schema_that_the_relay_cannot_access(db: Db) {

@@ -1,8 +1,11 @@
 //! Change data capture: a reader of the change stream sees each message once, and none of the changes that relays make.
 
-use outbox::Outbox;
+use outbox::{Outbox, Router};
 use outbox_tests::{
-    Db, Recorder, Server, each, eventually, on_every_database,
+    Db, Recorder, Server,
+    accounts::AccountChanged,
+    each, eventually, on_every_database,
+    readers::{ALL, Readers},
     recorder::{TASKS, Task},
     relay,
     wait::{LONG, within},
@@ -16,11 +19,50 @@ on_every_database! {
         captured_messages_are_not_claimed_by_relays,
         captured_messages_are_purged,
         a_captured_message_can_not_be_delayed,
+        a_captured_message_gets_no_lane_and_no_share,
     ],
     direct: [
         pgoutput_has_each_message_once,
         wal2json_has_each_message_once,
+        a_row_filter_has_each_message_once_with_order_subscribers_and_tenants,
     ]
+}
+
+#[outbox::message(topic = "lab.mail")]
+struct Mail {
+    #[outbox(tenant)]
+    tenant: String,
+}
+
+#[outbox::handler(subscriber = "archive")]
+async fn archive(_mail: Mail) {}
+
+#[outbox::handler(subscriber = "sender")]
+async fn send(_mail: Mail) {}
+
+static MAILS: Router<Readers> = outbox::router![archive, send];
+
+/// Publishes six messages of an ordered topic and six of tenants. Returns their ids and topics, sorted.
+async fn publish_ordered_and_tenants(db: &Db, outbox: &Outbox) -> Vec<(Uuid, String)> {
+    let mut published = Vec::new();
+    for number in 1..=3 {
+        for name in ["a", "b"] {
+            let (account, tenant) = (name.to_owned(), name.to_owned());
+            let change = AccountChanged { account, number };
+            let change = db.publish_to(outbox, &change).await;
+            let mail = db.publish_to(outbox, &Mail { tenant }).await;
+            published.push((change.id, "lab.account".to_owned()));
+            published.push((mail.id, "lab.mail".to_owned()));
+        }
+    }
+    published.sort();
+    published
+}
+
+async fn a_captured_message_gets_no_lane_and_no_share(db: Db) {
+    publish_ordered_and_tenants(&db, &captured(&db)).await;
+    let plain = "topic IN ('lab.account', 'lab.mail') AND version = 1 AND lane = 0 AND share = 0 AND fencing_token IS NULL";
+    assert_eq!(db.count(plain).await, 12);
 }
 
 fn captured(db: &Db) -> Outbox {
@@ -156,7 +198,7 @@ async fn pgoutput_has_each_message_once(_: Db) {
     for change in &changes {
         let data: Vec<u8> = change.get(0);
         match data[0] {
-            b'I' => seen.push(first_column(&data)),
+            b'I' => seen.push(id_and_topic(&data).0),
             // Protocol framing: begin, commit, and descriptions of the table.
             b'B' | b'C' | b'R' | b'Y' => {}
             other => panic!("a change that is no INSERT: {}", char::from(other)),
@@ -167,14 +209,59 @@ async fn pgoutput_has_each_message_once(_: Db) {
     db.remove().await;
 }
 
-/// Extracts the id of an inserted row from a logical replication message. The layout is `I`, the relation's id, `N`, the number of
-/// columns, and then the kind, length and text of each column.
-fn first_column(insert: &[u8]) -> Uuid {
-    assert_eq!((insert[5], insert[8]), (b'N', b't'));
-    let length = u32::from_be_bytes(insert[9..13].try_into().expect("four bytes"));
-    let text = &insert[13..13 + length as usize];
-    let text = std::str::from_utf8(text).expect("a text");
-    text.parse().expect("an id")
+/// Extracts the first two columns of an inserted row from a logical replication message. The layout is `I`, the relation's id, `N`,
+/// the number of columns, and then the kind, length and text of each column.
+fn id_and_topic(insert: &[u8]) -> (Uuid, String) {
+    assert_eq!(insert[5], b'N');
+    let mut rest = &insert[8..];
+    let mut column = || {
+        assert_eq!(rest[0], b't');
+        let length = u32::from_be_bytes(rest[1..5].try_into().expect("four bytes"));
+        let (text, later) = rest[5..].split_at(length as usize);
+        rest = later;
+        String::from_utf8(text.to_vec()).expect("a text")
+    };
+    (column().parse().expect("an id"), column())
+}
+
+async fn a_row_filter_has_each_message_once_with_order_subscribers_and_tenants(_: Db) {
+    let (_server, db) = streaming().await;
+    let Db::Postgres(postgres) = &db else {
+        panic!("a test of Postgres");
+    };
+    let (pool, outbox) = (&postgres.pool, db.outbox());
+    run(pool, r#"CREATE PUBLICATION outbox_messages FOR TABLE "public"."outbox" WITH (publish = 'insert')"#).await;
+    let checked = outbox.check_capture(pool).await;
+    checked.expect("there are no copies without subscribers");
+
+    let readers = Readers::content();
+    let relays = [relay!(db, ALL, readers), relay!(db, MAILS, readers)];
+    for relay in &relays {
+        within(LONG, relay.drain()).await.expect("subscribes");
+    }
+    let warning = outbox.check_capture(pool).await.expect_err("it would see the copies");
+    assert!(warning.to_string().contains("`outbox_messages`"), "{warning}");
+    run(pool, r#"ALTER PUBLICATION outbox_messages SET TABLE "public"."outbox" WHERE (subscriber = '')"#).await;
+    outbox.check_capture(pool).await.expect("it has the filter");
+    run(pool, "SELECT pg_create_logical_replication_slot('reader', 'pgoutput')").await;
+
+    let published = publish_ordered_and_tenants(&db, &outbox).await;
+    for relay in &relays {
+        within(LONG, relay.drain()).await.expect("drains");
+    }
+    assert_eq!((readers.counts(), db.count("1 = 1").await), ([6; 3], 0));
+    let changes: Vec<Vec<u8>> = sqlx::query_scalar(
+        "SELECT data FROM pg_logical_slot_get_binary_changes('reader', NULL, NULL, \
+         'proto_version', '1', 'publication_names', 'outbox_messages')",
+    )
+    .fetch_all(pool)
+    .await
+    .expect("the stream");
+    let inserts = changes.iter().filter(|change| change[0] == b'I');
+    let mut seen = Vec::from_iter(inserts.map(|insert| id_and_topic(insert)));
+    seen.sort();
+    assert_eq!(seen, published, "each once, under its own topic");
+    db.remove().await;
 }
 
 async fn wal2json_has_each_message_once(_: Db) {

@@ -20,6 +20,9 @@ on_every_database! {
     ],
     direct: [
         the_documented_statements_notify_a_relay,
+        the_function_wakes_the_relays_of_its_own_table,
+        the_function_stores_its_options_and_skips_duplicates,
+        the_function_rejects_invalid_messages,
         plain_sql_omits_notify_when_notifications_are_disabled,
     ],
 }
@@ -195,4 +198,72 @@ async fn plain_sql_omits_notify_when_notifications_are_disabled(db: Db) {
     let told = each!(db, pool => other.plain_sql(pool)).expect("the statements");
     assert!(told.contains(r#"INTO "msg"."letters""#), "{told}");
     assert!(!told.contains("1823455867"), "its own lock: {told}");
+}
+
+async fn the_function_wakes_the_relays_of_its_own_table(db: Db) {
+    let builder = db.outbox_builder().table("msg.letters");
+    let letters = builder.build().expect("an outbox");
+    each!(db, pool => letters.migrate(pool).await).expect("migrates");
+    let told = each!(db, pool => letters.plain_sql(pool)).expect("the statements");
+    assert!(told.contains(r#""msg"."letters_publish"("#), "{told}");
+
+    let recorder = Recorder::succeeding();
+    let url = db.url();
+    let relay =
+        relay!(db, TASKS, recorder; outbox(&letters), poll_interval(LONG * 10), listener(url.as_str())).spawn();
+    // Once this message is handled without a poll, the relay is known to be listening.
+    db.publish_to(&letters, &Task::named("first")).await;
+    recorder.started(1).await;
+    for n in 2..5 {
+        let publish = r#"SET search_path = ''; SELECT msg.letters_publish('lab.task', '{"name": "by hand", "number": 1}')"#;
+        run(&db, publish).expect("runs");
+        recorder.started(n).await;
+    }
+    relay.shutdown().await.expect("stops");
+}
+
+async fn the_function_stores_its_options_and_skips_duplicates(db: Db) {
+    async fn returns(db: &Db, options: &str, answer: &str) {
+        let call = format!("SELECT count(*) FROM outbox_publish('lab.task', '{{}}', {options}) AS id WHERE id {answer}");
+        assert_eq!(db.scalar(&call).await, 1, "{options}");
+    }
+    let id = "01890a5d-ac96-774b-bcce-b302099a8057";
+    let options = format!(
+        "id => '{id}', key => 'k', version => 2, headers => '{{\"tenant\": \"a\"}}', dedup_key => 'once', \
+         delay => '1 hour', expires_after => '10 minutes', on_expiry => 'delete'"
+    );
+    returns(&db, &options, &format!("= '{id}'")).await;
+    let stored = "key = 'k' AND version = 2 AND headers->>'tenant' = 'a' AND dedup_key = 'once' AND lane = 0 \
+                  AND available_at > now() + interval '50 minutes' AND expires_from = available_at \
+                  AND expires_after_ms = 600000 AND on_expiry = 'delete'";
+    assert_eq!(db.count(stored).await, 1);
+    returns(&db, "dedup_key => 'once'", "IS NULL").await;
+    returns(&db, &format!("id => '{id}'"), "IS NULL").await;
+    // After the fan-out, only the copies have the id.
+    db.execute("UPDATE outbox SET id = gen_random_uuid(), message_id = id, subscriber = 'audit'")
+        .await;
+    returns(&db, &format!("id => '{id}'"), "IS NULL").await;
+    assert_eq!(db.count("1 = 1").await, 1);
+}
+
+async fn the_function_rejects_invalid_messages(db: Db) {
+    for (arguments, named) in [
+        ("'py.OrderPlaced', '{}'", "topic must"),
+        ("'lab.task@audit', '{}'", "topic must"),
+        ("'', '{}'", "topic must"),
+        ("repeat('a', 256), '{}'", "topic must"),
+        ("'lab.task', NULL", "payload must"),
+        ("'lab.task', '{}', version => 0", "version must"),
+        ("'lab.task', '{}', key => repeat('k', 1025)", "key must"),
+        ("'lab.task', '{}', headers => '[]'", "headers must"),
+        (r#"'lab.task', '{}', headers => '{"n": 1}'"#, "strings"),
+        (r#"'lab.task', '{}', headers => '{"outbox-replaces": "0"}'"#, "reserved"),
+        ("'lab.task', '{}', delay => '-1 s'", "delay must"),
+        ("'lab.task', '{}', expires_after => '0'", "expires_after must"),
+        ("'lab.task', '{}', on_expiry => 'drop'", "on_expiry must"),
+    ] {
+        let error = run(&db, &format!("SELECT outbox_publish({arguments})")).expect_err(arguments);
+        assert!(error.contains(named), "{error}");
+    }
+    assert_eq!(db.count("1 = 1").await, 0);
 }

@@ -18,6 +18,10 @@ on_every_database! {
         newer_tables_are_used_while_they_are_compatible,
         newer_tables_are_rejected_once_they_are_incompatible,
     ],
+    postgres: [
+        a_large_table_is_decoded_in_chunks_and_an_interruption_loses_nothing,
+        the_constraint_names_the_broken_rule_without_the_message,
+    ],
     // sqlx's own migrator uses prepared statements that outlive a transaction.
     unpooled: [the_applications_own_migrations_are_left_alone]
 }
@@ -159,4 +163,66 @@ async fn newer_tables_are_rejected_once_they_are_incompatible(db: Db) {
         1,
         "nothing was written"
     );
+}
+
+async fn a_large_table_is_decoded_in_chunks_and_an_interruption_loses_nothing(db: Db) {
+    let db = db.empty().await;
+    let scripts = each!(db, pool => db.outbox().migration_scripts(pool)).expect("the scripts");
+    for script in &scripts[..6] {
+        db.execute(&format!("BEGIN; {} COMMIT", script.sql)).await;
+    }
+    // The constraint fails the decoding at the row with the last id, which interrupts the migration.
+    db.execute(
+        "INSERT INTO outbox (topic, payload) SELECT 'lab.task@audit/07', '{}' FROM generate_series(1, 11000); \
+         INSERT INTO outbox (id, topic, payload) VALUES ('ffffffff-ffff-ffff-ffff-ffffffffffff', 'lab.last@audit', '{}'); \
+         ALTER TABLE outbox ADD CONSTRAINT interruption CHECK (topic <> 'lab.last')",
+    )
+    .await;
+    each!(db, pool => db.outbox().migrate(pool).await).expect_err("is interrupted");
+    let decoded = "topic = 'lab.task' AND subscriber = 'audit' AND lane = 8 AND message_id = id AND seq = 0";
+    assert_eq!(db.count(decoded).await, 10_000, "whole chunks are kept");
+    let error = each!(db, pool => db.outbox().check(pool).await).expect_err("no relay may start");
+    assert!(error.is_schema_mismatch(), "{error}");
+
+    db.execute("ALTER TABLE outbox DROP CONSTRAINT interruption")
+        .await;
+    each!(db, pool => db.outbox().migrate(pool).await).expect("resumes");
+    assert_eq!(db.count(decoded).await, 11_000);
+    assert_eq!(db.count("topic = 'lab.last'").await, 1);
+    db.remove().await;
+}
+
+async fn the_constraint_names_the_broken_rule_without_the_message(db: Db) {
+    let Db::Postgres(postgres) = &db else {
+        unreachable!("this test is for Postgres")
+    };
+    for (column, value, rule) in [
+        ("version", "0", "version"),
+        ("headers", r#"'["secret"]'"#, "headers"),
+        ("state", "'lost'", "state"),
+        ("attempts", "-1", "attempts"),
+        ("unsettled", "-1", "unsettled"),
+        ("unsettled", "1", "leased_until"),
+        ("redrives", "2000000001", "redrives"),
+        ("errors", "'{}'", "errors"),
+        ("available_at", "'infinity'", "times"),
+        ("created_at", "'1969-12-31 00:00:00+00'", "times"),
+        ("leased_until", "'infinity'", "times"),
+        ("settled_at", "'-infinity'", "times"),
+        ("retry_at", "'infinity'", "times"),
+        ("expires_from", "'infinity'", "times"),
+        ("lane", "17", "lane"),
+        ("share", "-1", "share"),
+        ("on_expiry", "'drop'", "on_expiry"),
+    ] {
+        let insert = format!(
+            r#"INSERT INTO outbox (topic, payload, {column}) VALUES ('lab.task', '"secret"', {value})"#
+        );
+        let inserted = sqlx::raw_sql(sqlx::AssertSqlSafe(insert)).execute(&postgres.pool);
+        let error = inserted.await.expect_err(column);
+        let error = error.as_database_error().expect("the server rejects it");
+        assert!(error.is_check_violation(), "{error}");
+        assert!(error.message().contains(&format!("{rule} must")), "{error}");
+        assert!(!format!("{error:?}").contains("secret"), "{error:?}");
+    }
 }
