@@ -21,8 +21,12 @@ pub(crate) fn beginning(text: &str, longest: usize) -> Markup {
     }
 }
 
-/// Renders a topic name, allowing a line break after each dot.
+/// Renders a topic name, allowing a line break after each dot. Plain SQL can insert any text as a topic, so one that is longer than
+/// any valid topic is truncated.
 pub(crate) fn name(topic: &str) -> Markup {
+    if topic.len() > 255 {
+        return beginning(topic, 255);
+    }
     html! { bdi { @for part in topic.split_inclusive('.') { (visible(part)) wbr; } } }
 }
 

@@ -5,7 +5,7 @@ use std::{error::Error as StdError, fmt};
 use crate::{
     Dialect, DriverError, Invalid, SealError,
     store::{ASKING_THE_INBOX, Foreseen},
-    subscriber,
+    route::Queue,
 };
 
 /// The error type of this library.
@@ -29,7 +29,7 @@ pub(crate) enum Kind {
     #[error("{0}")]
     /// An invalid argument to an inbox method.
     Inbox(&'static str),
-    #[error("the corrected payload was rejected: {0}")]
+    #[error("the correction was rejected: {0}")]
     Correction(Invalid),
     #[error("message for topic `{topic}` can't be sealed: {source}")]
     Seal { topic: String, source: SealError },
@@ -134,7 +134,8 @@ impl Error {
 
     /// Checks that `text` names a subscriber of a topic.
     pub(crate) fn check_subscriber(text: &str) -> Result<(), Self> {
-        match subscriber::is_place(text) {
+        let queue = Queue::parse(text);
+        match queue.is_valid() && !queue.is_published() {
             true => Ok(()),
             false => Err(Self::config(format!(
                 "{text:?} is not a subscriber: write the topic and the name, as in `orders.placed@mailer`, or \

@@ -1,19 +1,20 @@
-//! Message expiry, and its encoding in a header of the row.
+//! Message expiry.
 //!
-//! The time counts from when the message is first due. All numbers are seconds:
+//! The library stores an expiry in the columns `expires_from`, `expires_after_ms` and `on_expiry`. A publisher that uses plain SQL can
+//! set the header `outbox-expires` instead, in which all numbers are seconds:
 //!
 //! * `600` expires ten minutes after the publish.
 //! * `3600+600` counts from an hour after the publish.
 //! * `@1767225600+600` counts from that Unix time.
 //! * `600 delete` deletes the expired message instead of dead-lettering it.
 //!
-//! A redrive replaces the time limit with `never`. A reschedule rewrites the part before the `+`.
+//! Each column that is set overrides its part of the header, so a redrive or a reschedule never has to edit the header.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use crate::store::{DbTime, Due};
+use crate::store::DbTime;
 
-/// The name of the header. It is internal to publishers and relays: handlers and sinks never see it.
+/// The name of the header. Handlers and sinks never see it.
 pub(crate) const EXPIRES: &str = "outbox-expires";
 
 /// The suffix of the header's value for a message that is deleted when it expires.
@@ -33,31 +34,87 @@ impl Expires {
         Self { after, deletes }
     }
 
-    /// Parses the part of the header's value after the `+`. Returns `None` if the expiry was lifted.
-    pub(crate) fn read(value: &str) -> Result<Option<Self>, Unreadable> {
-        let after = value.split_once('+').map_or(value, |(_, after)| after);
-        if after == "never" {
-            return Ok(None);
-        }
-        let (after, deletes) = match after.strip_suffix(DELETE) {
-            Some(after) => (after, true),
-            None => (after, false),
-        };
-        Ok(Some(Self::new(seconds(after)?, deletes)))
+    /// The value of the column `expires_after_ms`. It is rounded up, so that a message never expires early.
+    pub(crate) fn millis(self) -> i64 {
+        i64::try_from(self.after.as_nanos().div_ceil(1_000_000)).unwrap_or(i64::MAX)
     }
 
-    /// Formats the header's value for a message with this due time.
-    pub(crate) fn header(self, due: Due) -> String {
-        let from = match due {
-            Due::In(Duration::ZERO) => String::new(),
-            Due::In(delay) => format!("{}+", delay.as_secs_f64()),
-            Due::At(time) => {
-                let since = time.duration_since(SystemTime::UNIX_EPOCH);
-                format!("@{}+", since.unwrap_or_default().as_secs_f64())
-            }
+    pub(crate) fn then(self) -> OnExpiry {
+        match self.deletes {
+            true => OnExpiry::Delete,
+            false => OnExpiry::Dead,
+        }
+    }
+}
+
+/// The column `on_expiry`: what happens to a message that has expired.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnExpiry {
+    Dead,
+    Delete,
+    /// The message is delivered anyway, because an operator has redriven it.
+    Deliver,
+}
+
+impl OnExpiry {
+    pub(crate) fn column(self) -> &'static str {
+        match self {
+            Self::Dead => "dead",
+            Self::Delete => "delete",
+            Self::Deliver => "deliver",
+        }
+    }
+
+    /// An unknown value leads to a dead letter, which loses nothing.
+    pub(crate) fn of_column(column: &str) -> Self {
+        match column {
+            "delete" => Self::Delete,
+            "deliver" => Self::Deliver,
+            _ => Self::Dead,
+        }
+    }
+}
+
+/// The three columns of an expiry.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct StoredExpiry {
+    pub(crate) from: Option<DbTime>,
+    pub(crate) after: Option<Duration>,
+    pub(crate) then: Option<OnExpiry>,
+}
+
+impl StoredExpiry {
+    /// Reads the column `expires_after_ms`.
+    pub(crate) fn duration(millis: i64) -> Duration {
+        Duration::from_millis(millis.max(0).unsigned_abs())
+    }
+
+    /// Fills the columns that are not set from the header's value.
+    pub(crate) fn or_header(self, value: &str, created_at: DbTime) -> Result<Self, Unreadable> {
+        let (from, after) = value.split_once('+').unwrap_or(("0", value));
+        let from = match from.strip_prefix('@') {
+            Some(time) => DbTime::default().plus(seconds(time)?).max(created_at),
+            None => created_at.plus(seconds(from)?),
         };
-        let then = if self.deletes { DELETE } else { "" };
-        format!("{from}{}{then}", self.after.as_secs_f64())
+        let (after, then) = match after.strip_suffix(DELETE) {
+            Some(after) => (Some(seconds(after)?), OnExpiry::Delete),
+            None if after == "never" => (None, OnExpiry::Deliver),
+            None => (Some(seconds(after)?), OnExpiry::Dead),
+        };
+        Ok(Self {
+            from: self.from.or(Some(from)),
+            after: self.after.or(after),
+            then: self.then.or(Some(then)),
+        })
+    }
+
+    /// Returns `None` if the message does not expire. `due_at` is the row's current due time, which is never earlier than its first.
+    pub(crate) fn expiry(self, created_at: DbTime, due_at: DbTime) -> Option<Expiry> {
+        let expires = Expires::new(self.after?, self.then == Some(OnExpiry::Delete));
+        (self.then != Some(OnExpiry::Deliver)).then(|| Expiry {
+            due_at: self.from.unwrap_or(created_at).min(due_at),
+            expires,
+        })
     }
 }
 
@@ -74,24 +131,6 @@ pub(crate) struct Expiry {
 pub(crate) struct Unreadable;
 
 impl Expiry {
-    /// Parses the header's value. Returns `None` if the expiry was lifted. `due_at` is the row's current due time, which is never
-    /// earlier than its first.
-    pub(crate) fn read(
-        value: &str,
-        created_at: DbTime,
-        due_at: DbTime,
-    ) -> Result<Option<Self>, Unreadable> {
-        let from = value.split_once('+').map_or("0", |(from, _)| from);
-        let first_due = match from.strip_prefix('@') {
-            Some(time) => DbTime::default().plus(seconds(time)?).max(created_at),
-            None => created_at.plus(seconds(from)?),
-        };
-        Ok(Expires::read(value)?.map(|expires| Self {
-            due_at: first_due.min(due_at),
-            expires,
-        }))
-    }
-
     /// The error text of the dead letter. It is the same for all messages with the same time limit.
     pub(crate) fn reason(self) -> String {
         let after = self.expires.after;
@@ -113,23 +152,21 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     fn read(value: &str, due_at: DbTime) -> Result<Option<Expiry>, Unreadable> {
-        Expiry::read(value, CREATED, due_at)
+        Ok(StoredExpiry::default().or_header(value, CREATED)?.expiry(CREATED, due_at))
     }
 
     #[test]
     fn an_expiry_counts_from_when_the_message_was_first_due() {
         let (hour, expires) = (60 * MINUTE, Expires::new(MINUTE, false));
         let retried = CREATED.plus(100 * hour);
-        let later = SystemTime::from(CREATED) + hour;
-        let earlier = SystemTime::from(CREATED) - hour;
-        for (due, first) in [
-            (Due::In(Duration::ZERO), CREATED),
-            (Due::In(hour), CREATED.plus(hour)),
-            (Due::At(later), CREATED.plus(hour)),
-            (Due::At(earlier), CREATED),
+        for (from, first) in [
+            ("", CREATED),
+            ("3600+", CREATED.plus(hour)),
+            ("@1767229200+", CREATED.plus(hour)),
+            ("@1767222000+", CREATED),
         ] {
-            for expires in [expires, Expires::new(MINUTE, true)] {
-                let value = expires.header(due);
+            for (after, expires) in [("60", expires), ("60 delete", Expires::new(MINUTE, true))] {
+                let value = format!("{from}{after}");
                 let due_at = first;
                 let expected = Ok(Some(Expiry { due_at, expires }));
                 assert_eq!(read(&value, first), expected, "{value}");
@@ -139,10 +176,17 @@ mod tests {
     }
 
     #[test]
-    fn a_redriven_message_does_not_expire() {
-        for value in ["never", "3600+never", "3600.000000+never"] {
-            assert_eq!(read(value, CREATED), Ok(None), "{value}");
-        }
+    fn columns_override_the_header() {
+        let later = CREATED.plus(MINUTE);
+        let expiry = |columns: StoredExpiry| {
+            let stored = columns.or_header("60", CREATED).expect("the header is valid");
+            stored.expiry(CREATED, later).map(|expiry| expiry.due_at)
+        };
+        let (from, then) = (Some(later), Some(OnExpiry::Deliver));
+        let none = StoredExpiry::default();
+        assert_eq!(expiry(none), Some(CREATED));
+        assert_eq!(expiry(StoredExpiry { from, ..none }), Some(later));
+        assert_eq!(expiry(StoredExpiry { then, ..none }), None);
     }
 
     #[test]

@@ -25,7 +25,7 @@ async fn thank(_: OrderPlaced) {}
 #[outbox::handler]
 async fn index(_: OrderPlaced) {}
 
-#[outbox::handler(subscriber = "the-department-that-audits-accounts.the-department-that-audits-accounts.the-department-that-audits-accounts.the-department-that-audits-accounts.the-department-that-audits-accounts.the-department-that-audits-accounts.north")]
+#[outbox::handler(subscriber = "the-department-that-audits-accounts.the-department-that-audits-accounts.the-department-that-audits-accounts.the-department-that-audits-accounts.the-department-that-audits-accounts.the-department-that-audits-accounts.north.and-the-department-beside-it")]
 async fn audit(_: AccountChanged) {}
 
 #[outbox::handler(subscriber = "Team Mail")]

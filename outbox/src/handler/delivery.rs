@@ -10,10 +10,13 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::PoolUser;
-use crate::{Message, Origin, Outbox, lease::Lease, store::DbTime, subscriber::MESSAGE_ID};
+use crate::{Message, Origin, Outbox, lease::Lease, store::DbTime};
 
 /// The header that holds the position of an ordered message among the messages of its key.
-const POSITION: &str = "outbox-position";
+pub(crate) const POSITION: &str = "outbox-position";
+
+/// The header in which a subscriber's copy carries the id of the published message.
+pub(crate) const MESSAGE_ID: &str = "outbox-message-id";
 
 /// One attempt to handle a message, with the message's id, key and headers. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -22,6 +25,8 @@ pub struct Delivery(pub(super) Arc<DeliveryParts>);
 #[derive(Debug)]
 pub(crate) struct DeliveryParts {
     pub(crate) id: Uuid,
+    /// The id of the published message, if it differs from `id`.
+    pub(crate) message_id: Option<Uuid>,
     pub(crate) topic: &'static str,
     pub(crate) key: Option<String>,
     pub(crate) attempt: u32,
@@ -29,8 +34,8 @@ pub(crate) struct DeliveryParts {
     pub(crate) headers: BTreeMap<String, String>,
     /// Set only for a message of an ordered topic.
     pub(crate) position: Option<Position>,
-    /// `headers` plus the position header. Created on first use, because few handlers need it.
-    pub(crate) with_position: OnceLock<BTreeMap<String, String>>,
+    /// `headers` plus those that the relay adds. Created on first use, because few handlers need it.
+    pub(crate) all_headers: OnceLock<BTreeMap<String, String>>,
     pub(crate) created_at: SystemTime,
     /// Shared with the relay, which extends the deadline at each renewal.
     pub(crate) lease: Lease,
@@ -45,8 +50,8 @@ pub(crate) struct DeliveryParts {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Position {
     pub(crate) due_at: DbTime,
-    /// Breaks ties between messages with the same due time, where the id does not reflect their order.
-    pub(crate) place: i64,
+    /// Breaks ties between messages with the same due time.
+    pub(crate) seq: i64,
 }
 
 /// The data that a handler needs to settle its message in its own transaction: the outbox, the fencing token, and whether to keep
@@ -62,8 +67,12 @@ pub(crate) struct Settles {
 impl Position {
     /// Formats the position as a string that sorts in message order and is the same on every attempt.
     fn text(self, id: Uuid) -> String {
-        let Self { due_at, place } = self;
-        format!("{:016x}-{place:08x}-{}", due_at.micros(), id.simple())
+        let (due_at, id) = (self.due_at.micros(), id.simple());
+        // Consumers store positions, so the short form must never change. The `g` makes the long form sort after it.
+        match u32::try_from(self.seq) {
+            Ok(seq) => format!("{due_at:016x}-{seq:08x}-{id}"),
+            Err(_) => format!("{due_at:016x}-g{:016x}-{id}", self.seq),
+        }
     }
 }
 
@@ -96,12 +105,13 @@ impl Delivery {
     pub fn test<M: Message>(message: &M) -> TestDelivery {
         TestDelivery(DeliveryParts {
             id: Uuid::now_v7(),
+            message_id: None,
             topic: M::TOPIC,
             key: M::key(message).map(Into::into),
             attempt: 1,
             headers: BTreeMap::new(),
             position: None,
-            with_position: OnceLock::new(),
+            all_headers: OnceLock::new(),
             created_at: SystemTime::now(),
             lease: Lease::new(Instant::now() + Duration::from_secs(30)),
             cancellation: OnceLock::new(),
@@ -118,11 +128,12 @@ impl Delivery {
     /// The id under which the message was published, which is the same for all subscribers.
     ///
     /// If the topic has several subscribers, each one gets a copy of the message with its own [`id`](Self::id). That way, a
-    /// system that receives the message from two subscribers does not mistake one copy for a duplicate of the other.
+    /// system that receives the message from two subscribers does not mistake one copy for a duplicate of the other. A named
+    /// subscriber's id is derived from this id and the subscriber's name, unless the copy comes from a replay.
     pub fn message_id(&self) -> Uuid {
-        let header = self.header(MESSAGE_ID);
-        let published = header.and_then(|id| id.parse().ok());
-        published.unwrap_or(self.0.id)
+        // A test delivery gets the id through its header.
+        let of_test = || self.0.headers.get(MESSAGE_ID)?.parse().ok();
+        self.0.message_id.or_else(of_test).unwrap_or(self.0.id)
     }
 
     /// The message's topic.
@@ -150,14 +161,17 @@ impl Delivery {
         self.headers().get(name).map(String::as_str)
     }
 
-    /// All headers that the publisher attached.
+    /// All headers that the publisher attached. The relay adds `outbox-position` in an ordered topic, and `outbox-message-id` if
+    /// [`message_id`](Self::message_id) differs from [`id`](Self::id).
     pub fn headers(&self) -> &BTreeMap<String, String> {
-        let Some(position) = self.0.position else {
+        if self.0.position.is_none() && self.0.message_id.is_none() {
             return self.published_headers();
-        };
-        self.0.with_position.get_or_init(|| {
+        }
+        self.0.all_headers.get_or_init(|| {
             let mut headers = self.0.headers.clone();
-            headers.insert(POSITION.to_owned(), position.text(self.0.id));
+            let position = self.0.position.map(|position| position.text(self.0.id));
+            headers.extend(position.map(|position| (POSITION.to_owned(), position)));
+            headers.extend(self.0.message_id.map(|id| (MESSAGE_ID.to_owned(), id.to_string())));
             headers
         })
     }

@@ -8,6 +8,7 @@ mod adopt;
 pub(crate) mod amend;
 pub(crate) mod bulk;
 mod chosen;
+mod correct;
 pub(crate) mod dead_letters;
 pub(crate) mod erase;
 pub(crate) mod held_up;
@@ -16,6 +17,7 @@ pub(crate) mod pause;
 pub(crate) mod purge;
 mod replay;
 mod search;
+mod standstill;
 pub(crate) mod stats;
 pub(crate) mod story;
 pub(crate) mod subscribers;
@@ -24,6 +26,7 @@ mod sweep;
 pub use self::{
     amend::{Cancellation, MessageRef, Rescheduling},
     bulk::Bulk,
+    correct::Correction,
     dead_letters::DeadLetters,
     erase::{Erase, Erased},
     held_up::HeldUpKey,

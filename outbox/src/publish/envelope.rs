@@ -1,7 +1,6 @@
 //! A message that has passed its checks and is ready to be inserted.
 
 use std::{
-    borrow::Cow,
     collections::BTreeMap,
     time::{Duration, SystemTime},
 };
@@ -13,21 +12,24 @@ use uuid::Uuid;
 use super::{
     finite,
     json::{self, Noticed},
-    replace::REPLACES,
 };
 use crate::{
     Error, Invalid, Message, Outbox,
     error::Kind,
     expiry::{EXPIRES, Expires},
-    lane::{self, LaneKey, Order},
+    handler::{MESSAGE_ID, POSITION},
+    lane::{LaneKey, Order},
     lifecycle::LONGEST_DELAY,
-    seal::looks_sealed,
-    store::{Depth, Due, Envelope, MessageVersion, Tag},
+    route::{Variant, lane_column},
+    store::{Depth, Due, Envelope},
 };
 
 /// The maximum length of a key or a dedup key, in bytes. The dedup key is indexed, and index entries have a size limit (about 2,700
 /// bytes on Postgres).
 const LONGEST_KEY: usize = 1024;
+
+/// Publishers of format 6 mark a replaced message with this header. During the transition, the database would take it for that mark.
+const REPLACES: &str = "outbox-replaces";
 
 /// Rejects a due time that is too far in the future to be stored.
 pub(crate) fn check_delay(due: Due) -> Result<(), Error> {
@@ -77,23 +79,18 @@ impl Envelope {
         let Contents {
             payload,
             mut depth,
-            version,
+            variant,
         } = Contents::of(message, limit)?;
         depth.is_readable |= !is_read_here;
-        if let Some(expires) = expires::<M>(&addressed, is_read_here)? {
-            let value = expires.header(addressed.due);
-            addressed.headers.insert(EXPIRES.to_owned(), value);
-        }
+        let expires = expires::<M>(&addressed, is_read_here)?;
         if addressed.headers.contains_key(REPLACES) {
             return Err(Error::config(format!(
                 "the header `{REPLACES}` is reserved for outbox; call `.replace(tx)` instead"
             )));
         }
-        if addressed.replaces {
-            addressed
-                .headers
-                .insert(REPLACES.to_owned(), "0".to_owned());
-        }
+        // A handler that passes on `Delivery::headers` also passes on these two, which describe the message that it received.
+        addressed.headers.remove(MESSAGE_ID);
+        addressed.headers.remove(POSITION);
         let key = addressed.key.or_else(|| M::key(message).map(Into::into));
         for (what, key) in [("key", &key), ("dedup key", &addressed.dedup_key)] {
             let Some(key) = key else { continue };
@@ -117,14 +114,14 @@ impl Envelope {
             }
         }
         check_delay(addressed.due)?;
-        let place = place::<M>(
+        let lane = lane::<M>(
             key.as_deref(),
             addressed.due,
             addressed.dedup_key.as_deref(),
         )?;
-        // Only relays use shares, so a captured message gets none.
-        let tenant = M::outbox_tenant(message).filter(|_| is_read_here);
-        let version = version.tagged(topic, Tag::of(tenant.as_deref()))?;
+        // Only relays use lanes and shares, so a captured message gets neither.
+        let lane = lane.filter(|_| is_read_here);
+        let tenant = M::outbox_tenant(message).filter(|_| is_read_here && lane.is_none());
 
         let headers = &addressed.headers;
         let headers = (!headers.is_empty())
@@ -134,9 +131,12 @@ impl Envelope {
         Ok(Self {
             fresh: addressed.id.is_none() && addressed.dedup_key.is_none(),
             id: addressed.id.unwrap_or_else(Uuid::now_v7),
+            has_own_id: addressed.id.is_some(),
             topic,
-            place,
-            version,
+            lane: lane_column(lane),
+            variant: variant.of_tenant(tenant.as_deref()),
+            expires,
+            replaces: addressed.replaces,
             key,
             payload,
             depth,
@@ -148,24 +148,10 @@ impl Envelope {
 
     /// Seals the payload, if the outbox has a seal.
     pub(crate) fn sealed(mut self, outbox: &Outbox) -> Result<Self, Error> {
-        let topic = self.topic;
-        let Some(seal) = &outbox.settings().seal else {
-            if looks_sealed(&self.payload) && lane::is_in_order(&self.place) {
-                let invalid = Invalid::new(
-                    "outbox-sealed",
-                    "is a name reserved for outbox; rename the field",
-                );
-                return Err(Error::new(Kind::Invalid { topic, invalid }));
-            }
-            return Ok(self);
-        };
-        // Check that the version has room for the tag even in a lane, because the row may be moved out of the lane later.
-        let version = MessageVersion::new(topic, self.version.number())?;
-        let version = version.tagged(topic, self.version.tag().sealed())?;
-        if !lane::is_in_order(&self.place) {
-            self.version = version;
+        if let Some(seal) = &outbox.settings().seal {
+            self.payload = seal.seal(self.topic, &self.payload)?;
+            self.variant.sealed = true;
         }
-        self.payload = seal.seal(topic, &self.payload)?;
         Ok(self)
     }
 }
@@ -206,27 +192,21 @@ fn expires<M: Message>(
     Ok(expires)
 }
 
-/// Returns the topic or lane under which the message is stored. For an ordered topic, rejects options that could break the order.
-fn place<M: Message>(
+/// Returns the lane of a message of an ordered topic, and rejects options that could break the order.
+fn lane<M: Message>(
     key: Option<&str>,
     due: Due,
     dedup_key: Option<&str>,
-) -> Result<Cow<'static, str>, Error> {
+) -> Result<Option<usize>, Error> {
     let topic = M::TOPIC;
     if M::ORDER == Order::None {
-        return Ok(Cow::Borrowed(topic));
+        return Ok(None);
     }
     let refused = |why: &str| {
         Err(Error::config(format!(
             "messages of `{topic}` are ordered: {why}"
         )))
     };
-    if topic.len() > lane::LONGEST {
-        return refused(&format!(
-            "the topic's name is limited to {} bytes",
-            lane::LONGEST
-        ));
-    }
     if due != Due::In(Duration::ZERO) {
         return refused(
             "they can't be delayed, because later messages with the same key would have to wait too",
@@ -238,10 +218,7 @@ fn place<M: Message>(
         );
     }
     match key {
-        Some(key) => {
-            let lane = lane::lane(topic, LaneKey::of(Some(key)).lane());
-            Ok(Cow::Owned(lane))
-        }
+        Some(key) => Ok(Some(LaneKey::of(Some(key)).lane())),
         None => {
             let invalid = Invalid::new("key", "is required, because the topic is ordered");
             Err(Error::new(Kind::Invalid { topic, invalid }))
@@ -253,7 +230,7 @@ fn place<M: Message>(
 pub(crate) struct Contents {
     pub(crate) payload: String,
     pub(crate) depth: Depth,
-    pub(crate) version: MessageVersion,
+    pub(crate) variant: Variant,
 }
 
 impl Contents {
@@ -286,11 +263,10 @@ impl Contents {
                 format!("its payload {LONE_SURROGATE}"),
             )));
         }
-        let version = MessageVersion::new(topic, M::VERSION)?;
         Ok(Self {
             depth: Depth::of::<M>(&payload, noticed.depth),
             payload,
-            version,
+            variant: Variant::new(topic, M::VERSION)?,
         })
     }
 }

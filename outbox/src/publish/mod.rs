@@ -30,7 +30,6 @@ pub use self::{
 pub(crate) use self::{
     enlist::EnlistedDatabase,
     envelope::{Contents, check_delay, check_json},
-    replace::REPLACES,
 };
 pub use crate::store::Fate;
 use crate::{

@@ -1,6 +1,6 @@
 //! Replacing: a message overwrites the pending message with the same dedup key, unless that message has already been attempted.
 
-use std::{collections::BTreeMap, slice, time::Duration};
+use std::{slice, time::Duration};
 
 use uuid::Uuid;
 
@@ -8,13 +8,8 @@ use super::{Enlist, Enlisted, Publication, Publishing, answered, depth};
 use crate::{
     Error, Outbox,
     error::Kind,
-    expiry::{EXPIRES, Expires},
-    store::{self, Due, Envelope, On, Predecessor},
+    store::{self, Envelope, On, Predecessor},
 };
-
-/// The header of a message that `replace` published. It counts the replacements since the message became [`LATE`]. Handlers and sinks
-/// never see it.
-pub(crate) const REPLACES: &str = "outbox-replaces";
 
 /// Claims skip locked rows, so overlapping replacements could keep a message from every relay indefinitely. Once a message has been
 /// due for this long, it accepts only [`MOST_LATE`] more replacements, and is then left to the relays.
@@ -127,8 +122,11 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
         };
         let late = late_replacements(&earlier);
         if earlier.is_untried && late <= MOST_LATE {
-            new.headers = Some(headers_in_place_of(&earlier, &new, late));
-            store::replace(outbox, &mut on, earlier.id, &new).await?;
+            if let Some(expires) = &mut new.expires {
+                // The row keeps its due time, from which the expiry counts. The new payload still gets its full time limit.
+                expires.after += earlier.overdue;
+            }
+            store::replace(outbox, &mut on, earlier.id, &new, late).await?;
             return Ok(Replacement::Replaced { id: earlier.id });
         }
         store::free_dedup_key(outbox, &mut on, earlier.id).await?;
@@ -145,27 +143,5 @@ fn late_replacements(earlier: &Predecessor) -> u32 {
     if earlier.overdue < LATE {
         return 0;
     }
-    let before = headers(earlier.headers.as_deref()).remove(REPLACES);
-    let before = before.and_then(|count| count.parse().ok());
-    before.unwrap_or(0_u32).saturating_add(1)
-}
-
-/// Returns the new headers for a row that keeps the earlier message's timestamps. The expiry is extended so that the new payload gets
-/// its full time limit.
-fn headers_in_place_of(earlier: &Predecessor, new: &Envelope, late: u32) -> String {
-    let mut headers = headers(new.headers.as_deref());
-    headers.insert(REPLACES.to_owned(), late.to_string());
-    if let Some(value) = headers.get_mut(EXPIRES)
-        && let Ok(Some(mut expires)) = Expires::read(value)
-    {
-        expires.after += earlier.overdue;
-        *value = expires.header(Due::In(earlier.delay));
-    }
-    serde_json::json!(headers).to_string()
-}
-
-/// Parses the headers. Malformed headers, which plain SQL may have written, count as empty.
-fn headers(json: Option<&str>) -> BTreeMap<String, String> {
-    let headers = json.and_then(|json| serde_json::from_str(json).ok());
-    headers.unwrap_or_default()
+    earlier.late_replacements.saturating_add(1)
 }

@@ -41,10 +41,10 @@ impl<S: Send + Sync + 'static> RelayBuilder<S, ()> {
         let (free, in_order): (Vec<_>, Vec<_>) = self.entries.iter().partition(is_free);
         let mut served = Vec::new();
         for entry in free {
-            let tags = self.tags(entry);
             for version in Served::versions(entry, &self.config, &state) {
                 let version = version?;
-                served.extend(tags.iter().filter_map(|tag| version.tagged(*tag)));
+                let variants = self.variants(entry, version.route.variant);
+                served.extend(variants.map(|variant| version.of_variant(variant)));
             }
         }
         let subscribed = Subscribed::of(&self.entries, &served);
@@ -59,20 +59,18 @@ impl<S: Send + Sync + 'static> RelayBuilder<S, ()> {
                 served.push(version?);
             }
         }
-        let has_tags = |entry: &Entry<S>| self.tags(entry).len() > 1;
-        let ordered = Ordered::all(&ordered, &mut served, has_tags);
+        let ordered = Ordered::all(&ordered, &mut served);
         if served.is_empty() {
             return Err(Error::config(
                 "the relay has no topic to serve; list a handler: `outbox::router![my_handler]`",
             ));
         }
         let mut seen = HashSet::new();
-        for of_route @ Served { route, .. } in &served {
+        for of_route @ Served { route, name, .. } in &served {
             of_route.check_batch(self.config.prefetch)?;
-            if !seen.insert((route.topic, route.version)) {
+            if !seen.insert(*route) {
                 return Err(Error::config(format!(
-                    "two handlers serve topic `{}`",
-                    route.topic
+                    "two handlers serve topic `{name}`"
                 )));
             }
         }

@@ -11,7 +11,8 @@ use crate::{
     Error, Outbox, Unavailable,
     config::check_environment,
     error::Context as _,
-    store::{Admin, ENVIRONMENT, Pausing, Route, Store, environment},
+    route::Route,
+    store::{Admin, Store},
 };
 
 /// How often a relay checks that the tables still belong to its environment.
@@ -86,11 +87,11 @@ impl Environment {
         let Some((why, since)) = &found.differs else {
             return Vec::new();
         };
-        let mut topics: Vec<_> = routes.iter().map(|route| route.topic).collect();
+        let mut topics: Vec<_> = routes.iter().map(|route| route.queue).collect();
         topics.dedup();
         let topics = topics.into_iter();
         topics
-            .map(|topic| Unavailable::new(topic, why, *since))
+            .map(|queue| Unavailable::new(&queue.to_string(), why, *since))
             .collect()
     }
 
@@ -103,20 +104,13 @@ impl Environment {
 /// Returns the tables' environment, first assigning `own` if they have none. The role may lack the privilege to assign it.
 async fn theirs(admin: &Admin, own: &str, is_first: bool) -> Result<Option<String>, Error> {
     const ASKING: &str = "reading the tables' environment";
-    let named = async || {
-        let paused = admin.paused().await.context(ASKING)?;
-        Ok::<_, Error>(environment(&paused).map(str::to_owned))
-    };
+    let named = async || admin.environment().await.context(ASKING);
     if let Some(theirs) = named().await? {
         return Ok(Some(theirs));
     }
-    let name = Pausing::Pause {
-        topic: ENVIRONMENT,
-        reason: Some(own),
-    };
     let mut entry = Outbox::default().entry("adopt");
     entry.filter = Some(serde_json::json!({ "environment": own }).to_string());
-    match admin.change_pauses(&name, &entry).await {
+    match admin.adopt(own, true, &entry).await {
         Ok(_) => named().await,
         Err(error) => {
             if is_first {

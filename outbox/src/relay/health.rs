@@ -19,6 +19,9 @@ pub enum Health {
     /// The relay is running, and its latest database operations succeeded.
     Live,
     /// The relay is running, but some operations are failing and it keeps retrying them. The list is sorted by operation.
+    ///
+    /// A relay is also degraded if its type for a topic lacks `ordered`, and no running relay serves the topic's
+    /// [ordered](crate::docs::order) messages.
     Degraded(Vec<Trouble>),
     /// The relay has not been started, or has stopped.
     Stopped,
@@ -50,8 +53,10 @@ pub(super) enum Operation {
     ClaimingTopic(&'static str),
     Delivering(&'static str),
     DeliveringAllKeys(&'static str),
+    DeliveringInOrder(&'static str),
     HandingOut,
     HandingOutTopic(&'static str),
+    Inspecting,
     Listening,
     ListingOutboxes,
     Purging,
@@ -73,11 +78,13 @@ impl Operation {
             Self::Delivering(topic) => return meter::unavailable(topic),
             // The dead letter that blocks the key is counted already.
             Self::DeliveringAllKeys(_) => return,
+            // No statement has failed.
+            Self::DeliveringInOrder(_) => return,
             Self::HandingOut | Self::HandingOutTopic(_) => "hand out",
             Self::Listening => "listen",
             Self::Purging => "purge",
             Self::Recording => "settle",
-            Self::Registering => "register",
+            Self::Inspecting | Self::Registering => "register",
             Self::Renewing => "renew",
             #[cfg(feature = "schedule")]
             Self::Scheduling => "schedule",
@@ -103,6 +110,10 @@ impl fmt::Display for Operation {
             Self::DeliveringAllKeys(topic) => {
                 return write!(f, "delivering all keys of topic `{topic}`");
             }
+            Self::DeliveringInOrder(topic) => {
+                return write!(f, "delivering ordered messages of topic `{topic}`");
+            }
+            Self::Inspecting => "looking for undeliverable messages",
             Self::HandingOut => "handing messages to subscribers",
             Self::HandingOutTopic(topic) => {
                 return write!(f, "handing messages of topic `{topic}` to subscribers");

@@ -32,10 +32,10 @@ mod schedules;
 mod served;
 mod sink_check;
 mod state;
-mod tags;
 #[cfg(feature = "testing")]
 mod testing;
 mod upkeep;
+mod variants;
 mod wake;
 
 use std::{
@@ -80,7 +80,8 @@ pub use self::{
 use crate::{
     Error, Origin, Outbox,
     handler::PoolDemand,
-    store::{Limits, ListenerFactory, Route, Settlement, Store, relay_id},
+    route::Route,
+    store::{Limits, ListenerFactory, Settlement, Store},
 };
 pub use crate::{retention::Retention, store::ListenerAddress};
 
@@ -245,7 +246,7 @@ impl<S: Send + Sync + 'static> Run<S> {
         let (outcomes, settled) = mpsc::unbounded_channel();
         let (in_order, settled_in_order) = mpsc::unbounded_channel();
         let run = Arc::new(Self {
-            id: relay_id::of_run(setup.name.as_deref()),
+            id: Uuid::now_v7(),
             setup: Arc::clone(setup),
             mode,
             in_flight: InFlight::new(setup.config.prefetch()),

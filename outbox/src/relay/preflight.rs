@@ -44,8 +44,14 @@ async fn check(
         }
         _ => {}
     }
+    // Outdated tables are reported as such, not as missing privileges on the tables that they lack. A role that may not read the
+    // history is told about its privileges.
+    let versions = store.versions().await;
+    if let Ok(versions @ [_, ..]) = versions.as_deref() {
+        store::compatible(versions)?;
+    }
     check_rights(&**store, uses).await?;
-    store::compatible(&store.versions().await?)?;
+    store::compatible(&versions?)?;
     subscribed.join(&**store).await?;
     Ok(true)
 }

@@ -20,7 +20,7 @@ use super::{
     claim,
     deliver::{renew, settle},
     fan_out, ordered, unwrapped,
-    upkeep::purge,
+    upkeep::{purge, stranded},
     wake::{in_process, listener},
 };
 use crate::{Error, store::Settlement};
@@ -133,6 +133,9 @@ impl<S: Send + Sync + 'static> Run<S> {
     ) -> Claimed {
         let mut claims = pin!(async {
             if self.mode == Mode::Drain {
+                let mut connection = self.setup.connection(self.setup.config.store_timeout);
+                stranded::check(self, &mut connection).await;
+                connection.close().await;
                 fan_out::drain(self).await?;
             }
             claim::run(self).await?;

@@ -16,20 +16,20 @@ use super::{
 };
 use crate::{
     Error,
-    lane::{LANES, Order, lane},
+    lane::Order,
     lifecycle::Retry,
+    route::{Queue, Route, Variant},
     router::{Callee, Entry, Work, forwards::kept},
-    store::{MessageVersion, Route, Tag},
-    subscriber::place,
 };
 
 /// A set of lanes that a relay can hold: those of an ordered topic, or those of one of its subscribers.
 #[derive(Clone)]
 pub(super) struct Ordered {
-    pub(super) topic: &'static str,
+    pub(super) queue: Queue,
+    /// The queue's name, such as `accounts.changed@audit`.
+    pub(super) name: &'static str,
     /// The name under which the topic appears in logs, in metrics and to the application.
     pub(super) told_as: &'static str,
-    pub(super) lanes: [&'static str; LANES],
     pub(super) part: Part,
     /// Whether the relay currently takes these lanes. The heartbeat reports this to other relays.
     is_active: Arc<AtomicBool>,
@@ -38,8 +38,6 @@ pub(super) struct Ordered {
     pub(super) versions: RangeInclusive<u32>,
     /// Whether a key continues after one of its messages is dead-lettered (`ordered(pass)`).
     pub(super) passes: bool,
-    /// Whether rows with a version tag may be waiting outside the lanes, from before the topic became ordered.
-    pub(super) has_tags: bool,
 }
 
 /// Which messages a set of lanes holds.
@@ -60,24 +58,20 @@ impl Ordered {
     pub(super) fn all<S>(
         entries: &[(&Entry<S>, usize)],
         served: &mut Vec<Served<S>>,
-        has_tags: impl Fn(&Entry<S>) -> bool,
     ) -> Vec<Self> {
-        let of = |entry: &Entry<S>, topic, part, first| {
-            Self::of(entry, topic, part, first, has_tags(entry))
-        };
         let mut topics: Vec<&str> = Vec::new();
         let (mut published, mut subscribers) = (Vec::new(), Vec::new());
         for (entry, first) in entries {
             let topic = entry.promise.topic;
             let has_name = entry.promise.subscriber.is_some();
             if has_name {
-                let place = served[*first].route.topic;
-                subscribers.push(of(entry, place, Part::Subscriber, *first));
+                let queue = served[*first].route.queue;
+                subscribers.push(Self::of(entry, queue, Part::Subscriber, *first));
             } else {
                 let versions = *first..=first + newest(&entry.versions());
                 let unnamed: Vec<_> = served[versions].iter().map(Served::without_name).collect();
-                let place = unnamed[0].route.topic;
-                subscribers.push(of(entry, place, Part::Unnamed, served.len()));
+                let queue = unnamed[0].route.queue;
+                subscribers.push(Self::of(entry, queue, Part::Unnamed, served.len()));
                 served.extend(unnamed);
             }
             if topics.contains(&topic) {
@@ -92,26 +86,21 @@ impl Ordered {
                 has_handler: unnamed.is_some(),
             };
             let (entry, first) = unnamed.copied().unwrap_or((entry, *first));
-            published.push(of(entry, topic, part, first));
+            published.push(Self::of(entry, Queue::published(topic), part, first));
         }
         published.append(&mut subscribers);
         published
     }
 
-    fn of<S>(
-        entry: &Entry<S>,
-        topic: &'static str,
-        part: Part,
-        first: usize,
-        has_tags: bool,
-    ) -> Self {
+    fn of<S>(entry: &Entry<S>, queue: Queue, part: Part, first: usize) -> Self {
+        let name = kept(&queue.to_string());
         Self {
-            topic,
+            queue,
+            name,
             told_as: match part {
-                Part::Unnamed => entry.promise.topic,
-                _ => topic,
+                Part::Unnamed => queue.topic,
+                _ => name,
             },
-            lanes: std::array::from_fn(|number| kept(&lane(topic, number))),
             part,
             is_active: Arc::new(AtomicBool::new(!matches!(
                 part,
@@ -120,7 +109,6 @@ impl Ordered {
             first,
             versions: entry.versions(),
             passes: entry.promise.order == Order::Pass,
-            has_tags,
         }
     }
 
@@ -146,8 +134,9 @@ fn newest(versions: &RangeInclusive<u32>) -> usize {
 /// A route, with its settings from the handler's attribute and the builder.
 pub(super) struct Served<S: 'static> {
     pub(super) route: Route,
-    /// The topic to which the messages were published. For a subscriber, `route.topic` differs from it and is `topic@name`.
     pub(super) topic: &'static str,
+    /// The name of the route's queue, such as `orders.placed@mailer`.
+    pub(super) name: &'static str,
     /// The name under which the route appears in logs, in metrics and to the application. For an unnamed handler this is always
     /// the plain topic, even if the topic has other subscribers.
     pub(super) told_as: &'static str,
@@ -179,10 +168,11 @@ impl<S: 'static> Served<S> {
     ) -> impl Iterator<Item = Result<Self, Error>> + use<S> {
         let (policy, work) = (entry.policy, entry.work);
         let (topic, handler) = (entry.promise.topic, entry.promise.name);
-        let place = match entry.promise.subscriber {
-            Some(name) => kept(&place(topic, name)),
-            None => topic,
+        let queue = match entry.promise.subscriber {
+            Some(name) => Queue::of_subscriber(topic, name),
+            None => Queue::published(topic),
         };
+        let name = kept(&queue.to_string());
         let (base, cap) = policy
             .backoff
             .unwrap_or((config.retry.base, config.retry.cap));
@@ -216,14 +206,11 @@ impl<S: 'static> Served<S> {
         let limiter = Arc::new(limiter);
         let availability = Arc::new(Availability::default());
         entry.versions().map(move |number| {
-            let version = MessageVersion::new(topic, number)?;
             Ok(Self {
-                route: Route {
-                    topic: place,
-                    version,
-                },
+                route: Route::unordered(queue, Variant::new(topic, number)?),
                 topic,
-                told_as: place,
+                name,
+                told_as: name,
                 version: number,
                 handler,
                 work,
@@ -243,16 +230,15 @@ impl<S: 'static> Served<S> {
 impl<S> Served<S> {
     /// Whether the handler is a named subscriber.
     pub(super) fn has_name(&self) -> bool {
-        self.route.topic != self.topic
+        !self.route.queue.is_published()
     }
 
     /// Returns the route on which this handler receives its copies as the unnamed subscriber of its topic.
     pub(super) fn without_name(&self) -> Self {
+        let queue = Queue::of_subscriber(self.topic, "");
         Self {
-            route: Route {
-                topic: kept(&place(self.topic, "")),
-                version: self.route.version,
-            },
+            route: self.route.in_queue(queue),
+            name: kept(&queue.to_string()),
             told_as: self.topic,
             limiter: Arc::clone(&self.limiter),
             availability: Arc::clone(&self.availability),
@@ -260,18 +246,14 @@ impl<S> Served<S> {
         }
     }
 
-    /// Returns the route of this handler for rows with the given version tag, or `None` if its version cannot be tagged.
-    pub(super) fn tagged(&self, tag: Tag) -> Option<Self> {
-        let version = self.route.version.tagged(self.topic, tag).ok()?;
-        Some(Self {
-            route: Route {
-                version,
-                ..self.route
-            },
+    /// Returns the route of this handler for rows of another variant of its version.
+    pub(super) fn of_variant(&self, variant: Variant) -> Self {
+        Self {
+            route: Route { variant, ..self.route },
             limiter: Arc::clone(&self.limiter),
             availability: Arc::clone(&self.availability),
             ..*self
-        })
+        }
     }
 
     /// How many rows a claim may take now.

@@ -41,7 +41,7 @@ impl<S> Setup<S> {
     pub(super) async fn check_sinks(&self) -> Result<(), Error> {
         let topics = self.served.chunk_by(|one, next| one.topic == next.topic);
         // The unnamed subscriber's route has the same sink as the topic itself, so it needs no second check.
-        let topics = topics.filter(|versions| !versions[0].route.topic.ends_with('@'));
+        let topics = topics.filter(|versions| versions[0].route.queue.name() != Some(""));
         let checks = topics.map(|versions| self.check_sink(&versions[0]));
         try_join_all(checks).await.map(drop)
     }

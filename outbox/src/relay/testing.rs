@@ -11,7 +11,8 @@ use std::{
 use super::{Relay, RelayBuilder, Served, Setup};
 use crate::{
     router::Entry,
-    store::{Route, Store},
+    route::Route,
+    store::Store,
 };
 
 /// Modifies a router's entries before a relay with the given state serves them.

@@ -12,7 +12,7 @@ use crate::{
     Error, Sink,
     decode::is_json,
     handler::Policy,
-    lane::{LONGEST, Order},
+    lane::Order,
     sink::Exit,
 };
 
@@ -73,8 +73,7 @@ impl<K: Sink> Forwards<K> {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] in the same cases as [`topic`](Self::topic), if `versions` is empty or has more than 100 versions, or
-    /// if the topic is longer than 235 bytes.
+    /// [`Error::is_config`] in the same cases as [`topic`](Self::topic), or if `versions` is empty or has more than 100 versions.
     ///
     /// ```
     /// # fn example<K: outbox::sink::Sink>(broker: K) -> Result<outbox::sink::Forwards<K>, outbox::Error> {
@@ -88,11 +87,6 @@ impl<K: Sink> Forwards<K> {
         sink: K,
     ) -> Result<Self, Error> {
         let (topic, name) = self.add(topic, sink)?;
-        if topic.len() > LONGEST {
-            return Err(Error::config(format!(
-                "topic `{topic}` is too long to be ordered: at most {LONGEST} bytes are allowed"
-            )));
-        }
         let (oldest, newest) = versions.into_inner();
         if newest.checked_sub(oldest).is_none_or(|more| more >= 100) {
             return Err(Error::config(format!(

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::{Due, Entry, Executor, On, Prepared};
 use crate::error::Context as _;
-use crate::{Error, MessageState, subscriber::is_place};
+use crate::{Error, MessageState};
 
 /// Identifies the message to change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,11 +27,6 @@ impl Amendment {
             Self::Reschedule(_) => "rescheduling a message",
         }
     }
-
-    /// A message can't be cancelled after its fan-out, because other subscribers may already have handled their copies.
-    pub(super) fn comes_too_late(self, place: &str) -> bool {
-        matches!(self, Self::Cancel) && is_place(place)
-    }
 }
 
 /// The result of an amendment.
@@ -53,24 +48,13 @@ pub(crate) async fn amend(
     amendment: Amendment,
     entry: Option<&Entry>,
 ) -> Result<Amended, Error> {
-    let amended: Result<Amended, sqlx::Error> = match on.reborrow() {
-        #[cfg(feature = "mysql")]
-        On::Mysql(connection) => super::mysql::amend(outbox, connection, target, amendment).await,
-        #[cfg(feature = "postgres")]
-        On::Postgres(connection) => {
-            super::postgres::amend(outbox, connection, target, amendment).await
-        }
-        #[cfg(feature = "sqlite")]
-        On::Sqlite(connection) => super::sqlite::amend(outbox, connection, target, amendment).await,
-        On::Driver(_) if entry.is_some() => {
-            return Err(Error::config(
-                "a change made under an operator name must be journaled, which requires a sqlx 0.9 transaction; use one, or use an \
-                 outbox without `operated_by`",
-            ));
-        }
-        On::Driver(foreign) => Ok(super::by_text::amend(outbox, foreign, target, amendment).await?),
-    };
-    let amended = amended.context(amendment.operation())?;
+    if entry.is_some() && matches!(on, On::Driver(_)) {
+        return Err(Error::config(
+            "a change made under an operator name must be journaled, which requires a sqlx 0.9 transaction; use one, or use an \
+             outbox without `operated_by`",
+        ));
+    }
+    let amended = super::by_text::amend(outbox, &mut on, target, amendment).await?;
     if let Some(entry) = entry.filter(|_| amended == Amended::Done) {
         let noted = Executor::borrowing(outbox, on).note(entry).await;
         noted.context(amendment.operation())?;

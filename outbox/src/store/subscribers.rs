@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{OrderedClaim, Watermark, row::Columns};
+use super::{Claims, OrderedClaim, Probe, Watermark, row::Columns};
 use crate::{lane::LaneKey, route::Route};
 
 /// The fan-out operations, which a relay performs for all subscribers of a topic.
@@ -13,7 +13,16 @@ use crate::{lane::LaneKey, route::Route};
 /// A database selects and locks the messages. The copies are made by [`Executor::fan_out`](super::Executor::fan_out), in the same
 /// transaction.
 #[async_trait]
-pub(crate) trait HandsOut {
+pub(crate) trait HandsOut: Claims {
+    /// Like [`probe`](Claims::probe), but finds messages that have not been fanned out yet.
+    async fn probe_published(
+        &mut self,
+        routes: &[Route],
+        watermarks: &[Watermark],
+    ) -> Result<Probe, sqlx::Error> {
+        Ok(self.probe(routes, watermarks, None).await?.for_fan_out())
+    }
+
     /// Fans out the next due messages of a route, and returns their number. Either every subscriber gets its copies, or nothing
     /// changes.
     async fn hand_out(&mut self, hand_out: &mut HandOut) -> Result<u64, sqlx::Error>;

@@ -12,9 +12,7 @@ use super::rigged::{Losses, Only, Rigged};
 use crate::{
     Counts, Error, Failure, MessageState, Relay,
     error::Context as _,
-    lane::is_in_order,
     lifecycle::LONGEST_DELAY,
-    operator::pause::is_fenced,
     store::{Store, testing::Standing},
 };
 
@@ -145,7 +143,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
         let counts = self.relay.store().admin().stats(Some(ROUNDS)).await;
         let due = counts.context(LOOKING)?.into_iter();
         let due = due.filter(|count| count.due > 0);
-        let mut topics: Vec<_> = due.map(|count| format!("`{}`", count.topic)).collect();
+        let mut topics: Vec<_> = due.map(|count| format!("`{}`", count.route.queue)).collect();
         topics.dedup();
         Err(Error::config(format!(
             "messages of topic {} are still due after {ROUNDS} rounds of deliveries; check whether a handler publishes to \
@@ -183,29 +181,25 @@ impl<S: Send + Sync + 'static> Kit<S> {
         if let Some(nothing) = before.nothing_to_do() {
             return Ok(nothing);
         }
-        let routes = self.relay.routes();
-        let serves = routes
-            .iter()
-            .position(|route| route.topic == before.topic && route.version == before.version);
-        if is_in_order(&before.topic) {
+        let (queue, mut routes) = (&before.route.queue, self.relay.routes().iter());
+        let serves = routes.position(|route| *route == before.route.borrowed());
+        if before.route.lane.is_some() {
             return Err(Error::config(
                 "can't deliver a single message of an ordered topic, because it could overtake earlier messages of its key; \
                  use `drain` to deliver all due messages",
             ));
         }
-        let fenced = is_fenced(self.relay.store().admin(), &before.topic).await;
-        if fenced.context(LOOKING)? {
+        let subscribers = store.subscribers().await.context(LOOKING)?;
+        if queue.is_published() && subscribers.iter().any(|listed| listed.topic == queue.topic) {
             return Err(Error::config(format!(
-                "can't deliver a single message of topic `{}`, because the topic has subscribers; use `drain` to deliver \
-                 to all of them",
-                before.topic
+                "can't deliver a single message of topic `{queue}`, because the topic has subscribers; use `drain` to deliver \
+                 to all of them"
             )));
         }
         let Some(route) = serves else {
             return Err(Error::config(format!(
-                "the relay has no handler for version {} of topic `{}`; build the kit from one that serves it",
-                before.version.number(),
-                before.topic
+                "the relay has no handler for version {} of topic `{queue}`; build the kit from one that serves it",
+                before.route.variant.number()
             )));
         };
         let only = Only {

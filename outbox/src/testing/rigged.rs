@@ -16,12 +16,14 @@ use uuid::Uuid;
 
 use crate::{
     Error,
+    lane::LaneKey,
     lifecycle::Retry,
+    route::{Queue, Route},
     store::{
         Access, Admin, Claim, Claimed, Claims, DbTime, Entry, Executor, FirstInLine, HandOut,
-        HandOutInOrder, HandsOut, KeptLane, Lanes, LeaseId, Limits, Line, ListedClaims,
+        HandOutInOrder, HandsOut, KeptLane, LaneProbe, Lanes, LeaseId, Limits, Line, ListedClaims,
         ListenerAddress, ListenerFactory, MigrationScript, MissingRights, OrderedClaim, OrderedRow,
-        Probe, Reclaimed, Renewed, Restored, Restorer, Route, Session, Settlement, Settles, Store,
+        Probe, Reclaimed, Renewed, Restored, Restorer, Session, Settlement, Settles, Store,
         Uses, Verdict, Version, Watermark,
     },
 };
@@ -114,8 +116,20 @@ impl Store for Arc<Rigged> {
         self.store.migrate().await
     }
 
-    fn migration_scripts(&self) -> Vec<MigrationScript> {
-        self.store.migration_scripts()
+    fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript> {
+        self.store.migration_scripts(is_new)
+    }
+
+    async fn end_transition(&self) -> Result<(), Error> {
+        self.store.end_transition().await
+    }
+
+    fn transition_end_script(&self) -> String {
+        self.store.transition_end_script()
+    }
+
+    fn down_script(&self) -> String {
+        self.store.down_script()
     }
 
     async fn migrate_inbox(&self) -> Result<(), Error> {
@@ -203,34 +217,31 @@ impl Claims for RiggedSession {
 
 #[async_trait]
 impl Lanes for RiggedSession {
-    async fn take_lanes(
-        &mut self,
-        relay: Uuid,
-        lanes: &[String],
-        hold: Duration,
-    ) -> Result<Vec<String>, sqlx::Error> {
-        self.session.take_lanes(relay, lanes, hold).await
+    async fn take_lanes(&mut self, relay: Uuid, queue: Queue<&str>, lanes: &[usize], hold: Duration) -> Result<Vec<usize>, sqlx::Error> {
+        self.session.take_lanes(relay, queue, lanes, hold).await
     }
 
-    async fn keep_lanes(
-        &mut self,
-        relay: Uuid,
-        lanes: &[KeptLane],
-        hold: Duration,
-    ) -> Result<Vec<String>, sqlx::Error> {
+    async fn keep_lanes(&mut self, relay: Uuid, lanes: &[KeptLane], hold: Duration) -> Result<Vec<usize>, sqlx::Error> {
         self.session.keep_lanes(relay, lanes, hold).await
     }
 
-    async fn leave_lanes(&mut self, relay: Uuid, lanes: &[String]) -> Result<(), sqlx::Error> {
-        self.session.leave_lanes(relay, lanes).await
+    async fn leave_lanes(&mut self, relay: Uuid, queue: Queue<&str>, lanes: &[usize]) -> Result<(), sqlx::Error> {
+        self.session.leave_lanes(relay, queue, lanes).await
     }
 
-    async fn restore_lane(&mut self, lane: &str, by: Restorer) -> Result<Restored, sqlx::Error> {
-        self.session.restore_lane(lane, by).await
+    async fn restore_lane(&mut self, queue: Queue<&str>, lane: usize, by: Restorer) -> Result<Restored, sqlx::Error> {
+        self.session.restore_lane(queue, lane, by).await
     }
 
-    async fn lines(&mut self, topic: &str) -> Result<Vec<Line>, sqlx::Error> {
-        self.session.lines(topic).await
+    async fn lines(&mut self, queue: Queue<&str>) -> Result<Vec<Line>, sqlx::Error> {
+        self.session.lines(queue).await
+    }
+
+    async fn probe_lanes(&mut self, queue: Queue<&str>, lanes: &[(usize, Option<DbTime>)], cutoff: Option<DbTime>) -> Result<LaneProbe, sqlx::Error> {
+        match self.rigged.only {
+            None => self.session.probe_lanes(queue, lanes, cutoff).await,
+            Some(_) => Ok(LaneProbe::default()),
+        }
     }
 
     async fn claim_in_order(
@@ -243,25 +254,20 @@ impl Lanes for RiggedSession {
         }
     }
 
-    async fn spread(&mut self, topic: &'static str, limit: u32) -> Result<u64, sqlx::Error> {
-        self.session.spread(topic, limit).await
+    async fn spread(&mut self, queue: Queue<&str>, limit: u32) -> Result<u64, sqlx::Error> {
+        self.session.spread(queue, limit).await
     }
 
-    async fn first_in_line(&mut self, line: &str) -> Result<Option<FirstInLine>, sqlx::Error> {
-        self.session.first_in_line(line).await
+    async fn first_in_line(&mut self, queue: Queue<&str>, key: LaneKey) -> Result<Option<FirstInLine>, sqlx::Error> {
+        self.session.first_in_line(queue, key).await
     }
 
-    async fn pass_over(
-        &mut self,
-        line: &str,
-        lane: &str,
-        entry: &Entry,
-    ) -> Result<u64, sqlx::Error> {
-        self.session.pass_over(line, lane, entry).await
+    async fn pass_over(&mut self, queue: Queue<&str>, key: LaneKey, entry: &Entry) -> Result<u64, sqlx::Error> {
+        self.session.pass_over(queue, key, entry).await
     }
 
-    async fn gather(&mut self, topic: &str, limit: u32, entry: &Entry) -> Result<u64, sqlx::Error> {
-        self.session.gather(topic, limit, entry).await
+    async fn gather(&mut self, queue: Queue<&str>, limit: u32, entry: &Entry) -> Result<u64, sqlx::Error> {
+        self.session.gather(queue, limit, entry).await
     }
 }
 

@@ -8,10 +8,10 @@ use crate::{
     Enlist, Enlisted, Error, Message, Outbox, Publishing,
     decode::decode,
     error::Kind,
-    publish::{REPLACES, answered},
+    publish::answered,
+    route::Variant,
     seal,
     store::{
-        MessageVersion,
         testing::{READING, Waiting, waiting},
     },
 };
@@ -128,7 +128,7 @@ pub fn undelivered_in<'t, M: Message>(
     let (outbox, enlisted) = (outbox.clone(), tx.enlist());
     Box::pin(async move {
         let Enlisted(on) = enlisted?;
-        let version = MessageVersion::new(M::TOPIC, M::VERSION)?;
+        let version = Variant::new(M::TOPIC, M::VERSION)?.version;
         let rows = waiting(outbox.prepared(), on, M::TOPIC, version);
         let rows = answered(&outbox, READING, rows).await?;
         rows.into_iter().map(|row| read(&outbox, row)).collect()
@@ -153,11 +153,10 @@ fn read<M: Message>(outbox: &Outbox, mut row: Waiting) -> Result<Undelivered<M>,
         row.payload = opened.map_err(|why| unreadable(why.to_string()))?;
     }
     let headers = row.headers.as_deref().map(serde_json::from_str);
-    let mut headers = headers.unwrap_or(Ok(BTreeMap::new())).map_err(|_| {
+    let headers = headers.unwrap_or(Ok(BTreeMap::new())).map_err(|_| {
         // serde's error would quote a header value.
         unreadable("headers are not a JSON object of strings".to_owned())
     })?;
-    headers.remove(REPLACES);
     Ok(Undelivered {
         message: decode(M::VERSION, &row.payload).map_err(|why| unreadable(why.to_string()))?,
         headers,

@@ -7,4 +7,5 @@ pub mod lanes;
 pub mod leases;
 pub mod row;
 pub mod search;
+pub mod spread;
 pub mod wake;

@@ -9,6 +9,7 @@ use stateright::{Checker as _, Model as _};
 fn lanes(fault: Option<Fault>) -> Lanes {
     Lanes {
         fault,
+        is_postgres: false,
         relays: 2,
         messages: 2,
         claims: 2,
@@ -18,9 +19,16 @@ fn lanes(fault: Option<Fault>) -> Lanes {
     }
 }
 
+fn on_postgres(model: Lanes) -> Lanes {
+    Lanes {
+        is_postgres: true,
+        ..model
+    }
+}
+
 #[test]
 fn the_order_holds() {
-    for model in [
+    let models = [
         Lanes {
             claims: 3,
             ..lanes(None)
@@ -29,7 +37,8 @@ fn the_order_holds() {
             crashes: 1,
             ..lanes(None)
         },
-    ] {
+    ];
+    for model in models.clone().into_iter().chain(models.map(on_postgres)) {
         let bounds = format!("{model:?}");
         let checker = model.checker().threads(2).symmetry().spawn_dfs().join();
         println!("{} states of {bounds}", checker.unique_state_count());
@@ -71,4 +80,21 @@ fn checking_leases_before_the_restore_statement_breaks_the_order() {
 #[test]
 fn trusting_a_stale_check_of_a_key_breaks_the_order() {
     found(Fault::OldLookCounts, "each starts after those before it");
+}
+
+#[test]
+fn restoring_an_unwritten_row_with_its_token_breaks_the_order() {
+    let fault = Fault::RestoredWithToken;
+    let model = on_postgres(lanes(Some(fault)));
+    search::found(model, fault, "none is done before those before it");
+}
+
+#[test]
+fn listing_only_the_last_claim_lets_two_relays_run_a_key_at_once() {
+    let fault = Fault::OnlyLastClaimListed;
+    let model = Lanes {
+        claims: 3,
+        ..on_postgres(lanes(Some(fault)))
+    };
+    search::found(model, fault, "one runs at a time");
 }

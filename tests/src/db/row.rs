@@ -15,7 +15,11 @@ use crate::{Db, each};
 pub struct Row {
     pub id: Uuid,
     pub topic: String,
+    pub subscriber: String,
+    pub lane: i64,
     pub version: i64,
+    pub sealed: bool,
+    pub share: i64,
     pub key: Option<String>,
     pub payload: String,
     pub headers: Option<String>,
@@ -59,16 +63,21 @@ impl Db {
     pub async fn rows(&self, condition: &str) -> Vec<Row> {
         let millis = |column| format!("{} AS {column}", self.as_millis(column));
         let sql = format!(
-            "SELECT {} AS id, topic, {} AS version, \"key\", {} AS payload, {} AS headers, state, {} AS attempts, \
+            "SELECT {} AS id, topic, {} AS subscriber, {} AS lane, {} AS sealed, {} AS share, \
+             {} AS version, \"key\", {} AS payload, {} AS headers, state, {} AS attempts, \
              {} AS unsettled, {} AS token, {} AS dedup_key, {} AS errors, {} AS redrives, {}, {}, {}, {} \
              FROM outbox WHERE {condition} ORDER BY outbox.id",
             self.uuid_text("id"),
+            self.as_text("subscriber"),
+            self.as_number("lane"),
+            self.as_number("CASE WHEN sealed THEN 1 ELSE 0 END"),
+            self.as_number("share"),
             self.as_number("version"),
             self.as_text("payload"),
             self.as_text("headers"),
             self.as_number("attempts"),
             self.as_number("unsettled"),
-            self.uuid_text("token"),
+            self.uuid_text("fencing_token"),
             self.as_text("dedup_key"),
             self.as_text("errors"),
             self.as_number("redrives"),
@@ -83,7 +92,11 @@ impl Db {
                 .map(|row| Row {
                     id: row.get::<&str, _>("id").parse().expect("an id is a UUID"),
                     topic: row.get("topic"),
+                    subscriber: row.get("subscriber"),
+                    lane: row.get("lane"),
                     version: row.get("version"),
+                    sealed: row.get::<i64, _>("sealed") == 1,
+                    share: row.get("share"),
                     key: row.get("key"),
                     payload: row.get("payload"),
                     headers: row.get("headers"),

@@ -5,7 +5,6 @@ use outbox_tests::{
     Db, Recorder, Row, each, eventually,
     recorder::Task,
     wait::{LONG, secs, within},
-    worker::{Settings, Workers},
 };
 use uuid::Uuid;
 
@@ -30,7 +29,11 @@ pub(crate) async fn rows_left(db: &Db, rows: i64) {
 
 /// Waits until `rows` rows have this topic, or this `topic@subscriber`.
 pub(crate) async fn rows_at(db: &Db, place: &str, rows: i64) {
-    let condition = format!("topic = '{place}'");
+    let (topic, subscriber) = match place.split_once('@') {
+        Some((topic, "")) => (topic, "(unnamed)"),
+        named => named.unwrap_or((place, "")),
+    };
+    let condition = format!("topic = '{topic}' AND subscriber = '{subscriber}'");
     eventually(LONG, || db.count(&condition), |there| *there == rows).await;
 }
 
@@ -77,7 +80,7 @@ pub(crate) async fn insert_expired(db: &Db, name: &str) -> Uuid {
         ("state", "'processing'"),
         ("attempts", "2"),
         ("unsettled", "2"),
-        ("token", token.as_str()),
+        ("fencing_token", token.as_str()),
         ("leased_until", expired.as_str()),
     ];
     insert(db, name, &columns).await
@@ -123,21 +126,6 @@ pub(crate) async fn old_traces(db: &Db) -> &'static str {
     }
     "SELECT (SELECT count(*) FROM outbox_discarded) + (SELECT count(*) FROM outbox_journal) \
      + (SELECT count(*) FROM outbox_inbox)"
-}
-
-/// Has a relay of the released version deliver one more task, and returns the names of all tasks that it has started by then.
-pub(crate) async fn released_relay_starts(db: &Db) -> Vec<String> {
-    let last = db.publish(&Task::named("last")).await.id;
-    let program = std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it");
-    let released = Workers::new(&program, db);
-    let relay = released.relay(&Settings::default());
-    delivered(db, last).await;
-    eventually(LONG, || db.count("state = 'processing'"), |rows| *rows == 0).await;
-    relay.kill();
-    let starts = released.starts().into_iter().map(|start| start.name);
-    let mut starts: Vec<_> = starts.collect();
-    starts.sort();
-    starts
 }
 
 /// The names of the messages that handlers received, sorted.

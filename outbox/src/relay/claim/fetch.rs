@@ -5,6 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use uuid::Uuid;
+
 use super::{Claimer, Found, Step, capacity::Room};
 use crate::{
     Error,
@@ -15,7 +17,7 @@ use crate::{
         counts::add,
         deliver::dispatch,
     },
-    store::{Claim, Claimed, Fault, Reclaimed, relay_id},
+    store::{Claim, Claimed, Fault, Reclaimed},
 };
 
 impl<S: Send + Sync + 'static> Claimer<'_, S> {
@@ -51,7 +53,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         for (route, served) in self.run.setup.served[..routes.len()].iter().enumerate() {
             served.availability.follow(probe.waits_for(route), began);
         }
-        if self.paused(&probe.paused).await? {
+        if self.withheld(&probe.withheld).await? {
             return Ok(Step::Again);
         }
         self.forget_refused(&probe);
@@ -140,7 +142,8 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         Claim {
             route: self.run.setup.routes[route],
             limit: u32::try_from(limit).unwrap_or(u32::MAX).max(1),
-            token: relay_id::token(self.run.id),
+            relay: self.run.id,
+            token: Uuid::new_v4(),
             lease: self.run.setup.config.lease,
             watermark: self.watermarks.of(route),
             cutoff: self.cutoff,

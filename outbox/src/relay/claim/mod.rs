@@ -201,7 +201,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
     }
 
     fn claiming_topic(&self, route: usize) -> Operation {
-        Operation::ClaimingTopic(self.run.setup.routes[route].topic)
+        Operation::ClaimingTopic(self.run.setup.served[route].name)
     }
 
     /// Runs one probe or one claim. A claim is never cancelled after it has been sent.

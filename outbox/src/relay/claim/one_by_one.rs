@@ -256,7 +256,10 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
                     all.due.extend(probe.due.iter().map(|(_, at)| (n, *at)));
                     let leased = probe.leased.iter().map(|(_, at)| (n, *at));
                     all.leased.extend(leased);
-                    all.paused.extend(probe.paused.iter().map(|_| n));
+                    for mut withheld in probe.withheld {
+                        withheld.route = n;
+                        all.withheld.push(withheld);
+                    }
                     all.next = [all.next, probe.next].into_iter().flatten().min();
                 }
                 Err(error) if self.connection.is_usable() => unseen.push((n, error)),

@@ -1,85 +1,54 @@
-//! Tracks which topics an operator has paused and logs the changes. Also detects topics that have gained subscribers.
+//! Tracks the routes from which the relay must not claim. Logs pauses, and detects topics that have gained subscribers.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
 
 use super::Claimer;
 use crate::{
     Error,
-    error::Context as _,
-    relay::{Mode, connection::within, fan_out},
-    store::{Route, has_subscribers},
+    relay::{Mode, fan_out},
+    store::Withheld,
 };
 
-/// The indexes of the routes that the last probe found paused.
+/// What the last probe found.
 #[derive(Debug, Default)]
 pub(super) struct PausedRoutes {
-    routes: Vec<usize>,
-    /// The routes whose pause is a fan-out guard. Their topics have subscribers, and are paused only for older relays.
-    fenced: Vec<usize>,
-    /// When the pauses were last listed to distinguish fan-out guards from operators' pauses.
-    listed_at: Option<Instant>,
+    /// The names of the queues that an operator has paused.
+    paused: BTreeSet<&'static str>,
+    /// Whether any route was withheld, for whatever reason.
+    any_withheld: bool,
 }
 
 impl PausedRoutes {
     pub(super) fn is_empty(&self) -> bool {
-        self.routes.is_empty()
-    }
-
-    /// Whether `paused` is unchanged and the last listing is still valid. A topic that an operator has paused can gain subscribers, so
-    /// such pauses are listed again after each poll interval.
-    fn is_known(&self, paused: &[usize], poll_interval: Duration) -> bool {
-        let is_recent = |listed_at: Instant| listed_at.elapsed() < poll_interval;
-        self.routes == paused
-            && (self.fenced.len() == paused.len() || self.listed_at.is_some_and(is_recent))
+        !self.any_withheld
     }
 
     /// Logs the topics that an operator has paused or resumed since the last probe.
-    fn update(&mut self, paused: &[usize], routes: &[Route]) {
-        let topics = |of: &[usize], not_of: &[usize]| {
-            let changed = of
-                .iter()
-                .filter(|route| !not_of.contains(route) && !self.fenced.contains(route));
-            BTreeSet::from_iter(changed.map(|route| routes[*route].topic))
-        };
-        for topic in topics(paused, &self.routes) {
-            tracing::info!(
-                topic,
-                "the topic is paused, so the relay claims none of its messages"
-            );
+    fn update(&mut self, paused: BTreeSet<&'static str>) {
+        for topic in paused.difference(&self.paused) {
+            tracing::info!(topic, "the topic is paused, so the relay claims none of its messages");
         }
-        for topic in topics(&self.routes, paused) {
+        for topic in self.paused.difference(&paused) {
             tracing::info!(topic, "the topic is resumed");
         }
-        self.routes = paused.to_vec();
+        self.paused = paused;
     }
 }
 
 impl<S: Send + Sync + 'static> Claimer<'_, S> {
-    /// Records which routes are paused. Returns true if the relay has just learned that the topic of an unnamed handler has
+    /// Records which routes are withheld. Returns true if the relay has just learned that the topic of an unnamed handler has
     /// subscribers. That handler then receives its messages through a different route.
-    pub(super) async fn paused(&mut self, paused: &[usize]) -> Result<bool, Error> {
-        const LISTING: &str = "listing paused topics";
+    pub(super) async fn withheld(&mut self, withheld: &[Withheld]) -> Result<bool, Error> {
         let (run, setup) = (self.run, &self.run.setup);
-        if self.paused.is_known(paused, setup.config.poll_interval) {
-            return Ok(false);
-        }
-        let listed = async { setup.store.admin().paused().await.context(LISTING) };
-        let listed = within(setup.config.store_timeout, LISTING, listed).await?;
-        let routes = setup.routes();
-        let fenced = paused.iter().copied();
-        let fenced = fenced.filter(|route| has_subscribers(&listed, routes[*route].topic));
-        let mut fenced: Vec<_> = fenced.collect();
-        std::mem::swap(&mut self.paused.fenced, &mut fenced);
-        // The removal of a fan-out guard must not be logged as an operator's resume.
-        self.paused.routes.retain(|route| !fenced.contains(route));
-        self.paused.update(paused, routes);
-        self.paused.listed_at = Some(Instant::now());
-        let fenced = self.paused.fenced.iter();
-        let shared = fenced.map(|route| routes[*route].topic).collect();
-        if !setup.subscribed.shares(shared) {
+        let served = |is_chosen: fn(&&Withheld) -> bool| {
+            let chosen = withheld.iter().filter(is_chosen);
+            chosen.map(|withheld| &setup.served[withheld.route])
+        };
+        let paused = served(|route| route.is_paused).map(|served| served.told_as);
+        self.paused.update(paused.collect());
+        self.paused.any_withheld = !withheld.is_empty();
+        let shared = served(|route| route.has_subscribers).map(|served| served.topic);
+        if !setup.subscribed.shares(shared.collect()) {
             return Ok(false);
         }
         if run.mode == Mode::Drain {

@@ -135,8 +135,8 @@ impl Watermarks {
             let mark = &mut self.of[*route];
             mark.lease = mark.lease.min(Some(*ends_at));
         }
-        for route in &probe.paused {
-            self.of[*route] = Watermark::default();
+        for withheld in &probe.withheld {
+            self.of[withheld.route] = Watermark::default();
         }
     }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Instant};
 
 use crate::{
-    expiry::{EXPIRES, Expiry},
+    expiry::{EXPIRES, Expiry, OnExpiry},
     store::{Claimed, Verdict},
 };
 
@@ -18,11 +18,14 @@ pub(super) struct Expiring {
 impl Expiring {
     /// Returns `None` if the message does not expire, or if its header is invalid. [`take`] reports an invalid header.
     pub(super) fn of(row: &Claimed) -> Option<Self> {
-        let headers = row.headers.as_deref();
-        let headers = headers.filter(|headers| headers.contains(EXPIRES))?;
-        let headers: BTreeMap<String, String> = serde_json::from_str(headers).ok()?;
-        let expiry = Expiry::read(headers.get(EXPIRES)?, row.created_at, row.due_at);
-        let expiry = expiry.ok().flatten()?;
+        let mut stored = row.expiry.as_deref().copied().unwrap_or_default();
+        if let Some(headers) = row.headers.as_deref().filter(|headers| headers.contains(EXPIRES)) {
+            let headers: BTreeMap<String, String> = serde_json::from_str(headers).ok()?;
+            if let Some(value) = headers.get(EXPIRES) {
+                stored = stored.or_header(value, row.created_at).ok()?;
+            }
+        }
+        let expiry = stored.expiry(row.created_at, row.due_at)?;
         let left = expiry
             .due_at
             .plus(expiry.expires.after)
@@ -50,7 +53,11 @@ pub(super) fn take(headers: &mut BTreeMap<String, String>, row: &Claimed) -> Res
     let Some(value) = headers.remove(EXPIRES) else {
         return Ok(());
     };
-    let expiry = Expiry::read(&value, row.created_at, row.due_at);
+    let stored = row.expiry.as_deref().copied().unwrap_or_default();
+    if stored.then == Some(OnExpiry::Deliver) {
+        return Ok(());
+    }
+    let expiry = stored.or_header(&value, row.created_at);
     expiry.map(drop).map_err(|_| {
         format!("the header `{EXPIRES}` is not a valid duration; use a number of seconds, such as `600` or `600 delete`")
     })

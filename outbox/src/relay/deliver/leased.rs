@@ -10,12 +10,11 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use crate::{
-    handler::{Delivery, DeliveryParts, Failed, PoolUser, Position, Settles},
+    handler::{Delivery, DeliveryParts, Failed, MESSAGE_ID, PoolUser, Position, Settles},
     lane::LaneKey,
     lease::Lease,
     lifecycle::Reclaim,
     meter,
-    publish::REPLACES,
     relay::{
         Run, Served,
         counts::add,
@@ -39,8 +38,10 @@ pub(crate) struct Leased<S: 'static> {
     pub(crate) lease: Lease,
     /// For an ordered message, the number of claims that have ended without an outcome since its last failure.
     pub(crate) crashes: u32,
-    /// For an ordered message, its position among those with the same due time, if the id does not determine that.
-    pub(crate) place: i64,
+    /// For an ordered message, its position among those with the same due time.
+    pub(crate) seq: i64,
+    /// The row's column `sealed`.
+    pub(crate) is_sealed: bool,
     /// The payload is stored sealed (encrypted), and has been decrypted.
     pub(super) was_sealed: bool,
     ticket: Ticket,
@@ -88,7 +89,8 @@ impl<S: 'static> Leased<S> {
             row,
             lease,
             crashes: 0,
-            place: 0,
+            seq: 0,
+            is_sealed: run.setup.served[route].route.variant.sealed,
             was_sealed: false,
             ticket,
             key,
@@ -189,7 +191,8 @@ impl<S: 'static> Leased<S> {
         let mut headers = serde_json::from_str(headers)
             .map_err(|_| "headers are not a JSON object of strings")?;
         expiry::take(&mut headers, row)?;
-        headers.remove(REPLACES);
+        // Only the column `message_id` says which message a row belongs to.
+        headers.remove(MESSAGE_ID);
         Ok(headers)
     }
 
@@ -199,8 +202,8 @@ impl<S: 'static> Leased<S> {
         served: &Served<S>,
         admitted: &Admitted,
     ) -> Result<(), Verdict> {
-        let may_be_sealed = self.key.is_some() || served.route.version.tag().is_sealed;
-        if !may_be_sealed || !seal::looks_sealed(&self.row.payload) {
+        // An operator's correction may have replaced a sealed payload by a clear one.
+        if !self.is_sealed || !seal::looks_sealed(&self.row.payload) {
             return Ok(());
         }
         let (run, seal) = (&self.run, self.run.setup.outbox.settings().seal.as_ref());
@@ -231,15 +234,16 @@ impl<S: 'static> Leased<S> {
         meter::started(served.told_as, late);
         Delivery::new(DeliveryParts {
             id: row.id,
+            message_id: row.message_id.filter(|id| *id != row.id),
             topic: served.topic,
             key: row.key.take(),
             attempt: row.attempts,
             headers,
             position: self.key.map(|_| Position {
                 due_at: row.due_at,
-                place: self.place,
+                seq: self.seq,
             }),
-            with_position: OnceLock::new(),
+            all_headers: OnceLock::new(),
             created_at: row.created_at.into(),
             lease: self.lease.clone(),
             cancellation: OnceLock::new(),

@@ -13,7 +13,7 @@ use crate::{
         Run,
         connection::{Connection, with_session},
         health::Operation,
-        upkeep::heartbeat::Heartbeat,
+        upkeep::{heartbeat::Heartbeat, stranded},
     },
     store::Fault,
 };
@@ -43,7 +43,11 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
             let Some(sent) = done.run_until_cancelled(sent).await else {
                 break;
             };
+            let is_reachable = sent.is_ok();
             health.note(Operation::Registering, sent);
+            if is_reachable {
+                done.run_until_cancelled(stranded::check(&run, &mut connection)).await;
+            }
         }
     }
     heartbeat.end(&run, &mut connection).await;

@@ -484,17 +484,17 @@ impl Settlement {
                 Some(Verdict::Dead { text: text() })
             }
             Verdict::HeldUp {
-                line,
+                key,
                 delay,
                 text: said,
             } if said.stored() != UNSTORABLE => Some(Verdict::HeldUp {
-                line: line.clone(),
+                key: *key,
                 delay: *delay,
                 text: text(),
             }),
-            Verdict::DeadInLine { line, text: said } if said.stored() != UNSTORABLE => {
+            Verdict::DeadInLine { blocks, text: said } if said.stored() != UNSTORABLE => {
                 Some(Verdict::DeadInLine {
-                    line: line.clone(),
+                    blocks: *blocks,
                     text: text(),
                 })
             }

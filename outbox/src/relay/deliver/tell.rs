@@ -16,7 +16,7 @@ impl<S> Run<S> {
         let Some(untold) = served.availability.untold() else {
             return;
         };
-        let (setup, topic) = (&self.setup, served.route.topic);
+        let (setup, topic) = (&self.setup, served.told_as);
         let left = untold.ends.saturating_duration_since(Instant::now());
         let mut unavailable = Unavailable::new(topic, &untold.why, SystemTime::now());
         unavailable.handler = Some(served.handler.to_owned());
@@ -27,7 +27,7 @@ impl<S> Run<S> {
             Err(error) => tracing::warn!(
                 topic,
                 "failed to report the outage to other relays, so each has to detect it; check that the role has INSERT and UPDATE \
-                 on the pauses table: {error}"
+                 on the outages table: {error}"
             ),
         }
     }

@@ -46,7 +46,7 @@ impl<S> Run<S> {
     /// Records that the handler's dependency is available.
     pub(super) fn answered(&self, served: &Served<S>, admitted: &Admitted) {
         if served.availability.answered(admitted) {
-            let operation = Operation::Delivering(served.route.topic);
+            let operation = Operation::Delivering(served.name);
             let works = Ok::<_, String>(());
             self.setup.health_state.note(operation, works);
         }
@@ -77,7 +77,7 @@ impl<S> Run<S> {
             }
             None => served.availability.missing(admitted, asked),
         };
-        let operation = Operation::Delivering(served.route.topic);
+        let operation = Operation::Delivering(served.name);
         self.setup.health_state.note(operation, Err(&why));
         Verdict::Postpone { delay, why }
     }

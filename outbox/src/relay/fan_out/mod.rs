@@ -25,7 +25,8 @@ use super::{
 };
 use crate::{
     Error,
-    store::{HandOut, Route, Uses},
+    route::Route,
+    store::{HandOut, Uses},
 };
 
 /// Waits until a topic has subscribers, and then fans out messages until `done` is cancelled.
@@ -200,7 +201,7 @@ impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
         if routes == self.routes {
             return Ok(());
         }
-        let topics: Vec<_> = routes.iter().map(|route| route.topic).collect();
+        let topics: Vec<_> = routes.iter().map(|route| route.queue.topic).collect();
         setup.subscribed.join_others(&*setup.store, &topics).await?;
         self.watermarks = Watermarks::new(routes.len(), setup.config.lease);
         self.routes = routes;

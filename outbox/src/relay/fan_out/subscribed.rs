@@ -1,6 +1,9 @@
 //! Tracks which of a relay's topics have subscribers, and registers the relay's handlers as subscribers.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use tokio::sync::watch;
 
@@ -8,8 +11,10 @@ use crate::{
     Error,
     error::Context as _,
     relay::served::Served,
+    lane::Order,
+    route::{Queue, Route},
     router::Entry,
-    store::{Route, Store, Subscribing},
+    store::{ServedTopic, Store, Subscribing},
 };
 
 /// The subscriptions of a relay's handlers.
@@ -32,6 +37,7 @@ struct Handler {
     topic: &'static str,
     name: &'static str,
     all_have_names: bool,
+    is_ordered: bool,
 }
 
 impl Subscribed {
@@ -39,10 +45,7 @@ impl Subscribed {
     pub(crate) fn of<S>(entries: &[Entry<S>], served: &[Served<S>]) -> Self {
         let (mut named, mut unnamed) = (Vec::new(), Vec::new());
         for served in served {
-            let published = Route {
-                topic: served.topic,
-                version: served.route.version,
-            };
+            let published = served.route.in_queue(Queue::published(served.topic));
             match served.has_name() {
                 true if named.contains(&published) => {}
                 true => named.push(published),
@@ -53,6 +56,7 @@ impl Subscribed {
             topic: entry.promise.topic,
             name: entry.promise.subscriber.unwrap_or_default(),
             all_have_names: entry.promise.all_have_names,
+            is_ordered: entry.promise.order != Order::None,
         });
         let mut handlers: Vec<_> = handlers.collect();
         // Register named handlers first, because an unnamed one joins only topics that have subscribers.
@@ -103,19 +107,33 @@ impl Subscribed {
         let shared = self.shared.borrow();
         let unnamed = self.unnamed.iter();
         let unnamed = unnamed
-            .filter(|route| shared.contains(&route.topic) && !self.named.contains(route))
+            .filter(|route| shared.contains(&route.queue.topic) && !self.named.contains(route))
             .copied();
         self.named.iter().copied().chain(unnamed).collect()
     }
 
-    /// Registers all handlers as subscribers, before the relay claims anything. A relay that has only unnamed handlers registers
-    /// nothing until it finds that other subscribers exist.
+    /// Records the relay's topics and registers all its handlers as subscribers, before the relay claims anything. An unnamed
+    /// handler becomes a subscriber only if its topic has others.
     pub(crate) async fn join(&self, store: &dyn Store) -> Result<(), Error> {
+        let mut topics = BTreeMap::new();
+        for &Handler { topic, name, is_ordered, .. } in &self.handlers {
+            let served = topics.entry(topic).or_insert(ServedTopic { topic, is_ordered, has_unnamed_handler: false });
+            served.is_ordered |= is_ordered;
+            served.has_unnamed_handler |= name.is_empty();
+        }
+        let topics = Vec::from_iter(topics.into_values());
+        let recorded = store.admin().record_topics(&topics).await;
+        recorded.context("recording the relay's topics")?;
         if self.has_names() {
             for handler in &self.handlers {
                 handler.join(store).await?;
             }
+            return Ok(());
         }
+        let listed = store.admin().subscribers().await.context("listing subscribers")?;
+        let shared = Vec::from_iter(listed.iter().map(|listed| &*listed.topic));
+        // The role may lack the privileges for this. The fan-out tries again, and reports that.
+        let _ = self.join_others(store, &shared).await;
         Ok(())
     }
 

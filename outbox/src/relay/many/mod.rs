@@ -25,7 +25,8 @@ use super::{
 };
 use crate::{
     Error, Origin,
-    store::{MessageVersion, Route, Wanted},
+    route::{Queue, Route, Variant},
+    store::Wanted,
 };
 
 /// The additional state in the setup of an outbox that is one of many.
@@ -92,18 +93,14 @@ pub(super) fn run<S: Send + Sync + 'static>(
 fn wanted<S: Send + Sync + 'static>(setup: &Setup<S>, builder: &RelayBuilder<S, ()>) -> Wanted {
     let mut routes: Vec<_> = setup.served.iter().map(|served| served.route).collect();
     for entry in &builder.entries {
-        let (topic, tags) = (entry.promise.topic, builder.tags(entry));
-        for version in entry
-            .versions()
-            .flat_map(|number| MessageVersion::new(topic, number))
-        {
-            let versions = tags.iter().flat_map(|tag| version.tagged(topic, *tag));
-            routes.extend(versions.map(|version| Route { topic, version }));
-        }
+        let queue = Queue::published(entry.promise.topic);
+        let versions = entry.versions().flat_map(|number| Variant::new(queue.topic, number));
+        let variants = versions.flat_map(|version| builder.variants(entry, version));
+        routes.extend(variants.map(|variant| Route::unordered(queue, variant)));
     }
-    routes.sort_by_key(|route| (route.topic, route.version));
+    routes.sort_unstable();
     routes.dedup();
-    let ordered: Vec<_> = setup.ordered.iter().map(|ordered| ordered.topic).collect();
+    let ordered: Vec<_> = setup.ordered.iter().map(|ordered| ordered.queue).collect();
     Wanted::new(&routes, &ordered)
 }
 

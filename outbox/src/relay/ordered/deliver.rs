@@ -25,7 +25,6 @@ use crate::{
             leased::Leased,
             side_by_side::{Job, SideBySide},
         },
-        served::Ordered,
     },
     router::Work,
     store::{self, Claimed, DbTime, Place, Verdict},
@@ -326,7 +325,7 @@ pub(crate) fn add<S: Send + Sync + 'static>(
     rows: Vec<(LaneKey, InOrder<S>)>,
     from_line: bool,
 ) {
-    let (ordered, hand) = (&run.setup.ordered[topic], &run.hands[topic]);
+    let hand = &run.hands[topic];
     let (mut new, mut behind) = (Vec::with_capacity(rows.len()), Vec::new());
     let mut keys = hand.keys();
     if keys.ending.is_some() {
@@ -352,20 +351,18 @@ pub(crate) fn add<S: Send + Sync + 'static>(
     }
     drop(keys);
     for (key, row) in behind {
-        put_behind(ordered, key, [row]);
+        put_behind(key, [row]);
     }
     before.add(new);
 }
 
 fn put_behind<S: 'static>(
-    ordered: &Ordered,
     key: LaneKey,
     rows: impl IntoIterator<Item = InOrder<S>>,
 ) {
-    let line = key.line(ordered.topic);
     for InOrder { leased, .. } in rows {
         let verdict = Verdict::Behind {
-            line: line.clone(),
+            key,
             attempts: leased.row.attempts.saturating_sub(1),
         };
         leased.settle(verdict);
@@ -409,21 +406,18 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
             Verdict::Retry { delay, text } => {
                 let until = Instant::now().checked_add(delay);
                 let until = until.map_or(HeldUp::ByDeadLetter, HeldUp::Until);
-                let line = key.line(ordered.topic);
-                (Verdict::HeldUp { line, delay, text }, Some(until))
+                (Verdict::HeldUp { key, delay, text }, Some(until))
             }
             Verdict::Dead { text } if !ordered.passes => {
-                let line = key.line(ordered.topic);
                 (
-                    Verdict::DeadInLine { line, text },
+                    Verdict::DeadInLine { blocks: Some(key), text },
                     Some(HeldUp::ByDeadLetter),
                 )
             }
             Verdict::Dead { text } => {
                 // The message may have failed before and come from its key's queue, where it would block later messages. Store it in
                 // the lane.
-                let line = ordered.lanes[key.lane()].to_owned();
-                (Verdict::DeadInLine { line, text }, None)
+                (Verdict::DeadInLine { blocks: None, text }, None)
             }
             Verdict::Postpone { .. } | Verdict::Release { .. } => {
                 // The message keeps its position, and so do all messages behind it.
@@ -439,12 +433,12 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
         if !leased.lease.is_in_tx() {
             let behind = hand.hold_up(key, until);
             leased.settle(verdict);
-            put_behind(ordered, key, behind);
+            put_behind(key, behind);
             break;
         }
         // Only the table shows whether the handler's own transaction committed.
         if leased.settle_unless_committed(verdict).await == Some(false) {
-            put_behind(ordered, key, hand.hold_up(key, until));
+            put_behind(key, hand.hold_up(key, until));
             break;
         }
     }

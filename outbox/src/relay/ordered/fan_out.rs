@@ -16,8 +16,7 @@ use crate::{
         health::Operation,
         served::{Ordered, Part},
     },
-    store::{self, ALIVE, HandOutInOrder, OrderedClaim, Place, has_subscribers},
-    subscriber::is_of_topic,
+    store::{self, HandOutInOrder, OrderedClaim, Place},
 };
 
 /// The most messages that are fanned out at a time.
@@ -55,14 +54,14 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
     }
 
-    /// Whether the relay needs to check the topic for subscribers. While it claims from the topic it does not, because the probe would
-    /// report the fan-out guard as a pause.
+    /// Whether the relay needs to check the topic for subscribers. While it claims from the topic it does not, because the probe
+    /// reports them.
     pub(super) fn may_be_shared(&self, topic: usize) -> bool {
         let known = &self.topics[topic];
         match self.run.setup.ordered[topic].part {
             Part::Published { has_handler: true } => {
                 let has_lanes = known.lanes.iter().any(|lane| lane.is_ours());
-                !has_lanes || known.is_paused || known.readers != Readers::One
+                !has_lanes || known.readers != Readers::One
             }
             Part::Published { has_handler: false } => true,
             Part::Subscriber | Part::Unnamed => false,
@@ -71,12 +70,12 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
 
     /// Checks whether the topic has gained its first subscribers or lost its last one.
     pub(super) async fn look_for_subscribers(&mut self, topic: usize) -> Result<(), Error> {
-        const LISTING: &str = "listing paused topics";
+        const LISTING: &str = "listing subscribers";
         let (run, setup) = (self.run, &self.run.setup);
         let ordered = &setup.ordered[topic];
-        let listed = async { setup.store.admin().paused().await.context(LISTING) };
+        let listed = async { setup.store.admin().subscribers().await.context(LISTING) };
         let listed = within(setup.config.store_timeout, LISTING, listed).await?;
-        let is_shared = has_subscribers(&listed, ordered.topic);
+        let is_shared = listed.iter().any(|listed| listed.topic == ordered.queue.topic);
         let has_handler = ordered.part == (Part::Published { has_handler: true });
         if is_shared == (self.topics[topic].readers != Readers::One) {
             return Ok(());
@@ -90,13 +89,13 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             let store = &*setup.store;
             setup
                 .subscribed
-                .join_others(store, &[ordered.topic])
+                .join_others(store, &[ordered.queue.topic])
                 .await?;
         }
         if has_handler && is_shared {
             // The unnamed handler becomes one of the subscribers.
             let as_one =
-                |other: &&Ordered| other.part == Part::Unnamed && other.told_as == ordered.topic;
+                |other: &&Ordered| other.part == Part::Unnamed && other.queue.topic == ordered.queue.topic;
             let as_one = setup.ordered.iter().find(as_one);
             as_one.inspect(|ordered| ordered.activate(true));
         }
@@ -104,27 +103,6 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         self.topics[topic].readers = readers;
         // Release the rows that the relay claimed as the only handler, so that they can be fanned out.
         run.hands[topic].end(Ending::Lost);
-        self.look_for_versions(topic).await
-    }
-
-    /// Extends the fan-out to the versions that the handlers of other relays read.
-    pub(super) async fn look_for_versions(&mut self, topic: usize) -> Result<(), Error> {
-        const LISTING: &str = "listing relays";
-        let (setup, known) = (&self.run.setup, &mut self.topics[topic]);
-        if known.readers != Readers::Several {
-            return Ok(());
-        }
-        let (name, own) = (setup.ordered[topic].topic, &setup.ordered[topic].versions);
-        let relays = async { setup.store.admin().relays(ALIVE).await.context(LISTING) };
-        let relays = within(setup.config.store_timeout, LISTING, relays).await?;
-        let routes = relays.iter().flat_map(|relay| &relay.routes);
-        let versions = routes.filter(|(place, _)| is_of_topic(name, place));
-        let versions = versions.map(|(_, version)| *version);
-        let own = (*own.start(), *own.end());
-        let (oldest, newest) = versions.fold(own, |(oldest, newest), version| {
-            (oldest.min(version), newest.max(version))
-        });
-        known.versions = oldest..=newest;
         Ok(())
     }
 
@@ -135,7 +113,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         places: Vec<Place>,
         from_line: bool,
     ) -> Result<[Claimed; LANES], Error> {
-        let (name, known) = (self.run.setup.ordered[topic].topic, &mut self.topics[topic]);
+        let (ordered, known) = (&self.run.setup.ordered[topic], &mut self.topics[topic]);
         let held_up = match from_line {
             true => HashSet::new(),
             false => self.run.hands[topic].held_up(),
@@ -145,15 +123,16 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             relay: self.run.id,
             held_by: known.token,
             hand: store::Hand::default(),
+            queue: ordered.queue,
             places,
             limit: number_of(known.handed_out),
-            versions: column(*known.versions.start())..=column(*known.versions.end()),
+            // A fan-out does not read the payloads.
+            versions: 1..=i32::MAX,
             token: Uuid::nil(),
             lease: Duration::ZERO,
             cutoff: self.cutoff,
         };
         let hand_out = HandOutInOrder {
-            topic: name,
             next,
             held_up,
         };
@@ -162,7 +141,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         });
         let health = &self.run.setup.health_state;
         health.note(
-            Operation::HandingOutTopic(name),
+            Operation::HandingOutTopic(ordered.name),
             handed_out.as_ref().map(drop),
         );
         let rows = match handed_out {
@@ -185,8 +164,4 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
         Ok(claimed)
     }
-}
-
-fn column(version: u32) -> i32 {
-    i32::try_from(version).unwrap_or(i32::MAX)
 }

@@ -1,9 +1,8 @@
 //! Claims from the lanes that the relay holds, and from the queues of their blocked keys.
 
-use std::{
-    collections::hash_map::Entry,
-    time::{Duration, Instant},
-};
+use std::{collections::hash_map::Entry, time::Instant};
+
+use uuid::Uuid;
 
 use super::{
     CLAIM_BATCH, Holder, Lane, Round, Topic,
@@ -15,17 +14,13 @@ use crate::{
     lane::{LANES, LaneKey},
     lease::Lease,
     relay::{
-        Mode,
         activity::Task,
         connection::{Connection, with_session},
         counts::add,
         deliver::leased::Leased,
     },
-    store::{MessageVersion, OrderedClaim, OrderedRow, Place, Route, Watermark, relay_id},
+    store::{OrderedClaim, OrderedRow, Place},
 };
-
-/// How many rows at a time are moved into their lanes, when they were published without one, for example by plain SQL.
-const SPREAD_BATCH: u32 = 500;
 
 /// Upper limit on prefetched rows of ordered topics, however fast they are handled.
 const FILLING: usize = 4 * CLAIM_BATCH;
@@ -87,13 +82,11 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             let Some(room) = self.room_for(topic, &[key.lane()], true) else {
                 continue;
             };
-            let ordered = &self.run.setup.ordered[topic];
             let place = Place {
                 number: key.lane(),
                 was_written: true,
                 watermark: None,
-                lane: ordered.lanes[key.lane()].to_owned(),
-                name: key.line(ordered.topic),
+                blocked_key: Some(key),
                 limit: number_of(room.limits[0]),
             };
             let claimed = self.claim(topic, vec![place], &room, true).await?;
@@ -138,15 +131,13 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 next.extend(lanes);
                 continue;
             };
-            let lane = |number: usize| self.run.setup.ordered[topic].lanes[number].to_owned();
             let places = lanes.iter().zip(&room.limits);
             let places = places.filter(|(_, limit)| **limit > 0);
             let places = places.map(|(number, limit)| Place {
                 number: *number,
                 was_written: self.topics[topic].written[*number],
                 watermark: self.topics[topic].watermarks[*number].at(),
-                lane: lane(*number),
-                name: lane(*number),
+                blocked_key: None,
                 limit: number_of(*limit),
             });
             let claimed = self.claim(topic, places.collect(), &room, false).await?;
@@ -167,128 +158,6 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let known = &mut self.topics[topic];
         (known.due, known.is_refused) = ([careful, next, last].concat(), false);
         Ok(round)
-    }
-
-    /// Finds the lanes that have due rows. Also moves rows that were published without a lane, for example by plain SQL, into their
-    /// lanes.
-    async fn probe(&mut self, topic: usize) -> Result<Round, Error> {
-        let ordered = &self.run.setup.ordered[topic];
-        let lanes = &self.topics[topic].lanes;
-        let held = (0..LANES).filter(|number| lanes[*number] == Lane::Held);
-        let held: Vec<_> = held.collect();
-        // The topic itself is probed first, because its result shows whether the topic is paused.
-        let mut places = vec![ordered.topic];
-        places.extend(held.iter().map(|number| ordered.lanes[*number]));
-        let versions = match self.topics[topic].readers {
-            Readers::Several => self.topics[topic].versions.clone(),
-            _ => ordered.versions.clone(),
-        };
-        let versions = versions.map(|version| MessageVersion::new(ordered.topic, version));
-        let versions: Vec<_> = versions.collect::<Result<_, _>>()?;
-        let routes = places.iter().flat_map(|topic| {
-            let versions = versions.iter();
-            versions.map(|version| Route {
-                topic,
-                version: *version,
-            })
-        });
-        let routes: Vec<_> = routes.collect();
-        let (cutoff, asked_at) = (self.cutoff, Instant::now());
-        let marks = self.first_places(topic, &held, versions.len());
-        let mut probe = with_session!(self.connection, "looking for due messages", |session| {
-            session.probe(&routes, &marks, cutoff)
-        })?;
-        let availability = &self.run.setup.served[ordered.first].availability;
-        availability.follow(probe.waits_for(0), asked_at);
-        if !probe.paused.is_empty() && self.topics[topic].readers == Readers::One {
-            self.topics[topic].is_paused = true;
-            if self.may_be_shared(topic) {
-                self.look_for_subscribers(topic).await?;
-            }
-        }
-        let hands_out = self.topics[topic].readers == Readers::Several;
-        if hands_out {
-            // The pause is the fan-out guard, which applies only to older relays.
-            probe = probe.despite_pauses();
-        }
-        let mut written = [false; LANES];
-        for (route, _) in &probe.due {
-            let place = route / versions.len();
-            if place > 0 {
-                written[held[place - 1]] = true;
-            }
-        }
-        self.topics[topic].written = written;
-        probe.wait_in_lanes(versions.len());
-        let first = probe.due.iter().map(|(_, at)| *at).min();
-        if self.run.mode == Mode::Serve
-            && !hands_out
-            && let Some(first) = first
-        {
-            // All lanes linger together, because messages from any of them can join the same batch.
-            probe.due.iter_mut().for_each(|(_, at)| *at = first);
-            let linger = self.run.setup.served[ordered.first].linger;
-            probe.linger(|_| linger);
-        }
-        let due = probe.due.iter().map(|(route, _)| route / versions.len());
-        let mut due: Vec<_> = due.collect();
-        let mut round = Round::Idle(probe.next);
-        // Expired leases in the topic itself are left by older relays, which don't support lanes, when they are killed.
-        let is_plain = due.contains(&0) || probe.expired().any(|route| route < versions.len());
-        // The probe does not see rows that have a version tag.
-        let spread_at = self.topics[topic].spread_at;
-        let may_be_tagged =
-            ordered.has_tags && spread_at.is_none_or(|at| at.elapsed() >= self.poll);
-        if (is_plain || may_be_tagged) && held.contains(&0) && probe.paused.is_empty() {
-            let moved = with_session!(self.connection, "moving messages into lanes", |session| {
-                session.spread(ordered.topic, SPREAD_BATCH)
-            })?;
-            self.topics[topic].spread_at = (moved == 0).then(Instant::now);
-            if moved > 0 {
-                round = Round::Again;
-            }
-        }
-        due.retain(|place| *place > 0);
-        // Start with a different lane each time.
-        let known = &mut self.topics[topic];
-        known.first = (known.first + 1) % LANES;
-        due.sort_by_key(|place| (held[place - 1] + LANES - known.first) % LANES);
-        // A lane appears once for each version that is due.
-        due.dedup();
-        let due = due.into_iter().map(|place| held[place - 1]).collect();
-        known.is_paused = !probe.paused.is_empty();
-        (known.due, known.probed_at) = (due, Instant::now());
-        Ok(round)
-    }
-
-    /// Returns where the probe starts to scan the topic itself and each lane in `held`. In-flight rows also look due to the probe, and
-    /// only the claim filters them out. So if the handler has a `linger`, the scan starts after the last in-flight row, and only newer
-    /// rows count.
-    fn first_places(&mut self, topic: usize, held: &[usize], versions: usize) -> Vec<Watermark> {
-        const TICK: Duration = Duration::from_micros(1);
-        let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
-        let known = &mut self.topics[topic];
-        let is_whole = known.looked_at_all.elapsed() >= self.poll;
-        if is_whole {
-            // Periodically scan from the beginning, in case the server's clock was set back.
-            known.looked_at_all = Instant::now();
-            known.watermarks = Default::default();
-        }
-        let last = match served.linger.is_zero() || is_whole {
-            true => known.watermarks.map(|watermark| watermark.at()),
-            false => {
-                let last = self.run.hands[topic].last_due(&self.run.in_flight);
-                last.map(|last| last.map(|at| at.plus(TICK)))
-            }
-        };
-        let lanes = held.iter().map(|number| Watermark {
-            due: None,
-            lease: last[*number],
-        });
-        let places = [Watermark::default()].into_iter().chain(lanes);
-        places
-            .flat_map(|place| std::iter::repeat_n(place, versions))
-            .collect()
     }
 
     /// Returns how many rows to claim from each of these lanes, or from a key's queue in one lane. Returns `None` if there is no room.
@@ -366,10 +235,11 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             relay: self.run.id,
             held_by: self.topics[topic].token,
             hand: self.run.hands[topic].rows_of(&self.run.in_flight, &places),
+            queue: ordered.queue,
             places,
             limit: number_of(room.limit),
-            versions: served.route.version.column()..=newest.route.version.column(),
-            token: relay_id::token(self.run.id),
+            versions: served.route.variant.version..=newest.route.variant.version,
+            token: Uuid::new_v4(),
             lease: self.run.setup.config.lease,
             cutoff: self.cutoff,
         };
@@ -423,7 +293,8 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             let crashes = row.crashes();
             let OrderedRow {
                 version,
-                place,
+                sealed,
+                seq,
                 token,
                 row,
                 ..
@@ -432,7 +303,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             let route = ordered.first + (version - ordered.versions.start()) as usize;
             let in_hand = Some(hand.take(key, &row));
             let mut leased = Leased::new(self.run, route, row, lease, token, filling, in_hand);
-            (leased.crashes, leased.place) = (crashes, place);
+            (leased.crashes, leased.seq, leased.is_sealed) = (crashes, seq, sealed);
             let row = InOrder {
                 leased,
                 claimed_at: sent,

@@ -5,6 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use uuid::Uuid;
+
 use super::{
     Holder, Lane, Round,
     deliver::{Ending, HeldUp},
@@ -13,13 +15,13 @@ use super::{
 use crate::{
     Error,
     error::Context as _,
-    lane::{LANES, LaneKey, lane},
+    lane::{LANES, LaneKey},
     relay::{
         Mode,
         connection::{Connection, with_session},
         health::Operation,
     },
-    store::{ALIVE, KeptLane, LiveRelay, Restored, Restorer, relay_id},
+    store::{ALIVE, KeptLane, LiveRelay, Restored, Restorer},
 };
 
 /// How often the relay checks whether it holds more than its fair number of lanes.
@@ -33,10 +35,10 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     fn ours(&self) -> Vec<KeptLane> {
         let topics = self.run.setup.ordered.iter().zip(&self.topics);
         let ours = topics.flat_map(|(ordered, known)| {
-            let lanes = ordered.lanes.iter().zip(&known.lanes);
-            let ours = lanes.filter(|(_, lane)| lane.is_ours());
-            ours.map(|(name, lane)| KeptLane {
-                name: (*name).to_owned(),
+            let ours = known.lanes.iter().enumerate().filter(|(_, lane)| lane.is_ours());
+            ours.map(|(number, lane)| KeptLane {
+                queue: ordered.queue,
+                lane: number,
                 token: lane.is_in_order().then_some(known.token),
             })
         });
@@ -55,13 +57,11 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
         let kept = with_session!(self.connection, "renewing lanes", |session| session
             .keep_lanes(id, &lanes, hold))?;
-        for (topic, known) in self.topics.iter_mut().enumerate() {
-            let name = self.run.setup.ordered[topic].topic;
-            for (number, state) in known.lanes.iter_mut().enumerate() {
-                if state.is_ours() && !kept.contains(&lane(name, number)) {
-                    *state = Lane::Free;
-                    self.run.hands[topic].end(Ending::Lost);
-                }
+        for (_, lost) in lanes.iter().enumerate().filter(|(n, _)| !kept.contains(n)) {
+            let mut ordered = self.run.setup.ordered.iter();
+            if let Some(topic) = ordered.position(|ordered| ordered.queue == lost.queue) {
+                self.topics[topic].lanes[lost.lane] = Lane::Free;
+                self.run.hands[topic].end(Ending::Lost);
             }
         }
         Ok(())
@@ -84,7 +84,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             let known = &mut self.topics[topic];
             known.before = Some(std::mem::replace(
                 &mut known.token,
-                relay_id::token(self.run.id),
+                Uuid::new_v4(),
             ));
             for state in known.lanes.iter_mut().filter(|state| state.is_ours()) {
                 *state = Lane::Taken(Instant::now());
@@ -95,7 +95,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
 
     /// Acquires lanes that no relay holds.
     pub(super) async fn take(&mut self, topic: usize) -> Result<(), Error> {
-        let name = self.run.setup.ordered[topic].topic;
+        let queue = self.run.setup.ordered[topic].queue;
         let wanted = |state: &Lane| match state {
             Lane::Free => true,
             // This relay released the lane, but no other relay may have wanted it.
@@ -109,31 +109,25 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         if wanted.is_empty() {
             return Ok(());
         }
-        let names: Vec<_> = wanted.iter().map(|number| lane(name, *number)).collect();
         let (id, hold) = (self.run.id, self.hold);
         let taken = with_session!(self.connection, "acquiring lanes", |session| session
-            .take_lanes(id, &names, hold))?;
-        for (number, name) in wanted.into_iter().zip(names) {
-            if taken.contains(&name) {
-                self.topics[topic].lanes[number] = Lane::Taken(Instant::now());
-            }
+            .take_lanes(id, queue, &wanted, hold))?;
+        for number in taken {
+            self.topics[topic].lanes[number] = Lane::Taken(Instant::now());
         }
         Ok(())
     }
 
     /// Releases surplus lanes to relays that hold fewer.
     pub(super) async fn share(&mut self, topic: usize) -> Result<(), Error> {
-        if self.topics[topic].shared_at.elapsed() >= SHARING {
-            self.look_for_versions(topic).await?;
-        }
         let known = &mut self.topics[topic];
-        let name = self.run.setup.ordered[topic].topic;
+        let queue = self.run.setup.ordered[topic].queue;
         if self.run.mode == Mode::Serve && known.shared_at.elapsed() >= SHARING {
             known.shared_at = Instant::now();
             let relays = self.run.setup.store.admin().relays(ALIVE);
             let relays = relays.await.context("listing relays")?;
             let is_other = |relay: &&LiveRelay| {
-                relay.id != self.run.id && relay.ordered.iter().any(|topic| topic == name)
+                relay.id != self.run.id && relay.ordered.iter().any(|other| other.borrowed() == queue)
             };
             let share = LANES.div_ceil(relays.iter().filter(is_other).count() + 1);
             let held = known.lanes.iter_mut().filter(|state| **state == Lane::Held);
@@ -146,7 +140,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         for (number, state) in known.lanes.iter_mut().enumerate() {
             if *state == Lane::Leaving && hand.of_lane(number).0 == 0 {
                 *state = Lane::Left(Instant::now());
-                left.push(lane(name, number));
+                left.push(number);
             }
         }
         if left.is_empty() {
@@ -154,32 +148,37 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
         let id = self.run.id;
         with_session!(self.connection, "releasing lanes", |session| session
-            .leave_lanes(id, &left))
+            .leave_lanes(id, queue, &left))
     }
 
     /// Releases all lanes of a topic, provided that it has no rows in flight.
     pub(super) async fn leave_all(&mut self, topic: usize) -> Result<(), Error> {
-        let known = &mut self.topics[topic];
-        let is_held = known.lanes.iter().any(|lane| lane.is_ours());
-        if !is_held || !self.run.hands[topic].is_empty() {
+        if !self.run.hands[topic].is_empty() {
             return Ok(());
         }
-        known.lanes.fill(Lane::Free);
-        let lanes = self.run.setup.ordered[topic].lanes.map(str::to_owned);
-        let id = self.run.id;
-        with_session!(self.connection, "releasing lanes", |session| session
-            .leave_lanes(id, &lanes))
+        self.leave_topic(topic).await
     }
 
     /// Releases all lanes, so that other relays can acquire them.
     pub(super) async fn leave(&mut self) {
-        let lanes: Vec<_> = self.ours().into_iter().map(|lane| lane.name).collect();
-        if !lanes.is_empty() {
-            let id = self.run.id;
-            // If this fails, the holds expire on their own.
-            let _ = with_session!(self.connection, "releasing lanes", |session| session
-                .leave_lanes(id, &lanes));
+        for topic in 0..self.topics.len() {
+            if self.leave_topic(topic).await.is_err() {
+                // The holds expire on their own.
+                return;
+            }
         }
+    }
+
+    async fn leave_topic(&mut self, topic: usize) -> Result<(), Error> {
+        let lanes = &mut self.topics[topic].lanes;
+        let ours = Vec::from_iter((0..LANES).filter(|number| lanes[*number].is_ours()));
+        if ours.is_empty() {
+            return Ok(());
+        }
+        lanes.fill(Lane::Free);
+        let (id, queue) = (self.run.id, self.run.setup.ordered[topic].queue);
+        with_session!(self.connection, "releasing lanes", |session| session
+            .leave_lanes(id, queue, &ours))
     }
 
     /// Restores newly acquired lanes: rows that a previous holder left claimed become pending again, in their original order.
@@ -193,13 +192,13 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 round = round.and(Round::until(from));
                 continue;
             }
-            let name = lane(self.run.setup.ordered[topic].topic, number);
+            let queue = self.run.setup.ordered[topic].queue;
             let by = Restorer {
                 token: self.topics[topic].token,
                 before: self.topics[topic].before,
             };
             let restored = with_session!(self.connection, "restoring a lane", |session| session
-                .restore_lane(&name, by))?;
+                .restore_lane(queue, number, by))?;
             self.topics[topic].watermarks[number] = LaneWatermark::default();
             self.topics[topic].lanes[number] = match restored {
                 Restored::Rows(0) => Lane::Held,
@@ -219,11 +218,12 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     /// Refreshes the list of blocked keys from the table.
     pub(super) async fn look(&mut self, topic: usize) -> Result<(), Error> {
         let began = Instant::now();
-        let (name, hand) = (self.run.setup.ordered[topic].topic, &self.run.hands[topic]);
+        let (ordered, hand) = (&self.run.setup.ordered[topic], &self.run.hands[topic]);
+        let name = ordered.name;
         // The result is authoritative only for keys that had no rows in flight before the query.
         let busy = hand.busy(&self.run.in_flight);
         let lines = with_session!(self.connection, "listing blocked keys", |session| {
-            session.lines(name)
+            session.lines(ordered.queue)
         })?;
         let known = &mut self.topics[topic];
         let is_held = |key: &LaneKey| known.lanes[key.lane()].is_ours();

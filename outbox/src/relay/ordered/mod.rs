@@ -10,11 +10,11 @@ mod fetch;
 mod gather;
 mod hold;
 mod prefetch;
+mod probe;
 mod watermark;
 
 use std::{
     collections::HashMap,
-    ops::RangeInclusive,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -43,7 +43,7 @@ use crate::{
         health::Operation,
         wake::poll::committed,
     },
-    store::{DbTime, relay_id},
+    store::DbTime,
 };
 
 /// Maximum time that a relay holds a lane without renewing it. The hold is also never longer than a lease, since both delay the next
@@ -61,18 +61,16 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
     drained: oneshot::Sender<Result<(), Error>>,
 ) {
     let config = &run.setup.config;
-    let topics = run.setup.ordered.iter().map(|ordered| Topic {
+    let topics = run.setup.ordered.iter().map(|_| Topic {
         lanes: vec![Lane::Free; LANES],
-        token: relay_id::token(run.id),
+        token: Uuid::new_v4(),
         before: None,
         readers: Readers::One,
-        versions: ordered.versions.clone(),
         handed_out: fan_out::MOST,
         in_vain: HashMap::new(),
         written: [false; LANES],
         watermarks: Default::default(),
         looked_at: None,
-        spread_at: None,
         looked_at_all: Instant::now(),
         look_at: Instant::now(),
         shared_at: Instant::now(),
@@ -146,16 +144,12 @@ struct Topic {
     token: Uuid,
     before: Option<Uuid>,
     readers: Readers,
-    /// The versions that any live relay reads.
-    versions: RangeInclusive<u32>,
     /// How many messages to fan out at a time. The number shrinks after a failure, such as a timeout.
     handed_out: usize,
     /// Blocked keys that were listed as due, but whose queues returned no rows to a claim.
     in_vain: HashMap<LaneKey, Instant>,
     /// When the relay last checked for free lanes and blocked keys.
     looked_at: Option<Instant>,
-    /// When the relay last found no rows to move into the lanes.
-    spread_at: Option<Instant>,
     /// The lanes in which the last probe found rows that have been updated since they were published.
     written: [bool; LANES],
     watermarks: [LaneWatermark; LANES],

@@ -8,7 +8,7 @@ use crate::{
         Mode, Run,
         connection::{Connection, with_session},
     },
-    store::{self, ALIVE, Route},
+    store::{ALIVE, Registration},
 };
 
 /// The time between heartbeats. A relay counts as alive for three of these intervals.
@@ -36,15 +36,16 @@ impl Heartbeat {
     }
 
     pub(crate) async fn send<S>(run: &Run<S>, connection: &mut Connection) -> Result<(), Error> {
-        let (id, mut routes) = (run.id, run.setup.all_routes());
-        let mut lacks = run.setup.health_state.unavailable();
-        lacks.extend(run.setup.environment.leaves(&routes));
-        // Relays of format 2 also register ordered topics, but hold no lanes. Registering a lane shows that this relay does.
-        routes.extend(run.setup.ordered().map(|ordered| Route {
-            topic: ordered.lanes[0],
-            ..run.setup.served[ordered.first].route
-        }));
-        let served = store::served(&routes, &lacks);
+        let (id, routes) = (run.id, run.setup.all_routes());
+        let mut unavailable = run.setup.health_state.unavailable();
+        unavailable.extend(run.setup.environment.leaves(&routes));
+        let ordered: Vec<_> = run.setup.ordered().map(|ordered| ordered.queue).collect();
+        let served = Registration {
+            name: run.setup.name.as_deref(),
+            routes: &routes,
+            ordered: &ordered,
+            unavailable: &unavailable,
+        };
         with_session!(*connection, "registering the relay", |session| session
             .heartbeat(id, &served, FORGET_AFTER))
     }

@@ -1,4 +1,5 @@
-//! A relay's maintenance work: heartbeats and purges.
+//! A relay's maintenance work: heartbeats, purges, and the search for stranded rows.
 
 pub(super) mod heartbeat;
 pub(super) mod purge;
+pub(super) mod stranded;

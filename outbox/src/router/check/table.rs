@@ -7,7 +7,7 @@ use super::{ConstString, HandlerInfo, Required, same};
 use crate::{
     Router,
     fnv::hash_64,
-    lane::{LONGEST, Order},
+    lane::Order,
     topic::MAX_TOPIC,
 };
 
@@ -308,18 +308,11 @@ const fn check_subscriber(handler: HandlerInfo) {
         }
         return;
     };
-    let (longest, most) = match handler.order {
-        Order::None => (
-            MAX_TOPIC,
-            " has a subscriber name that is too long: name and topic together may have at most 254 bytes",
-        ),
-        _ => (
-            LONGEST,
-            " has a subscriber name that is too long: name and ordered topic together may have at most 234 bytes",
-        ),
-    };
-    if handler.topic.len() + 1 + name.len() > longest {
-        ConstString::new().and_handler(handler).and(most).panic();
+    if handler.topic.len() + 1 + name.len() > MAX_TOPIC {
+        ConstString::new()
+            .and_handler(handler)
+            .and(" has a subscriber name that is too long: name and topic together may have at most 254 bytes")
+            .panic();
     }
 }
 

@@ -1,55 +1,134 @@
-//! Changes a pending message. The row is locked first, so that the reported state stays true until the transaction ends.
+//! Changes a pending message, or all its copies. The rows are locked first, so that the reported state stays true until the
+//! transaction ends.
 
-use serde_json::json;
+use std::sync::Arc;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{
-    super::{Amended, Amendment, Foreign, Prepared, Target},
-    read,
+    super::{Amended, Amendment, Dialect, On, Prepared, Target},
+    due_of, read,
 };
-use crate::{Error, MessageState, lane::is_in_order};
+use crate::{Error, MessageState, route::Queue};
 
 pub(crate) async fn amend(
     outbox: &Prepared,
-    mut on: Foreign<'_>,
+    on: &mut On<'_>,
     target: &Target,
     amendment: Amendment,
 ) -> Result<Amended, Error> {
-    let (statements, doing, dialect) = (outbox.by_text(), amendment.operation(), on.dialect);
-    let (find, asked) = match target {
-        Target::Id(id) => (&statements.find_by_id, json!([on.id(*id)]).to_string()),
-        Target::DedupKey { topic, key } => (
-            &statements.find_by_dedup_key,
-            json!([topic, key]).to_string(),
-        ),
-    };
-    let found = on.ask(doing, find.of(dialect), Some(&asked));
-    let Some(found) = found.await?.pop() else {
-        return Ok(Amended::Not(None));
-    };
-    let (id, state, topic): (Uuid, String, String) = read(&found)?;
-    if is_in_order(&topic) {
-        return Ok(Amended::Ordered);
+    let (statements, dialect) = (outbox.by_text(), on.dialect());
+    let mut amending = Amending { outbox, on, amendment };
+    let (rows, is_whole) = amending.lock(target).await?;
+    if let Some(refusal) = refusal(&rows, is_whole) {
+        return Ok(refusal);
     }
-    if amendment.comes_too_late(&topic) {
-        return Ok(Amended::Not(Some(MessageState::Processing)));
+    for row in rows {
+        let id = amending.on.id(row.id);
+        let (change, asked) = match amendment {
+            Amendment::Cancel => (&statements.cancel, json!([id])),
+            Amendment::Reschedule(due) => {
+                let (delay, at) = due_of(dialect, due);
+                (&statements.reschedule, json!([id, delay, at]))
+            }
+        };
+        amending.ask(change.of(dialect), &asked).await?;
     }
-    let state = MessageState::parse(&state);
-    if state != Some(MessageState::Pending) {
-        return Ok(Amended::Not(state));
-    }
-    let (change, asked) = match amendment {
-        Amendment::Cancel => (&statements.cancel, json!([on.id(id)]).to_string()),
-        Amendment::Reschedule(due) => {
-            let (delay, at) = on.due(due);
-            (
-                &statements.reschedule,
-                json!([on.id(id), delay, at]).to_string(),
-            )
-        }
-    };
-    let changed = on.ask(doing, change.of(dialect), Some(&asked));
-    changed.await?;
     outbox.published().send_replace(());
     Ok(Amended::Done)
+}
+
+/// A locked row of the message.
+#[derive(Debug, Deserialize)]
+struct Locked {
+    id: Uuid,
+    state: String,
+    lane: i16,
+    /// Set on a subscriber's copy.
+    message_id: Option<Uuid>,
+    /// For how many subscribers the message was fanned out, if that is known.
+    copies: Option<usize>,
+}
+
+/// Returns why the rows can't be changed. A message is changed for all subscribers or for none, so if `is_whole` is false because
+/// one of them has already handled its copy, the message counts as running.
+fn refusal(rows: &[Locked], is_whole: bool) -> Option<Amended> {
+    let states = Vec::from_iter(rows.iter().map(|row| MessageState::parse(&row.state)));
+    let Some(&first) = states.first() else {
+        return Some(Amended::Not(None));
+    };
+    let are_alike = states.iter().all(|state| *state == first);
+    match first {
+        _ if rows.iter().any(|row| row.lane > 0) => Some(Amended::Ordered),
+        Some(MessageState::Pending) if are_alike && is_whole => None,
+        Some(MessageState::Dead | MessageState::Delivered) if are_alike => Some(Amended::Not(first)),
+        _ => Some(Amended::Not(Some(MessageState::Processing))),
+    }
+}
+
+struct Amending<'a, 't> {
+    outbox: &'a Prepared,
+    on: &'a mut On<'t>,
+    amendment: Amendment,
+}
+
+impl Amending<'_, '_> {
+    /// Locks the rows to change, and returns whether none of them is missing.
+    ///
+    /// The published row is looked up first. That statement waits for a running fan-out, so the next one sees the copies.
+    async fn lock(&mut self, target: &Target) -> Result<(Vec<Locked>, bool), Error> {
+        let (statements, dialect) = (self.outbox.by_text(), self.on.dialect());
+        let (named, names_a_copy) = match target {
+            Target::Id(id) => {
+                let asked = json!([self.on.id(*id)]);
+                let row = self.rows(statements.find_by_id.of(dialect), &asked).await?.pop();
+                let names_a_copy = row.as_ref().is_some_and(|row| row.message_id != Some(*id));
+                (row, names_a_copy)
+            }
+            Target::DedupKey { topic, key } => {
+                let queue = Queue::parse(topic);
+                let asked = json!([queue.topic, key, queue.subscriber]);
+                let mut row = self.rows(statements.find_by_dedup_key.of(dialect), &asked).await?.pop();
+                if row.is_none() && queue.is_published() {
+                    let copies = self.rows(statements.find_copies_by_key.of(dialect), &asked).await?;
+                    // Subscribers may still have different messages with this key.
+                    row = copies.into_iter().max_by_key(|row| (row.state == "pending", row.message_id));
+                }
+                (row, !queue.is_published())
+            }
+        };
+        // A single copy can be rescheduled by its own id or its subscriber's name.
+        let is_alone = names_a_copy && matches!(self.amendment, Amendment::Reschedule(_));
+        let message = match (named, target) {
+            (Some(Locked { message_id: Some(message), .. }), _) if !is_alone => message,
+            (Some(row), _) => return Ok((vec![row], true)),
+            (None, Target::Id(id)) => *id,
+            (None, Target::DedupKey { .. }) => return Ok((Vec::new(), true)),
+        };
+        let copies = self.copies(message).await?;
+        let is_whole = copies.iter().all(|row| row.copies == Some(copies.len()));
+        Ok((copies, is_whole))
+    }
+
+    async fn copies(&mut self, message: Uuid) -> Result<Vec<Locked>, Error> {
+        let (statements, dialect) = (self.outbox.by_text(), self.on.dialect());
+        let asked = json!([self.on.id(message)]);
+        let copies = self.rows(statements.find_copies.of(dialect), &asked).await?;
+        // On MySQL, that statement finds only the copies in the transaction's snapshot. If the snapshot still has the published row,
+        // the message may have been fanned out since.
+        if copies.is_empty() && dialect == Dialect::Mysql && !self.ask(&statements.in_snapshot, &asked).await?.is_empty() {
+            return self.rows(&statements.find_new_copies, &asked).await;
+        }
+        Ok(copies)
+    }
+
+    async fn rows(&mut self, sql: &Arc<str>, asked: &Value) -> Result<Vec<Locked>, Error> {
+        self.ask(sql, asked).await?.iter().map(|row| read(row)).collect()
+    }
+
+    async fn ask(&mut self, sql: &Arc<str>, asked: &Value) -> Result<Vec<String>, Error> {
+        self.on.ask(self.amendment.operation(), sql, &asked.to_string()).await
+    }
 }

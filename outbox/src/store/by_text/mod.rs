@@ -6,13 +6,9 @@
 
 mod amend;
 mod inbox;
-mod pauses;
 mod publish;
 mod replace;
-#[cfg(feature = "schedule")]
-mod schedules;
 mod settle;
-mod subscribers;
 #[cfg(feature = "testing")]
 mod waiting;
 
@@ -23,14 +19,6 @@ use uuid::Uuid;
 
 #[cfg(feature = "axum-0_8")]
 pub(crate) use self::inbox::{roll_back_request, start_request};
-#[cfg(feature = "schedule")]
-pub(crate) use self::schedules::{last_ticks, tick};
-#[cfg(feature = "postgres")]
-pub(crate) use self::subscribers::{
-    copy_of, drop_repeated, end_replacing, move_to, subscribers_of,
-};
-#[cfg(any(feature = "mysql", feature = "sqlite"))]
-pub(crate) use self::subscribers::{hand_out, hand_out_in_order};
 #[cfg(feature = "testing")]
 pub(super) use self::waiting::waiting;
 pub(super) use self::{amend::amend, publish::insert};
@@ -39,10 +27,8 @@ pub(crate) use self::{
         ASKING_THE_INBOX, Handled, advance, handled, is_free, keep_result, receive,
         stored_spellings,
     },
-    pauses::{change_pauses, wait},
     replace::{Predecessor, free_dedup_key, predecessor, replace},
     settle::settle,
-    subscribers::{change_subscribers, published_as},
 };
 use super::{Dialect, Due, Foreign, On, Prepared, Settings, Table, sql::block_of, wake::Signals};
 use crate::{
@@ -134,12 +120,10 @@ macro_rules! statements {
 }
 
 statements!(
-    insert, existing, find_by_id, find_by_dedup_key, cancel, reschedule, settle, settle_and_keep,
-    predecessor, replace, free_dedup_key, end_replacing,
-    stored_spellings, receive, received, keep_result, advance, is_free, subscribers, pause, lock_pause, change_pause, end_pause, end_pauses, wait,
-    subscribe, unsubscribe, copy, drop_repeated, move_to, drop_waiting, published_as, #[cfg(feature = "testing")] waiting,
-    #[cfg(feature = "schedule")] last_ticks, #[cfg(feature = "schedule")] first_ticks, #[cfg(feature = "schedule")] tick;
-    mysql: written, untoken, existing_by_key, leased, packet, flavor, idle, pause_first, #[cfg(feature = "schedule")] lock_tick,
+    insert, existing, find_by_id, find_by_dedup_key, find_copies, find_copies_by_key, existing_copies, cancel, reschedule, settle, settle_and_keep,
+    predecessor, replace, free_dedup_key,
+    stored_spellings, receive, received, keep_result, advance, is_free, #[cfg(feature = "testing")] waiting;
+    mysql: written, untoken, existing_by_key, in_snapshot, find_new_copies, leased, packet, flavor,
 );
 
 impl Statements {
@@ -151,8 +135,6 @@ impl Statements {
         self.reschedule = self.reschedule.waking(settings);
         // A relay may have skipped the row while it was locked.
         self.replace = self.replace.waking(settings);
-        self.copy = self.copy.waking(settings);
-        self.move_to = self.move_to.waking(settings);
         self
     }
 }
@@ -265,10 +247,15 @@ impl Foreign<'_> {
 
     /// Returns the delay or the due time for a statement's parameter, in the database's unit of time.
     fn due(&self, due: Due) -> (Option<i64>, Option<i64>) {
-        match self.dialect {
-            Dialect::Mysql | Dialect::Postgres => due.micros(),
-            Dialect::Sqlite => due.millis(),
-        }
+        due_of(self.dialect, due)
+    }
+}
+
+/// Returns the delay and the due time in the database's unit.
+fn due_of(dialect: Dialect, due: Due) -> (Option<i64>, Option<i64>) {
+    match dialect {
+        Dialect::Mysql | Dialect::Postgres => due.micros(),
+        Dialect::Sqlite => due.millis(),
     }
 }
 

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{
     super::{
         Dialect, Envelope, Foreign, Prepared, Published,
-        publish::{CHUNK_BYTES, Existing, Writer, in_lanes, wait_in_lanes, write},
+        publish::{CHUNK_BYTES, Existing, Writer, write},
     },
     read, unreadable,
 };
@@ -70,17 +70,24 @@ impl Inserts<'_, '_> {
     fn rows(&self, chunk: &[&Envelope], token: Uuid) -> String {
         let rows = chunk.iter().map(|row| {
             let (delay, at) = self.on.due(row.due);
+            let (expires_after, on_expiry, late_replacements) = row.options();
             json!([
                 self.on.id(row.id),
-                row.place,
-                row.version,
+                row.topic,
+                row.variant.version,
                 row.key,
                 row.payload,
                 row.headers,
                 delay,
                 at,
                 row.dedup_key,
-                self.on.id(token)
+                self.on.id(token),
+                row.lane,
+                u8::from(row.variant.sealed),
+                row.variant.share,
+                expires_after,
+                on_expiry,
+                late_replacements
             ])
         });
         Value::from_iter(rows).to_string()
@@ -97,6 +104,24 @@ impl Inserts<'_, '_> {
         let asked = Value::from_iter(asked).to_string();
         let found = self.on.ask("looking for duplicates", sql, Some(&asked));
         found.await?.iter().map(|row| existing_of(row)).collect()
+    }
+
+    /// Finds the copies of those envelopes that have an id of their own.
+    async fn copies(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {
+        let own = Vec::from_iter(chunk.iter().copied().filter(|row| row.has_own_id));
+        let copies = self.outbox.by_text().existing_copies.of(self.on.dialect);
+        self.found(copies, &own).await
+    }
+
+    /// Leaves out the envelopes of which subscribers have copies. On the other databases the INSERT does that itself, but on MySQL
+    /// it would take gap locks.
+    async fn without_copies<'e>(&mut self, chunk: &[&'e Envelope]) -> Result<Vec<&'e Envelope>, Error> {
+        let mut rows = chunk.to_vec();
+        if self.on.dialect == Dialect::Mysql {
+            let copied = HashSet::<_>::from_iter(self.copies(chunk).await?.iter().map(|copy| copy.id));
+            rows.retain(|row| !copied.contains(&row.id));
+        }
+        Ok(rows)
     }
 
     async fn run(&mut self, sql: &Arc<str>, parameter: &str) -> Result<HashSet<Uuid>, Error> {
@@ -118,7 +143,11 @@ impl Writer for Inserts<'_, '_> {
 
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
         let statements = self.outbox.by_text();
-        let token = Uuid::new_v4();
+        let (token, unknown) = (Uuid::new_v4(), self.without_copies(chunk).await?);
+        let chunk = &*unknown;
+        if chunk.is_empty() {
+            return Ok(HashSet::new());
+        }
         let rows = self.rows(chunk, token);
         if let ([row], Dialect::Mysql) = (chunk, self.on.dialect)
             && rows.len() >= SMALL
@@ -133,11 +162,7 @@ impl Writer for Inserts<'_, '_> {
             }
         }
         let insert = statements.insert.of(self.on.dialect);
-        let written =
-            match self.on.dialect == Dialect::Postgres && wait_in_lanes(self.outbox, chunk) {
-                true => self.run(&in_lanes(insert).into(), &rows).await?,
-                false => self.run(insert, &rows).await?,
-            };
+        let written = self.run(insert, &rows).await?;
         if self.on.dialect != Dialect::Mysql {
             return Ok(written);
         }
@@ -157,11 +182,13 @@ impl Writer for Inserts<'_, '_> {
 
     async fn existing(&mut self, chunk: &[&Envelope]) -> Result<Vec<Existing>, Error> {
         let statements = self.outbox.by_text();
-        let (mut existing, mut others) = (Vec::new(), chunk.to_vec());
+        let (mut existing, mut others) = (self.copies(chunk).await?, chunk.to_vec());
+        let copied = HashSet::<_>::from_iter(existing.iter().map(|copy| copy.id));
+        others.retain(|row| !copied.contains(&row.id));
         if self.on.dialect == Dialect::Mysql {
-            let keyed = chunk.iter().copied();
+            let keyed = others.iter().copied();
             let keyed: Vec<_> = keyed.filter(|row| row.dedup_key.is_some()).collect();
-            existing = self.found(&statements.existing_by_key, &keyed).await?;
+            existing.append(&mut self.found(&statements.existing_by_key, &keyed).await?);
             others.retain(|row| {
                 let is_taken =
                     |known: &Existing| known.topic == row.topic && known.dedup_key == row.dedup_key;

@@ -20,14 +20,12 @@ pub(crate) struct Predecessor {
     pub(crate) id: Uuid,
     /// Whether the message was never attempted, so that no handler or broker can have seen it.
     pub(crate) is_untried: bool,
-    pub(crate) headers: Option<String>,
-    /// The time from when the message was published until it is due.
-    pub(crate) delay: Duration,
+    pub(crate) late_replacements: u32,
     /// How long the message has been due, or zero if it is not due yet.
     pub(crate) overdue: Duration,
 }
 
-/// Finds the message that has the envelope's dedup key, and locks it until the transaction ends.
+/// Finds the published message that has the envelope's dedup key, and locks it until the transaction ends.
 pub(crate) async fn predecessor(
     outbox: &Prepared,
     on: &mut On<'_>,
@@ -38,26 +36,38 @@ pub(crate) async fn predecessor(
     let Some(row) = on.ask(REPLACING, sql, &asked).await?.pop() else {
         return Ok(None);
     };
-    let (id, untried, headers, due, now): (_, u8, _, i64, i64) = read(&row)?;
-    let duration = |micros: i64| Duration::from_micros(micros.max(0).unsigned_abs());
+    let (id, untried, late_replacements, overdue): (_, u8, _, i64) = read(&row)?;
     Ok(Some(Predecessor {
         id,
         is_untried: untried == 1,
-        headers,
-        delay: duration(due),
-        overdue: duration(now.saturating_sub(due)),
+        late_replacements,
+        overdue: Duration::from_micros(overdue.max(0).unsigned_abs()),
     }))
 }
 
-/// Gives a locked message the version, key, payload and headers of the envelope.
+/// Gives a locked message the variant, key, payload, headers and expiry of the envelope.
 pub(crate) async fn replace(
     outbox: &Prepared,
     on: &mut On<'_>,
     id: Uuid,
     new: &Envelope,
+    late_replacements: u32,
 ) -> Result<(), Error> {
     let (statements, dialect) = (outbox.by_text(), on.dialect());
-    let asked = json!([on.id(id), new.version, new.key, new.payload, new.headers]).to_string();
+    let (variant, (expires_after, on_expiry, _)) = (new.variant, new.options());
+    let asked = json!([
+        on.id(id),
+        variant.version,
+        new.key,
+        new.payload,
+        new.headers,
+        u8::from(variant.sealed),
+        variant.share,
+        expires_after,
+        on_expiry,
+        late_replacements
+    ]);
+    let asked = asked.to_string();
     if dialect == Dialect::Mysql && asked.len() >= SMALL {
         // The server would close the connection if the packet were too large.
         let limit = on.ask(REPLACING, &statements.packet, "").await?.pop();

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{
     super::{
-        Foreign, MessageVersion, Prepared,
+        Foreign, Prepared,
         testing::{READING, Waiting},
     },
     read,
@@ -15,7 +15,7 @@ pub(crate) async fn waiting(
     outbox: &Prepared,
     mut on: Foreign<'_>,
     topic: &str,
-    version: MessageVersion,
+    version: i32,
 ) -> Result<Vec<Waiting>, Error> {
     let sql = outbox.by_text().waiting.of(on.dialect);
     let asked = json!([topic, version]).to_string();

@@ -11,12 +11,13 @@
 //!   and ignores this comment. Only MariaDB runs the contents of `/*M! .. */`.
 //! * `CONVERT(CONVERT(? USING utf8mb4) USING ascii)`: the topic column is ASCII, so a parameter must be converted before it is
 //!   compared. Non-ASCII characters become question marks. Without the inner CONVERT, MySQL rejects a parameter that contains them.
+//! * `(topic, subscriber, ..) = (?, ?, ..)` is only for a SELECT. MariaDB's UPDATE of one table uses no index for such a condition.
 //! * `?1`, `?2`: the statements that [`admin`](super::admin) runs number their parameters, and [`bind`] turns those into plain `?`.
 //! * `LONGTEXT /*M! CHARACTER SET utf8mb4 */`: MariaDB defaults to the database's character set, which may not support four-byte
 //!   characters.
 
-mod amend;
 mod claim;
+mod in_order;
 mod lanes;
 mod listed;
 mod migrate;
@@ -28,6 +29,7 @@ mod subscribers;
 #[cfg(feature = "testing")]
 mod testing;
 mod values;
+mod variants;
 mod version;
 
 use std::{sync::Arc, time::Duration};
@@ -42,7 +44,7 @@ use tokio::sync::watch;
 use self::session::Connected;
 #[cfg(feature = "testing")]
 pub(super) use self::testing::take_one;
-pub(super) use self::{amend::amend, publish::insert, values::bind};
+pub(super) use self::{publish::insert, values::bind};
 use super::{
     Access, Admin, Limits, ListenerAddress, ListenerFactory, MigrationScript, MissingRights,
     Prepared, Session, Settings, Store, Table, Uses, Version, admin::Connection, lent::Lent,
@@ -58,7 +60,6 @@ pub(super) struct Statements {
     lanes: lanes::Statements,
     listed: listed::Statements,
     settle: settle::Statements,
-    amend: amend::Statements,
     subscribers: subscribers::Statements,
     #[cfg(feature = "testing")]
     testing: testing::Statements,
@@ -73,7 +74,6 @@ impl Statements {
             lanes: lanes::Statements::new(render),
             listed: listed::Statements::new(render),
             settle: settle::Statements::new(render),
-            amend: amend::Statements::new(render),
             subscribers: subscribers::Statements::new(render),
             #[cfg(feature = "testing")]
             testing: testing::Statements::new(render),
@@ -182,8 +182,20 @@ impl Store for Mysql {
         migrate::migrate(self).await
     }
 
-    fn migration_scripts(&self) -> Vec<MigrationScript> {
-        migrate::scripts(&self.outbox.settings().table)
+    fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript> {
+        migrate::scripts(&self.outbox.settings().table, is_new)
+    }
+
+    async fn end_transition(&self) -> Result<(), Error> {
+        migrate::end_transition(self).await
+    }
+
+    fn transition_end_script(&self) -> String {
+        migrate::transition_end_script(&self.outbox.settings().table)
+    }
+
+    fn down_script(&self) -> String {
+        migrate::down_script(&self.outbox.settings().table)
     }
 
     async fn migrate_inbox(&self) -> Result<(), Error> {

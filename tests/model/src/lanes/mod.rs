@@ -1,18 +1,25 @@
 //! Relays that take over a lane from each other, with a few messages of one key: claims, failures, the key's queue (`line`), late
 //! settles and renewals, crashes, and an operator who redrives.
 
+mod relay;
+mod unwritten;
 mod world;
 
 use stateright::{Model, Property};
 
 pub use self::world::World;
-use self::world::{Relay, Row, Seen, State};
+use self::{
+    relay::Relay,
+    world::{Row, Seen, State},
+};
 
 /// The bounds of the search.
 #[derive(Debug, Clone)]
 #[expect(missing_docs, reason = "the names say it")]
 pub struct Lanes {
     pub fault: Option<Fault>,
+    /// Whether a claim only reads the rows that have not been updated since their publish. Other databases update every claimed row.
+    pub is_postgres: bool,
     pub relays: usize,
     pub messages: usize,
     pub claims: u32,
@@ -33,6 +40,10 @@ pub enum Fault {
     RestoredAfterALook,
     /// The table's answer about a blocked key is trusted, although the key had rows in flight when the query was sent.
     OldLookCounts,
+    /// A restore leaves an unwritten row with the token from its publish, which the previous holder also has.
+    RestoredWithToken,
+    /// A claim lists only its own rows in the lane's row, and leaves out the rows that were already in flight.
+    OnlyLastClaimListed,
 }
 
 /// The possible next steps. Relays and messages are identified by their index.
@@ -65,6 +76,8 @@ pub enum Action {
     },
     Renew(usize, usize),
     Lapse(usize),
+    /// The common lease of the unwritten rows expires.
+    LapseLane,
     /// A message's retry becomes due.
     Due(usize),
     Redrive(usize),
@@ -113,6 +126,9 @@ impl Lanes {
                     world.act(Action::Lapse(message), fault);
                 }
             }
+            if !world.relays[at].is_busy() {
+                world.act(Action::LapseLane, fault);
+            }
             for action in [
                 Action::Go(at),
                 Action::Go(at),
@@ -148,6 +164,8 @@ impl Model for Lanes {
         vec![World {
             rows: vec![unpublished; self.messages],
             holder: None,
+            is_postgres: self.is_postgres,
+            is_lane_leased: false,
             relays: vec![Relay::default(); self.relays],
             claims: 0,
             failures: 0,
@@ -158,7 +176,7 @@ impl Model for Lanes {
     }
 
     fn actions(&self, _: &World, actions: &mut Vec<Action>) {
-        actions.extend([Action::Publish, Action::LoseLane]);
+        actions.extend([Action::Publish, Action::LoseLane, Action::LapseLane]);
         for message in 0..self.messages {
             actions.extend([
                 Action::Lapse(message),

@@ -1,8 +1,12 @@
-//! The lane, the key's rows in it, and each relay's view of them.
+//! The lane, the key's rows in it, and what the relays do to them.
 
 use stateright::Representative;
 
-use super::{Action, Fault, Outcome};
+use super::{
+    Action, Fault, Outcome,
+    relay::{Claim, HeldUp, Lane, LaneToken, Relay, Step},
+    unwritten::PUBLISHED,
+};
 
 /// One state of the model.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -11,6 +15,10 @@ pub struct World {
     pub(super) rows: Vec<Row>,
     /// The lane's holder, according to the table.
     pub(super) holder: Option<usize>,
+    /// Whether rows are published as unwritten rows. It never changes.
+    pub(super) is_postgres: bool,
+    /// Whether the lease in the lane's row is valid. It applies to the unwritten rows that are listed there.
+    pub(super) is_lane_leased: bool,
     pub(super) relays: Vec<Relay>,
     pub(super) claims: u32,
     pub(super) failures: u32,
@@ -31,6 +39,11 @@ pub(super) struct Row {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum State {
     Unpublished,
+    /// Pending, with the token from its publish. `listed` says whether the lane's row lists it as in flight.
+    Unwritten {
+        listed: bool,
+    },
+    /// Pending, without a token.
     Pending,
     Claimed {
         token: u32,
@@ -39,60 +52,6 @@ pub(super) enum State {
     Dead,
     /// Delivered and deleted.
     Gone,
-}
-
-/// A relay, and its view of the lane.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Relay {
-    lane: Lane,
-    /// Rows that are claimed but not yet handled.
-    waiting: Vec<Claim>,
-    running: Option<Claim>,
-    /// Outcomes that are waiting to be recorded, in this order.
-    outcomes: Vec<(Claim, Outcome)>,
-    held_up: Option<HeldUp>,
-    /// An outcome could not be recorded in time. Later outcomes are dropped too, or their messages would be settled first.
-    loses: bool,
-    /// The relay is releasing all its rows, and will then restart the topic.
-    ends: bool,
-    step: Step,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Lane {
-    #[default]
-    Free,
-    /// The previous holder's rows have not been restored yet.
-    Taken,
-    Held,
-}
-
-/// The step that the claiming task is waiting for.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Step {
-    #[default]
-    None,
-    /// The task is about to query the blocked keys.
-    Looks { was_busy: bool },
-    /// The response is on its way.
-    Looked {
-        was_busy: bool,
-        found: Option<HeldUp>,
-    },
-    /// The task has found that no lease is still valid.
-    Restores,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Claim {
-    message: usize,
-    token: u32,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum HeldUp {
-    ForNow,
-    ByDeadLetter,
 }
 
 /// The rare events that have occurred. A search that never reaches them proves little.
@@ -104,49 +63,26 @@ pub(super) struct Seen {
     pub(super) refused: bool,
 }
 
-impl Relay {
-    /// The key's claims, in order.
-    fn claims(&self) -> impl Iterator<Item = Claim> {
-        let outcomes = self.outcomes.iter().map(|(claim, _)| *claim);
-        outcomes
-            .chain(self.running)
-            .chain(self.waiting.iter().copied())
-    }
-
-    pub(super) fn has(&self, message: usize) -> bool {
-        self.claims().any(|claim| claim.message == message)
-    }
-
-    fn is_busy(&self) -> bool {
-        self.claims().next().is_some()
-    }
-
-    fn tell(&mut self, claims: impl IntoIterator<Item = Claim>, outcome: Outcome) {
-        if !self.loses {
-            let outcomes = claims.into_iter().map(|claim| (claim, outcome));
-            self.outcomes.extend(outcomes);
+impl World {
+    /// Whether the claim still holds its row, with a valid lease. A lease ends by the relay's clock before it ends in the table.
+    fn is_live(&self, claim: Claim) -> bool {
+        let live = State::Claimed {
+            token: claim.token,
+            expired: false,
+        };
+        match claim.token {
+            PUBLISHED => !claim.lapsed,
+            _ => self.rows[claim.message].state == live,
         }
     }
 
-    /// Releases all waiting rows, or moves them behind the row that failed.
-    fn empty(&mut self, outcome: Outcome) {
-        let waiting = std::mem::take(&mut self.waiting);
-        self.tell(waiting, outcome);
-    }
-}
-
-impl World {
-    /// Whether the claim still holds its row, with a valid lease. A lease ends by the relay's clock before it ends in the table.
-    fn is_live(&self, Claim { message, token }: Claim) -> bool {
-        let live = State::Claimed {
-            token,
-            expired: false,
-        };
-        self.rows[message].state == live
-    }
-
-    fn is_claimed(&self, Claim { message, token }: Claim) -> bool {
-        matches!(self.rows[message].state, State::Claimed { token: of, .. } if of == token)
+    /// Whether the row has the claim's token.
+    fn is_claimed(&self, claim: Claim) -> bool {
+        match self.rows[claim.message].state {
+            State::Claimed { token, .. } => token == claim.token,
+            State::Unwritten { .. } => claim.token == PUBLISHED,
+            _ => false,
+        }
     }
 
     /// The state of the key's queue, according to the table.
@@ -164,8 +100,7 @@ impl World {
         const STALE: u32 = 0;
         let rows = self.rows.clone();
         for relay in &mut self.relays {
-            let outcomes = relay.outcomes.iter_mut().map(|(claim, _)| claim);
-            for claim in outcomes.chain(&mut relay.running).chain(&mut relay.waiting) {
+            for claim in relay.claims_mut().filter(|claim| claim.token != PUBLISHED) {
                 claim.token = match rows[claim.message].state {
                     State::Claimed { token, .. } if token == claim.token => 1,
                     _ => STALE,
@@ -179,18 +114,18 @@ impl World {
         }
     }
 
-    /// Whether any lease is still valid.
-    fn is_leased(&self) -> bool {
+    /// Whether this relay has to wait for a lease before it restores the lane.
+    fn is_leased(&self, at: usize) -> bool {
         let lasts = |row: &Row| matches!(row.state, State::Claimed { expired: false, .. });
-        self.rows.iter().any(lasts)
+        self.rows.iter().any(lasts) || self.waits_for_lane_lease(at)
     }
 
     /// Restores the previous holder's rows. Returns `None` while a lease is valid, and otherwise whether any row was restored.
-    fn restore(&mut self, is_asked: bool) -> Option<bool> {
-        if is_asked && self.is_leased() {
+    fn restore(&mut self, at: usize, is_asked: bool, fault: Option<Fault>) -> Option<bool> {
+        if is_asked && self.is_leased(at) {
             return None;
         }
-        let mut restored = false;
+        let mut restored = self.is_postgres && self.restore_unwritten(at, fault);
         for row in &mut self.rows {
             if matches!(row.state, State::Claimed { expired: true, .. }) {
                 row.state = State::Pending;
@@ -201,22 +136,40 @@ impl World {
     }
 
     fn claim(&mut self, relay: usize, from_line: bool, limit: usize) -> Vec<Claim> {
-        let is_due = |row: &Row| row.state == State::Pending && row.in_line == from_line;
-        let due = (0..self.rows.len()).filter(|message| is_due(&self.rows[*message]));
-        let due: Vec<_> = due.take(limit).collect();
+        let is_due = |message: &usize| match self.rows[*message].state {
+            State::Pending => self.rows[*message].in_line == from_line,
+            // The table does not show that the row is in flight, so the relay names the rows to leave out.
+            State::Unwritten { .. } => !from_line && !self.relays[relay].has(*message),
+            _ => false,
+        };
+        let due: Vec<_> = (0..self.rows.len()).filter(is_due).take(limit).collect();
         let is_held_up = from_line && self.line() == Some(HeldUp::ByDeadLetter);
         let waits = due.iter().any(|message| self.rows[*message].waits);
-        if self.holder != Some(relay) || is_held_up || waits || due.is_empty() {
+        if !self.is_holder(relay) || is_held_up || waits || due.is_empty() {
             return Vec::new();
         }
         self.claims += 1;
-        let token = self.claims + 1;
-        for message in &due {
-            let expired = false;
-            self.rows[*message].state = State::Claimed { token, expired };
-        }
-        let claims = due.into_iter().map(|message| Claim { message, token });
+        let claims = due.into_iter().map(|message| {
+            let (state, mut token) = (&mut self.rows[message].state, PUBLISHED);
+            if *state == State::Pending {
+                token = self.claims + 1;
+                let expired = false;
+                *state = State::Claimed { token, expired };
+            }
+            Claim {
+                message,
+                token,
+                lapsed: false,
+            }
+        });
         claims.collect()
+    }
+
+    /// Whether the table accepts this relay's claims and renewals of the lane.
+    fn is_holder(&self, at: usize) -> bool {
+        let relay = &self.relays[at];
+        let needs_token = self.is_postgres && relay.lane == Lane::Held;
+        self.holder == Some(at) && (!needs_token || relay.lane_token == LaneToken::Current)
     }
 
     /// Checks the start of a handler: all earlier messages must be done, and no other relay may be handling the key.
@@ -246,6 +199,7 @@ impl World {
         let passes = earlier.iter().any(|row| row.state != State::Gone);
         let row = &mut self.rows[claim.message];
         row.state = match outcome {
+            Outcome::Released if claim.token == PUBLISHED => State::Unwritten { listed: false },
             Outcome::Delivered => State::Gone,
             Outcome::Dead => State::Dead,
             Outcome::Failed | Outcome::Behind | Outcome::Released => State::Pending,
@@ -294,7 +248,7 @@ impl World {
             }
             Step::Restores => {
                 self.relays[at].step = Step::None;
-                let restored = self.restore(false);
+                let restored = self.restore(at, false, fault);
                 self.restored(at, restored);
             }
         }
@@ -318,15 +272,19 @@ impl World {
                 let unpublished = |row: &&mut Row| row.state == State::Unpublished;
                 let next = self.rows.iter_mut().find(unpublished);
                 next.is_some_and(|row| {
-                    row.state = State::Pending;
+                    row.state = match self.is_postgres {
+                        true => State::Unwritten { listed: false },
+                        false => State::Pending,
+                    };
                     true
                 })
             }
             Action::LoseLane => self.holder.take().is_some(),
             Action::Lapse(message) => match &mut self.rows[message].state {
                 State::Claimed { expired, .. } => !std::mem::replace(expired, true),
-                _ => false,
+                _ => self.lapse_unwritten(message),
             },
+            Action::LapseLane => self.lapse_lane(),
             Action::Due(message) => std::mem::take(&mut self.rows[message].waits),
             Action::Redrive(message) => {
                 let state = &mut self.rows[message].state;
@@ -343,8 +301,9 @@ impl World {
                 if !claim.is_some_and(|claim| self.is_claimed(claim) && !self.is_live(claim)) {
                     return false;
                 }
-                if let State::Claimed { expired, .. } = &mut self.rows[message].state {
-                    *expired = false;
+                match &mut self.rows[message].state {
+                    State::Claimed { expired, .. } => *expired = false,
+                    _ => self.renew_unwritten(at, message),
                 }
                 true
             }
@@ -413,7 +372,7 @@ impl World {
 
     /// The actions of the task that holds lanes and claims.
     fn hold(&mut self, at: usize, action: Action, fault: Option<Fault>) -> bool {
-        let is_holder = self.holder == Some(at);
+        let is_holder = self.is_holder(at);
         let relay = &mut self.relays[at];
         match action {
             Action::Take(_) if relay.lane == Lane::Free && (is_holder || self.holder.is_none()) => {
@@ -430,18 +389,22 @@ impl World {
             }
             Action::BeginAnew(_) if relay.ends && !relay.is_busy() => {
                 (relay.ends, relay.loses, relay.held_up) = (false, false, None);
+                relay.lane_token = match relay.lane_token {
+                    LaneToken::Current => LaneToken::Previous,
+                    _ => LaneToken::Foreign,
+                };
                 if relay.lane == Lane::Held {
                     relay.lane = Lane::Taken;
                 }
             }
             Action::Restore(_) if relay.lane == Lane::Taken => {
                 if fault == Some(Fault::RestoredAfterALook) {
-                    if self.is_leased() {
+                    if self.is_leased(at) {
                         return false;
                     }
                     self.relays[at].step = Step::Restores;
                 } else {
-                    let restored = self.restore(fault != Some(Fault::RestoredRowByRow));
+                    let restored = self.restore(at, fault != Some(Fault::RestoredRowByRow), fault);
                     self.restored(at, restored);
                     return restored.is_some();
                 }
@@ -461,10 +424,13 @@ impl World {
                     return false;
                 }
                 let claims = self.claim(at, from_line, limit);
-                let relay = &mut self.relays[at];
                 if claims.is_empty() {
                     return false;
                 }
+                if self.is_postgres {
+                    self.list_in_flight(at, &claims, fault);
+                }
+                let relay = &mut self.relays[at];
                 if !heard {
                     relay.ends = true;
                 } else if !from_line && relay.held_up.is_some() {

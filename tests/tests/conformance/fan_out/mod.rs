@@ -2,3 +2,4 @@
 
 mod subscribers;
 pub(crate) mod subscriptions;
+mod amendments;

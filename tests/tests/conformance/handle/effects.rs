@@ -248,9 +248,9 @@ async fn overtaken(
     if delivery.attempt() == 1 {
         // Simulate another relay having reclaimed the message.
         let stolen = match scene.db {
-            Db::Sqlite(_) => "UPDATE outbox SET token = 'another'",
-            Db::Postgres(_) => "UPDATE outbox SET token = gen_random_uuid()",
-            Db::Mysql(_) => "UPDATE outbox SET token = UNHEX(REPLACE(UUID(), '-', ''))",
+            Db::Sqlite(_) => "UPDATE outbox SET fencing_token = 'another'",
+            Db::Postgres(_) => "UPDATE outbox SET fencing_token = gen_random_uuid()",
+            Db::Mysql(_) => "UPDATE outbox SET fencing_token = UNHEX(REPLACE(UUID(), '-', ''))",
         };
         scene.db.execute(stolen).await;
     }

@@ -322,10 +322,11 @@ async fn a_relay_purges_old_inbox_entries(db: Db) {
 
 async fn a_relay_that_cannot_purge_the_inbox_reports_the_missing_privileges(db: Db) {
     let role = format!("relay_{}", Uuid::new_v4().simple());
-    // Grant only the privileges that relays of format 2 need.
+    // Grant only the privileges that every relay needs.
     db.execute(&format!(
         "CREATE ROLE {role} LOGIN; GRANT SELECT, UPDATE, DELETE ON outbox TO {role}; \
-         GRANT SELECT ON outbox_history, outbox_paused TO {role}; \
+         GRANT SELECT ON outbox_history, outbox_pauses, outbox_outages, outbox_settings, outbox_subscribers, outbox_lanes TO {role}; \
+         GRANT SELECT, INSERT, UPDATE ON outbox_topics TO {role}; \
          GRANT SELECT, INSERT, UPDATE, DELETE ON outbox_relays TO {role}"
     ))
     .await;
@@ -341,7 +342,7 @@ async fn a_relay_that_cannot_purge_the_inbox_reports_the_missing_privileges(db: 
         .split_once("run: ")
         .map(|(why, grants)| (why.to_owned(), grants.to_owned()))
         .expect("grants");
-    assert!(grants.contains("outbox_inbox") && grants.contains("outbox_duties"));
+    assert!(grants.contains("outbox_inbox") && grants.contains("outbox_locks"));
     // The relay delivers messages even without those privileges.
     db.publish(&Task::named("one")).await;
     let relay = relay!(limited, TASKS, Recorder::succeeding());

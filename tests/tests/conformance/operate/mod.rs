@@ -1,5 +1,6 @@
 //! The operator's API: dead letters, pauses, purges and statistics.
 
+mod corrections;
 mod dead_letters;
 mod erasing;
 mod journal;
@@ -9,3 +10,4 @@ mod purges;
 mod redrives;
 mod statistics;
 mod stories;
+mod stories_in_combination;

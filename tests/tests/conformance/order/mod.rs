@@ -4,4 +4,7 @@ mod in_hand;
 mod lanes;
 mod ordered;
 mod ordered_faults;
+mod ordered_replays;
 mod ordered_subscribers;
+mod plain_rows;
+mod unordered_types;

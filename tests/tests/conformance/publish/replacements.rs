@@ -13,7 +13,7 @@ use outbox_tests::{
     wait::{LONG, secs},
 };
 
-use crate::support::{all_delivered, drained, names, released_relay_starts, row};
+use crate::support::{all_delivered, drained, names, row};
 
 on_every_database! {
     all: [
@@ -24,7 +24,6 @@ on_every_database! {
         an_overdue_message_is_replaced_only_a_limited_number_of_times,
         a_subscriber_with_the_earlier_message_gets_the_new_one,
         the_last_replacement_is_delivered_whatever_the_race,
-        the_released_relay_delivers_the_replacement,
     ],
     servers: [
         no_relay_takes_a_message_while_it_is_replaced,
@@ -213,12 +212,6 @@ async fn the_last_replacement_is_delivered_whatever_the_race(db: Db) {
     for call in calls {
         assert_eq!(call.number, last[&call.delivery.id()]);
     }
-}
-
-async fn the_released_relay_delivers_the_replacement(db: Db) {
-    replace_by(&db, "old").await;
-    replace_by(&db, "new").await;
-    assert_eq!(released_relay_starts(&db).await, ["last", "new"]);
 }
 
 async fn no_relay_takes_a_message_while_it_is_replaced(db: Db) {

@@ -14,7 +14,7 @@ use outbox_tests::{
     team::{self, Team, once},
 };
 
-use crate::support::{all_delivered, drained, insert, names, released_relay_starts, row, troubled};
+use crate::support::{all_delivered, drained, insert, names, row, troubled};
 
 on_every_database! {
     all: [
@@ -26,9 +26,9 @@ on_every_database! {
         a_correction_is_sealed_or_refused,
         relays_without_a_seal_claim_nothing_sealed,
         a_sealed_topic_can_become_ordered_and_go_back,
-        the_released_relay_claims_nothing_sealed,
     ],
-    sqlite: [a_message_that_cannot_be_sealed_is_rejected, a_seal_that_panics_costs_no_attempt],
+    sqlite: [a_message_that_cannot_be_sealed_is_rejected,
+        neither_version_nor_payload_decides_whether_a_message_is_sealed, a_seal_that_panics_costs_no_attempt],
 }
 
 /// A task on an ordered topic, without validation rules.
@@ -189,7 +189,7 @@ async fn a_payload_that_the_cipher_rejects_is_dead_lettered(db: Db) {
         ("?", "is damaged"),
         ("bGFiLnRhc2sA", "not UTF-8"),
     ] {
-        let id = insert(&db, "task", &[("version", "2141000001")]).await;
+        let id = insert(&db, "task", &[("sealed", "true")]).await;
         db.execute(&format!(
             r#"UPDATE outbox SET payload = '{{"outbox-sealed":"2026","base64":"{base64}"}}'"#
         ))
@@ -242,21 +242,6 @@ async fn relays_without_a_seal_claim_nothing_sealed(db: Db) {
     assert_eq!(row(&db, id).await, before);
 }
 
-async fn the_released_relay_claims_nothing_sealed(db: Db) {
-    let outbox = Keys::named("2026").outbox(&db);
-    db.publish_to(&outbox, &step("was ordered")).await;
-    let moved = each!(db, pool => outbox.unorder(pool, TASK).await);
-    assert_eq!(moved.expect("moves"), 1);
-    let id = db.publish_to(&outbox, &Task::named("secret")).await.id;
-    let before = row(&db, id).await;
-
-    assert_eq!(released_relay_starts(&db).await, ["last"]);
-    assert_eq!(row(&db, id).await, before);
-    let recorder = Recorder::succeeding();
-    drained(&relay!(db, TASKS, recorder; outbox(&outbox))).await;
-    assert_eq!(names(&recorder), ["secret", "was ordered"]);
-}
-
 async fn a_sealed_topic_can_become_ordered_and_go_back(db: Db) {
     let (outbox, recorder) = (Keys::named("2026").outbox(&db), Recorder::succeeding());
     db.publish_to(&outbox, &Task::named("before")).await;
@@ -286,24 +271,29 @@ struct Fields {
 #[outbox::message(topic = "lab.dated", version = 20_261_225, from = none)]
 struct Dated;
 
-async fn a_message_that_cannot_be_sealed_is_rejected(db: Db) {
+#[outbox::handler]
+async fn take_fields(fields: Fields) {
+    assert_eq!(fields.chosen["outbox-sealed"], "2026");
+}
+
+#[outbox::handler]
+async fn take_dated(_: Dated) {}
+
+async fn neither_version_nor_payload_decides_whether_a_message_is_sealed(db: Db) {
+    static BOTH: outbox::Router = outbox::router![take_fields, take_dated];
     let chosen = [("outbox-sealed".to_owned(), "2026".to_owned())].into();
-    let (task, fields) = (
-        Task::named("task"),
-        Fields {
-            chosen,
-            customer: 1,
-        },
-    );
-    let cases: [(&dyn Publish, _, _); 4] = [
+    db.publish(&Fields { chosen, customer: 1 }).await;
+    let (sealing, mut tx) = (Keys::named("2026").outbox(&db), db.begin().await);
+    sealing.publish(&Dated, &mut tx).await.expect("publishes");
+    tx.commit().await;
+    assert_eq!(drained(&relay!(db, BOTH, (); outbox(&sealing))).await.delivered, 2);
+}
+
+async fn a_message_that_cannot_be_sealed_is_rejected(db: Db) {
+    let task = Task::named("task");
+    let cases: [(&dyn Publish, _, _); 2] = [
         (&task, Keys::named("").outbox(&db), "give the key a name"),
         (&task, Keys::named("a\0").outbox(&db), "give the key a name"),
-        (
-            &Dated,
-            Keys::named("2026").outbox(&db),
-            "the maximum is 9999",
-        ),
-        (&fields, db.outbox(), "a name reserved for outbox"),
     ];
     let mut tx = db.begin().await;
     for (message, outbox, says) in cases {

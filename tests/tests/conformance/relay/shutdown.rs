@@ -183,7 +183,7 @@ async fn releasing_a_reclaimed_row_restores_its_counters(db: Db) {
         ("state", "'processing'"),
         ("attempts", "3"),
         ("unsettled", "1"),
-        ("token", token.as_str()),
+        ("fencing_token", token.as_str()),
         ("leased_until", expired.as_str()),
     ];
     let suspect = crate::support::insert(&db, "suspect", &columns).await;

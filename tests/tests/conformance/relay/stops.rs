@@ -70,7 +70,7 @@ async fn an_unresponsive_database_does_not_delay_shutdown_beyond_the_grace(db: D
 
 async fn shutdown_releases_the_maintenance_lock_for_purging(db: Db) {
     let held = format!(
-        "SELECT count(*) FROM outbox_duties WHERE held_until > {}",
+        "SELECT count(*) FROM outbox_locks WHERE held_until > {}",
         db.now()
     );
     let retention = Retention::new().delivered(secs(24 * 60 * 60));

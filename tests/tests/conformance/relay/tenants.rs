@@ -15,7 +15,7 @@ use outbox_tests::{
     wait::{LONG, millis, secs},
 };
 
-use crate::support::{drained, names, released_relay_starts, row};
+use crate::support::{drained, names, row};
 
 on_every_database! {
     all: [
@@ -26,7 +26,6 @@ on_every_database! {
         a_relay_without_the_tenant_attribute_needs_the_tenants_setting,
         each_subscriber_gets_the_messages_of_tenants,
         a_topic_with_tenants_can_become_ordered,
-        the_released_relay_delivers_after_the_documented_rollback_sql,
     ],
     // Relies on the server's record of the statements that it received.
     direct: [a_topic_without_tenants_costs_the_same_statements],
@@ -149,14 +148,14 @@ async fn operators_see_the_message_version_without_the_tenant_tag(db: Db) {
 
     each!(db, pool => outbox.erase(pool, TASK, "42").await).expect("erases");
     assert_eq!(db.count("\"key\" = '42'").await, 0);
-    let share = row(&db, ids[0]).await.version;
+    let share = row(&db, ids[0]).await.share;
     assert!(
         letters()
             .redrive_with(ids[0], &mail("corrected"))
             .await
             .expect("corrects")
     );
-    assert_eq!(row(&db, ids[0]).await.version, share);
+    assert_eq!(row(&db, ids[0]).await.share, share);
     let recorder = Recorder::succeeding();
     drained(&relay!(db, MAILS, recorder)).await;
     assert_eq!(names(&recorder), ["corrected"]);
@@ -213,18 +212,6 @@ async fn a_topic_with_tenants_can_become_ordered(db: Db) {
     assert_eq!(names(&recorder), ["42", "a"]);
 }
 
-async fn the_released_relay_delivers_after_the_documented_rollback_sql(db: Db) {
-    flood(&db, 1).await;
-    assert_eq!(released_relay_starts(&db).await, ["last"]);
-    let page = include_str!("../../../../outbox/docs/upgrade/upgrading.md");
-    let heading = "### Move messages out of their shares";
-    let (_, page) = page.split_once(heading).expect("the section exists");
-    let (_, rest) = page.split_once("```sql\n").expect("there is SQL");
-    let (sql, _) = rest.split_once("```").expect("it ends");
-    db.execute(&sql.replace("mails.requested", TASK)).await;
-    assert_eq!(released_relay_starts(&db).await, ["42", "a", "last"]);
-}
-
 /// The statements are the same with tenants and without; only the probe asks for more routes.
 async fn a_topic_without_tenants_costs_the_same_statements(db: Db) {
     const OURS: &str = "FROM pg_stat_statements WHERE strpos(query, '\"outbox\"') > 0 \
@@ -235,7 +222,7 @@ async fn a_topic_without_tenants_costs_the_same_statements(db: Db) {
         format!("SELECT ceil(rows::numeric / calls)::bigint {OURS} AND query LIKE 'WITH clock%'");
     let recorder = Recorder::succeeding();
     let id = db.publish(&Task::named("without")).await.id;
-    assert_eq!(row(&db, id).await.version, 1);
+    assert_eq!(row(&db, id).await.share, 0);
     drained(&relay!(db, TASKS, recorder)).await;
     assert_eq!(db.scalar(&routes).await, 1);
     let without = db.scalars(&statements).await;

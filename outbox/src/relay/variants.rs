@@ -1,7 +1,7 @@
-//! The version tags that a relay serves, which mark tenant shares and sealed payloads.
+//! The variants of a version that a relay serves: tenants' shares and sealed payloads.
 
 use super::RelayBuilder;
-use crate::{Error, router::Entry, store::Tag};
+use crate::{Error, route::Variant, router::Entry};
 
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// Serves the [tenants](crate::docs::tenants) of a topic for which the router has no `#[outbox(tenant)]` field. Default: none.
@@ -35,14 +35,14 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         }
     }
 
-    /// The version tags of the rows that this router entry handles.
-    pub(super) fn tags(&self, entry: &Entry<S>) -> Vec<Tag> {
+    /// The variants of this version that the router entry handles.
+    pub(super) fn variants(&self, entry: &Entry<S>, version: Variant) -> impl Iterator<Item = Variant> + use<S, G> {
         let is_named = self
             .config
             .tenants
             .iter()
             .any(|topic| topic == entry.promise.topic);
         let has_seal = self.outbox.settings().seal.is_some();
-        Tag::all(is_named || entry.promise.lineage.has_tenants(), has_seal)
+        version.all(is_named || entry.promise.lineage.has_tenants(), has_seal)
     }
 }

@@ -1,0 +1,111 @@
+//! Finds the lanes that have due rows, and assigns lanes to rows that were published without one, for example by plain SQL.
+
+use std::time::{Duration, Instant};
+
+use super::{Holder, Lane, Round, fan_out::Readers};
+use crate::{
+    Error,
+    lane::LANES,
+    relay::{
+        Mode,
+        connection::{Connection, with_session},
+    },
+    store::{DbTime, LaneProbe},
+};
+
+/// How many rows at a time get their lanes.
+const SPREAD_BATCH: u32 = 1_000;
+
+/// How long to wait while another relay is assigning lanes. No later row can be claimed until it has finished.
+const SPREAD_BY_OTHERS: Duration = Duration::from_millis(50);
+
+impl<S: Send + Sync + 'static> Holder<'_, S> {
+    /// Updates the topic's list of lanes that have due rows.
+    pub(super) async fn probe(&mut self, topic: usize) -> Result<Round, Error> {
+        let ordered = &self.run.setup.ordered[topic];
+        let (lanes, cutoff, asked_at) = (self.held_lanes(topic), self.cutoff, Instant::now());
+        let probe = with_session!(self.connection, "looking for due messages", |session| {
+            session.probe_lanes(ordered.queue, &lanes, cutoff)
+        })?;
+        let served = &self.run.setup.served[ordered.first];
+        let outage = probe.unavailable_until.filter(|until| *until > probe.now);
+        served.availability.follow(outage.map(|until| until.since(probe.now)), asked_at);
+        if probe.has_subscribers && self.topics[topic].readers == Readers::One {
+            self.look_for_subscribers(topic).await?;
+        }
+        let known = &mut self.topics[topic];
+        // A fan-out continues while the topic is paused.
+        let hands_out = known.readers == Readers::Several;
+        known.is_paused = !hands_out && (probe.is_paused || probe.has_subscribers);
+        (known.due, known.probed_at) = (Vec::new(), Instant::now());
+        if known.is_paused {
+            return Ok(Round::Idle(None));
+        }
+
+        let is_due = |at: Option<DbTime>| at.is_some_and(|at| at <= probe.now);
+        known.written = [false; LANES];
+        for ((number, _), first) in lanes.iter().zip(&probe.lanes) {
+            known.written[*number] = is_due(first.written);
+            if is_due(first.written) || is_due(first.unwritten) {
+                known.due.push(*number);
+            }
+        }
+        // Start with a different lane each time.
+        let first = (known.first + 1) % LANES;
+        known.due.sort_by_key(|number| (number + LANES - first) % LANES);
+        known.first = first;
+
+        // All lanes linger together, because messages from any of them can join the same batch.
+        let linger = match self.run.mode == Mode::Serve && !hands_out {
+            true => served.linger,
+            false => Duration::ZERO,
+        };
+        let times = || probe.lanes.iter().flat_map(|first| [first.written, first.unwritten]).flatten();
+        let begins = times().min().map(|first| first.plus(linger));
+        if !is_due(begins) {
+            known.due.clear();
+        }
+        let later = times().chain(begins).filter(|at| *at > probe.now).min();
+        let round = Round::Idle(later.map(|at| at.since(probe.now)));
+        Ok(round.and(self.spread(topic, &probe).await?))
+    }
+
+    /// Assigns lanes to due rows that have none. Any relay that holds a lane does this, because its claims stop at such a row.
+    async fn spread(&mut self, topic: usize, probe: &LaneProbe) -> Result<Round, Error> {
+        if probe.unsorted.is_none_or(|at| at > probe.now) {
+            return Ok(Round::Idle(probe.unsorted.map(|at| at.since(probe.now))));
+        }
+        let queue = self.run.setup.ordered[topic].queue;
+        let moved = with_session!(self.connection, "moving messages into lanes", |session| {
+            session.spread(queue, SPREAD_BATCH)
+        })?;
+        Ok(match moved {
+            0 => Round::Idle(Some(SPREAD_BY_OTHERS)),
+            _ => Round::Again,
+        })
+    }
+
+    /// Returns the lanes that the relay holds, each with the time from which the probe scans it. In-flight rows also look due to the
+    /// probe, and only the claim filters them out. So if the handler has a `linger`, the scan starts after the last in-flight row, and
+    /// only newer rows count.
+    fn held_lanes(&mut self, topic: usize) -> Vec<(usize, Option<DbTime>)> {
+        const TICK: Duration = Duration::from_micros(1);
+        let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
+        let known = &mut self.topics[topic];
+        let is_whole = known.looked_at_all.elapsed() >= self.poll;
+        if is_whole {
+            // Periodically scan from the beginning, in case the server's clock was set back.
+            known.looked_at_all = Instant::now();
+            known.watermarks = Default::default();
+        }
+        let from = match served.linger.is_zero() || is_whole {
+            true => known.watermarks.map(|watermark| watermark.at()),
+            false => {
+                let last = self.run.hands[topic].last_due(&self.run.in_flight);
+                last.map(|last| last.map(|at| at.plus(TICK)))
+            }
+        };
+        let held = (0..LANES).filter(|number| known.lanes[*number] == Lane::Held);
+        held.map(|number| (number, from[number])).collect()
+    }
+}
