@@ -108,6 +108,7 @@ page!(troubleshooting, "operate/troubleshooting.md", needs [], api
     "[`Outbox::stats`](crate::Outbox::stats), [`Error`](crate::Error)");
 page!(databases, "reference/databases.md", needs ["postgres", "sqlite"], api
     "[`DatabasePool`](crate::DatabasePool), [`OutboxBuilder`](crate::OutboxBuilder)");
+page!(tables, "reference/tables.md", needs [], api "[`migrate`](crate::migrate()), [`Outbox::stats`](crate::Outbox::stats)");
 page!(plain_sql, "publish/plain-sql.md", needs [], api "[`Outbox::plain_sql`](crate::Outbox::plain_sql)");
 page!(change_data_capture, "brokers/change-data-capture.md", needs ["postgres"], api
     "[`OutboxBuilder::captured`](crate::OutboxBuilder::captured), [`Outbox::purge`](crate::Outbox::purge)");
