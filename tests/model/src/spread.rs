@@ -111,8 +111,8 @@ enum Step {
 struct Claim {
     lane: usize,
     rows: Vec<usize>,
-    /// The position of the earliest row without a lane.
-    stop: Option<usize>,
+    /// A stop that was read before the rows. Only a fault sets it.
+    early_stop: Option<usize>,
 }
 
 impl World {
@@ -121,6 +121,7 @@ impl World {
         (0..self.rows.len()).filter(move |at| self.rows[*at].state == state)
     }
 
+    /// The position of the earliest row without a lane.
     fn stop(&self) -> Option<usize> {
         self.positions(State::WithoutLane).next()
     }
@@ -226,8 +227,19 @@ impl Spread {
         }
         let rows = world.waiting_in(lane);
         let rows = rows.filter(|at| !is_fast || !is_written(at));
-        let rows = rows.take(limit).collect();
-        world.relays[relay] = Step::Claiming(Claim { lane, rows, stop });
+        let (mut rows, mut early_stop) = (Vec::from_iter(rows.take(limit)), None);
+        match self.fault {
+            Some(SpreadFault::NoStop | SpreadFault::StopReadLast) => {}
+            Some(SpreadFault::StopReadFirst) => early_stop = stop,
+            _ => rows.retain(|at| is_before(*at, stop)),
+        }
+        if !rows.is_empty() || self.fault == Some(SpreadFault::StopReadFirst) {
+            world.relays[relay] = Step::Claiming(Claim {
+                lane,
+                rows,
+                early_stop,
+            });
+        }
     }
 
     fn claim(&self, world: &mut World, relay: usize) {
@@ -235,14 +247,14 @@ impl Spread {
             return;
         };
         world.relays[relay] = Step::Idle;
+        let mut stop = claim.early_stop;
         match self.fault {
-            Some(SpreadFault::NoStop) => claim.stop = None,
             Some(SpreadFault::StopReadFirst) => claim.rows = world.waiting_in(claim.lane).collect(),
-            Some(SpreadFault::StopReadLast) => claim.stop = world.stop(),
+            Some(SpreadFault::StopReadLast) => stop = world.stop(),
             _ => {}
         }
         for at in claim.rows {
-            if world.holders[claim.lane] == relay && is_before(at, claim.stop) {
+            if world.holders[claim.lane] == relay && is_before(at, stop) {
                 world.claim(at);
             }
         }

@@ -98,3 +98,17 @@ fn listing_only_the_last_claim_lets_two_relays_run_a_key_at_once() {
     };
     search::found(model, fault, "one runs at a time");
 }
+
+#[test]
+fn releasing_an_unwritten_row_with_its_token_lets_two_relays_run_a_key_at_once() {
+    let fault = Fault::ReleasedWithToken;
+    let model = Lanes {
+        messages: 1,
+        claims: 3,
+        failures: 0,
+        crashes: 1,
+        losses: 2,
+        ..on_postgres(lanes(Some(fault)))
+    };
+    search::found(model, fault, "one runs at a time");
+}

@@ -42,6 +42,8 @@ pub enum Fault {
     OldLookCounts,
     /// A restore leaves an unwritten row with the token from its publish, which the previous holder also has.
     RestoredWithToken,
+    /// A release only removes an unwritten row from the lane's list. If it is sent again, it also matches the next holder's claim.
+    ReleasedWithToken,
     /// A claim lists only its own rows in the lane's row, and leaves out the rows that were already in flight.
     OnlyLastClaimListed,
 }

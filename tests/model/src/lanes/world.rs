@@ -190,16 +190,17 @@ impl World {
     }
 
     /// Records an outcome in the table. Returns whether the claim still held the row.
-    fn settle(&mut self, claim: Claim, outcome: Outcome) -> bool {
+    fn settle(&mut self, claim: Claim, outcome: Outcome, fault: Option<Fault>) -> bool {
         if !self.is_claimed(claim) {
             self.seen.refused = true;
             return false;
         }
         let earlier = &self.rows[..claim.message];
         let passes = earlier.iter().any(|row| row.state != State::Gone);
+        let keeps_token = claim.token == PUBLISHED && fault == Some(Fault::ReleasedWithToken);
         let row = &mut self.rows[claim.message];
         row.state = match outcome {
-            Outcome::Released if claim.token == PUBLISHED => State::Unwritten { listed: false },
+            Outcome::Released if keeps_token => State::Unwritten { listed: false },
             Outcome::Delivered => State::Gone,
             Outcome::Dead => State::Dead,
             Outcome::Failed | Outcome::Behind | Outcome::Released => State::Pending,
@@ -296,8 +297,8 @@ impl World {
             }
             Action::Crash(at) => std::mem::take(&mut self.relays[at]) != Relay::default(),
             Action::Renew(at, message) => {
-                let mut claims = self.relays[at].claims();
-                let claim = claims.find(|claim| claim.message == message);
+                let is_of_message = |claim: &Claim| claim.message == message;
+                let claim = self.relays[at].claims().find(is_of_message);
                 if !claim.is_some_and(|claim| self.is_claimed(claim) && !self.is_live(claim)) {
                     return false;
                 }
@@ -314,7 +315,7 @@ impl World {
                 let Some((claim, outcome)) = self.relays[relay].outcomes.first().copied() else {
                     return false;
                 };
-                let is_settled = self.settle(claim, outcome);
+                let is_settled = self.settle(claim, outcome, fault);
                 let relay = &mut self.relays[relay];
                 if heard {
                     relay.outcomes.remove(0);
