@@ -14,6 +14,7 @@
 -- retry_at           When the row that blocks its key is attempted again.
 -- message_id         In a subscriber's copy: the id of the published message.
 -- copies             In a subscriber's copy: the number of subscribers that the message was fanned out to.
+-- subscribers_as_of  The `since` of the newest subscriber at the fan-out. Every subscriber that had joined by then got its own copy.
 -- expires_from       The time from which the expiry counts.
 -- expires_after_ms   How long after that time the message expires.
 -- on_expiry          'dead', 'delete', or 'deliver' if a redrive has lifted the expiry.
@@ -33,6 +34,7 @@ SET @outbox_step = IF(NOT EXISTS (SELECT 1 FROM information_schema.columns
         ADD COLUMN `retry_at` DATETIME(6),
         ADD COLUMN `message_id` BINARY(16),
         ADD COLUMN `copies` INT,
+        ADD COLUMN `subscribers_as_of` DATETIME(6),
         ADD COLUMN `expires_from` DATETIME(6),
         ADD COLUMN `expires_after_ms` BIGINT,
         ADD COLUMN `on_expiry` VARCHAR(16) CHARACTER SET ascii COLLATE ascii_bin,
@@ -54,7 +56,8 @@ SET @outbox_step = IF(NOT EXISTS (SELECT 1 FROM information_schema.columns
     WHERE table_schema = DATABASE() AND table_name = 'outbox_discarded' AND column_name = 'subscriber'),
     'ALTER TABLE `outbox_discarded`
         ADD COLUMN `subscriber` VARCHAR(255) CHARACTER SET ascii COLLATE ascii_bin NOT NULL DEFAULT '''',
-        ADD COLUMN `message_id` BINARY(16)',
+        ADD COLUMN `message_id` BINARY(16),
+        ADD KEY `copies` (`message_id`)',
     'DO 0');
 PREPARE outbox_step FROM @outbox_step;
 EXECUTE outbox_step;

@@ -187,7 +187,8 @@ EXECUTE outbox_step;
 ALTER TABLE `outbox`
     DROP COLUMN `subscriber`, DROP COLUMN `lane`, DROP COLUMN `blocked_key`, DROP COLUMN `sealed`, DROP COLUMN `share`,
     DROP COLUMN `seq`, DROP COLUMN `fencing_token`, DROP COLUMN `claimed_by`, DROP COLUMN `retry_at`, DROP COLUMN `message_id`,
-    DROP COLUMN `copies`, DROP COLUMN `expires_from`, DROP COLUMN `expires_after_ms`, DROP COLUMN `on_expiry`,
+    DROP COLUMN `copies`, DROP COLUMN `subscribers_as_of`,
+    DROP COLUMN `expires_from`, DROP COLUMN `expires_after_ms`, DROP COLUMN `on_expiry`,
     DROP COLUMN `late_replacements`, DROP COLUMN `erased_at`;
 ALTER TABLE `outbox_relays` DROP COLUMN `name`, DROP COLUMN `unavailable`, DROP COLUMN `knows`;
 ALTER TABLE `outbox_discarded` DROP COLUMN `subscriber`, DROP COLUMN `message_id`;

@@ -113,4 +113,6 @@ ALTER TABLE "public"."outbox_discarded"
     ADD COLUMN "subscriber" text COLLATE "C" NOT NULL DEFAULT '',
     ADD COLUMN "message_id" uuid;
 
+CREATE INDEX "outbox_discarded_of" ON "public"."outbox_discarded" ("message_id") WHERE "message_id" IS NOT NULL;
+
 ALTER TABLE "public"."outbox_journal" ADD COLUMN "subscriber" text COLLATE "C" NOT NULL DEFAULT '';

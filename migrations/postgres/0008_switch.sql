@@ -17,7 +17,7 @@
 --
 -- Postgres parses a CHECK constraint again for every statement, but a function only once in each session. The function has no SET
 -- clause, which would be applied in every call. It uses only built-in names, so it works with any search path.
-CREATE FUNCTION "public"."outbox_is_valid"(
+CREATE OR REPLACE FUNCTION "public"."outbox_is_valid"(
     version integer, headers json, state text, attempts integer, unsettled integer, errors jsonb, redrives integer,
     available_at timestamptz, created_at timestamptz, leased_until timestamptz, settled_at timestamptz,
     lane smallint, share smallint, retry_at timestamptz, expires_from timestamptz, on_expiry text

@@ -22,30 +22,32 @@ WHERE "version" BETWEEN 2140010000 AND 2141169999 AND "version" % 1000000 / 1000
 
 -- What each message is waiting for. The view is for people: relays don't use it, and its wording may change.
 CREATE VIEW "public"."outbox_status" AS
-SELECT o."id", o."topic", o."subscriber", o."key", o."state",
+SELECT o."id", o."topic", o."subscriber", o."key", o."version", o."state",
     CASE
-        WHEN o."state" = 'delivered' THEN 'nothing: it is delivered'
-        WHEN o."state" = 'dead' THEN 'an operator: it is a dead letter'
-        WHEN o."state" = 'processing' AND o."leased_until" > statement_timestamp() THEN 'its handler'
-        WHEN lane."leased_until" > statement_timestamp() THEN 'its handler'
-        WHEN o."subscriber" = '' AND o."available_at" <= statement_timestamp()
-            AND EXISTS (SELECT FROM "public"."outbox_subscribers" AS s WHERE s."topic" = o."topic" COLLATE "C") THEN 'its fan-out'
+        WHEN o."state" = 'delivered' THEN 'delivered, and kept until it is purged'
+        WHEN o."state" = 'dead' AND o."blocked_key" <> 0 THEN 'dead letter that blocks its key: waiting for an operator'
+        WHEN o."state" = 'dead' THEN 'dead letter: waiting for an operator'
+        WHEN o."state" = 'processing' AND o."leased_until" > statement_timestamp() OR lane."leased_until" > statement_timestamp()
+            THEN 'in flight: waiting for its handler'
         WHEN EXISTS (SELECT FROM "public"."outbox_pauses" AS pause
             WHERE pause."topic" IN (o."topic" COLLATE "C", '*') AND pause."subscriber" IN ('', o."subscriber"))
-            THEN 'the end of a pause'
-        WHEN o."retry_at" > statement_timestamp() OR o."available_at" > statement_timestamp() AND o."attempts" > 0 THEN 'its retry'
-        WHEN o."available_at" > statement_timestamp() THEN 'its due time'
-        WHEN o."blocked_key" <> 0 AND o."retry_at" IS NULL AND o."attempts" = 0 AND o."redrives" = 0
-            THEN 'an earlier message of its key'
+            THEN 'paused: waiting for an operator to resume it'
+        WHEN o."state" = 'processing' OR lane."lane" IS NOT NULL THEN 'lease expired: waiting for a relay to take it over'
+        WHEN o."retry_at" > statement_timestamp() THEN 'failed, and blocks its key: waiting for its next attempt'
+        WHEN o."blocked_key" <> 0 AND o."retry_at" IS NULL THEN 'blocked: waiting for the earlier messages of its key'
+        WHEN o."available_at" > statement_timestamp() AND o."attempts" > 0 THEN 'failed: waiting for its next attempt'
+        WHEN o."available_at" > statement_timestamp() THEN 'scheduled: waiting for its due time'
+        WHEN o."subscriber" = '' AND EXISTS (SELECT FROM "public"."outbox_subscribers" AS s WHERE s."topic" = o."topic" COLLATE "C")
+            THEN 'due: waiting to be copied for its subscribers'
         WHEN EXISTS (SELECT FROM "public"."outbox_outages" AS outage
             WHERE outage."topic" = o."topic" COLLATE "C" AND outage."subscriber" = replace(o."subscriber", '(unnamed)', '')
                 AND outage."until" > statement_timestamp())
-            THEN 'the end of an outage'
-        WHEN o."unsettled" > 0 OR lane."lane" IS NOT NULL THEN 'a relay: its lease has expired'
-        ELSE 'a relay'
-    END AS "waiting_for",
-    o."attempts", o."message_id", o."claimed_by", o."created_at", o."available_at", o."retry_at",
-    coalesce(o."leased_until", lane."leased_until") AS "leased_until", o."settled_at"
+            THEN 'handler unavailable: waiting for the outage to end'
+        WHEN o."lane" <> 0 THEN 'due: waiting for its turn in its lane'
+        ELSE 'due: waiting for a relay'
+    END AS "status",
+    coalesce(o."message_id", o."id") AS "message_id", o."attempts", o."created_at",
+    coalesce(o."retry_at", o."available_at") AS "due_at", o."settled_at"
 FROM "public"."outbox" AS o
 -- A message that was claimed without an update is still pending. Its lane lists it, and has its lease.
 LEFT JOIN "public"."outbox_lanes" AS lane
@@ -54,7 +56,7 @@ LEFT JOIN "public"."outbox_lanes" AS lane
 
 -- Validates a message, publishes it in the caller's transaction, and notifies listening relays. Returns the message's id, or NULL if a
 -- message with this id or dedup key already exists. The caller needs INSERT on the table, and SELECT if it passes an id.
-CREATE FUNCTION "public"."outbox_publish"(
+CREATE OR REPLACE FUNCTION "public"."outbox_publish"(
     topic text, payload json, key text DEFAULT NULL, version integer DEFAULT 1, id uuid DEFAULT NULL, headers json DEFAULT NULL,
     dedup_key text DEFAULT NULL, delay interval DEFAULT NULL, expires_after interval DEFAULT NULL, on_expiry text DEFAULT 'dead',
     wake boolean DEFAULT true

@@ -23,7 +23,7 @@ $$;
 -- stored rows by updating them.
 --
 -- Headers are edited as text, because the JSON functions reject \u0000. The patterns write a single double quote as \u0022.
-CREATE FUNCTION "public"."outbox_decode"() RETURNS trigger LANGUAGE plpgsql AS $body$
+CREATE OR REPLACE FUNCTION "public"."outbox_decode"() RETURNS trigger LANGUAGE plpgsql AS $body$
 DECLARE
     is_rescheduled boolean;
     part text[];
@@ -165,7 +165,7 @@ CREATE TRIGGER "outbox_decode" BEFORE INSERT OR UPDATE OF "topic", "version", "h
     FOR EACH ROW EXECUTE FUNCTION "public"."outbox_decode"();
 
 -- Rejects the statements of earlier formats that would do harm.
-CREATE FUNCTION "public"."outbox_gate"() RETURNS trigger LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION "public"."outbox_gate"() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF TG_LEVEL = 'ROW' THEN
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'this program cannot cancel a message that is in a lane or belongs to '
@@ -193,11 +193,9 @@ CREATE TRIGGER "outbox_gate" BEFORE UPDATE OF "token" OR DELETE ON "public"."out
 -- An old `cancel` recognized the rows of lanes and subscribers by their topic. Now it would delete a message that is in flight, or
 -- only one of its copies, and report success.
 CREATE TRIGGER "outbox_cancel" AFTER DELETE ON "public"."outbox" FOR EACH ROW
-    WHEN (OLD."state" = 'pending' AND (
-        (OLD."lane" <> 0 OR OLD."subscriber" <> '')
-            AND current_query() LIKE 'DELETE FROM "%"."%" WHERE id = $1 AND state = ''pending'''
-        OR OLD."lane" <> 0
-            AND current_query() LIKE 'DELETE FROM "%"."%" WHERE id = ($1::text::json->>0)::uuid AND state = ''pending''%'))
+    WHEN (OLD."state" = 'pending' AND (OLD."lane" <> 0 OR OLD."subscriber" <> '') AND (
+        current_query() LIKE 'DELETE FROM "%"."%" WHERE id = $1 AND state = ''pending'''
+        OR current_query() LIKE 'DELETE FROM "%"."%" WHERE id = ($1::text::json->>0)::uuid AND state = ''pending''%'))
     EXECUTE FUNCTION "public"."outbox_gate"();
 
 -- Subscribers' copies had topics of their own, which a reader of the table's changes could ignore. Postgres 14 has no row filters.
@@ -212,7 +210,8 @@ BEGIN
             AND EXISTS (SELECT FROM "public"."outbox_subscribers")
     LOOP
         RAISE WARNING 'the publication % will see the subscribers'' copies of a message under the topic of the message', reader
-            USING HINT = 'Add the row filter WHERE (subscriber = ''''), or make its reader skip the rows that have a subscriber.';
+            USING HINT = 'Publish only inserts, with the row filter WHERE (subscriber = ''''), '
+                || 'or make its reader skip the rows that have a subscriber.';
     END LOOP;
 END
 $$;

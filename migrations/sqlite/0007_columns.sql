@@ -64,6 +64,7 @@ ALTER TABLE "main"."outbox_relays" ADD COLUMN "knows" INTEGER CHECK (typeof("kno
 -- NULL only until migration 8, which makes the subscriber required.
 ALTER TABLE "main"."outbox_discarded" ADD COLUMN "subscriber" TEXT;
 ALTER TABLE "main"."outbox_discarded" ADD COLUMN "message_id" TEXT;
+CREATE INDEX "main"."outbox_discarded_of" ON "outbox_discarded" ("message_id") WHERE "message_id" IS NOT NULL;
 
 ALTER TABLE "main"."outbox_journal" ADD COLUMN "subscriber" TEXT NOT NULL DEFAULT '';
 

@@ -39,6 +39,7 @@ DROP VIEW IF EXISTS "main"."outbox_old_headers";
 DROP VIEW IF EXISTS "main"."outbox_old_topics";
 DROP INDEX IF EXISTS "main"."outbox_dedup";
 DROP TRIGGER "main"."outbox_discarded_for";
+DROP INDEX "main"."outbox_discarded_of";
 DROP INDEX "main"."outbox_waiting";
 DROP INDEX "main"."outbox_leases";
 DROP INDEX "main"."outbox_died";

@@ -4,8 +4,8 @@ use std::{error::Error as StdError, fmt};
 
 use crate::{
     Dialect, DriverError, Invalid, SealError,
-    store::{ASKING_THE_INBOX, Foreseen},
     route::Queue,
+    store::{ASKING_THE_INBOX, Foreseen},
 };
 
 /// The error type of this library.

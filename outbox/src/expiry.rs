@@ -152,7 +152,9 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     fn read(value: &str, due_at: DbTime) -> Result<Option<Expiry>, Unreadable> {
-        Ok(StoredExpiry::default().or_header(value, CREATED)?.expiry(CREATED, due_at))
+        Ok(StoredExpiry::default()
+            .or_header(value, CREATED)?
+            .expiry(CREATED, due_at))
     }
 
     #[test]
@@ -179,7 +181,9 @@ mod tests {
     fn columns_override_the_header() {
         let later = CREATED.plus(MINUTE);
         let expiry = |columns: StoredExpiry| {
-            let stored = columns.or_header("60", CREATED).expect("the header is valid");
+            let stored = columns
+                .or_header("60", CREATED)
+                .expect("the header is valid");
             stored.expiry(CREATED, later).map(|expiry| expiry.due_at)
         };
         let (from, then) = (Some(later), Some(OnExpiry::Deliver));

@@ -173,8 +173,9 @@ impl Purging {
                 // A dead letter in a key's queue blocks that key, so it is left for an operator to resolve.
                 let blocks_key = settled == Settled::Dead && route.blocked_key.is_some();
                 // Plain SQL can write any topic, even one that contains `@`.
-                let is_named =
-                    |name: &str| name == route.queue.topic || Queue::parse(name).includes(&route.queue);
+                let is_named = |name: &str| {
+                    name == route.queue.topic || Queue::parse(name).includes(&route.queue)
+                };
                 if !blocks_key && topic.is_none_or(is_named) {
                     left.push(PurgeTarget {
                         kind: PurgeKind::Rows { settled, route },

@@ -155,7 +155,8 @@ async fn a_message_arrives_once_with_its_payload_and_headers() {
         let found = message.headers.get(name).map(|value| value.as_str());
         assert_eq!(found, Some(value), "{name}");
     }
-    let [published, own] = ["outbox-message-id", "Nats-Msg-Id"].map(|name| message.headers.get(name));
+    let [published, own] =
+        ["outbox-message-id", "Nats-Msg-Id"].map(|name| message.headers.get(name));
     assert_eq!(published, own);
     let headers = format!("{:?}", message.headers);
     assert!(!headers.contains("forged"), "{headers}");

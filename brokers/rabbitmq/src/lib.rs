@@ -181,7 +181,10 @@ fn properties(message: &Outgoing) -> BasicProperties {
     // The integer is signed because older Go and Node.js clients lose their connection when they receive an unsigned one.
     let version = AMQPValue::LongLongInt(message.version().into());
     headers.insert("version".into(), version);
-    headers.insert("outbox-message-id".into(), text(&message.message_id().to_string()));
+    headers.insert(
+        "outbox-message-id".into(),
+        text(&message.message_id().to_string()),
+    );
     if let Some(key) = message.key() {
         headers.insert("key".into(), text(key));
     }

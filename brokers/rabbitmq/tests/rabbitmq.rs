@@ -321,7 +321,10 @@ async fn a_message_arrives_through_an_exchange_with_its_properties_and_headers(s
     assert_eq!(headers["key"], AMQPValue::LongString("Grüße".into()));
     // Older Go and Node.js clients can't decode an unsigned integer.
     let id = properties.message_id().as_ref().expect("an id").as_str();
-    assert_eq!(headers["outbox-message-id"], AMQPValue::LongString(id.into()));
+    assert_eq!(
+        headers["outbox-message-id"],
+        AMQPValue::LongString(id.into())
+    );
     assert_eq!(headers["version"], AMQPValue::LongLongInt(1));
     db.remove().await;
 }

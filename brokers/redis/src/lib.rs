@@ -128,7 +128,8 @@ impl Redis {
         }
         // A subscriber's copy has this header already.
         if !message.headers().contains_key("outbox-message-id") {
-            add.arg("header:outbox-message-id").arg(message.message_id().to_string());
+            add.arg("header:outbox-message-id")
+                .arg(message.message_id().to_string());
         }
         add
     }

@@ -68,7 +68,8 @@ pub(crate) async fn reschedule(database: &Database, args: Reschedule) -> Result<
     Err(Failure::Nothing(why.to_owned()))
 }
 
-const RUNNING: &str = "too late: a relay has claimed the message, and its handler may be running";
+const RUNNING: &str =
+    "too late: a relay has claimed the message, and a handler may be running or has finished";
 const DELIVERED: &str = "too late: the message was delivered";
 const GONE: &str = "there is no such message: it was delivered and deleted, or was never published";
 

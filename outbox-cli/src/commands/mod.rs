@@ -26,7 +26,8 @@ use crate::{
 
 /// Runs the subcommand that the arguments name.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let migrates = matches!(&args.command, Command::Migrate(args) if !args.check && !args.end_transition);
+    let migrates =
+        matches!(&args.command, Command::Migrate(args) if !args.check && !args.end_transition);
     let database = Database::find(&args.database, migrates)?.used_by(&args.who);
     match &args.command {
         Command::Migrate(args) if args.print => {}

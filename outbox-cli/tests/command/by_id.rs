@@ -98,7 +98,11 @@ async fn a_topic_and_headers_are_corrected(db: Db) {
         .await;
     let name = id.to_string();
     let listed = outbox(&db, &["dead", "list", "--topic", topic]).await;
-    assert!(listed.ok().contains(r"py.Order\u{1b}[2J"), "{}", listed.shown());
+    assert!(
+        listed.ok().contains(r"py.Order\u{1b}[2J"),
+        "{}",
+        listed.shown()
+    );
     let shown = outbox(&db, &["dead", "show", &name, "--payload"]).await;
     let header = "header retries: 3 (not a string)";
     assert!(shown.ok().contains(header), "{}", shown.shown());
@@ -109,9 +113,21 @@ async fn a_topic_and_headers_are_corrected(db: Db) {
     };
     for (options, input, why) in [
         (&[&*name, "--set-topic", "py.Order"][..], "", "is not valid"),
-        (&[&*name, "--headers", "-"], r#"{"pin": 987654}"#, "object of strings"),
-        (&[&*name, "--headers", "-", "--payload", "-"], "{}", "standard input"),
-        (&["--topic", topic, "--set-topic", "py.order", "--yes"], "", ""),
+        (
+            &[&*name, "--headers", "-"],
+            r#"{"pin": 987654}"#,
+            "object of strings",
+        ),
+        (
+            &[&*name, "--headers", "-", "--payload", "-"],
+            "{}",
+            "standard input",
+        ),
+        (
+            &["--topic", topic, "--set-topic", "py.order", "--yes"],
+            "",
+            "",
+        ),
     ] {
         let ran = redrive(options, input).await;
         assert!(ran.fails(2).contains(why), "{}", ran.shown());

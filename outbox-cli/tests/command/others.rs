@@ -109,7 +109,11 @@ async fn an_upgrade_has_a_transition_that_is_ended_explicitly(db: Db) {
     }
     let end = ["migrate", "--end-transition"];
     let refused = outbox(&db, &end).await;
-    assert!(refused.fails(1).contains("older table format"), "{}", refused.shown());
+    assert!(
+        refused.fails(1).contains("older table format"),
+        "{}",
+        refused.shown()
+    );
 
     let stopped = format!("UPDATE outbox_relays SET seen_at = {}", db.ago(secs(60)));
     db.execute(&stopped).await;
@@ -134,7 +138,11 @@ async fn the_printed_scripts_end_the_transition_and_go_back(db: Db) {
     let down = outbox(&db, &["migrate", "--print", "--down"]).await;
     db.execute(down.ok()).await;
     let check = outbox(&db, &["migrate", "--check"]).await;
-    assert!(check.fails(1).contains("have format 6"), "{}", check.shown());
+    assert!(
+        check.fails(1).contains("have format 6"),
+        "{}",
+        check.shown()
+    );
     db.remove().await;
 }
 

@@ -182,10 +182,19 @@ async fn a_published_id_shows_all_copies(db: Db) {
     assert_eq!(json["standing"]["state"], "dead");
     assert!(json["payload"].is_string(), "{json}");
     let copies = json["copies"].as_array().expect("a list");
-    let copy = |topic: &str| copies.iter().find(|copy| copy["topic"] == topic).expect("a copy");
+    let copy = |topic: &str| {
+        copies
+            .iter()
+            .find(|copy| copy["topic"] == topic)
+            .expect("a copy")
+    };
     assert_eq!(copy("lab.task@mailer")["standing"]["state"], "delivered");
     assert_eq!(copy("lab.task@search")["id"], json["id"]);
 
     let refused = outbox(&db, &["dead", "redrive", &id]).await;
-    assert!(refused.fails(3).contains("to list the copies"), "{}", refused.shown());
+    assert!(
+        refused.fails(3).contains("to list the copies"),
+        "{}",
+        refused.shown()
+    );
 }

@@ -92,7 +92,12 @@ async fn busy_shop() -> Db {
         db.ago(secs(45 * MINUTE))
     );
     db.execute(&paused).await;
-    let topics = ["customers.changed", "orders.placed", "payments.settled", "reports.requested"];
+    let topics = [
+        "customers.changed",
+        "orders.placed",
+        "payments.settled",
+        "reports.requested",
+    ];
     let routes = topics.map(|topic| {
         serde_json::json!({ "topic": topic, "subscriber": "", "version": 1, "sealed": false, "share": 0 })
     });

@@ -171,7 +171,11 @@ impl Delivery {
             let mut headers = self.0.headers.clone();
             let position = self.0.position.map(|position| position.text(self.0.id));
             headers.extend(position.map(|position| (POSITION.to_owned(), position)));
-            headers.extend(self.0.message_id.map(|id| (MESSAGE_ID.to_owned(), id.to_string())));
+            headers.extend(
+                self.0
+                    .message_id
+                    .map(|id| (MESSAGE_ID.to_owned(), id.to_string())),
+            );
             headers
         })
     }

@@ -191,7 +191,10 @@ impl DeadLetters {
         let Some(row) = row.filter(|row| row.state == MessageState::Dead && !row.is_erased) else {
             return Ok(false);
         };
-        if checked.of_type.is_some_and(|of_type| !of_type.fits(&row.route)) {
+        if checked
+            .of_type
+            .is_some_and(|of_type| !of_type.fits(&row.route))
+        {
             return Ok(false);
         }
         let entry = Entry {
@@ -274,7 +277,9 @@ impl Checked {
             route,
             payload,
             version: self.of_type.map(|of_type| of_type.version),
-            headers: self.headers.map(|headers| Value::Object(headers).to_string()),
+            headers: self
+                .headers
+                .map(|headers| Value::Object(headers).to_string()),
             topic,
         })
     }

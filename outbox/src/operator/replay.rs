@@ -140,7 +140,11 @@ impl Replay {
         scan(&|queue| queue.is_published(), waiting, true);
         scan(&|queue| queue == to, waiting, true);
         scan(&|_| true, [Phase::Delivered, Phase::Dead], false);
-        scan(&|queue| !queue.is_published() && queue != to, waiting, false);
+        scan(
+            &|queue| !queue.is_published() && queue != to,
+            waiting,
+            false,
+        );
         self.left = Some(left);
         Ok(())
     }

@@ -133,7 +133,8 @@ impl<'a> Search<'a> {
                 },
             };
             self.routes.extend([in_lane(None), in_lane(Some(key))]);
-            self.routes.insert(Route::unordered(route.queue, route.variant));
+            self.routes
+                .insert(Route::unordered(route.queue, route.variant));
         }
         Ok(())
     }

@@ -264,7 +264,12 @@ fn blocking<'c>(counts: &'c [RouteCount], failing: &[FailingCount]) -> Vec<&'c R
         let routes = routes.iter().filter(|count| blocks_key(count));
         routes.max_by_key(|count| {
             let has_failed = failing.contains(&&count.route);
-            (count.dead > 0, has_failed, count.processing > 0, count.oldest_due)
+            (
+                count.dead > 0,
+                has_failed,
+                count.processing > 0,
+                count.oldest_due,
+            )
         })
     });
     first.map(|count| &count.route).collect()

@@ -20,8 +20,8 @@ use crate::{
     retention::Step,
     route::{Queue, Route},
     store::{
-        self, Admin, Candidate, Cursor, DatabasePool, DbTime, Entry, Look, Phase, RouteCount, Store,
-        Subscribing,
+        self, Admin, Candidate, Cursor, DatabasePool, DbTime, Entry, Look, Phase, RouteCount,
+        Store, Subscribing,
     },
 };
 

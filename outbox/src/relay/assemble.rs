@@ -47,7 +47,7 @@ impl<S: Send + Sync + 'static> RelayBuilder<S, ()> {
                 served.extend(variants.map(|variant| version.of_variant(variant)));
             }
         }
-        let subscribed = Subscribed::of(&self.entries, &served);
+        let subscribed = Subscribed::of(&self.entries, &served, self.config.outboxes.is_some());
         let unnamed = served.iter().filter(|served| !served.has_name());
         let unnamed: Vec<_> = unnamed.map(Served::without_name).collect();
         served.extend(unnamed);
@@ -69,9 +69,7 @@ impl<S: Send + Sync + 'static> RelayBuilder<S, ()> {
         for of_route @ Served { route, name, .. } in &served {
             of_route.check_batch(self.config.prefetch)?;
             if !seen.insert(*route) {
-                return Err(Error::config(format!(
-                    "two handlers serve topic `{name}`"
-                )));
+                return Err(Error::config(format!("two handlers serve topic `{name}`")));
             }
         }
 

@@ -55,10 +55,7 @@ pub(super) enum Part {
 impl Ordered {
     /// Returns every set of lanes that a relay may hold. Each entry is paired with the index of its oldest version in `served`.
     /// The routes that unnamed handlers use as subscribers are appended to `served`.
-    pub(super) fn all<S>(
-        entries: &[(&Entry<S>, usize)],
-        served: &mut Vec<Served<S>>,
-    ) -> Vec<Self> {
+    pub(super) fn all<S>(entries: &[(&Entry<S>, usize)], served: &mut Vec<Served<S>>) -> Vec<Self> {
         let mut topics: Vec<&str> = Vec::new();
         let (mut published, mut subscribers) = (Vec::new(), Vec::new());
         for (entry, first) in entries {
@@ -249,7 +246,10 @@ impl<S> Served<S> {
     /// Returns the route of this handler for rows of another variant of its version.
     pub(super) fn of_variant(&self, variant: Variant) -> Self {
         Self {
-            route: Route { variant, ..self.route },
+            route: Route {
+                variant,
+                ..self.route
+            },
             limiter: Arc::clone(&self.limiter),
             availability: Arc::clone(&self.availability),
             ..*self

@@ -9,11 +9,7 @@ use std::{
 };
 
 use super::{Relay, RelayBuilder, Served, Setup};
-use crate::{
-    router::Entry,
-    route::Route,
-    store::Store,
-};
+use crate::{route::Route, router::Entry, store::Store};
 
 /// Modifies a router's entries before a relay with the given state serves them.
 pub(super) type Rewire<S> = Box<dyn FnOnce(&Arc<S>, &mut [Entry<S>]) + Send + Sync>;

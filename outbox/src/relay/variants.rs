@@ -36,7 +36,11 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     }
 
     /// The variants of this version that the router entry handles.
-    pub(super) fn variants(&self, entry: &Entry<S>, version: Variant) -> impl Iterator<Item = Variant> + use<S, G> {
+    pub(super) fn variants(
+        &self,
+        entry: &Entry<S>,
+        version: Variant,
+    ) -> impl Iterator<Item = Variant> + use<S, G> {
         let is_named = self
             .config
             .tenants

@@ -8,13 +8,7 @@ use std::{
 };
 
 use super::{Entry, check::HandlerInfo};
-use crate::{
-    Error, Sink,
-    decode::is_json,
-    handler::Policy,
-    lane::Order,
-    sink::Exit,
-};
+use crate::{Error, Sink, decode::is_json, handler::Policy, lane::Order, sink::Exit};
 
 /// Maps topics to sinks, for a program that knows its topics only at run time, for example from a configuration file or from
 /// [`Outbox::stats`](crate::Outbox::stats).

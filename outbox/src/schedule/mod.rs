@@ -16,8 +16,8 @@ use crate::{
     Error, Message, Outbox,
     fnv::hash_64,
     publish::check_json,
-    router::check::HandlerInfo,
     route::Variant,
+    router::check::HandlerInfo,
     store::{DbTime, Envelope, ScheduleId},
 };
 

@@ -93,8 +93,8 @@ pub(crate) use self::{
         is_read_only, is_replica, is_retryable, is_stale_statement,
     },
     lanes::{
-        COUNTED, FirstInLane, FirstInLine, Hand, KeptLane, LaneProbe, Lanes, Line, OrderedClaim, OrderedRow, Place,
-        Restored, Restorer, Snapshot,
+        COUNTED, FirstInLane, FirstInLine, Hand, KeptLane, LaneProbe, Lanes, Line, OrderedClaim,
+        OrderedRow, Place, Restored, Restorer, Snapshot,
     },
     listed::ListedClaims,
     migrate::{Version, compatible},

@@ -151,7 +151,13 @@ pub(super) fn stored(count: u32) -> i32 {
 pub(super) fn routes_json(routes: &[Route]) -> String {
     let columns = |&Route { queue, variant, .. }: &Route| {
         let (version, sealed) = (variant.version, u8::from(variant.sealed));
-        (queue.topic, queue.subscriber, version, sealed, variant.share)
+        (
+            queue.topic,
+            queue.subscriber,
+            version,
+            sealed,
+            variant.share,
+        )
     };
     // Strings and numbers always serialize.
     serde_json::to_string(&Vec::from_iter(routes.iter().map(columns))).unwrap_or_default()

@@ -48,7 +48,8 @@ impl Signals {
     pub(crate) fn claiming(self, route: crate::route::Route) -> i32 {
         let (queue, variant) = (route.queue, route.variant);
         let subscriber = queue.name().map_or(0, |name| hash_32(name).rotate_left(16));
-        let variant = variant.version ^ (i32::from(variant.share) << 24) ^ (i32::from(variant.sealed) << 30);
+        let variant =
+            variant.version ^ (i32::from(variant.share) << 24) ^ (i32::from(variant.sealed) << 30);
         (self.hash ^ hash_32(queue.topic) ^ subscriber).cast_signed() ^ variant
     }
 

@@ -143,7 +143,9 @@ impl<S: Send + Sync + 'static> Kit<S> {
         let counts = self.relay.store().admin().stats(Some(ROUNDS)).await;
         let due = counts.context(LOOKING)?.into_iter();
         let due = due.filter(|count| count.due > 0);
-        let mut topics: Vec<_> = due.map(|count| format!("`{}`", count.route.queue)).collect();
+        let mut topics: Vec<_> = due
+            .map(|count| format!("`{}`", count.route.queue))
+            .collect();
         topics.dedup();
         Err(Error::config(format!(
             "messages of topic {} are still due after {ROUNDS} rounds of deliveries; check whether a handler publishes to \

@@ -23,8 +23,8 @@ use crate::{
         Access, Admin, Claim, Claimed, Claims, DbTime, Entry, Executor, FirstInLine, HandOut,
         HandOutInOrder, HandsOut, KeptLane, LaneProbe, Lanes, LeaseId, Limits, Line, ListedClaims,
         ListenerAddress, ListenerFactory, MigrationScript, MissingRights, OrderedClaim, OrderedRow,
-        Probe, Reclaimed, Renewed, Restored, Restorer, Session, Settlement, Settles, Store,
-        Uses, Verdict, Version, Watermark,
+        Probe, Reclaimed, Renewed, Restored, Restorer, Session, Settlement, Settles, Store, Uses,
+        Verdict, Version, Watermark,
     },
 };
 
@@ -217,19 +217,40 @@ impl Claims for RiggedSession {
 
 #[async_trait]
 impl Lanes for RiggedSession {
-    async fn take_lanes(&mut self, relay: Uuid, queue: Queue<&str>, lanes: &[usize], hold: Duration) -> Result<Vec<usize>, sqlx::Error> {
+    async fn take_lanes(
+        &mut self,
+        relay: Uuid,
+        queue: Queue<&str>,
+        lanes: &[usize],
+        hold: Duration,
+    ) -> Result<Vec<usize>, sqlx::Error> {
         self.session.take_lanes(relay, queue, lanes, hold).await
     }
 
-    async fn keep_lanes(&mut self, relay: Uuid, lanes: &[KeptLane], hold: Duration) -> Result<Vec<usize>, sqlx::Error> {
+    async fn keep_lanes(
+        &mut self,
+        relay: Uuid,
+        lanes: &[KeptLane],
+        hold: Duration,
+    ) -> Result<Vec<usize>, sqlx::Error> {
         self.session.keep_lanes(relay, lanes, hold).await
     }
 
-    async fn leave_lanes(&mut self, relay: Uuid, queue: Queue<&str>, lanes: &[usize]) -> Result<(), sqlx::Error> {
+    async fn leave_lanes(
+        &mut self,
+        relay: Uuid,
+        queue: Queue<&str>,
+        lanes: &[usize],
+    ) -> Result<(), sqlx::Error> {
         self.session.leave_lanes(relay, queue, lanes).await
     }
 
-    async fn restore_lane(&mut self, queue: Queue<&str>, lane: usize, by: Restorer) -> Result<Restored, sqlx::Error> {
+    async fn restore_lane(
+        &mut self,
+        queue: Queue<&str>,
+        lane: usize,
+        by: Restorer,
+    ) -> Result<Restored, sqlx::Error> {
         self.session.restore_lane(queue, lane, by).await
     }
 
@@ -237,7 +258,12 @@ impl Lanes for RiggedSession {
         self.session.lines(queue).await
     }
 
-    async fn probe_lanes(&mut self, queue: Queue<&str>, lanes: &[(usize, Option<DbTime>)], cutoff: Option<DbTime>) -> Result<LaneProbe, sqlx::Error> {
+    async fn probe_lanes(
+        &mut self,
+        queue: Queue<&str>,
+        lanes: &[(usize, Option<DbTime>)],
+        cutoff: Option<DbTime>,
+    ) -> Result<LaneProbe, sqlx::Error> {
         match self.rigged.only {
             None => self.session.probe_lanes(queue, lanes, cutoff).await,
             Some(_) => Ok(LaneProbe::default()),
@@ -258,15 +284,29 @@ impl Lanes for RiggedSession {
         self.session.spread(queue, limit).await
     }
 
-    async fn first_in_line(&mut self, queue: Queue<&str>, key: LaneKey) -> Result<Option<FirstInLine>, sqlx::Error> {
+    async fn first_in_line(
+        &mut self,
+        queue: Queue<&str>,
+        key: LaneKey,
+    ) -> Result<Option<FirstInLine>, sqlx::Error> {
         self.session.first_in_line(queue, key).await
     }
 
-    async fn pass_over(&mut self, queue: Queue<&str>, key: LaneKey, entry: &Entry) -> Result<u64, sqlx::Error> {
+    async fn pass_over(
+        &mut self,
+        queue: Queue<&str>,
+        key: LaneKey,
+        entry: &Entry,
+    ) -> Result<u64, sqlx::Error> {
         self.session.pass_over(queue, key, entry).await
     }
 
-    async fn gather(&mut self, queue: Queue<&str>, limit: u32, entry: &Entry) -> Result<u64, sqlx::Error> {
+    async fn gather(
+        &mut self,
+        queue: Queue<&str>,
+        limit: u32,
+        entry: &Entry,
+    ) -> Result<u64, sqlx::Error> {
         self.session.gather(queue, limit, entry).await
     }
 }

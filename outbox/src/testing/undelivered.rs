@@ -11,9 +11,7 @@ use crate::{
     publish::answered,
     route::Variant,
     seal,
-    store::{
-        testing::{READING, Waiting, waiting},
-    },
+    store::testing::{READING, Waiting, waiting},
 };
 
 /// A message that no relay has delivered yet; see [`undelivered`].

@@ -3,7 +3,6 @@
 use outbox::{Counts, Health, Inbox, Relay, RelayHandle};
 use outbox_tests::{
     Db, Recorder, Row, each, eventually,
-    recorder::Task,
     wait::{LONG, secs, within},
 };
 use uuid::Uuid;

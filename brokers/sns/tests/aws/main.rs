@@ -427,7 +427,10 @@ async fn the_topic_attribute_is_not_forged_and_displaces_no_header() {
         let published = (expected.len() < 7).then_some("outbox-message-id");
         let own = ["id", "version", "key"].into_iter().chain(published);
         assert_eq!(names, expected.iter().copied().chain(own).collect());
-        assert_eq!(attribute(&message, "outbox-message-id"), published.and(attribute(&message, "id")));
+        assert_eq!(
+            attribute(&message, "outbox-message-id"),
+            published.and(attribute(&message, "id"))
+        );
         let topic = expected.contains(&"outbox-topic").then_some(TASK);
         assert_eq!(attribute(&message, "outbox-topic"), topic);
         if headers.contains(&"outbox-topic") {

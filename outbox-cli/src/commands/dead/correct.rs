@@ -28,9 +28,13 @@ pub(super) async fn of(database: &Database, args: &Redrive) -> Result<Correction
         ))),
     };
     let files = [&args.payload, &args.headers];
-    if files.iter().all(|path| path.as_deref().is_some_and(is_stdin)) {
+    if files
+        .iter()
+        .all(|path| path.as_deref().is_some_and(is_stdin))
+    {
         return Err(Failure::Usage(
-            "--payload and --headers cannot both read standard input; put one of them in a file".to_owned(),
+            "--payload and --headers cannot both read standard input; put one of them in a file"
+                .to_owned(),
         ));
     }
     let mut correction = Correction::new();
@@ -90,12 +94,7 @@ fn headers(json: &str) -> Result<BTreeMap<String, String>, Failure> {
 }
 
 /// Warns if the fields differ, which may be a typo. On a terminal, also asks for confirmation.
-async fn ask(
-    database: &Database,
-    id: Uuid,
-    corrected: &str,
-    yes: bool,
-) -> Result<(), Failure> {
+async fn ask(database: &Database, id: Uuid, corrected: &str, yes: bool) -> Result<(), Failure> {
     let contents = each!(database, pool => database.outbox.contents(pool, id).await)?;
     let Some(before) = contents.filter(|contents| contents.sealed_with.is_none()) else {
         return Ok(());

@@ -46,7 +46,11 @@ fn for_people(letter: &DeadLetter) -> String {
         ("id", letter.id.to_string()),
         (
             "topic",
-            format!("{}, version {}", letter::topic(&letter.topic), letter.version),
+            format!(
+                "{}, version {}",
+                letter::topic(&letter.topic),
+                letter.version
+            ),
         ),
         ("key", letter.key.clone().unwrap_or_else(|| "-".to_owned())),
         ("published", time(letter.created_at)),

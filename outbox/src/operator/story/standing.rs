@@ -243,5 +243,8 @@ pub(in crate::operator) fn outage_of<'o>(
         _ => queue.to_string(),
     };
     let reported = relays.iter().flat_map(|relay| &relay.unavailable);
-    outages.iter().chain(reported).find(|outage| outage.topic == name)
+    outages
+        .iter()
+        .chain(reported)
+        .find(|outage| outage.topic == name)
 }

@@ -200,7 +200,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
     }
 
     fn leave_behind(&mut self, found: Found, id: Uuid, error: Error) {
-        let topic = self.run.setup.routes[found.route()].topic;
+        let topic = self.run.setup.served[found.route()].name;
         let Some(of) = self.refused.of.get_mut(&found) else {
             return;
         };
@@ -220,7 +220,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
     pub(super) fn leaves_behind(&self, route: usize) -> bool {
         let routes = self.run.setup.routes();
         let mut refused = self.refused.of.keys();
-        refused.any(|found| routes[found.route()].topic == routes[route].topic)
+        refused.any(|found| routes[found.route()].queue == routes[route].queue)
     }
 
     /// Forgets the routes that have nothing left to claim.

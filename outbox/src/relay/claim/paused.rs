@@ -26,7 +26,10 @@ impl PausedRoutes {
     /// Logs the topics that an operator has paused or resumed since the last probe.
     fn update(&mut self, paused: BTreeSet<&'static str>) {
         for topic in paused.difference(&self.paused) {
-            tracing::info!(topic, "the topic is paused, so the relay claims none of its messages");
+            tracing::info!(
+                topic,
+                "the topic is paused, so the relay claims none of its messages"
+            );
         }
         for topic in self.paused.difference(&paused) {
             tracing::info!(topic, "the topic is resumed");

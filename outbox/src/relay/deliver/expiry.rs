@@ -19,7 +19,11 @@ impl Expiring {
     /// Returns `None` if the message does not expire, or if its header is invalid. [`take`] reports an invalid header.
     pub(super) fn of(row: &Claimed) -> Option<Self> {
         let mut stored = row.expiry.as_deref().copied().unwrap_or_default();
-        if let Some(headers) = row.headers.as_deref().filter(|headers| headers.contains(EXPIRES)) {
+        if let Some(headers) = row
+            .headers
+            .as_deref()
+            .filter(|headers| headers.contains(EXPIRES))
+        {
             let headers: BTreeMap<String, String> = serde_json::from_str(headers).ok()?;
             if let Some(value) = headers.get(EXPIRES) {
                 stored = stored.or_header(value, row.created_at).ok()?;

@@ -46,7 +46,8 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
             let is_reachable = sent.is_ok();
             health.note(Operation::Registering, sent);
             if is_reachable {
-                done.run_until_cancelled(stranded::check(&run, &mut connection)).await;
+                done.run_until_cancelled(stranded::check(&run, &mut connection))
+                    .await;
             }
         }
     }

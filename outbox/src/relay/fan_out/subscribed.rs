@@ -10,8 +10,8 @@ use tokio::sync::watch;
 use crate::{
     Error,
     error::Context as _,
-    relay::served::Served,
     lane::Order,
+    relay::served::Served,
     route::{Queue, Route},
     router::Entry,
     store::{ServedTopic, Store, Subscribing},
@@ -29,6 +29,9 @@ pub(crate) struct Subscribed {
     shared: watch::Sender<Vec<&'static str>>,
     /// Whether `shared` has ever contained a topic.
     with_others: AtomicBool,
+    /// A relay of many outboxes records its unnamed handlers only once an outbox has work for them. Named handlers, which register
+    /// at once, must therefore assume that another service has one.
+    assumes_unnamed: bool,
 }
 
 /// A handler or sink with its subscriber name, which is empty if it is unnamed.
@@ -42,7 +45,11 @@ struct Handler {
 
 impl Subscribed {
     /// Collects the subscriptions from a router's entries and the relay's unordered routes.
-    pub(crate) fn of<S>(entries: &[Entry<S>], served: &[Served<S>]) -> Self {
+    pub(crate) fn of<S>(
+        entries: &[Entry<S>],
+        served: &[Served<S>],
+        has_many_outboxes: bool,
+    ) -> Self {
         let (mut named, mut unnamed) = (Vec::new(), Vec::new());
         for served in served {
             let published = served.route.in_queue(Queue::published(served.topic));
@@ -65,6 +72,7 @@ impl Subscribed {
             named,
             unnamed,
             handlers,
+            assumes_unnamed: has_many_outboxes,
             ..Self::default()
         }
     }
@@ -116,10 +124,21 @@ impl Subscribed {
     /// handler becomes a subscriber only if its topic has others.
     pub(crate) async fn join(&self, store: &dyn Store) -> Result<(), Error> {
         let mut topics = BTreeMap::new();
-        for &Handler { topic, name, is_ordered, .. } in &self.handlers {
-            let served = topics.entry(topic).or_insert(ServedTopic { topic, is_ordered, has_unnamed_handler: false });
+        for &Handler {
+            topic,
+            name,
+            is_ordered,
+            all_have_names,
+        } in &self.handlers
+        {
+            let served = topics.entry(topic).or_insert(ServedTopic {
+                topic,
+                is_ordered,
+                has_unnamed_handler: false,
+            });
             served.is_ordered |= is_ordered;
-            served.has_unnamed_handler |= name.is_empty();
+            served.has_unnamed_handler |=
+                name.is_empty() || (self.assumes_unnamed && !all_have_names);
         }
         let topics = Vec::from_iter(topics.into_values());
         let recorded = store.admin().record_topics(&topics).await;
@@ -130,7 +149,11 @@ impl Subscribed {
             }
             return Ok(());
         }
-        let listed = store.admin().subscribers().await.context("listing subscribers")?;
+        let listed = store
+            .admin()
+            .subscribers()
+            .await
+            .context("listing subscribers")?;
         let shared = Vec::from_iter(listed.iter().map(|listed| &*listed.topic));
         // The role may lack the privileges for this. The fan-out tries again, and reports that.
         let _ = self.join_others(store, &shared).await;

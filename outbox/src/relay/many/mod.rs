@@ -94,7 +94,9 @@ fn wanted<S: Send + Sync + 'static>(setup: &Setup<S>, builder: &RelayBuilder<S, 
     let mut routes: Vec<_> = setup.served.iter().map(|served| served.route).collect();
     for entry in &builder.entries {
         let queue = Queue::published(entry.promise.topic);
-        let versions = entry.versions().flat_map(|number| Variant::new(queue.topic, number));
+        let versions = entry
+            .versions()
+            .flat_map(|number| Variant::new(queue.topic, number));
         let variants = versions.flat_map(|version| builder.variants(entry, version));
         routes.extend(variants.map(|variant| Route::unordered(queue, variant)));
     }

@@ -356,10 +356,7 @@ pub(crate) fn add<S: Send + Sync + 'static>(
     before.add(new);
 }
 
-fn put_behind<S: 'static>(
-    key: LaneKey,
-    rows: impl IntoIterator<Item = InOrder<S>>,
-) {
+fn put_behind<S: 'static>(key: LaneKey, rows: impl IntoIterator<Item = InOrder<S>>) {
     for InOrder { leased, .. } in rows {
         let verdict = Verdict::Behind {
             key,
@@ -408,12 +405,13 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
                 let until = until.map_or(HeldUp::ByDeadLetter, HeldUp::Until);
                 (Verdict::HeldUp { key, delay, text }, Some(until))
             }
-            Verdict::Dead { text } if !ordered.passes => {
-                (
-                    Verdict::DeadInLine { blocks: Some(key), text },
-                    Some(HeldUp::ByDeadLetter),
-                )
-            }
+            Verdict::Dead { text } if !ordered.passes => (
+                Verdict::DeadInLine {
+                    blocks: Some(key),
+                    text,
+                },
+                Some(HeldUp::ByDeadLetter),
+            ),
             Verdict::Dead { text } => {
                 // The message may have failed before and come from its key's queue, where it would block later messages. Store it in
                 // the lane.

@@ -75,7 +75,9 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let ordered = &setup.ordered[topic];
         let listed = async { setup.store.admin().subscribers().await.context(LISTING) };
         let listed = within(setup.config.store_timeout, LISTING, listed).await?;
-        let is_shared = listed.iter().any(|listed| listed.topic == ordered.queue.topic);
+        let is_shared = listed
+            .iter()
+            .any(|listed| listed.topic == ordered.queue.topic);
         let has_handler = ordered.part == (Part::Published { has_handler: true });
         if is_shared == (self.topics[topic].readers != Readers::One) {
             return Ok(());
@@ -94,8 +96,9 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
         if has_handler && is_shared {
             // The unnamed handler becomes one of the subscribers.
-            let as_one =
-                |other: &&Ordered| other.part == Part::Unnamed && other.queue.topic == ordered.queue.topic;
+            let as_one = |other: &&Ordered| {
+                other.part == Part::Unnamed && other.queue.topic == ordered.queue.topic
+            };
             let as_one = setup.ordered.iter().find(as_one);
             as_one.inspect(|ordered| ordered.activate(true));
         }
@@ -132,10 +135,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             lease: Duration::ZERO,
             cutoff: self.cutoff,
         };
-        let hand_out = HandOutInOrder {
-            next,
-            held_up,
-        };
+        let hand_out = HandOutInOrder { next, held_up };
         let handed_out = with_session!(self.connection, "fanning out messages", |session| {
             session.hand_out_in_order(&hand_out)
         });

@@ -62,7 +62,8 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             return Ok(Round::Idle(None));
         }
         let mut round = Round::Idle(None);
-        if known.due.is_empty() || known.probed_at.elapsed() >= self.poll {
+        let probes = known.due.is_empty() || known.probed_at.elapsed() >= self.poll;
+        if probes {
             round = self.probe(topic).await?;
         }
         if self.topics[topic].is_paused || hand.ending().is_some() {
@@ -104,6 +105,10 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             round = Round::Again;
         }
         let round = round.and(self.claim_lanes(topic).await?);
+        if !probes && self.topics[topic].due.is_empty() {
+            // The claims may have stopped at rows without a lane, which only a probe finds.
+            return Ok(Round::Again);
+        }
         let refilled = self.run.setup.served[self.run.setup.ordered[topic].first].refilled();
         Ok(match refilled {
             Some(refilled) => round.and(Round::Idle(Some(refilled))),

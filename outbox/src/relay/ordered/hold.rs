@@ -35,7 +35,11 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     fn ours(&self) -> Vec<KeptLane> {
         let topics = self.run.setup.ordered.iter().zip(&self.topics);
         let ours = topics.flat_map(|(ordered, known)| {
-            let ours = known.lanes.iter().enumerate().filter(|(_, lane)| lane.is_ours());
+            let ours = known
+                .lanes
+                .iter()
+                .enumerate()
+                .filter(|(_, lane)| lane.is_ours());
             ours.map(|(number, lane)| KeptLane {
                 queue: ordered.queue,
                 lane: number,
@@ -82,10 +86,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         self.topics[topic].watermarks = Default::default();
         if ending == Ending::Lost {
             let known = &mut self.topics[topic];
-            known.before = Some(std::mem::replace(
-                &mut known.token,
-                Uuid::new_v4(),
-            ));
+            known.before = Some(std::mem::replace(&mut known.token, Uuid::new_v4()));
             for state in known.lanes.iter_mut().filter(|state| state.is_ours()) {
                 *state = Lane::Taken(Instant::now());
             }
@@ -127,7 +128,8 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             let relays = self.run.setup.store.admin().relays(ALIVE);
             let relays = relays.await.context("listing relays")?;
             let is_other = |relay: &&LiveRelay| {
-                relay.id != self.run.id && relay.ordered.iter().any(|other| other.borrowed() == queue)
+                relay.id != self.run.id
+                    && relay.ordered.iter().any(|other| other.borrowed() == queue)
             };
             let share = LANES.div_ceil(relays.iter().filter(is_other).count() + 1);
             let held = known.lanes.iter_mut().filter(|state| **state == Lane::Held);

@@ -29,7 +29,9 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         })?;
         let served = &self.run.setup.served[ordered.first];
         let outage = probe.unavailable_until.filter(|until| *until > probe.now);
-        served.availability.follow(outage.map(|until| until.since(probe.now)), asked_at);
+        served
+            .availability
+            .follow(outage.map(|until| until.since(probe.now)), asked_at);
         if probe.has_subscribers && self.topics[topic].readers == Readers::One {
             self.look_for_subscribers(topic).await?;
         }
@@ -52,7 +54,9 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
         // Start with a different lane each time.
         let first = (known.first + 1) % LANES;
-        known.due.sort_by_key(|number| (number + LANES - first) % LANES);
+        known
+            .due
+            .sort_by_key(|number| (number + LANES - first) % LANES);
         known.first = first;
 
         // All lanes linger together, because messages from any of them can join the same batch.
@@ -60,7 +64,13 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             true => served.linger,
             false => Duration::ZERO,
         };
-        let times = || probe.lanes.iter().flat_map(|first| [first.written, first.unwritten]).flatten();
+        let times = || {
+            probe
+                .lanes
+                .iter()
+                .flat_map(|first| [first.written, first.unwritten])
+                .flatten()
+        };
         let begins = times().min().map(|first| first.plus(linger));
         if !is_due(begins) {
             known.due.clear();
@@ -79,6 +89,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let moved = with_session!(self.connection, "moving messages into lanes", |session| {
             session.spread(queue, SPREAD_BATCH)
         })?;
+        self.is_held_back |= moved == 0;
         Ok(match moved {
             0 => Round::Idle(Some(SPREAD_BY_OTHERS)),
             _ => Round::Again,

@@ -30,7 +30,11 @@ pub(crate) async fn check<S>(run: &Run<S>, connection: &mut Connection) {
 }
 
 async fn invalid_topics<S>(run: &Run<S>, connection: &mut Connection) -> Result<(), Error> {
-    let dead = with_session!(*connection, "looking for undeliverable messages", |session| session.dead_letter_undeliverable())?;
+    let dead = with_session!(
+        *connection,
+        "looking for undeliverable messages",
+        |session| session.dead_letter_undeliverable()
+    )?;
     add(&run.counters.dead, dead.len());
     if let Some((id, reason)) = dead.first() {
         tracing::error!(%id, messages = dead.len(), "dead-lettered messages that have an invalid topic: {reason}");
@@ -41,7 +45,11 @@ async fn invalid_topics<S>(run: &Run<S>, connection: &mut Connection) -> Result<
 /// Rows in lanes are only claimed by a relay whose type for the topic is `ordered`.
 async fn ordered_rows<S>(run: &Run<S>, connection: &mut Connection) -> Result<(), Error> {
     let setup = &run.setup;
-    let routes = setup.routes().iter().copied().chain(setup.subscribed.published());
+    let routes = setup
+        .routes()
+        .iter()
+        .copied()
+        .chain(setup.subscribed.published());
     let mut queues: Vec<_> = routes.map(|route| route.queue).collect();
     queues.sort_unstable();
     queues.dedup();
@@ -51,7 +59,11 @@ async fn ordered_rows<S>(run: &Run<S>, connection: &mut Connection) -> Result<()
     }
     // There are rarely any. This first look uses the relay's own connection instead of one from the application's pool.
     let (table, wanted) = ([&setup.outbox.settings().table], Wanted::new(&[], &queues));
-    let found = with_session!(*connection, "looking for undeliverable messages", |session| session.with_work(&table, &wanted))?;
+    let found = with_session!(
+        *connection,
+        "looking for undeliverable messages",
+        |session| session.with_work(&table, &wanted)
+    )?;
     let stranded = match found.is_empty() {
         true => Vec::new(),
         false => within(setup.config.store_timeout, DOING, unserved(run, &queues)).await?,

@@ -4,12 +4,7 @@
 //! exceed the compiler's limit on const evaluation.
 
 use super::{ConstString, HandlerInfo, Required, same};
-use crate::{
-    Router,
-    fnv::hash_64,
-    lane::Order,
-    topic::MAX_TOPIC,
-};
+use crate::{Router, fnv::hash_64, topic::MAX_TOPIC};
 
 /// One entry of a router's list: a handler, or a joined router with all its handlers.
 #[derive(Debug, Clone, Copy)]

@@ -10,7 +10,9 @@ use super::{
 };
 use crate::{
     route::{Queue, Route},
-    store::{DbTime, DeadLetter, DeadReason, Dialect, Discarded, Entry, retry::retry, row::Columns},
+    store::{
+        DbTime, DeadLetter, DeadReason, Dialect, Discarded, Entry, retry::retry, row::Columns,
+    },
 };
 
 pub(super) const SQL: &File = sql_file!("dead_letters");

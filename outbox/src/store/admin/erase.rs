@@ -5,8 +5,9 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{
-    Access, Admin, one,
+    Access, Admin,
     dead_letters::of_topic,
+    one,
     statement::{File, Statement, sql_file},
 };
 use crate::store::{Dialect, Entry, retry::retry, row::Columns as _};

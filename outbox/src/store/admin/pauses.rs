@@ -129,7 +129,11 @@ impl Executor<'_> {
 /// Returns the pause that applies to a queue: its own, otherwise its topic's, otherwise the pause of all topics.
 pub(crate) fn pause_of<'p>(pauses: &'p [Paused], queue: Queue<&str>) -> Option<&'p Paused> {
     let candidates = [queue, Queue::published(queue.topic), Queue::published(ALL)];
-    let own = |queue: Queue<&str>| pauses.iter().find(|pause| Queue::parse(&pause.topic) == queue);
+    let own = |queue: Queue<&str>| {
+        pauses
+            .iter()
+            .find(|pause| Queue::parse(&pause.topic) == queue)
+    };
     candidates.into_iter().find_map(own)
 }
 

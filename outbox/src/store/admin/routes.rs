@@ -114,7 +114,8 @@ impl Executor<'_> {
             variant: BEFORE_ALL,
         };
         let routes = self.walk(start, |route| {
-            route.queue.borrowed() == queue && (route.lane, route.blocked_key) == (lane, blocked_key)
+            route.queue.borrowed() == queue
+                && (route.lane, route.blocked_key) == (lane, blocked_key)
         });
         Ok(routes.await?.iter().map(|route| route.variant).collect())
     }
@@ -127,7 +128,9 @@ impl Executor<'_> {
     ) -> Result<Vec<Route<String>>, sqlx::Error> {
         let (start, mut routes) = (start.owned(), Vec::new());
         loop {
-            let next = SQL.statement("next").bind_route(routes.last().unwrap_or(&start));
+            let next = SQL
+                .statement("next")
+                .bind_route(routes.last().unwrap_or(&start));
             let next = self.rows(next).await?.pop();
             match next.map(|row| row.route(0)).transpose()? {
                 Some(route) if is_wanted(&route) => routes.push(route),
@@ -145,7 +148,12 @@ impl Executor<'_> {
             let statement = SQL.statement("waits").bind(&*queues_json(queues));
             for row in self.rows(statement).await? {
                 let found = row.queue(0)?;
-                waiting.extend(queues.iter().copied().find(|queue| *queue == found.borrowed()));
+                waiting.extend(
+                    queues
+                        .iter()
+                        .copied()
+                        .find(|queue| *queue == found.borrowed()),
+                );
             }
             return Ok(waiting);
         }

@@ -135,7 +135,6 @@ pub(in crate::store) enum Value {
     Since(Option<DbTime>),
     Duration(Duration),
     Texts(Vec<String>),
-    Ints(Vec<i32>),
 }
 
 macro_rules! values {

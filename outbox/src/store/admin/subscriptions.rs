@@ -196,7 +196,8 @@ impl Executor<'_> {
     ) -> Result<u64, sqlx::Error> {
         // If the unnamed handler is the only one, it needs no subscription.
         let is_needless = |listed: &[Subscribed]| {
-            listed.iter().any(|listed| listed.name == name) || (name.is_empty() && listed.is_empty())
+            listed.iter().any(|listed| listed.name == name)
+                || (name.is_empty() && listed.is_empty())
         };
         if is_needless(&self.subscribers_of(topic).await?) {
             return Ok(0);

@@ -20,7 +20,11 @@ pub(crate) async fn amend(
     amendment: Amendment,
 ) -> Result<Amended, Error> {
     let (statements, dialect) = (outbox.by_text(), on.dialect());
-    let mut amending = Amending { outbox, on, amendment };
+    let mut amending = Amending {
+        outbox,
+        on,
+        amendment,
+    };
     let (rows, is_whole) = amending.lock(target).await?;
     if let Some(refusal) = refusal(&rows, is_whole) {
         return Ok(refusal);
@@ -63,7 +67,9 @@ fn refusal(rows: &[Locked], is_whole: bool) -> Option<Amended> {
     match first {
         _ if rows.iter().any(|row| row.lane > 0) => Some(Amended::Ordered),
         Some(MessageState::Pending) if are_alike && is_whole => None,
-        Some(MessageState::Dead | MessageState::Delivered) if are_alike => Some(Amended::Not(first)),
+        Some(MessageState::Dead | MessageState::Delivered) if are_alike => {
+            Some(Amended::Not(first))
+        }
         _ => Some(Amended::Not(Some(MessageState::Processing))),
     }
 }
@@ -83,18 +89,28 @@ impl Amending<'_, '_> {
         let (named, names_a_copy) = match target {
             Target::Id(id) => {
                 let asked = json!([self.on.id(*id)]);
-                let row = self.rows(statements.find_by_id.of(dialect), &asked).await?.pop();
+                let row = self
+                    .rows(statements.find_by_id.of(dialect), &asked)
+                    .await?
+                    .pop();
                 let names_a_copy = row.as_ref().is_some_and(|row| row.message_id != Some(*id));
                 (row, names_a_copy)
             }
             Target::DedupKey { topic, key } => {
                 let queue = Queue::parse(topic);
                 let asked = json!([queue.topic, key, queue.subscriber]);
-                let mut row = self.rows(statements.find_by_dedup_key.of(dialect), &asked).await?.pop();
+                let mut row = self
+                    .rows(statements.find_by_dedup_key.of(dialect), &asked)
+                    .await?
+                    .pop();
                 if row.is_none() && queue.is_published() {
-                    let copies = self.rows(statements.find_copies_by_key.of(dialect), &asked).await?;
+                    let copies = self
+                        .rows(statements.find_copies_by_key.of(dialect), &asked)
+                        .await?;
                     // Subscribers may still have different messages with this key.
-                    row = copies.into_iter().max_by_key(|row| (row.state == "pending", row.message_id));
+                    row = copies
+                        .into_iter()
+                        .max_by_key(|row| (row.state == "pending", row.message_id));
                 }
                 (row, !queue.is_published())
             }
@@ -102,7 +118,13 @@ impl Amending<'_, '_> {
         // A single copy can be rescheduled by its own id or its subscriber's name.
         let is_alone = names_a_copy && matches!(self.amendment, Amendment::Reschedule(_));
         let message = match (named, target) {
-            (Some(Locked { message_id: Some(message), .. }), _) if !is_alone => message,
+            (
+                Some(Locked {
+                    message_id: Some(message),
+                    ..
+                }),
+                _,
+            ) if !is_alone => message,
             (Some(row), _) => return Ok((vec![row], true)),
             (None, Target::Id(id)) => *id,
             (None, Target::DedupKey { .. }) => return Ok((Vec::new(), true)),
@@ -115,20 +137,31 @@ impl Amending<'_, '_> {
     async fn copies(&mut self, message: Uuid) -> Result<Vec<Locked>, Error> {
         let (statements, dialect) = (self.outbox.by_text(), self.on.dialect());
         let asked = json!([self.on.id(message)]);
-        let copies = self.rows(statements.find_copies.of(dialect), &asked).await?;
+        let copies = self
+            .rows(statements.find_copies.of(dialect), &asked)
+            .await?;
         // On MySQL, that statement finds only the copies in the transaction's snapshot. If the snapshot still has the published row,
         // the message may have been fanned out since.
-        if copies.is_empty() && dialect == Dialect::Mysql && !self.ask(&statements.in_snapshot, &asked).await?.is_empty() {
+        if copies.is_empty()
+            && dialect == Dialect::Mysql
+            && !self.ask(&statements.in_snapshot, &asked).await?.is_empty()
+        {
             return self.rows(&statements.find_new_copies, &asked).await;
         }
         Ok(copies)
     }
 
     async fn rows(&mut self, sql: &Arc<str>, asked: &Value) -> Result<Vec<Locked>, Error> {
-        self.ask(sql, asked).await?.iter().map(|row| read(row)).collect()
+        self.ask(sql, asked)
+            .await?
+            .iter()
+            .map(|row| read(row))
+            .collect()
     }
 
     async fn ask(&mut self, sql: &Arc<str>, asked: &Value) -> Result<Vec<String>, Error> {
-        self.on.ask(self.amendment.operation(), sql, &asked.to_string()).await
+        self.on
+            .ask(self.amendment.operation(), sql, &asked.to_string())
+            .await
     }
 }

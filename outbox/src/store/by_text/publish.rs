@@ -115,10 +115,14 @@ impl Inserts<'_, '_> {
 
     /// Leaves out the envelopes of which subscribers have copies. On the other databases the INSERT does that itself, but on MySQL
     /// it would take gap locks.
-    async fn without_copies<'e>(&mut self, chunk: &[&'e Envelope]) -> Result<Vec<&'e Envelope>, Error> {
+    async fn without_copies<'e>(
+        &mut self,
+        chunk: &[&'e Envelope],
+    ) -> Result<Vec<&'e Envelope>, Error> {
         let mut rows = chunk.to_vec();
         if self.on.dialect == Dialect::Mysql {
-            let copied = HashSet::<_>::from_iter(self.copies(chunk).await?.iter().map(|copy| copy.id));
+            let copied =
+                HashSet::<_>::from_iter(self.copies(chunk).await?.iter().map(|copy| copy.id));
             rows.retain(|row| !copied.contains(&row.id));
         }
         Ok(rows)

@@ -361,7 +361,9 @@ async fn spread(
     rows.sort_unstable();
     rows.truncate(limit as usize);
     if !rows.is_empty() {
-        let lanes = rows.iter().map(|((_, _, id), lane)| json!([hex(*id), lane]));
+        let lanes = rows
+            .iter()
+            .map(|((_, _, id), lane)| json!([hex(*id), lane]));
         let lanes = Value::from_iter(lanes).to_string();
         let spread = super::query(&statements.spread).bind(lanes);
         spread.execute(tx).await?;

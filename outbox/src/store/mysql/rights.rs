@@ -67,10 +67,7 @@ const NEEDED: [Rights; 9] = [
         "`outbox_topics`",
         &[
             ("SELECT", "SELECT * FROM `outbox_topics`"),
-            (
-                "INSERT",
-                "INSERT INTO `outbox_topics` (topic) VALUES ('')",
-            ),
+            ("INSERT", "INSERT INTO `outbox_topics` (topic) VALUES ('')"),
             (
                 "UPDATE",
                 "UPDATE `outbox_topics` SET ordered = TRUE WHERE topic = ''",

@@ -121,6 +121,5 @@ pub(in crate::store) fn bind(Sql { text, values }: Sql) -> Query {
             Parameter::Time(time) | Parameter::Since(time) => query.bind(time.map(DbTime::micros)),
             Parameter::Duration(duration) => query.bind(micros(duration)),
             Parameter::Texts(texts) => query.bind(json!(texts).to_string()),
-            Parameter::Ints(numbers) => query.bind(json!(numbers).to_string()),
         })
 }

@@ -42,8 +42,20 @@ impl Statements {
         let whole = |blocks: &[&str]| render(&format!("{variants}\n{}", blocks.join("\n")));
         Self {
             probe: whole(&[block!("sql/in_order.sql", probe)]),
-            read: whole(&[places, unwritten, ready, in_flight, block!("sql/in_order.sql", read)]),
-            claim: whole(&[places, merged, ready, in_flight, block!("sql/in_order.sql", claim)]),
+            read: whole(&[
+                places,
+                unwritten,
+                ready,
+                in_flight,
+                block!("sql/in_order.sql", read),
+            ]),
+            claim: whole(&[
+                places,
+                merged,
+                ready,
+                in_flight,
+                block!("sql/in_order.sql", claim),
+            ]),
             lock: whole(&[places, merged, ready, block!("sql/fan_out.sql", next)]),
             unsorted: whole(&[block!("sql/in_order.sql", unsorted)]),
             spread: Notifying::returning_ids(render(block!("sql/lanes.sql", spread)), signals),
@@ -61,9 +73,13 @@ pub(super) fn next(outbox: &Prepared, sql: &Arc<str>, claim: &OrderedClaim) -> Q
     let number = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
     of_queue(outbox, sql, claim.queue)
         .bind(column(places, |place| stored(place.number)))
-        .bind(column(places, |place| place.blocked_key.map_or(0, LaneKey::column)))
+        .bind(column(places, |place| {
+            place.blocked_key.map_or(0, LaneKey::column)
+        }))
         .bind(column(places, |place| i64::from(place.limit)))
-        .bind(column(places, |place| place.watermark.unwrap_or_default().micros()))
+        .bind(column(places, |place| {
+            place.watermark.unwrap_or_default().micros()
+        }))
         .bind(claim.relay)
         .bind(claim.held_by)
         .bind(claim.cutoff.map(DbTime::micros))

@@ -7,8 +7,9 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        COUNTED, DbTime, Entry, Executor, FirstInLane, FirstInLine, KeptLane, LaneProbe, Lanes, Line, On, OrderedClaim, OrderedRow,
-        Prepared, Restored, Restorer, micros, row::Columns as _, sql::statements,
+        COUNTED, DbTime, Entry, Executor, FirstInLane, FirstInLine, KeptLane, LaneProbe, Lanes,
+        Line, On, OrderedClaim, OrderedRow, Prepared, Restored, Restorer, micros,
+        row::Columns as _, sql::statements,
     },
     Query,
     session::Connected,
@@ -24,12 +25,16 @@ statements!("sql/lanes.sql": take, keep, leave, restore, lines, free_expired, pa
 
 /// Binds two parameters: `topic` and `subscriber`.
 pub(super) fn of_queue(outbox: &Prepared, sql: &Arc<str>, queue: Queue<&str>) -> Query {
-    super::query(outbox, sql).bind(queue.topic).bind(queue.subscriber)
+    super::query(outbox, sql)
+        .bind(queue.topic)
+        .bind(queue.subscriber)
 }
 
 /// Binds four parameters: `topic`, `subscriber`, `lane` and `blocked_key`.
 fn of_key(outbox: &Prepared, sql: &Arc<str>, queue: Queue<&str>, key: LaneKey) -> Query {
-    of_queue(outbox, sql, queue).bind(stored(key.lane())).bind(key.column())
+    of_queue(outbox, sql, queue)
+        .bind(stored(key.lane()))
+        .bind(key.column())
 }
 
 /// The value of the `lane` column for the lane with this index.
@@ -124,7 +129,9 @@ impl Lanes for Connected {
     ) -> Result<LaneProbe, sqlx::Error> {
         let query = of_queue(&self.outbox, &self.outbox.postgres().in_order.probe, queue)
             .bind(column(lanes, |(lane, _)| stored(*lane)))
-            .bind(column(lanes, |(_, watermark)| watermark.unwrap_or_default().micros()))
+            .bind(column(lanes, |(_, watermark)| {
+                watermark.unwrap_or_default().micros()
+            }))
             .bind(cutoff.map(DbTime::micros));
         let rows = self.run(query).await?;
         let (header, of_lanes) = rows.split_first().ok_or(sqlx::Error::RowNotFound)?;
@@ -161,7 +168,8 @@ impl Lanes for Connected {
         let mut tx = self.begin().await?;
         let free_expired = of_queue(&outbox, &statements.lanes.free_expired, queue);
         free_expired.execute(&mut *tx).await?;
-        let unsorted = of_queue(&outbox, &statements.in_order.unsorted, queue).bind(i64::from(limit));
+        let unsorted =
+            of_queue(&outbox, &statements.in_order.unsorted, queue).bind(i64::from(limit));
         let (mut ids, mut lanes) = (Vec::new(), Vec::new());
         for row in unsorted.fetch_all(&mut *tx).await? {
             ids.push(row.id(0)?);
@@ -180,8 +188,13 @@ impl Lanes for Connected {
         queue: Queue<&str>,
         key: LaneKey,
     ) -> Result<Option<FirstInLine>, sqlx::Error> {
-        let query = of_key(&self.outbox, &self.outbox.postgres().in_order.first, queue, key)
-            .bind(i64::from(COUNTED));
+        let query = of_key(
+            &self.outbox,
+            &self.outbox.postgres().in_order.first,
+            queue,
+            key,
+        )
+        .bind(i64::from(COUNTED));
         let rows = self.run(query).await?;
         rows.first().map(FirstInLine::read).transpose()
     }
@@ -192,7 +205,12 @@ impl Lanes for Connected {
         key: LaneKey,
         entry: &Entry,
     ) -> Result<u64, sqlx::Error> {
-        let query = of_key(&self.outbox, &self.outbox.postgres().lanes.pass_over, queue, key);
+        let query = of_key(
+            &self.outbox,
+            &self.outbox.postgres().lanes.pass_over,
+            queue,
+            key,
+        );
         self.change(query, entry).await
     }
 

@@ -5,8 +5,8 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, ListedClaims, Reclaimed, micros, reclaim::reclaim,
-        row::Columns as _, sql::statements,
+        Claim, Claimed, ListedClaims, Reclaimed, micros, reclaim::reclaim, row::Columns as _,
+        sql::statements,
     },
     claim::{Rows, of_claim},
     session::Connected,

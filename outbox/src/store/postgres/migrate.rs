@@ -216,12 +216,20 @@ pub(super) async fn check_capture(store: &Postgres) -> Result<(), Error> {
     let rows = store.run(query).await.context(OPERATION)?;
     let names: Result<Vec<String>, sqlx::Error> = rows.iter().map(|row| row.try_get(0)).collect();
     let names = names.context(OPERATION)?.join("`, `");
-    if names.is_empty() || store.admin.subscribers().await.context(OPERATION)?.is_empty() {
+    if names.is_empty()
+        || store
+            .admin
+            .subscribers()
+            .await
+            .context(OPERATION)?
+            .is_empty()
+    {
         return Ok(());
     }
     Err(Error::config(format!(
         "the publication `{names}` also has the subscribers' copies of each message, under the message's topic; if you use it for \
-         change data capture, give it the row filter `WHERE (subscriber = '')`, or make its reader skip rows that have a subscriber"
+         change data capture, give it `publish = 'insert'` and the row filter `WHERE (subscriber = '')`, or make \
+         its reader skip rows that have a subscriber"
     )))
 }
 

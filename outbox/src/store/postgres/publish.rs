@@ -52,8 +52,16 @@ impl Statements {
             many: Notifying::returning_ids(insert(block!("sql/publish.sql", many)), signals),
             one_fresh: Notifying::one_row(insert(block!("sql/publish.sql", one_fresh)), signals),
             many_fresh: Notifying::all_rows(insert(block!("sql/publish.sql", many_fresh)), signals),
-            one_now: Notifying::in_version(insert(block!("sql/publish.sql", one_now)), signals, false),
-            many_alike: Notifying::in_version(insert(block!("sql/publish.sql", many_alike)), signals, true),
+            one_now: Notifying::in_version(
+                insert(block!("sql/publish.sql", one_now)),
+                signals,
+                false,
+            ),
+            many_alike: Notifying::in_version(
+                insert(block!("sql/publish.sql", many_alike)),
+                signals,
+                true,
+            ),
             existing: render(block!("sql/publish.sql", existing)),
             verify_transaction: render(block!("sql/publish.sql", verify_transaction)),
         }
@@ -107,14 +115,18 @@ struct Inserts<'a> {
 
 impl Inserts<'_> {
     fn query(&self, statement: impl Fn(&Statements) -> &Notifying) -> Query {
-        super::query(self.outbox, statement(&self.outbox.postgres().publish).of(self.outbox))
+        super::query(
+            self.outbox,
+            statement(&self.outbox.postgres().publish).of(self.outbox),
+        )
     }
 
     /// Returns a cheaper statement for fresh rows, if all are due immediately and differ only in id, key, payload and lane.
     fn alike(&self, rows: &[&Envelope]) -> Option<Query> {
         let first = rows.first()?;
         let is_alike = |row: &&Envelope| {
-            (row.topic, row.variant, &row.headers, row.expires) == (first.topic, first.variant, &first.headers, first.expires)
+            (row.topic, row.variant, &row.headers, row.expires)
+                == (first.topic, first.variant, &first.headers, first.expires)
                 && (row.lane == 0) == (first.lane == 0)
                 && row.due == Due::In(Duration::ZERO)
                 && !row.replaces
@@ -139,13 +151,16 @@ impl Inserts<'_> {
             });
         }
         let (after_ms, on_expiry, _) = first.options();
-        let query = shared(self.query(|sql| &sql.many_alike).bind(column(rows, |row| row.id)))
-            .bind(sparse(rows, |row| row.key.as_deref()))
-            .bind(column(rows, |row| Json(&row.payload)))
-            .bind(headers)
-            .bind(sparse(rows, |row| (row.lane != 0).then_some(row.lane)))
-            .bind(after_ms)
-            .bind(on_expiry);
+        let query = shared(
+            self.query(|sql| &sql.many_alike)
+                .bind(column(rows, |row| row.id)),
+        )
+        .bind(sparse(rows, |row| row.key.as_deref()))
+        .bind(column(rows, |row| Json(&row.payload)))
+        .bind(headers)
+        .bind(sparse(rows, |row| (row.lane != 0).then_some(row.lane)))
+        .bind(after_ms)
+        .bind(on_expiry);
         Some(query)
     }
 }
@@ -243,7 +258,10 @@ fn own_ids(rows: &[&Envelope]) -> Vec<Uuid> {
 }
 
 /// Like [`column()`], but leaves out trailing NULLs, because `unnest` pads a shorter array with them.
-fn sparse<'a, T>(rows: &[&'a Envelope], value: impl Fn(&'a Envelope) -> Option<T>) -> Vec<Option<T>> {
+fn sparse<'a, T>(
+    rows: &[&'a Envelope],
+    value: impl Fn(&'a Envelope) -> Option<T>,
+) -> Vec<Option<T>> {
     let last = rows.iter().rposition(|row| value(row).is_some());
     let rows = &rows[..last.map_or(0, |last| last + 1)];
     rows.iter().map(|row| value(row)).collect()

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::lane::LaneKey;
 
-statements!("sql/settle.sql": renew, renew_lanes, delete, keep, retry, dead, postpone, release, put_back,
+statements!("sql/settle.sql": renew, renew_lanes, delete, keep, retry, dead, postpone, release,
     held_up, dead_in_line, behind);
 
 #[async_trait]
@@ -39,7 +39,11 @@ impl Settles for Connected {
         }
         // A relay without ordered topics never gets here, and needs no privilege to update lanes.
         if !unwritten.is_empty() {
-            let query = of_leases(&self.outbox, &self.outbox.postgres().settle.renew_lanes, &unwritten);
+            let query = of_leases(
+                &self.outbox,
+                &self.outbox.postgres().settle.renew_lanes,
+                &unwritten,
+            );
             for row in &self.run(query.bind(micros(lease))).await? {
                 renewed.moved.push(lease_of(row)?);
             }
@@ -93,8 +97,6 @@ struct Sorted<'a> {
     dead: (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>),
     postpone: (Vec<Uuid>, Vec<Uuid>, Vec<i64>),
     release: (Vec<Uuid>, Vec<Uuid>, Vec<i32>, Vec<i32>),
-    /// The released rows of ordered topics. They are in `release` too, because only the table shows which of them are unwritten.
-    put_back: Vec<LeaseId>,
     held_up: HeldUp<'a>,
     dead_in_line: (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>, Vec<i64>),
     behind: (Vec<Uuid>, Vec<Uuid>, Vec<i32>, Vec<i64>),
@@ -126,14 +128,18 @@ impl<'a> Sorted<'a> {
             } => {
                 let row = (message, token, stored(*attempts), stored(*unsettled));
                 self.release.extend([row]);
-                self.put_back.extend(settlement.key.map(|_| settlement.lease));
             }
             Verdict::HeldUp { key, delay, text } => {
                 let row = (message, token, text.stored(), micros(*delay), key.column());
                 self.held_up.extend([row]);
             }
             Verdict::DeadInLine { blocks, text } => {
-                let row = (message, token, text.stored(), blocks.map_or(0, LaneKey::column));
+                let row = (
+                    message,
+                    token,
+                    text.stored(),
+                    blocks.map_or(0, LaneKey::column),
+                );
                 self.dead_in_line.extend([row]);
             }
             Verdict::Behind { key, attempts } => {
@@ -176,9 +182,6 @@ impl<'a> Sorted<'a> {
         if !ids.is_empty() {
             let release = super::query(outbox, &sql.release).bind(ids).bind(tokens);
             statements.push(release.bind(attempts).bind(unsettled));
-        }
-        if !self.put_back.is_empty() {
-            statements.push(of_leases(outbox, &sql.put_back, &self.put_back));
         }
         let (ids, tokens, texts, delays, keys) = self.held_up;
         if !ids.is_empty() {

@@ -61,7 +61,9 @@ impl Columns for PgRow {
         if value.is_null() {
             return Ok(false);
         }
-        let flag = value.as_bytes().map(|bytes| bytes.iter().any(|byte| *byte != 0));
+        let flag = value
+            .as_bytes()
+            .map(|bytes| bytes.iter().any(|byte| *byte != 0));
         flag.map_err(|error| undecodable(column, error))
     }
 
@@ -101,7 +103,6 @@ pub(in crate::store) fn bind(outbox: &Prepared, Sql { text, values }: Sql) -> Qu
             Value::Time(time) | Value::Since(time) => query.bind(time.map(DbTime::micros)),
             Value::Duration(duration) => query.bind(micros(duration)),
             Value::Texts(texts) => query.bind(texts),
-            Value::Ints(numbers) => query.bind(numbers),
         },
     )
 }

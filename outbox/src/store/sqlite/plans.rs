@@ -56,7 +56,10 @@ async fn no_plan_depends_on_statistics() {
     }
     for name in ["stats", "failing"] {
         let walk = find(include_str!("sql/routes.sql"), "walk");
-        render(&format!("{walk}\n{}", find(include_str!("sql/stats.sql"), name)));
+        render(&format!(
+            "{walk}\n{}",
+            find(include_str!("sql/stats.sql"), name)
+        ));
     }
     let statements = statements.take();
     assert!(statements.len() > 30);

@@ -103,6 +103,5 @@ pub(in crate::store) fn bind(Sql { text, values }: Sql) -> Query {
             Value::Since(time) => query.bind(time.map(DbTime::ceil_millis)),
             Value::Duration(duration) => query.bind(millis(duration)),
             Value::Texts(texts) => query.bind(json!(texts).to_string()),
-            Value::Ints(numbers) => query.bind(json!(numbers).to_string()),
         })
 }

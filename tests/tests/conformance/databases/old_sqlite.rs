@@ -215,7 +215,11 @@ async fn the_columns_of_format_9_reject_values_of_another_type(db: Db) {
         assert!(accepted.is_some(), "{valid} in {column}");
         let all = ["x'35'", "5.5", "'x'"];
         // Any text, and any number as text, is a value of the right type for `subscriber`.
-        let invalid = if column == "subscriber" { &all[..1] } else { &all[..] };
+        let invalid = if column == "subscriber" {
+            &all[..1]
+        } else {
+            &all[..]
+        };
         for &value in invalid {
             let accepted = stored(&db, "outbox", row, (column, value)).await;
             assert_eq!(accepted, None, "{value} in {column}");

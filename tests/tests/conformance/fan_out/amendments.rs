@@ -90,7 +90,10 @@ async fn a_message_that_one_subscriber_has_handled_is_running(db: Db) {
     let team = Team::succeeding();
     let published = publish(&db, &Task::named("one").publication().dedup_key("k")).await;
     drained(&relay!(db, MAILER, team)).await;
-    for message in [MessageRef::from(&published), MessageRef::dedup_key::<Task>("k")] {
+    for message in [
+        MessageRef::from(&published),
+        MessageRef::dedup_key::<Task>("k"),
+    ] {
         assert_eq!(cancel(&db, message.clone()).await, Cancellation::Running);
         assert_eq!(postpone(&db, message).await, Rescheduling::Running);
     }
@@ -102,10 +105,16 @@ async fn a_message_that_one_subscriber_has_handled_is_running(db: Db) {
 async fn an_id_is_a_duplicate_while_any_copy_exists(db: Db) {
     subscribe(&db).await;
     let (team, id, task) = (Team::succeeding(), Uuid::new_v4(), Task::named("one"));
-    assert_eq!(publish(&db, &task.publication().id(id)).await.fate, Fate::New);
+    assert_eq!(
+        publish(&db, &task.publication().id(id)).await.fate,
+        Fate::New
+    );
     drained(&relay!(db, MAILER, team)).await;
     let again = publish(&db, &task.publication().id(id)).await.fate;
-    assert!(matches!(again, Fate::Duplicate { id: found, .. } if found == id), "{again:?}");
+    assert!(
+        matches!(again, Fate::Duplicate { id: found, .. } if found == id),
+        "{again:?}"
+    );
     drained(&relay!(db, SEARCH, team)).await;
     drained(&relay!(db, MAILER, team)).await;
     assert_eq!(team.starts(), [once(&["one"]), once(&["one"]), once(&[])]);
@@ -120,7 +129,11 @@ async fn a_subscriber_gets_the_same_id_for_the_same_message(db: Db) {
     }
     let ids = |recorder: &outbox_tests::Recorder| {
         let deliveries = recorder.calls().into_iter().map(|call| call.delivery);
-        Vec::from_iter(deliveries.inspect(|delivery| assert_eq!(delivery.message_id(), id)).map(|delivery| Delivery::id(&delivery)))
+        Vec::from_iter(
+            deliveries
+                .inspect(|delivery| assert_eq!(delivery.message_id(), id))
+                .map(|delivery| Delivery::id(&delivery)),
+        )
     };
     let (search, mailer) = (ids(&team.search.0), ids(&team.mailer.0));
     assert_eq!(search, [search[0]; 2]);
@@ -133,11 +146,19 @@ async fn headers_that_a_handler_passes_on_do_not_change_the_identity(db: Db) {
     let relay = relay!(db, ALL, team);
     publish(&db, &Task::named("cause").publication().header("a", "b")).await;
     drained(&relay).await;
-    let (cause, effect) = (team.search.0.calls().remove(0).delivery, Task::named("effect"));
+    let (cause, effect) = (
+        team.search.0.calls().remove(0).delivery,
+        Task::named("effect"),
+    );
     let headers = cause.headers().iter();
-    let effect = headers.fold(effect.publication(), |effect, (name, value)| effect.header(name, value));
+    let effect = headers.fold(effect.publication(), |effect, (name, value)| {
+        effect.header(name, value)
+    });
     let id = publish(&db, &effect).await.id;
-    assert_eq!(db.row(id).await.expect("is stored").headers.as_deref(), Some(r#"{"a":"b"}"#));
+    assert_eq!(
+        db.row(id).await.expect("is stored").headers.as_deref(),
+        Some(r#"{"a":"b"}"#)
+    );
     drained(&relay).await;
     for recorder in [&team.mailer.0, &team.search.0, &team.plain] {
         assert_eq!(recorder.calls()[1].delivery.message_id(), id);

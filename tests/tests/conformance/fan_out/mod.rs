@@ -1,5 +1,5 @@
 //! Topics with several subscribers.
 
+mod amendments;
 mod subscribers;
 pub(crate) mod subscriptions;
-mod amendments;

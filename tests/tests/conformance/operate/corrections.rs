@@ -69,7 +69,10 @@ async fn a_row_with_an_invalid_topic_becomes_a_dead_letter_that_says_why(db: Db)
     for (topic, _) in cases {
         ids.push(with_topic(&db, topic).await);
     }
-    let (good, unserved) = (with_topic(&db, TASK).await, with_topic(&db, "py.valid").await);
+    let (good, unserved) = (
+        with_topic(&db, TASK).await,
+        with_topic(&db, "py.valid").await,
+    );
     let recorder = drain(&db).await;
     assert_eq!((recorder.calls().len(), recorder.starts(good)), (1, 1));
     assert_eq!(row(&db, unserved).await.state, "pending");
@@ -77,12 +80,18 @@ async fn a_row_with_an_invalid_topic_becomes_a_dead_letter_that_says_why(db: Db)
         let dead = row(&db, id).await;
         assert_eq!(dead.state, "dead", "{topic:?}");
         let error = dead.last_text();
-        assert!(error.contains(wrong) && error.contains("--set-topic"), "{error}");
+        assert!(
+            error.contains(wrong) && error.contains("--set-topic"),
+            "{error}"
+        );
         assert!(!error.contains(char::is_control), "{error:?}");
         assert_eq!(listed(&db, topic).await, [(id, topic.to_owned())]);
     }
     assert!(listed(&db, TASK).await.is_empty());
-    assert_eq!(letters(&db).reasons().await.expect("counts").len(), cases.len());
+    assert_eq!(
+        letters(&db).reasons().await.expect("counts").len(),
+        cases.len()
+    );
 }
 
 async fn a_running_relay_dead_letters_a_row_with_an_invalid_topic(db: Db) {
@@ -115,7 +124,8 @@ async fn an_invalid_topic_is_not_mistaken_for_a_subscriber(db: Db) {
     assert!(listed(&db, TASK).await.is_empty());
     assert!(letters(&db).discard(id, "no use").await.expect("discards"));
     for table in ["outbox_discarded", "outbox_journal"] {
-        let whole = format!("SELECT count(*) FROM {table} WHERE topic = '{name}' AND subscriber = ''");
+        let whole =
+            format!("SELECT count(*) FROM {table} WHERE topic = '{name}' AND subscriber = ''");
         assert_eq!(db.scalar(&whole).await, 1, "{table}");
     }
     let notes = letters(&db).topic(name).discarded().await;
@@ -164,12 +174,20 @@ async fn headers_that_are_not_strings_are_shown_and_can_be_corrected(db: Db) {
     assert_eq!(inspected.expect("a dead letter").headers, contents.headers);
 
     let correction = Correction::new().headers(contents.headers);
-    assert!(letters(&db).redrive_corrected(id, correction).await.expect("redrives"));
+    assert!(
+        letters(&db)
+            .redrive_corrected(id, correction)
+            .await
+            .expect("redrives")
+    );
     let stored = row(&db, id).await.headers;
     assert_eq!(stored.as_deref(), Some(r#"{"retries":"3","to":"ann"}"#));
     assert_eq!(drain(&db).await.starts(id), 1);
     let filter = last_entry(&db).await.filter;
-    assert_eq!(filter.as_deref(), Some(r#"{"new_headers":["retries","to"]}"#));
+    assert_eq!(
+        filter.as_deref(),
+        Some(r#"{"new_headers":["retries","to"]}"#)
+    );
 }
 
 async fn an_invalid_correction_changes_nothing(db: Db) {
@@ -177,7 +195,12 @@ async fn an_invalid_correction_changes_nothing(db: Db) {
     let plain = insert(&db, "plain", &[dead, ("dedup_key", "'once'")]).await;
     let copy = insert(&db, "copy", &[dead, ("subscriber", "'mailer'")]).await;
     let sealed = insert(&db, "sealed", &[dead, ("sealed", "TRUE")]).await;
-    insert(&db, "first", &[("topic", "'lab.taken'"), ("dedup_key", "'once'")]).await;
+    insert(
+        &db,
+        "first",
+        &[("topic", "'lab.taken'"), ("dedup_key", "'once'")],
+    )
+    .await;
     let to = |topic: &str| Correction::new().topic(topic);
     let with = |name: &str, value: &str| to("lab.errand").headers([(name, value)]);
     for (id, correction, why) in [
@@ -194,7 +217,10 @@ async fn an_invalid_correction_changes_nothing(db: Db) {
         let before = row(&db, id).await;
         let error = letters(&db).redrive_corrected(id, correction).await;
         let error = error.expect_err(why);
-        assert!(error.is_invalid() && error.to_string().contains(why), "{error}");
+        assert!(
+            error.is_invalid() && error.to_string().contains(why),
+            "{error}"
+        );
         assert_eq!(row(&db, id).await, before, "{why}");
     }
     assert_eq!(db.scalar("SELECT count(*) FROM outbox_journal").await, 0);
@@ -223,10 +249,17 @@ async fn a_redrive_lifts_the_expiry_and_keeps_the_position(db: Db) {
 
     assert_eq!(letters(&db).redrive_all().await.expect("redrives"), 3);
     assert_eq!(db.count("on_expiry = 'deliver'").await, 2);
-    assert_eq!(db.count("lane = 5 AND blocked_key = 7 AND on_expiry IS NULL").await, 1);
+    assert_eq!(
+        db.count("lane = 5 AND blocked_key = 7 AND on_expiry IS NULL")
+            .await,
+        1
+    );
     assert_eq!(row(&db, in_lane).await.available_at, position);
     let recorder = drain(&db).await;
-    assert_eq!((recorder.starts(by_header), recorder.starts(by_columns)), (1, 1));
+    assert_eq!(
+        (recorder.starts(by_header), recorder.starts(by_columns)),
+        (1, 1)
+    );
 }
 
 async fn a_filter_by_topic_includes_its_subscribers(db: Db) {
@@ -236,7 +269,12 @@ async fn a_filter_by_topic_includes_its_subscribers(db: Db) {
         ("'mailer'", "lab.task@mailer"),
         ("'(unnamed)'", "lab.task@"),
     ] {
-        let id = insert(&db, "task", &[("state", "'dead'"), ("subscriber", subscriber)]).await;
+        let id = insert(
+            &db,
+            "task",
+            &[("state", "'dead'"), ("subscriber", subscriber)],
+        )
+        .await;
         all.push((id, name.to_owned()));
     }
     for (id, name) in &all[1..] {
@@ -251,6 +289,10 @@ async fn a_filter_by_topic_includes_its_subscribers(db: Db) {
     for (name, count) in [(TASK, 3), ("lab.task@mailer", 1), ("lab.task@", 1)] {
         let notes = letters(&db).topic(name).discarded().await.expect("lists");
         let entries = each!(db, pool => db.outbox().journal(pool).topic(name).list().await);
-        assert_eq!((notes.len(), entries.expect("lists").len()), (count, count), "{name}");
+        assert_eq!(
+            (notes.len(), entries.expect("lists").len()),
+            (count, count),
+            "{name}"
+        );
     }
 }

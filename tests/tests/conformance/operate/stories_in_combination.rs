@@ -7,7 +7,7 @@ use outbox_tests::{
     Db, Gate, Recorder,
     accounts::{ACCOUNTS, AccountChanged, Judge, change},
     each, eventually, on_every_database,
-    recorder::{TASK, Task},
+    recorder::TASK,
     relay,
     team::{self, Search, Team},
     wait::{LONG, secs, within},
@@ -87,14 +87,21 @@ async fn a_published_id_reports_the_copy_that_needs_attention(db: Db) {
     assert_eq!((&*dead.topic, dead.message_id), ("lab.task@search", id));
     let topics: Vec<_> = dead.copies.iter().map(|copy| &*copy.topic).collect();
     assert_eq!(topics, ["lab.task@", "lab.task@mailer", "lab.task@search"]);
-    assert_eq!(story(&db, MessageRef::dedup_key_of(TASK, "once")).await, dead);
+    assert_eq!(
+        story(&db, MessageRef::dedup_key_of(TASK, "once")).await,
+        dead
+    );
 
     let mailed = story(&db, dead.copies[1].id).await;
-    assert!(matches!(mailed.standing, Standing::Delivered { .. }), "{mailed:?}");
+    assert!(
+        matches!(mailed.standing, Standing::Delivered { .. }),
+        "{mailed:?}"
+    );
     assert_eq!(mailed.copies, dead.copies);
 
     // Without retention, no row with the published id is left.
-    db.execute("DELETE FROM outbox WHERE state = 'delivered'").await;
+    db.execute("DELETE FROM outbox WHERE state = 'delivered'")
+        .await;
     assert_eq!(story(&db, id).await.id, dead.id);
     let contents = each!(db, pool => db.outbox().contents(pool, id).await).expect("reads");
     assert!(contents.is_some_and(|contents| contents.payload.contains("task")));
@@ -102,7 +109,10 @@ async fn a_published_id_reports_the_copy_that_needs_attention(db: Db) {
     each!(db, pool => db.outbox().dead_letters(pool).discard(dead.id, "obsolete").await)
         .expect("discards");
     let discarded = story(&db, id).await;
-    assert!(matches!(discarded.standing, Standing::Discarded { .. }), "{discarded:?}");
+    assert!(
+        matches!(discarded.standing, Standing::Discarded { .. }),
+        "{discarded:?}"
+    );
     assert_eq!((discarded.id, discarded.message_id), (dead.id, id));
 }
 
@@ -111,7 +121,10 @@ async fn a_delayed_message_of_a_topic_with_subscribers_is_scheduled(db: Db) {
     let id = insert(&db, "later", &[("available_at", &db.ahead(secs(3_600)))]).await;
     has_a_live_relay(&db).await;
     let standing = standing(&db, id).await;
-    assert!(matches!(standing, Standing::Scheduled { .. }), "{standing:?}");
+    assert!(
+        matches!(standing, Standing::Scheduled { .. }),
+        "{standing:?}"
+    );
     relay.shutdown().await.expect("stops");
 }
 
@@ -119,7 +132,8 @@ async fn an_ordered_message_in_flight_is_running_and_counted(db: Db) {
     let gate = Gate::closed();
     let id = publish_change(&db, 1).await;
     let relay = relay!(db, ACCOUNTS, Judge::gated(&gate, Duration::ZERO)).spawn();
-    let is_running = |story: &Story| matches!(story.standing, Standing::Running { relay: Some(_), .. });
+    let is_running =
+        |story: &Story| matches!(story.standing, Standing::Running { relay: Some(_), .. });
     let running = eventually(LONG, || story(&db, id), is_running).await;
     assert_eq!(running.attempts, 1);
     let route = routes(&db).await.remove(0);
@@ -129,9 +143,11 @@ async fn an_ordered_message_in_flight_is_running_and_counted(db: Db) {
 }
 
 async fn a_key_with_only_retained_messages_is_not_blocked(db: Db) {
-    let judge = Judge::new(Duration::ZERO, |_, number, attempt| match (number, attempt) {
-        (1, 1) => Err(HandlerError::retry("not yet")),
-        _ => Ok(()),
+    let judge = Judge::new(Duration::ZERO, |_, number, attempt| {
+        match (number, attempt) {
+            (1, 1) => Err(HandlerError::retry("not yet")),
+            _ => Ok(()),
+        }
     });
     change(&db, &["a"], 1..=2).await;
     let keeping = Retention::new().delivered(secs(3_600));
@@ -150,21 +166,35 @@ async fn a_blocked_key_is_counted_once_and_names_its_failed_message(db: Db) {
         by: first,
         is_dead: false,
     };
-    eventually(LONG, || standing(&db, second), |standing| *standing == held_up).await;
+    eventually(
+        LONG,
+        || standing(&db, second),
+        |standing| *standing == held_up,
+    )
+    .await;
     has_a_live_relay(&db).await;
     let failing = standing(&db, first).await;
     let later = SystemTime::now() + secs(3_000);
-    assert!(matches!(failing, Standing::Failing { until } if until > later), "{failing:?}");
+    assert!(
+        matches!(failing, Standing::Failing { until } if until > later),
+        "{failing:?}"
+    );
     relay.shutdown().await.expect("stops");
 
     // The failed message has a later version than the message behind it.
-    db.execute(&format!("UPDATE outbox SET version = 2 WHERE id = {}", db.uuid(first)))
-        .await;
+    db.execute(&format!(
+        "UPDATE outbox SET version = 2 WHERE id = {}",
+        db.uuid(first)
+    ))
+    .await;
     let counts = routes(&db).await.into_iter();
     let counts = counts.map(|route| (route.version, route.held_up, route.failing));
     assert_eq!(counts.collect::<Vec<_>>(), [(1, 0, 0), (2, 1, 1)]);
     let keys = each!(db, pool => db.outbox().held_up(pool, "lab.account").await).expect("lists");
-    let keys: Vec<_> = keys.iter().map(|key| (key.id, &*key.error, key.waiting)).collect();
+    let keys: Vec<_> = keys
+        .iter()
+        .map(|key| (key.id, &*key.error, key.waiting))
+        .collect();
     assert_eq!(keys, [(first, "no", 2)]);
     assert_eq!(standing(&db, second).await, held_up);
     assert_eq!(standing(&db, first).await, Standing::Unrouted);
@@ -174,7 +204,10 @@ async fn unorder_removes_the_record_of_the_order(db: Db) {
     let relay = relay!(db, ACCOUNTS, Judge::content());
     within(LONG, relay.drain()).await.expect("drains");
     insert(&db, "plain", &[("topic", "'lab.account'")]).await;
-    assert!(routes(&db).await[0].ordered, "no row is in a lane, but the topic is recorded");
+    assert!(
+        routes(&db).await[0].ordered,
+        "no row is in a lane, but the topic is recorded"
+    );
     each!(db, pool => db.outbox().unorder(pool, "lab.account").await).expect("unorders");
     assert!(!routes(&db).await[0].ordered);
 }

@@ -89,8 +89,7 @@ async fn a_late_commit_does_not_wait_for_other_keys_in_flight(db: Db) {
     let accounts: Vec<_> = (0..400).map(|n| n.to_string()).collect();
     let accounts: Vec<_> = accounts.iter().map(String::as_str).collect();
     change(&db, &accounts, 1..=1).await;
-    let of_one_lane =
-        "SELECT key::bigint FROM outbox WHERE lane = (SELECT min(lane) FROM outbox)";
+    let of_one_lane = "SELECT key::bigint FROM outbox WHERE lane = (SELECT min(lane) FROM outbox)";
     let accounts = db.scalars(of_one_lane).await;
     db.execute("DELETE FROM outbox").await;
 

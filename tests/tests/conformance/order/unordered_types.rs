@@ -24,7 +24,11 @@ struct Unordered {
 }
 
 #[outbox::handler]
-async fn take(change: Unordered, State(recorder): State<Recorder>, delivery: outbox::Delivery) -> Result<(), outbox::HandlerError> {
+async fn take(
+    change: Unordered,
+    State(recorder): State<Recorder>,
+    delivery: outbox::Delivery,
+) -> Result<(), outbox::HandlerError> {
     recorder.run(change.account, change.number, delivery).await
 }
 
@@ -37,7 +41,12 @@ async fn the_relay_reports_ordered_messages_until_they_are_made_unordered(db: Db
     let unordered = each!(db, pool => db.outbox().unorder(pool, "lab.account").await);
     assert_eq!(unordered.expect("unorders"), 2);
     all_delivered(&db).await;
-    eventually(LONG, || async { relay.health() }, |health| *health == Health::Live).await;
+    eventually(
+        LONG,
+        || async { relay.health() },
+        |health| *health == Health::Live,
+    )
+    .await;
     relay.shutdown().await.expect("stops");
 }
 
@@ -49,7 +58,17 @@ async fn the_relay_leaves_plain_rows_to_a_relay_that_holds_the_lanes(db: Db) {
         "INSERT INTO outbox_lanes (topic, subscriber, lane, holder, held_until) VALUES ('lab.account', '', 1, {holder}, {until})"
     ))
     .await;
-    assert_eq!(drained(&relay!(db, UNORDERED, Recorder::succeeding())).await.claimed, 0);
+    assert_eq!(
+        drained(&relay!(db, UNORDERED, Recorder::succeeding()))
+            .await
+            .claimed,
+        0
+    );
     db.execute("DELETE FROM outbox_lanes").await;
-    assert_eq!(drained(&relay!(db, ACCOUNTS, Judge::content())).await.delivered, 1);
+    assert_eq!(
+        drained(&relay!(db, ACCOUNTS, Judge::content()))
+            .await
+            .delivered,
+        1
+    );
 }

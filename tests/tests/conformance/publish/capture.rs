@@ -239,11 +239,25 @@ async fn a_row_filter_has_each_message_once_with_order_subscribers_and_tenants(_
     for relay in &relays {
         within(LONG, relay.drain()).await.expect("subscribes");
     }
-    let warning = outbox.check_capture(pool).await.expect_err("it would see the copies");
-    assert!(warning.to_string().contains("`outbox_messages`"), "{warning}");
-    run(pool, r#"ALTER PUBLICATION outbox_messages SET TABLE "public"."outbox" WHERE (subscriber = '')"#).await;
+    let warning = outbox
+        .check_capture(pool)
+        .await
+        .expect_err("it would see the copies");
+    assert!(
+        warning.to_string().contains("`outbox_messages`"),
+        "{warning}"
+    );
+    run(
+        pool,
+        r#"ALTER PUBLICATION outbox_messages SET TABLE "public"."outbox" WHERE (subscriber = '')"#,
+    )
+    .await;
     outbox.check_capture(pool).await.expect("it has the filter");
-    run(pool, "SELECT pg_create_logical_replication_slot('reader', 'pgoutput')").await;
+    run(
+        pool,
+        "SELECT pg_create_logical_replication_slot('reader', 'pgoutput')",
+    )
+    .await;
 
     let published = publish_ordered_and_tenants(&db, &outbox).await;
     for relay in &relays {

@@ -224,7 +224,9 @@ async fn the_function_wakes_the_relays_of_its_own_table(db: Db) {
 
 async fn the_function_stores_its_options_and_skips_duplicates(db: Db) {
     async fn returns(db: &Db, options: &str, answer: &str) {
-        let call = format!("SELECT count(*) FROM outbox_publish('lab.task', '{{}}', {options}) AS id WHERE id {answer}");
+        let call = format!(
+            "SELECT count(*) FROM outbox_publish('lab.task', '{{}}', {options}) AS id WHERE id {answer}"
+        );
         assert_eq!(db.scalar(&call).await, 1, "{options}");
     }
     let id = "01890a5d-ac96-774b-bcce-b302099a8057";
@@ -257,9 +259,15 @@ async fn the_function_rejects_invalid_messages(db: Db) {
         ("'lab.task', '{}', key => repeat('k', 1025)", "key must"),
         ("'lab.task', '{}', headers => '[]'", "headers must"),
         (r#"'lab.task', '{}', headers => '{"n": 1}'"#, "strings"),
-        (r#"'lab.task', '{}', headers => '{"outbox-replaces": "0"}'"#, "reserved"),
+        (
+            r#"'lab.task', '{}', headers => '{"outbox-replaces": "0"}'"#,
+            "reserved",
+        ),
         ("'lab.task', '{}', delay => '-1 s'", "delay must"),
-        ("'lab.task', '{}', expires_after => '0'", "expires_after must"),
+        (
+            "'lab.task', '{}', expires_after => '0'",
+            "expires_after must",
+        ),
         ("'lab.task', '{}', on_expiry => 'drop'", "on_expiry must"),
     ] {
         let error = run(&db, &format!("SELECT outbox_publish({arguments})")).expect_err(arguments);

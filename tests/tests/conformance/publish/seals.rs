@@ -280,13 +280,22 @@ async fn take_fields(fields: Fields) {
 async fn take_dated(_: Dated) {}
 
 async fn neither_version_nor_payload_decides_whether_a_message_is_sealed(db: Db) {
-    static BOTH: outbox::Router = outbox::router![take_fields, take_dated];
+    static BOTH: Router = outbox::router![take_fields, take_dated];
     let chosen = [("outbox-sealed".to_owned(), "2026".to_owned())].into();
-    db.publish(&Fields { chosen, customer: 1 }).await;
+    db.publish(&Fields {
+        chosen,
+        customer: 1,
+    })
+    .await;
     let (sealing, mut tx) = (Keys::named("2026").outbox(&db), db.begin().await);
     sealing.publish(&Dated, &mut tx).await.expect("publishes");
     tx.commit().await;
-    assert_eq!(drained(&relay!(db, BOTH, (); outbox(&sealing))).await.delivered, 2);
+    assert_eq!(
+        drained(&relay!(db, BOTH, (); outbox(&sealing)))
+            .await
+            .delivered,
+        2
+    );
 }
 
 async fn a_message_that_cannot_be_sealed_is_rejected(db: Db) {

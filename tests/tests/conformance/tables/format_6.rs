@@ -131,19 +131,34 @@ async fn is_decoded(db: &Db) {
         ("outbox WHERE topic LIKE '%@%' OR topic LIKE '%/%'", 0),
         ("outbox WHERE version <> 1", 0),
         ("outbox WHERE subscriber <> '' AND message_id IS NULL", 0),
-        ("outbox WHERE blocked_key = -7396461169294001478 AND lane = 12 AND state = 'dead'", 2),
+        (
+            "outbox WHERE blocked_key = -7396461169294001478 AND lane = 12 AND state = 'dead'",
+            2,
+        ),
         ("outbox WHERE sealed", 5),
         ("outbox WHERE share > 0", 2),
         ("outbox WHERE expires_after_ms IN (1000, 630720000000)", 2),
         ("outbox WHERE late_replacements = 0", 1),
         ("outbox WHERE headers IS NOT NULL", 2),
         ("outbox_pauses", 1),
-        ("outbox_pauses WHERE topic = 'users.joined' AND subscriber = 'search'", 1),
-        ("outbox_settings WHERE name = 'environment' AND value = 'prod'", 1),
+        (
+            "outbox_pauses WHERE topic = 'users.joined' AND subscriber = 'search'",
+            1,
+        ),
+        (
+            "outbox_settings WHERE name = 'environment' AND value = 'prod'",
+            1,
+        ),
         ("outbox_settings WHERE name = 'transition'", 1),
         ("outbox_subscribers", 4),
-        ("outbox_schedules WHERE topic = 'reports.yearly' AND last_tick IS NOT NULL", 1),
-        ("outbox_journal WHERE topic = 'users.joined' AND subscriber = 'search'", 1),
+        (
+            "outbox_schedules WHERE topic = 'reports.yearly' AND last_tick IS NOT NULL",
+            1,
+        ),
+        (
+            "outbox_journal WHERE topic = 'users.joined' AND subscriber = 'search'",
+            1,
+        ),
         ("outbox_inbox", 2),
     ] {
         let found = db.scalar(&format!("SELECT count(*) FROM {rows}")).await;

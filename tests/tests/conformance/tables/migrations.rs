@@ -18,12 +18,12 @@ on_every_database! {
         newer_tables_are_used_while_they_are_compatible,
         newer_tables_are_rejected_once_they_are_incompatible,
     ],
+    // sqlx's own migrator uses prepared statements that outlive a transaction.
+    unpooled: [the_applications_own_migrations_are_left_alone],
     postgres: [
         a_large_table_is_decoded_in_chunks_and_an_interruption_loses_nothing,
         the_constraint_names_the_broken_rule_without_the_message,
     ],
-    // sqlx's own migrator uses prepared statements that outlive a transaction.
-    unpooled: [the_applications_own_migrations_are_left_alone]
 }
 
 async fn the_applications_own_migrations_are_left_alone(db: Db) {
@@ -179,7 +179,8 @@ async fn a_large_table_is_decoded_in_chunks_and_an_interruption_loses_nothing(db
     )
     .await;
     each!(db, pool => db.outbox().migrate(pool).await).expect_err("is interrupted");
-    let decoded = "topic = 'lab.task' AND subscriber = 'audit' AND lane = 8 AND message_id = id AND seq = 0";
+    let decoded =
+        "topic = 'lab.task' AND subscriber = 'audit' AND lane = 8 AND message_id = id AND seq = 0";
     assert_eq!(db.count(decoded).await, 10_000, "whole chunks are kept");
     let error = each!(db, pool => db.outbox().check(pool).await).expect_err("no relay may start");
     assert!(error.is_schema_mismatch(), "{error}");

@@ -208,7 +208,10 @@ async fn released_programs_keep_their_order_tenants_seals_expiry_and_replacement
         ("share > 0", 1),
         ("sealed", 2),
         ("late_replacements IS NOT NULL AND NOT sealed", 1),
-        ("expires_after_ms = 3600000 AND expires_from > created_at", 1),
+        (
+            "expires_after_ms = 3600000 AND expires_from > created_at",
+            1,
+        ),
         ("version <> 1 OR headers IS NOT NULL", 0),
     ] {
         assert_eq!(db.count(condition).await, rows, "{condition}");

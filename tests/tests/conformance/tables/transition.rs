@@ -125,8 +125,10 @@ async fn the_way_back_names_data_that_format_6_cannot_hold(db: Db) {
     let db = db.empty().await;
     each!(db, pool => db.outbox().migrate(pool).await).expect("migrates");
     let all = versions(&db).await;
-    db.execute("INSERT INTO outbox (topic, version, share, payload) VALUES ('lab.large', 10000, 1, '{}')")
-        .await;
+    db.execute(
+        "INSERT INTO outbox (topic, version, share, payload) VALUES ('lab.large', 10000, 1, '{}')",
+    )
+    .await;
     let refusal = go_down(&db).expect_err("a tag has no room");
     assert!(refusal.contains("lab.large"), "{refusal}");
     assert_eq!(versions(&db).await, all);
@@ -159,7 +161,10 @@ async fn only_an_upgrade_needs_the_trigger_privilege(db: Db) {
     let error = migrate(&old, others).await.expect_err("lacks TRIGGER");
     let text = error.to_string();
     assert!(error.is_config(), "{text}");
-    assert!(text.contains("GRANT") && text.contains("TRIGGER ON"), "{text}");
+    assert!(
+        text.contains("GRANT") && text.contains("TRIGGER ON"),
+        "{text}"
+    );
     // Older relays still work.
     old.scalar("SELECT count(*) FROM outbox FORCE INDEX (phase), outbox_paused")
         .await;

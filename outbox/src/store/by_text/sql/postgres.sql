@@ -69,9 +69,9 @@ ORDER BY subscriber
 FOR UPDATE;
 
 -- name: cancel
--- Binds `[id]`.
-DELETE FROM "public"."outbox" WHERE id = ($1::text::json->>0)::uuid AND state = 'pending'
-RETURNING id::text AS answer;
+-- Binds `[id]`. During the transition, a trigger recognizes the `cancel` of older publishers by its text, which has no alias.
+DELETE FROM "public"."outbox" AS o WHERE o.id = ($1::text::json->>0)::uuid AND o.state = 'pending'
+RETURNING o.id::text AS answer;
 
 -- name: reschedule
 -- Binds `[id, delay, at]`. A row that was left unsettled becomes due by `leased_until`, so that column moves too. If the message has

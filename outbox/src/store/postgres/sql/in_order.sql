@@ -34,7 +34,7 @@ WITH RECURSIVE walk AS (
 SELECT (SELECT min(available_at) FROM variants WHERE variants.lane = scanned.lane),
     CASE WHEN scanned.lane = 0 THEN (
         SELECT min(o.leased_until) FROM "public"."outbox" AS o
-        WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, 0) AND o.unsettled > 0
+        WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, 0) AND o.unsettled > 0 AND o.state IN ('pending', 'processing')
     ) ELSE (
         SELECT o.available_at FROM "public"."outbox" AS o
         WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, scanned.lane)
@@ -79,7 +79,7 @@ ORDER BY scanned.n;
     SELECT available_at, seq, id FROM variants WHERE lane = 0
     UNION ALL
     SELECT o.available_at, o.seq, o.id FROM "public"."outbox" AS o
-    WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, 0) AND o.unsettled > 0
+    WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, 0) AND o.unsettled > 0 AND o.state IN ('pending', 'processing')
     UNION ALL
     SELECT LEAST(statement_timestamp(), timestamptz 'epoch' + $9 * interval '1 microsecond'), 9223372036854775807,
         uuid 'ffffffff-ffff-ffff-ffff-ffffffffffff'

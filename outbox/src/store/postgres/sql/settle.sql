@@ -114,31 +114,15 @@ WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token
 RETURNING o.id;
 
 -- name: release
--- A row that was already unsettled before this claim gets an expired lease, so that it is reclaimed.
+-- A row that was already unsettled before this claim gets an expired lease, so that it is reclaimed. An unwritten row
+-- loses its token too. Otherwise a release that is sent again could end the claim of the lane's next holder.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', attempts = settled.attempts, unsettled = settled.unsettled, fencing_token = NULL,
     leased_until = CASE WHEN settled.unsettled > 0 THEN statement_timestamp() END
 FROM unnest($1::uuid[], $2::uuid[], $3::int[], $4::int[]) AS settled (id, fencing_token, attempts, unsettled)
-WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token AND o.state = 'processing'
+WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token
+    AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
 RETURNING o.id;
-
--- name: put_back
--- Releases unwritten rows, by removing them from their lanes' `in_flight` lists.
-WITH back AS MATERIALIZED (
-    SELECT o.id, o.topic, o.subscriber, o.lane FROM "public"."outbox" AS o
-    WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'pending'
-        AND ((o.id, o.fencing_token) IN (SELECT * FROM unnest($1::uuid[], $2::uuid[]))) IS TRUE
-), lanes AS MATERIALIZED (
-    SELECT locked.* FROM (SELECT DISTINCT topic, subscriber, lane FROM back ORDER BY topic, subscriber, lane) AS asked, LATERAL (
-        SELECT l.topic, l.subscriber, l.lane FROM "public"."outbox_lanes" AS l
-        WHERE (l.topic, l.subscriber, l.lane) = (asked.topic, asked.subscriber, asked.lane)
-        FOR NO KEY UPDATE) AS locked
-), forgotten AS (
-    UPDATE "public"."outbox_lanes" AS l
-    SET in_flight = ARRAY(SELECT listed.id FROM unnest(l.in_flight) AS listed (id) WHERE listed.id NOT IN (SELECT id FROM back))
-    FROM lanes WHERE l.topic = ANY(ARRAY[lanes.topic]) AND (l.subscriber, l.lane) = (lanes.subscriber, lanes.lane)
-)
-SELECT id FROM back;
 
 -- name: held_up
 -- Moves a failed message to its key's queue, keeping its position.

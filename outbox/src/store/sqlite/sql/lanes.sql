@@ -178,7 +178,6 @@ WHERE parts->>0 > 0
 UNION ALL
 SELECT id, available_at, ifnull(seq, rowid), key FROM "main"."outbox" INDEXED BY "outbox_leases"
 WHERE (topic, subscriber, lane) = (?1, ?2, 0) AND unsettled > 0 AND state IN ('pending', 'processing')
-    AND leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 ORDER BY 2, 3, 1
 LIMIT ?3;
 
