@@ -15,41 +15,49 @@
 
 -- The rules for a message's row. A row that a relay could not read would stop its whole route, so the table rejects it.
 --
--- Postgres parses a CHECK constraint again for every statement, but a function only once in each session. The function has no SET
--- clause, which would be applied in every call. It uses only built-in names, so it works with any search path.
-CREATE OR REPLACE FUNCTION "public"."outbox_is_valid"(
-    version integer, headers json, state text, attempts integer, unsettled integer, errors jsonb, redrives integer,
-    available_at timestamptz, created_at timestamptz, leased_until timestamptz, settled_at timestamptz,
-    lane smallint, share smallint, retry_at timestamptz, expires_from timestamptz, on_expiry text
-) RETURNS boolean LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE AS $$
+-- CHECK constraints would do the same, but Postgres parses them again for every statement, which takes most of the time of a publish.
+-- The function uses only built-in names, so it works with any search path.
+CREATE OR REPLACE FUNCTION "public"."outbox_check"() RETURNS trigger LANGUAGE plpgsql AS $$
 DECLARE
     broken text;
 BEGIN
     broken := CASE
-        WHEN version < 1 THEN 'version must be at least 1'
-        WHEN json_typeof(headers) <> 'object' THEN 'headers must be a JSON object'
-        WHEN state NOT IN ('pending', 'processing', 'delivered', 'dead') THEN 'state must be pending, processing, delivered or dead'
-        WHEN attempts NOT BETWEEN 0 AND 2000000000 THEN 'attempts must be between 0 and 2000000000'
-        WHEN unsettled NOT BETWEEN 0 AND 2000000000 THEN 'unsettled must be between 0 and 2000000000'
-        WHEN redrives NOT BETWEEN 0 AND 2000000000 THEN 'redrives must be between 0 and 2000000000'
-        WHEN jsonb_typeof(errors) <> 'array' THEN 'errors must be a JSON array'
-        WHEN LEAST(available_at, created_at, leased_until, settled_at, retry_at, expires_from) < '1970-01-01 00:00:00+00'
-            OR GREATEST(available_at, created_at, leased_until, settled_at, retry_at, expires_from) > '9999-12-31 00:00:00+00'
+        WHEN NEW.version < 1 THEN 'version must be at least 1'
+        WHEN json_typeof(NEW.headers) <> 'object' THEN 'headers must be a JSON object'
+        WHEN NEW.state NOT IN ('pending', 'processing', 'delivered', 'dead')
+            THEN 'state must be pending, processing, delivered or dead'
+        WHEN NEW.attempts NOT BETWEEN 0 AND 2000000000 THEN 'attempts must be between 0 and 2000000000'
+        WHEN NEW.unsettled NOT BETWEEN 0 AND 2000000000 THEN 'unsettled must be between 0 and 2000000000'
+        WHEN NEW.redrives NOT BETWEEN 0 AND 2000000000 THEN 'redrives must be between 0 and 2000000000'
+        WHEN jsonb_typeof(NEW.errors) <> 'array' THEN 'errors must be a JSON array'
+        WHEN LEAST(NEW.available_at, NEW.created_at, NEW.leased_until, NEW.settled_at, NEW.retry_at, NEW.expires_from)
+                < '1970-01-01 00:00:00+00'
+            OR GREATEST(NEW.available_at, NEW.created_at, NEW.leased_until, NEW.settled_at, NEW.retry_at, NEW.expires_from)
+                > '9999-12-31 00:00:00+00'
             THEN 'times must be between 1970-01-01 and 9999-12-31'
-        WHEN unsettled > 0 AND leased_until IS NULL THEN 'leased_until must be set while unsettled is above 0'
-        WHEN lane NOT BETWEEN 0 AND 16 THEN 'lane must be between 0 and 16'
-        WHEN share NOT BETWEEN 0 AND 16 THEN 'share must be between 0 and 16'
-        WHEN on_expiry NOT IN ('dead', 'delete', 'deliver') THEN 'on_expiry must be dead, delete or deliver'
+        WHEN NEW.unsettled > 0 AND NEW.leased_until IS NULL THEN 'leased_until must be set while unsettled is above 0'
+        WHEN NEW.lane NOT BETWEEN 0 AND 16 THEN 'lane must be between 0 and 16'
+        WHEN NEW.share NOT BETWEEN 0 AND 16 THEN 'share must be between 0 and 16'
+        WHEN NEW.on_expiry NOT IN ('dead', 'delete', 'deliver') THEN 'on_expiry must be dead, delete or deliver'
     END;
     IF broken IS NOT NULL THEN
-        RAISE check_violation USING MESSAGE = 'new row for relation "outbox" violates check constraint "outbox_rules": ' || broken;
+        RAISE check_violation USING MESSAGE = 'new row for relation "outbox" breaks a rule of the outbox: ' || broken;
     END IF;
-    RETURN true;
+    RETURN NULL;
 END
 $$;
 
--- Everyone who writes a row runs the function, also where functions are private by default.
-GRANT EXECUTE ON FUNCTION "public"."outbox_is_valid" TO PUBLIC;
+-- Whether a subscriber still has a copy of this message. Publishers cache their plans, and without the setting a plan from a time when
+-- the table was empty would scan it.
+CREATE OR REPLACE FUNCTION "public"."outbox_has_copies"(message uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM "public"."outbox" WHERE "message_id" = message);
+END
+$$;
+
+-- The function has the privileges of its caller. The grant is for databases where functions are private by default.
+GRANT EXECUTE ON FUNCTION "public"."outbox_has_copies" TO PUBLIC;
 
 -- The same order in which the frequent statements of running relays take their locks.
 LOCK TABLE "public"."outbox_duties", "public"."outbox", "public"."outbox_subscribers", "public"."outbox_paused";
@@ -121,13 +129,16 @@ BEGIN
 END
 $$;
 
--- The old constraints held for the existing rows, so NOT VALID only saves the scan.
-ALTER TABLE "public"."outbox"
-    DROP CONSTRAINT IF EXISTS "outbox_times",
-    DROP CONSTRAINT IF EXISTS "outbox_leased",
-    ADD CONSTRAINT "outbox_rules" CHECK ("public"."outbox_is_valid"("version", "headers", "state", "attempts", "unsettled", "errors",
-        "redrives", "available_at", "created_at", "leased_until", "settled_at", "lane", "share", "retry_at", "expires_from",
-        "on_expiry")) NOT VALID;
+ALTER TABLE "public"."outbox" DROP CONSTRAINT IF EXISTS "outbox_times", DROP CONSTRAINT IF EXISTS "outbox_leased";
+
+-- The library's frequent statements write only valid values, and skip the check: a publish sets `seq` to 0, and every claim and settle
+-- changes the fencing token.
+CREATE TRIGGER "outbox_inserted" AFTER INSERT ON "public"."outbox"
+    FOR EACH ROW WHEN (NEW."seq" <> 0) EXECUTE FUNCTION "public"."outbox_check"();
+CREATE TRIGGER "outbox_updated" AFTER UPDATE OF "version", "headers", "state", "attempts", "unsettled", "errors", "redrives",
+        "available_at", "created_at", "leased_until", "settled_at", "lane", "share", "retry_at", "expires_from", "on_expiry"
+    ON "public"."outbox"
+    FOR EACH ROW WHEN (NEW."fencing_token" IS NOT DISTINCT FROM OLD."fencing_token") EXECUTE FUNCTION "public"."outbox_check"();
 
 -- Earlier formats don't set this column, so their discards fail.
 ALTER TABLE "public"."outbox_discarded" ALTER COLUMN "subscriber" DROP DEFAULT;

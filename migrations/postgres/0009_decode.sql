@@ -91,8 +91,8 @@ BEGIN
 
     IF id IS NULL THEN
         id := gen_random_uuid();
-    -- One snapshot has either the published row or its copies, even during the fan-out.
-    ELSIF EXISTS (SELECT FROM "public"."outbox" AS o WHERE o.id = id OR o.message_id = id) THEN
+    -- If a fan-out commits just after this, the message is inserted again, and the next fan-out skips the copies that exist.
+    ELSIF "public"."outbox_has_copies"(id) THEN
         RETURN NULL;
     END IF;
 
@@ -135,7 +135,8 @@ BEGIN
         -- The owner of the table must be able to end the transition, and to run later migrations.
         EXECUTE format('ALTER VIEW "public"."outbox_status" OWNER TO %s', messages.relowner::regrole);
         FOR routine IN SELECT oid FROM pg_proc WHERE oid IN (to_regproc('"public"."outbox_publish"'),
-            to_regproc('"public"."outbox_is_valid"'), to_regproc('"public"."outbox_decode"'), to_regproc('"public"."outbox_gate"'))
+            to_regproc('"public"."outbox_has_copies"'),
+            to_regproc('"public"."outbox_check"'), to_regproc('"public"."outbox_decode"'), to_regproc('"public"."outbox_gate"'))
         LOOP
             EXECUTE format('ALTER FUNCTION %s OWNER TO %s', routine, messages.relowner::regrole);
         END LOOP;

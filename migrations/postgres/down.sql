@@ -48,13 +48,13 @@ END
 $$;
 
 DROP VIEW "public"."outbox_status";
-DROP FUNCTION "public"."outbox_publish";
+DROP FUNCTION "public"."outbox_publish", "public"."outbox_has_copies";
 DROP FUNCTION IF EXISTS "public"."outbox_decode", "public"."outbox_gate" CASCADE;
 DROP INDEX IF EXISTS "public"."outbox_old_dedup";
 DROP INDEX "public"."outbox_waiting", "public"."outbox_in_lanes", "public"."outbox_leases", "public"."outbox_dead_routes",
     "public"."outbox_kept", "public"."outbox_dedup_keys", "public"."outbox_copies";
-ALTER TABLE "public"."outbox" DROP CONSTRAINT "outbox_rules", ADD COLUMN IF NOT EXISTS "token" uuid;
-DROP FUNCTION "public"."outbox_is_valid";
+ALTER TABLE "public"."outbox" ADD COLUMN IF NOT EXISTS "token" uuid;
+DROP FUNCTION "public"."outbox_check" CASCADE;
 
 -- Headers are edited as text, because the JSON functions reject \u0000. The patterns write a single double quote as \u0022.
 --

@@ -150,6 +150,13 @@ impl Broker {
             let value = text(record.payload().unwrap_or_default());
             records.push((record.key().map(text), value, headers));
         }
+        if ids.len() < expected {
+            // Shows whether the broker lacks the records, or only stopped answering this consumer.
+            for partition in metadata.topics()[0].partitions() {
+                let stored = consumer.fetch_watermarks(topic, partition.id(), LONG);
+                eprintln!("partition {} has the offsets {stored:?}", partition.id());
+            }
+        }
         records
     }
 }

@@ -74,8 +74,6 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         if let Some(at) = lines.next {
             round = round.and(Round::until(at));
         }
-        let in_vain = &mut self.topics[topic].in_vain;
-        in_vain.retain(|_, at| at.elapsed() < self.poll);
         for key in lines.keys {
             if !is_held(&self.topics[topic], key.lane()) {
                 continue;

@@ -320,6 +320,10 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
 
     /// Waits until there may be new work.
     async fn idle(&mut self, next: Option<Duration>) {
+        // Only a pause lets these keys be listed again. If they expired between rounds, slow rounds would never end.
+        for known in &mut self.topics {
+            known.in_vain.retain(|_, at| at.elapsed() < self.poll);
+        }
         let wait = next.map_or(self.poll, |next| next.min(self.poll));
         let run = self.run;
         let waits = std::mem::take(&mut self.waits)

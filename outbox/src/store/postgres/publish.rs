@@ -168,15 +168,10 @@ impl Inserts<'_> {
 #[async_trait]
 impl Writer for Inserts<'_> {
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
-        let own_ids = own_ids(chunk);
-        let query = match (chunk, own_ids.is_empty()) {
-            ([row], true) => bind_one(self.query(|sql| &sql.one), row),
-            (rows, true) => bind_many(self.query(|sql| &sql.many), rows).bind(own_ids),
-            // Only here does the statement search the table for copies, so its plan must not be cached.
-            (rows, false) => {
-                let many = self.outbox.postgres().publish.many.of(self.outbox);
-                bind_many(super::planned_now(self.outbox, many), rows).bind(own_ids)
-            }
+        let query = match chunk {
+            [row] => bind_one(self.query(|sql| &sql.one), row).bind(row.has_own_id),
+            rows => bind_many(self.query(|sql| &sql.many), rows)
+                .bind(column(rows, |row| row.has_own_id)),
         };
         let rows = query.fetch_all(&mut *self.connection).await;
         let ids = rows.and_then(|rows| rows.iter().map(|row| row.id(0)).collect());

@@ -5,13 +5,11 @@ use std::{
     time::Instant,
 };
 
-use outbox::{Delivery, Standing, State};
+use outbox::{Delivery, State};
 use outbox_tests::{
     Db, Gate,
     accounts::{ACCOUNTS, AccountChanged, Judge, change},
-    each, eventually, on_every_database,
-    recorder::Task,
-    relay,
+    each, eventually, on_every_database, relay,
     wait::{LONG, secs},
 };
 use tokio::sync::mpsc;
@@ -25,8 +23,6 @@ on_every_database! {
         the_table_can_be_rewritten_while_messages_are_in_flight,
         a_settle_does_not_delete_another_row_at_the_same_address,
     ],
-    // The pooler uses one role for all connections.
-    direct: [stats_and_history_work_without_the_privilege_to_read_lanes],
 }
 
 #[derive(Debug, Clone)]
@@ -119,23 +115,6 @@ async fn a_late_commit_does_not_wait_for_other_keys_in_flight(db: Db) {
     // Polling alone would take up to 3.3 s. Allow for one or two slow runs on a busy machine.
     took.sort();
     assert!(took.len() == 9 && took[6] < secs(1), "{took:?}");
-}
-
-async fn stats_and_history_work_without_the_privilege_to_read_lanes(db: Db) {
-    db.execute(
-        "CREATE ROLE sees_no_lanes LOGIN; \
-         GRANT SELECT ON outbox, outbox_relays, outbox_pauses, outbox_outages, outbox_settings, outbox_subscribers, \
-         outbox_topics, outbox_discarded TO sees_no_lanes",
-    )
-    .await;
-    let id = db.publish(&Task::named("one")).await.id;
-    let role = db.as_role("sees_no_lanes");
-    let stats = each!(role, pool => db.outbox().stats(pool).await).expect("counts");
-    assert_eq!(stats.routes[0].due, 1);
-    let story = each!(role, pool => db.outbox().story(pool, id).await).expect("reads");
-    assert_eq!(story.expect("it is there").standing, Standing::Unrouted);
-    db.execute("DROP OWNED BY sees_no_lanes; DROP ROLE sees_no_lanes")
-        .await;
 }
 
 /// The claim statement starts before the rows are deleted, so its snapshot still contains them.

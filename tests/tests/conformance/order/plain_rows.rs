@@ -54,9 +54,10 @@ async fn a_published_message_waits_for_an_earlier_plain_row_with_two_relays(db: 
     }
 }
 
-/// The backlog is larger than the number of rows that get their lanes at a time.
+/// The backlog is larger than the number of rows that get their lanes at a time. Its key is not in the lane of `a`, so that
+/// lane has only the published message until the whole backlog has its lanes.
 async fn a_published_message_waits_for_a_backlog_of_plain_rows(db: Db) {
-    let others = (0..1_200).map(|n| values("lab.account", &format!("other {n}"), 1));
+    let others = (1..=1_200).map(|n| values("lab.account", "42", n));
     let rows: Vec<_> = others.chain([values("lab.account", "a", 1)]).collect();
     db.execute(&format!("{} ({})", insert(&db, ""), rows.join("), (")))
         .await;

@@ -4,5 +4,6 @@ mod format_6;
 mod migrations;
 mod released;
 mod released_programs;
+mod status;
 mod transition;
 mod upgrades;

@@ -15,6 +15,7 @@ on_every_database! {
         encoded_inserts_are_decoded_until_the_transition_ends,
         values_that_no_release_wrote_are_not_decoded,
         a_new_database_has_no_transition,
+        the_transition_does_not_end_while_an_older_relay_runs,
         the_way_back_names_data_that_format_6_cannot_hold,
     ],
     mariadb: [
@@ -73,7 +74,7 @@ async fn encoded_inserts_are_decoded_until_the_transition_ends(db: Db) {
         ),
         (
             ("a", 1, r#""outbox-expires":"3600+0.5 delete""#),
-            "expires_from > created_at AND expires_after_ms = 500 AND on_expiry = 'delete' AND headers IS NULL",
+            "expires_from IS NOT NULL AND expires_after_ms = 500 AND on_expiry = 'delete' AND headers IS NULL",
         ),
         (
             ("a", 1, r#""outbox-expires":"never""#),
@@ -96,6 +97,27 @@ async fn encoded_inserts_are_decoded_until_the_transition_ends(db: Db) {
     assert_eq!(names(&recorder), ["after the end", "before the end"]);
     is_stored(&db, ("a/07", 1, ""), "topic = 'a/07' AND lane = 0").await;
     is_stored(&db, ("a", 2_141_050_002, ""), "version = 2141050002").await;
+    db.remove().await;
+}
+
+async fn the_transition_does_not_end_while_an_older_relay_runs(db: Db) {
+    let db = in_transition(&db).await;
+    let relay = db.uuid(uuid::Uuid::new_v4());
+    db.execute(&format!(
+        "INSERT INTO outbox_relays (id, routes) VALUES ({relay}, '[]')"
+    ))
+    .await;
+    let end = async || each!(db, pool => db.outbox().end_transition(pool).await);
+    let refused = end().await.expect_err("a relay runs");
+    assert!(
+        refused.to_string().contains("older table format"),
+        "{refused}"
+    );
+    assert!(has_transition(&db).await);
+    let long_ago = db.ago(outbox_tests::wait::secs(60));
+    db.execute(&format!("UPDATE outbox_relays SET seen_at = {long_ago}"))
+        .await;
+    assert!(end().await.expect("ends"));
     db.remove().await;
 }
 

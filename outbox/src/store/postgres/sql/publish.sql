@@ -1,19 +1,23 @@
 -- name: one
--- A delay counts from this statement, not from the start of the transaction. A due time in the past becomes the current time.
+-- A delay counts from this statement, not from the start of the transaction. A due time in the past becomes the current time. $16 says
+-- whether the publisher chose the id, which is then also a duplicate if a subscriber still has a copy of it.
 --
 -- A row in a lane gets a fencing token, so that a claim does not have to update it; see `in_order.sql`. The lanes' watermarks rely
 -- on the transaction having its id before the row's due time is read from the clock.
+--
+-- `seq` is 0, which skips the trigger that checks rows from plain SQL. These rows need no other value: a single row has a due time of
+-- its own, and generated ids ascend. Only `many` can have both equal times and unordered ids, so it keeps the default.
 INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key,
-    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, state, settled_at)
+    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, seq, state, settled_at)
 SELECT $1, $2, $3, $4, $5, $6, $7, $8::json, $9::json, $10, $11, $12, $13, due_at,
-    CASE WHEN $11 IS NOT NULL THEN due_at END, CASE WHEN $6 > 0 THEN gen_random_uuid() END, 'pending', NULL
+    CASE WHEN $11 IS NOT NULL THEN due_at END, CASE WHEN $6 > 0 THEN gen_random_uuid() END, 0, 'pending', NULL
 FROM (SELECT CASE WHEN $6 = 0 OR pg_current_xact_id() IS NOT NULL THEN COALESCE(clock_timestamp() + $14 * interval '1 microsecond',
     GREATEST(clock_timestamp(), timestamptz 'epoch' + $15 * interval '1 microsecond')) END) AS message (due_at)
+WHERE NOT ($16 AND "public"."outbox_has_copies"($1))
 ON CONFLICT DO NOTHING RETURNING id;
 
 -- name: many
--- Like `one`, for arrays. All rows in lanes share one token. $16 lists the ids that the publisher chose, each of which is a duplicate
--- if a subscriber still has a copy of it. Without such ids, the lookup does not run.
+-- Like `one`, for arrays. All rows in lanes share one token.
 INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key,
     expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, state, settled_at)
 SELECT id, topic, version, sealed, share, lane, key, payload, headers, dedup_key, after_ms, on_expiry, replacements, due_at,
@@ -23,20 +27,20 @@ FROM (
         THEN COALESCE(clock_timestamp() + delay * interval '1 microsecond',
             GREATEST(clock_timestamp(), timestamptz 'epoch' + at * interval '1 microsecond')) END AS due_at
     FROM unnest($1::uuid[], $2::text[], $3::int[], $4::boolean[], $5::smallint[], $6::smallint[], $7::text[], $8::json[], $9::json[],
-        $10::text[], $11::bigint[], $12::text[], $13::int[], $14::bigint[], $15::bigint[])
+        $10::text[], $11::bigint[], $12::text[], $13::int[], $14::bigint[], $15::bigint[], $16::boolean[])
         WITH ORDINALITY AS row (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key, after_ms, on_expiry,
-            replacements, delay, at, n)
+            replacements, delay, at, has_own_id, n)
     ORDER BY n
 ) AS message
-WHERE id <> ALL(ARRAY(SELECT message_id FROM "public"."outbox" WHERE cardinality($16::uuid[]) > 0 AND message_id = ANY($16::uuid[])))
+WHERE NOT (has_own_id AND "public"."outbox_has_copies"(id))
 ON CONFLICT DO NOTHING RETURNING id;
 
 -- name: one_fresh
 -- Like `one`, for a row that cannot be a duplicate.
 INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key,
-    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, state, settled_at)
+    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, seq, state, settled_at)
 SELECT $1, $2, $3, $4, $5, $6, $7, $8::json, $9::json, $10, $11, $12, $13, due_at,
-    CASE WHEN $11 IS NOT NULL THEN due_at END, CASE WHEN $6 > 0 THEN gen_random_uuid() END, 'pending', NULL
+    CASE WHEN $11 IS NOT NULL THEN due_at END, CASE WHEN $6 > 0 THEN gen_random_uuid() END, 0, 'pending', NULL
 FROM (SELECT CASE WHEN $6 = 0 OR pg_current_xact_id() IS NOT NULL THEN COALESCE(clock_timestamp() + $14 * interval '1 microsecond',
     GREATEST(clock_timestamp(), timestamptz 'epoch' + $15 * interval '1 microsecond')) END) AS message (due_at)
 RETURNING 1;
@@ -44,9 +48,9 @@ RETURNING 1;
 -- name: many_fresh
 -- Like `many`, for rows that cannot be duplicates.
 INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key,
-    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, state, settled_at)
+    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, seq, state, settled_at)
 SELECT id, topic, version, sealed, share, lane, key, payload, headers, dedup_key, after_ms, on_expiry, replacements, due_at,
-    CASE WHEN after_ms IS NOT NULL THEN due_at END, CASE WHEN lane > 0 THEN (SELECT gen_random_uuid()) END, 'pending', NULL
+    CASE WHEN after_ms IS NOT NULL THEN due_at END, CASE WHEN lane > 0 THEN (SELECT gen_random_uuid()) END, 0, 'pending', NULL
 FROM (
     SELECT *, CASE WHEN lane = 0 OR pg_current_xact_id() IS NOT NULL
         THEN COALESCE(clock_timestamp() + delay * interval '1 microsecond',
@@ -60,17 +64,17 @@ FROM (
 
 -- name: one_now
 -- The most common publish: one fresh row (new id, no dedup key) that is due immediately, is in no lane and does not expire.
-INSERT INTO "public"."outbox" (id, topic, version, sealed, share, key, payload, headers, available_at, state, settled_at)
-VALUES ($1, $2, $3, $4, $5, $6, $7::json, $8::json, clock_timestamp(), 'pending', NULL);
+INSERT INTO "public"."outbox" (id, topic, version, sealed, share, key, payload, headers, available_at, seq, state, settled_at)
+VALUES ($1, $2, $3, $4, $5, $6, $7::json, $8::json, clock_timestamp(), 0, 'pending', NULL);
 
 -- name: many_alike
 -- Inserts fresh rows that are due immediately, and differ only in id, key, payload and lane, which takes four arrays instead of
 -- fifteen. $9 is empty if the topic is not ordered. `available_at` is set explicitly, because its default would be evaluated after a
 -- captured row's `settled_at`. `unnest` is in the select list, because in a FROM clause it would copy each array first.
 INSERT INTO "public"."outbox" (id, topic, version, sealed, share, key, payload, headers, lane,
-    expires_after_ms, on_expiry, available_at, expires_from, fencing_token, state, settled_at)
+    expires_after_ms, on_expiry, available_at, expires_from, fencing_token, seq, state, settled_at)
 SELECT id, $2, $3, $4, $5, key, payload, $8::json, coalesce(lane, 0::smallint), $10, $11, due_at,
-    CASE WHEN $10 IS NOT NULL THEN due_at END, CASE WHEN lane > 0 THEN (SELECT gen_random_uuid()) END, 'pending', NULL
+    CASE WHEN $10 IS NOT NULL THEN due_at END, CASE WHEN lane > 0 THEN (SELECT gen_random_uuid()) END, 0, 'pending', NULL
 FROM (
     SELECT unnest($1::uuid[]), unnest($6::text[]), unnest($7::json[]), unnest($9::smallint[]),
         CASE WHEN (SELECT cardinality($9::smallint[]) = 0 OR pg_current_xact_id() IS NOT NULL) THEN clock_timestamp() END
