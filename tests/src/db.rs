@@ -381,10 +381,10 @@ impl Db {
                 db.direct.close().await;
                 let mut admin = MysqlDb::admin(&db.server).await;
                 let drop = format!("DROP DATABASE IF EXISTS {}", db.name);
-                sqlx::raw_sql(AssertSqlSafe(drop))
-                    .execute(&mut admin)
-                    .await
-                    .expect("the database is dropped");
+                if let Err(error) = sqlx::raw_sql(AssertSqlSafe(drop)).execute(&mut admin).await {
+                    // MariaDB sometimes leaves its backup of a trigger file behind. It then drops all tables, but not the folder.
+                    assert!(error.to_string().contains("can't rmdir"), "{error}");
+                }
             }
             Self::Sqlite(db) => db.pool.close().await,
         }

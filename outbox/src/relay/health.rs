@@ -56,7 +56,6 @@ pub(super) enum Operation {
     DeliveringInOrder(&'static str),
     HandingOut,
     HandingOutTopic(&'static str),
-    Inspecting,
     Listening,
     ListingOutboxes,
     Purging,
@@ -84,7 +83,7 @@ impl Operation {
             Self::Listening => "listen",
             Self::Purging => "purge",
             Self::Recording => "settle",
-            Self::Inspecting | Self::Registering => "register",
+            Self::Registering => "register",
             Self::Renewing => "renew",
             #[cfg(feature = "schedule")]
             Self::Scheduling => "schedule",
@@ -113,7 +112,6 @@ impl fmt::Display for Operation {
             Self::DeliveringInOrder(topic) => {
                 return write!(f, "delivering ordered messages of topic `{topic}`");
             }
-            Self::Inspecting => "looking for undeliverable messages",
             Self::HandingOut => "handing messages to subscribers",
             Self::HandingOutTopic(topic) => {
                 return write!(f, "handing messages of topic `{topic}` to subscribers");

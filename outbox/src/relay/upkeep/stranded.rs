@@ -18,14 +18,14 @@ const DOING: &str = "looking for undeliverable messages";
 
 /// Dead-letters rows with an invalid topic, and reports ordered rows that this relay's handlers can't take.
 pub(crate) async fn check<S>(run: &Run<S>, connection: &mut Connection) {
-    // The claiming task reports tables that this relay must not use.
-    if run.setup.check_tables().await.is_ok() {
-        let checked = async {
-            invalid_topics(run, connection).await?;
-            ordered_rows(run, connection).await
-        };
-        let checked = checked.await;
-        run.setup.health_state.note(Operation::Inspecting, checked);
+    let checked = async {
+        run.setup.check_tables().await?;
+        invalid_topics(run, connection).await?;
+        ordered_rows(run, connection).await
+    };
+    // The claims fail for the same reasons, such as a damaged table or one of another environment, and report them.
+    if let Err(error) = checked.await {
+        tracing::debug!("{DOING} failed: {error}");
     }
 }
 

@@ -116,7 +116,7 @@ async fn the_longest_name_is_upgraded_and_taken_back(db: Db) {
     for _ in 0..2 {
         assert_eq!(db.scalar(&checks).await, 9);
         works(&db, &outbox).await;
-        assert_eq!(db.scalar(&checks).await, 1);
+        assert_eq!(db.scalar(&checks).await, 0);
         assert!(each!(db, pool => outbox.end_transition(pool).await).expect("ends"));
         let down = each!(db, pool => outbox.down_script(pool)).expect("the script");
         db.execute(&format!("BEGIN; {down} COMMIT")).await;

@@ -165,5 +165,6 @@ async fn topics_and_keys_are_compared_by_their_bytes(db: Db) {
         .await;
     let drained = within(LONG, relay!(db, TASKS, Recorder::succeeding()).drain()).await;
     assert_eq!(drained.expect("drains").delivered, keys.len() as u64);
-    assert_eq!(row(&db, other).await.attempts, 0);
+    let other = row(&db, other).await;
+    assert!(other.last_text().contains("LAB.TASK"), "{other:?}");
 }

@@ -224,7 +224,7 @@ STRAIGHT_JOIN `outbox_inbox` AS i FORCE INDEX (PRIMARY)
 
 -- name: receive
 -- Binds `[consumer, message, fingerprint, token]`. Waits for any other transaction that is handling the same message.
-INSERT INTO `outbox_inbox` (consumer, message, fingerprint, fencing_token)
+INSERT INTO `outbox_inbox` (consumer, message, fingerprint, token)
 SELECT asked.m_consumer, CAST(asked.m_message AS BINARY), asked.m_fingerprint, UNHEX(asked.m_token)
 FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
     m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', m_fingerprint VARCHAR(255) PATH '$[2]',
@@ -234,7 +234,7 @@ ON DUPLICATE KEY UPDATE `outbox_inbox`.consumer = `outbox_inbox`.consumer;
 -- name: received
 -- Binds the same as `receive`. Returns `[1 if the token matches, fingerprint, result]` from the current row, regardless of the
 -- transaction's snapshot.
-SELECT CAST(JSON_ARRAY(IF(i.fencing_token = UNHEX(asked.m_token), 1, 0), i.fingerprint, i.result) AS CHAR) AS answer
+SELECT CAST(JSON_ARRAY(IF(i.token = UNHEX(asked.m_token), 1, 0), i.fingerprint, i.result) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
     m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', m_token CHAR(32) PATH '$[3]')) AS asked
 STRAIGHT_JOIN `outbox_inbox` AS i FORCE INDEX (PRIMARY)
@@ -255,13 +255,13 @@ SET i.result = asked.m_result;
 -- name: advance
 -- Binds `[consumer, message, position, token]`. The token is written only if this position is beyond the stored one. The session's SQL
 -- mode decides whether an assignment sees the result of an earlier one, so the position is assigned last.
-INSERT INTO `outbox_inbox` (consumer, message, position, fencing_token)
+INSERT INTO `outbox_inbox` (consumer, message, position, token)
 SELECT asked.m_consumer, CAST(asked.m_message AS BINARY), asked.m_position, UNHEX(asked.m_token)
 FROM JSON_TABLE(?, '$' COLUMNS (m_consumer VARCHAR(255) PATH '$[0]',
     m_message LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', m_position VARCHAR(255) PATH '$[2]',
     m_token CHAR(32) PATH '$[3]')) AS asked
 ON DUPLICATE KEY UPDATE
-    `outbox_inbox`.fencing_token = IF(`outbox_inbox`.position < VALUES(position), VALUES(fencing_token), `outbox_inbox`.fencing_token),
+    `outbox_inbox`.token = IF(`outbox_inbox`.position < VALUES(position), VALUES(token), `outbox_inbox`.token),
     `outbox_inbox`.handled_at = IF(`outbox_inbox`.position < VALUES(position), UTC_TIMESTAMP(6), `outbox_inbox`.handled_at),
     `outbox_inbox`.position = GREATEST(`outbox_inbox`.position, VALUES(position));
 
