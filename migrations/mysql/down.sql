@@ -14,8 +14,9 @@ SET @outbox_refusal = IF(EXISTS (SELECT 1 FROM `outbox_history` WHERE `version` 
         FROM `outbox` WHERE `lane` > 0 AND LENGTH(`topic`) + IF(`subscriber` = '', 0, 1 + LENGTH(`subscriber`)) > 235),
     (SELECT CONCAT('format 6 cannot hold the order of waiting messages with the same key and due time: topic ', MIN(tied.`topic`))
         FROM (SELECT `topic`, `id`,
-                LAG(`id`) OVER (PARTITION BY `topic`, `subscriber`, `lane`, `key`, `available_at` ORDER BY `seq`, `id`) AS earlier
-            FROM `outbox` WHERE `lane` > 0 AND `state` <> 'delivered') AS tied
+                LAG(`id`) OVER (PARTITION BY `topic`, `subscriber`, `key`, `available_at` ORDER BY `seq`, `id`) AS earlier
+            FROM `outbox`
+            WHERE `state` <> 'delivered' AND (`lane` > 0 OR `topic` IN (SELECT `topic` FROM `outbox_topics` WHERE `ordered`))) AS tied
         WHERE tied.earlier > tied.`id`)), NULL);
 SET SESSION sql_mode = IFNULL(CONVERT(@outbox_refusal USING utf8mb4), @@SESSION.sql_mode);
 
@@ -135,6 +136,14 @@ INSERT IGNORE INTO `outbox_paused` (`topic`, `reason`, `paused_at`)
 SELECT CONCAT(s.`topic`, '@', s.`name`), p.`reason`, p.`paused_at`
 FROM `outbox_pauses` AS p JOIN `outbox_subscribers` AS s ON s.`topic` = p.`topic`
 WHERE p.`subscriber` = '';
+
+-- Relays of format 2 only know pauses of single topics. CHAR(96) is a backtick: written out, it would make the command's name look
+-- like the name of a table, which the library substitutes.
+INSERT IGNORE INTO `outbox_paused` (`topic`, `reason`, `paused_at`)
+SELECT known.`topic`,
+    CONCAT('all topics are paused until ', CHAR(96 USING ascii), 'outbox resume --all', CHAR(96 USING ascii)), p.`paused_at`
+FROM `outbox_pauses` AS p, (SELECT `topic` FROM `outbox_topics` UNION SELECT `topic` FROM `outbox`) AS known
+WHERE p.`topic` = '*' AND INSTR(known.`topic`, '@') = 0 AND INSTR(known.`topic`, '/') = 0;
 
 INSERT IGNORE INTO `outbox_paused` (`topic`, `reason`, `paused_at`)
 SELECT CONCAT(`topic`, IF(`subscriber` = '', '', '@'), REPLACE(`subscriber`, '(unnamed)', ''), '/until'),

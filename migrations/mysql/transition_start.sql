@@ -20,7 +20,7 @@ REPLACE INTO `outbox_settings` (`name`, `value`) SELECT `name`, `value` FROM `ou
 -- are written in between. The triggers run with the privileges of this account, so it must exist until the transition ends.
 --
 -- Each trigger is one SET, because a client would cut a longer body at its first semicolon. An assignment sees the results of those
--- before it. Apart from the count of replacements, the two triggers decode with the same assignments.
+-- before it. Apart from replacements and captured messages, the two triggers decode with the same assignments.
 
 -- Older publishers use this column to tell the rows that they wrote from duplicates.
 SET @outbox_step = IF(NOT EXISTS (SELECT 1 FROM information_schema.columns
@@ -71,8 +71,9 @@ CREATE TRIGGER `outbox_decode_new` BEFORE INSERT ON `outbox` FOR EACH ROW SET
             AND NEW.`version` % 10000 > 0,
         NEW.`version` % 10000, NEW.`version`),
 
-    -- An expiry has the form '[START+]SECONDS[ delete]' or '[START+]never'. START is a delay, or '@' and a Unix time.
-    NEW.`expires_from` = IF(JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')
+    -- An expiry has the form '[START+]SECONDS[ delete]' or '[START+]never'. START is a delay, or '@' and a Unix time. A column that is
+    -- set overrides its part of the header.
+    NEW.`expires_from` = IF(NEW.`expires_from` IS NULL AND JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')
             REGEXP '(?-i)^"(@?[0-9]{1,11}([.][0-9]{1,30})?[+])?([0-9]{1,15}([.][0-9]{1,30})?( delete)?|never)"$',
         GREATEST(NEW.`created_at`,
             IF(JSON_UNQUOTE(JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')) LIKE '@%',
@@ -83,14 +84,14 @@ CREATE TRIGGER `outbox_decode_new` BEFORE INSERT ON `outbox` FOR EACH ROW SET
                     AS DECIMAL(50, 30))),
                 0) MICROSECOND),
         NEW.`expires_from`),
-    NEW.`expires_after_ms` = IF(JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')
+    NEW.`expires_after_ms` = IF(NEW.`expires_after_ms` IS NULL AND JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')
             REGEXP '(?-i)^"(@?[0-9]{1,11}([.][0-9]{1,30})?[+])?([0-9]{1,15}([.][0-9]{1,30})?( delete)?|never)"$',
         CEIL(1000 * CAST(
             NULLIF(SUBSTRING_INDEX(SUBSTRING_INDEX(
                 JSON_UNQUOTE(JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')), '+', -1), ' ', 1), 'never')
             AS DECIMAL(50, 30))),
         NEW.`expires_after_ms`),
-    NEW.`on_expiry` = IF(JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')
+    NEW.`on_expiry` = IF(NEW.`on_expiry` IS NULL AND JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')
             REGEXP '(?-i)^"(@?[0-9]{1,11}([.][0-9]{1,30})?[+])?([0-9]{1,15}([.][0-9]{1,30})?( delete)?|never)"$',
         CASE RIGHT(JSON_UNQUOTE(JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')), 5)
             WHEN 'never' THEN 'deliver' WHEN 'elete' THEN 'delete' ELSE 'dead' END,
@@ -104,18 +105,27 @@ CREATE TRIGGER `outbox_decode_new` BEFORE INSERT ON `outbox` FOR EACH ROW SET
         CAST(JSON_UNQUOTE(JSON_EXTRACT(NEW.`headers`, '$."outbox-replaces"')) AS SIGNED), NEW.`late_replacements`),
     NEW.`headers` = IF(JSON_EXTRACT(NEW.`headers`, '$."outbox-replaces"') REGEXP '^"[0-9]{1,9}"$',
         NULLIF(CONVERT(JSON_REMOVE(NEW.`headers`, '$."outbox-replaces"') USING utf8mb4) COLLATE utf8mb4_bin, '{}'),
-        NEW.`headers`);
+        NEW.`headers`),
+
+    -- A message for change data capture is inserted as delivered. Only relays use lanes and shares.
+    NEW.`lane` = IF(NEW.`state` = 'delivered', 0, NEW.`lane`),
+    NEW.`share` = IF(NEW.`state` = 'delivered', 0, NEW.`share`);
 
 DROP TRIGGER IF EXISTS `outbox_decode_set`;
 CREATE TRIGGER `outbox_decode_set` BEFORE UPDATE ON `outbox` FOR EACH ROW SET
     -- A SET cannot raise an error, but the column rejects these texts, and the server's error quotes them. On Galera, an older relay
-    -- claims by id from a list that it may have read before migration 8.
+    -- claims by id from a list that it may have read before migration 8. The test kit moves all times, including created_at. An older
+    -- replace finds a subscriber's copy if no published message has the dedup key, or on MariaDB before 10.8, which ignores the
+    -- DESC in the index.
     NEW.`version` = CASE
         WHEN NEW.`state` = 'processing' AND NEW.`token` IS NOT NULL AND NOT (NEW.`token` <=> OLD.`token`)
             THEN 'the tables of the outbox have a newer format than this relay supports'
         WHEN OLD.`lane` > 0 AND NEW.`lane` > 0 AND OLD.`state` IN ('pending', 'dead') AND NEW.`state` = 'pending'
-                AND NEW.`available_at` <> OLD.`available_at`
+                AND NEW.`available_at` <> OLD.`available_at` AND NEW.`created_at` = OLD.`created_at`
             THEN 'the message is ordered, so its due time cannot be changed'
+        WHEN OLD.`subscriber` <> '' AND NOT (NEW.`headers` <=> OLD.`headers`)
+                AND JSON_EXTRACT(NEW.`headers`, '$."outbox-replaces"') REGEXP '^"[0-9]{1,9}"$'
+            THEN 'this program cannot replace a message that belongs to a subscriber, so update its outbox crate'
         ELSE NEW.`version` END,
 
     -- The relay that holds this token can no longer settle the row. Another relay reclaims it when its lease has expired.
@@ -123,6 +133,7 @@ CREATE TRIGGER `outbox_decode_set` BEFORE UPDATE ON `outbox` FOR EACH ROW SET
 
     -- An older reschedule or redrive changes the expiry's header, which a decoded row no longer has.
     NEW.`expires_from` = IF(OLD.`state` = 'pending' AND NEW.`state` = 'pending' AND NEW.`available_at` <> OLD.`available_at`
+            AND NEW.`created_at` = OLD.`created_at`
             AND NEW.`expires_after_ms` IS NOT NULL AND NEW.`expires_from` <=> OLD.`expires_from`,
         NEW.`available_at`, NEW.`expires_from`),
     NEW.`on_expiry` = IF(OLD.`state` = 'dead' AND NEW.`state` = 'pending' AND NEW.`expires_after_ms` IS NOT NULL,
@@ -175,8 +186,9 @@ CREATE TRIGGER `outbox_decode_set` BEFORE UPDATE ON `outbox` FOR EACH ROW SET
             AND NEW.`version` % 10000 > 0,
         NEW.`version` % 10000, NEW.`version`),
 
-    -- An expiry has the form '[START+]SECONDS[ delete]' or '[START+]never'. START is a delay, or '@' and a Unix time.
-    NEW.`expires_from` = IF(JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')
+    -- An expiry has the form '[START+]SECONDS[ delete]' or '[START+]never'. START is a delay, or '@' and a Unix time. A column that is
+    -- set overrides its part of the header.
+    NEW.`expires_from` = IF(NEW.`expires_from` IS NULL AND JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')
             REGEXP '(?-i)^"(@?[0-9]{1,11}([.][0-9]{1,30})?[+])?([0-9]{1,15}([.][0-9]{1,30})?( delete)?|never)"$',
         GREATEST(NEW.`created_at`,
             IF(JSON_UNQUOTE(JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')) LIKE '@%',
@@ -187,14 +199,14 @@ CREATE TRIGGER `outbox_decode_set` BEFORE UPDATE ON `outbox` FOR EACH ROW SET
                     AS DECIMAL(50, 30))),
                 0) MICROSECOND),
         NEW.`expires_from`),
-    NEW.`expires_after_ms` = IF(JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')
+    NEW.`expires_after_ms` = IF(NEW.`expires_after_ms` IS NULL AND JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')
             REGEXP '(?-i)^"(@?[0-9]{1,11}([.][0-9]{1,30})?[+])?([0-9]{1,15}([.][0-9]{1,30})?( delete)?|never)"$',
         CEIL(1000 * CAST(
             NULLIF(SUBSTRING_INDEX(SUBSTRING_INDEX(
                 JSON_UNQUOTE(JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')), '+', -1), ' ', 1), 'never')
             AS DECIMAL(50, 30))),
         NEW.`expires_after_ms`),
-    NEW.`on_expiry` = IF(JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')
+    NEW.`on_expiry` = IF(NEW.`on_expiry` IS NULL AND JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')
             REGEXP '(?-i)^"(@?[0-9]{1,11}([.][0-9]{1,30})?[+])?([0-9]{1,15}([.][0-9]{1,30})?( delete)?|never)"$',
         CASE RIGHT(JSON_UNQUOTE(JSON_EXTRACT(NEW.`headers`, '$."outbox-expires"')), 5)
             WHEN 'never' THEN 'deliver' WHEN 'elete' THEN 'delete' ELSE 'dead' END,
@@ -204,11 +216,14 @@ CREATE TRIGGER `outbox_decode_set` BEFORE UPDATE ON `outbox` FOR EACH ROW SET
         NULLIF(CONVERT(JSON_REMOVE(NEW.`headers`, '$."outbox-expires"') USING utf8mb4) COLLATE utf8mb4_bin, '{}'),
         NEW.`headers`),
 
-    -- An older publisher no longer finds the earlier count in the headers, so it writes 1 for every late replacement.
+    -- An older publisher no longer finds the earlier count in the headers, so it writes 1 for every late replacement. At the limit
+    -- the message gives up its dedup key, so that it is not replaced forever.
     NEW.`late_replacements` = IF(JSON_EXTRACT(NEW.`headers`, '$."outbox-replaces"') REGEXP '^"[0-9]{1,9}"$',
         CAST(JSON_UNQUOTE(JSON_EXTRACT(NEW.`headers`, '$."outbox-replaces"')) AS SIGNED)
             + IF(JSON_EXTRACT(NEW.`headers`, '$."outbox-replaces"') REGEXP '^"1"$', IFNULL(OLD.`late_replacements`, 0), 0),
         NEW.`late_replacements`),
+    NEW.`dedup_key` = IF(NEW.`late_replacements` > 100 AND JSON_EXTRACT(NEW.`headers`, '$."outbox-replaces"') REGEXP '^"[0-9]{1,9}"$',
+        NULL, NEW.`dedup_key`),
     NEW.`headers` = IF(JSON_EXTRACT(NEW.`headers`, '$."outbox-replaces"') REGEXP '^"[0-9]{1,9}"$',
         NULLIF(CONVERT(JSON_REMOVE(NEW.`headers`, '$."outbox-replaces"') USING utf8mb4) COLLATE utf8mb4_bin, '{}'),
         NEW.`headers`);

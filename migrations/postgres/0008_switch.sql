@@ -57,7 +57,7 @@ END
 $$;
 
 -- The function has the privileges of its caller. The grant is for databases where functions are private by default.
-GRANT EXECUTE ON FUNCTION "public"."outbox_has_copies" TO PUBLIC;
+GRANT EXECUTE ON FUNCTION "public"."outbox_has_copies"(uuid) TO PUBLIC;
 
 -- The same order in which the frequent statements of running relays take their locks.
 LOCK TABLE "public"."outbox_duties", "public"."outbox", "public"."outbox_subscribers", "public"."outbox_paused";

@@ -118,7 +118,8 @@ END
 $$;
 
 -- The function has the privileges of its caller.
-GRANT EXECUTE ON FUNCTION "public"."outbox_publish" TO PUBLIC;
+GRANT EXECUTE ON FUNCTION "public"."outbox_publish"(text, json, text, integer, uuid, json, text, interval, interval, text, boolean)
+    TO PUBLIC;
 
 -- Whoever can read the messages and the pauses can read the view. Before Postgres 15 a view always has the privileges of its owner,
 -- and would bypass row-level security, so a table that uses it gets no grants.
@@ -134,8 +135,10 @@ BEGIN
     BEGIN
         -- The owner of the table must be able to end the transition, and to run later migrations.
         EXECUTE format('ALTER VIEW "public"."outbox_status" OWNER TO %s', messages.relowner::regrole);
-        FOR routine IN SELECT oid FROM pg_proc WHERE oid IN (to_regproc('"public"."outbox_publish"'),
-            to_regproc('"public"."outbox_has_copies"'),
+        FOR routine IN SELECT oid FROM pg_proc WHERE oid IN (
+            to_regprocedure('"public"."outbox_publish"'
+                || '(text, json, text, integer, uuid, json, text, interval, interval, text, boolean)'),
+            to_regprocedure('"public"."outbox_has_copies"(uuid)'),
             to_regproc('"public"."outbox_check"'), to_regproc('"public"."outbox_decode"'), to_regproc('"public"."outbox_gate"'))
         LOOP
             EXECUTE format('ALTER FUNCTION %s OWNER TO %s', routine, messages.relowner::regrole);

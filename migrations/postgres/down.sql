@@ -48,7 +48,8 @@ END
 $$;
 
 DROP VIEW "public"."outbox_status";
-DROP FUNCTION "public"."outbox_publish", "public"."outbox_has_copies";
+DROP FUNCTION "public"."outbox_publish"(text, json, text, integer, uuid, json, text, interval, interval, text, boolean),
+    "public"."outbox_has_copies"(uuid);
 DROP FUNCTION IF EXISTS "public"."outbox_decode", "public"."outbox_gate" CASCADE;
 DROP INDEX IF EXISTS "public"."outbox_old_dedup";
 DROP INDEX "public"."outbox_waiting", "public"."outbox_in_lanes", "public"."outbox_leases", "public"."outbox_dead_routes",

@@ -116,6 +116,10 @@ BEGIN
                     NEW.expires_from := NULL;
                     NEW.expires_after_ms := NULL;
                     NEW.on_expiry := NULL;
+                    -- At the limit the message gives up its dedup key, so that it is not replaced forever.
+                    IF NEW.late_replacements > 100 THEN
+                        NEW.dedup_key := NULL;
+                    END IF;
                 END IF;
             ELSIF value[3] IS NULL THEN
                 NEW.on_expiry := coalesce(NEW.on_expiry, 'deliver');

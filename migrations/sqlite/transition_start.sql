@@ -57,6 +57,11 @@ WHERE start GLOB '[0-9]*' AND span GLOB '[0-9]*' AND start || span NOT GLOB '*[^
 CREATE TRIGGER "main"."outbox_decode" AFTER UPDATE OF "headers" ON "outbox"
 WHEN new.topic GLOB '*[@/]*' OR new.version BETWEEN 2140010000 AND 2141169999 OR instr(new.headers, 'outbox-') > 0
 BEGIN
+    -- An old `replace` finds a subscriber's copy if no published message has the dedup key. It would change only that copy.
+    SELECT RAISE(ABORT, 'this program cannot replace a message that belongs to a subscriber, so update its outbox crate')
+    WHERE old.subscriber <> '' AND instr(new.headers, '"outbox-replaces"') > 0
+        AND ifnull(instr(old.headers, '"outbox-replaces"'), 0) = 0;
+
     -- A replacement brings its own seal, tenant and expiry. Its publisher cannot read how often the message was replaced while it was
     -- overdue, so it writes at most 1, and the count continues here. At the limit the message gives up its dedup key, so that it is
     -- not replaced forever.

@@ -45,6 +45,24 @@ const LOCK: &str =
 /// Divides `transition_start.sql` into the part that tries the account's privileges, and the part that creates the triggers.
 const SWITCH_RUNS_HERE: &str = "-- Migration 8 runs here.\n";
 
+/// Stops the scripts for a new database on older tables that are in use, whose rows they would leave encoded. A script cannot raise an
+/// error, but `sql_mode` rejects the text, and the server's error quotes it.
+const ONLY_IF_NEW: &str = "\
+-- These scripts are for a new database. They refuse tables of an older format that have messages or relays.
+SET @outbox_refusal = NULL;
+SET @outbox_step = IF(EXISTS (SELECT 1 FROM information_schema.tables
+    WHERE table_schema = DATABASE() AND table_name = 'outbox_relays'),
+    'SELECT IF((EXISTS (SELECT 1 FROM `outbox`) OR EXISTS (SELECT 1 FROM `outbox_relays`))
+            AND NOT EXISTS (SELECT 1 FROM `outbox_history` WHERE `version` = 8),
+        ''these scripts are for a new database but the tables are in use: print the upgrade with --from'', NULL)
+    INTO @outbox_refusal',
+    'DO 0');
+PREPARE outbox_step FROM @outbox_step;
+EXECUTE outbox_step;
+SET SESSION sql_mode = IFNULL(CONVERT(@outbox_refusal USING utf8mb4), @@SESSION.sql_mode);
+
+";
+
 /// How many rows one transaction decodes at most.
 const CHUNK: u32 = 1_000;
 
@@ -63,7 +81,7 @@ pub(super) async fn migrate(store: &Mysql) -> Result<(), Error> {
         SWITCH => !has_transition(table, &mut connection).await?,
         _ => false,
     };
-    for script in scripts(table, is_new) {
+    for script in unguarded_scripts(table, is_new) {
         if script.version <= newest.unsigned_abs() {
             continue;
         }
@@ -213,8 +231,21 @@ pub(super) async fn migrate_inbox(store: &Mysql) -> Result<(), Error> {
     made.map(drop).context(OPERATION)
 }
 
-/// Returns the migration scripts. If a schema is configured, the first script creates it, as a database.
+/// Returns the migration scripts to run by hand. Those for a new database check that it is new: before anything is changed, and again
+/// before the switch, in case the earlier scripts are skipped.
 pub(super) fn scripts(table: &Table, is_new: bool) -> Vec<MigrationScript> {
+    let guard = rendered_script(table, ONLY_IF_NEW);
+    let mut scripts = unguarded_scripts(table, is_new);
+    for script in &mut scripts {
+        if is_new && (script.version == 1 || script.version == SWITCH.unsigned_abs()) {
+            script.sql.insert_str(0, &guard);
+        }
+    }
+    scripts
+}
+
+/// Returns the migration scripts. If a schema is configured, the first script creates it, as a database.
+fn unguarded_scripts(table: &Table, is_new: bool) -> Vec<MigrationScript> {
     let start = MYSQL.transition_start;
     let (trial, transition_start) = start.split_once(SWITCH_RUNS_HERE).unwrap_or(("", start));
     let migrations = Migrations {

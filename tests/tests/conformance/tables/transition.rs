@@ -7,18 +7,24 @@ use outbox_tests::{
     relay,
 };
 
-use super::upgrades::{go_down, run, scripts, versions};
+use super::upgrades::{go_down, run, run_by_client, scripts, versions};
 use crate::support::{drained, names};
 
 on_every_database! {
     all: [
         encoded_inserts_are_decoded_until_the_transition_ends,
         values_that_no_release_wrote_are_not_decoded,
+        an_older_replace_frees_the_dedup_key_at_the_limit,
+        moving_all_times_is_not_a_reschedule,
+        expiry_columns_override_the_header,
+        a_row_inserted_as_delivered_has_no_lane_or_share,
         a_new_database_has_no_transition,
         the_transition_does_not_end_while_an_older_relay_runs,
         the_way_back_names_data_that_format_6_cannot_hold,
     ],
     mariadb: [
+        the_creation_scripts_refuse_older_tables_in_use,
+        the_transition_does_not_end_before_migration_9,
         only_an_upgrade_needs_the_trigger_privilege,
         a_table_in_another_schema_is_upgraded_and_taken_back,
     ],
@@ -135,6 +141,90 @@ async fn values_that_no_release_wrote_are_not_decoded(db: Db) {
         let unchanged = "headers IS NOT NULL AND on_expiry IS NULL AND message_id IS NULL";
         is_stored(&db, ("a", 1, headers), unchanged).await;
     }
+    db.remove().await;
+}
+
+async fn an_older_replace_frees_the_dedup_key_at_the_limit(db: Db) {
+    let db = in_transition(&db).await;
+    db.execute(
+        "INSERT INTO outbox (topic, payload, dedup_key, late_replacements) VALUES ('a', '{}', 'k', 99)",
+    )
+    .await;
+    for condition in [
+        "late_replacements = 100 AND dedup_key IS NOT NULL",
+        "late_replacements = 101 AND dedup_key IS NULL",
+    ] {
+        db.execute(r#"UPDATE outbox SET headers = '{"outbox-replaces":"1"}'"#)
+            .await;
+        assert_eq!(db.count(condition).await, 1, "{condition}");
+    }
+    db.remove().await;
+}
+
+/// The test kit's `advance` does this.
+async fn moving_all_times_is_not_a_reschedule(db: Db) {
+    let db = in_transition(&db).await;
+    db.execute("INSERT INTO outbox (topic, payload) VALUES ('a/07', '{}')")
+        .await;
+    let earlier = db.ago(outbox_tests::wait::secs(60));
+    db.execute(&format!(
+        "UPDATE outbox SET available_at = {earlier}, created_at = {earlier}"
+    ))
+    .await;
+    let now = db.ago(outbox_tests::wait::secs(1));
+    let moved = format!("lane = 8 AND available_at < {now}");
+    assert_eq!(db.count(&moved).await, 1);
+    db.remove().await;
+}
+
+async fn expiry_columns_override_the_header(db: Db) {
+    let db = in_transition(&db).await;
+    db.execute(
+        r#"INSERT INTO outbox (topic, payload, headers, expires_after_ms, on_expiry)
+           VALUES ('a', '{}', '{"outbox-expires":"600"}', 7, 'delete')"#,
+    )
+    .await;
+    let stored = "expires_after_ms = 7 AND on_expiry = 'delete' AND headers IS NULL";
+    assert_eq!(db.count(stored).await, 1);
+    db.remove().await;
+}
+
+async fn a_row_inserted_as_delivered_has_no_lane_or_share(db: Db) {
+    let db = in_transition(&db).await;
+    db.execute(
+        "INSERT INTO outbox (topic, version, payload, state) \
+         VALUES ('a/07', 1, '{}', 'delivered'), ('a', 2140050001, '{}', 'delivered')",
+    )
+    .await;
+    let stored = "topic = 'a' AND version = 1 AND lane = 0 AND share = 0";
+    assert_eq!(db.count(stored).await, 2);
+    db.remove().await;
+}
+
+async fn the_creation_scripts_refuse_older_tables_in_use(db: Db) {
+    let db = format_6(&db).await;
+    let creation = each!(db, pool => db.outbox().creation_scripts(pool)).expect("the scripts");
+    let creation: String = creation.iter().map(|script| script.sql.as_str()).collect();
+    let relay = db.uuid(uuid::Uuid::new_v4());
+    for sql in [
+        "INSERT INTO outbox (topic, payload) VALUES ('a/07', '{}')".to_owned(),
+        format!("DELETE FROM outbox; INSERT INTO outbox_relays (id, routes) VALUES ({relay}, '[]')"),
+    ] {
+        db.execute(&sql).await;
+        let refusal = run_by_client(&db, &creation).expect_err("the tables are in use");
+        assert!(refusal.contains("are for a new database but"), "{refusal}");
+        assert_eq!(versions(&db).await, [1, 2, 3, 4, 5, 6]);
+    }
+    db.remove().await;
+}
+
+async fn the_transition_does_not_end_before_migration_9(db: Db) {
+    let db = db.empty().await;
+    run(&db, &scripts(&db, &db.outbox())[..8]).await;
+    let end = each!(db, pool => db.outbox().transition_end_script(pool)).expect("a script");
+    let refusal = run_by_client(&db, &end).expect_err("the rows are not decoded");
+    assert!(refusal.contains("before migration 9"), "{refusal}");
+    assert!(has_transition(&db).await);
     db.remove().await;
 }
 
