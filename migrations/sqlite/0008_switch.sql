@@ -98,9 +98,6 @@ DROP TABLE temp."outbox_names";
 DROP TABLE "main"."outbox_paused";
 DROP TABLE "main"."outbox_duties";
 
--- These relays cannot work any more, and their routes are in the old format.
-DELETE FROM "main"."outbox_relays";
-
 -- SQLite cannot add NOT NULL to a column. The discard of an older command writes no subscriber, so it fails here.
 CREATE TRIGGER "main"."outbox_discarded_for" BEFORE INSERT ON "outbox_discarded"
 WHEN new."subscriber" IS NULL

@@ -39,6 +39,7 @@ mod origin;
 pub mod seal;
 
 mod handler;
+mod headers;
 pub mod inbox;
 mod route;
 mod router;

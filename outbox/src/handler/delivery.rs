@@ -10,13 +10,12 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::PoolUser;
-use crate::{Message, Origin, Outbox, lease::Lease, store::DbTime};
-
-/// The header that holds the position of an ordered message among the messages of its key.
-pub(crate) const POSITION: &str = "outbox-position";
-
-/// The header in which a subscriber's copy carries the id of the published message.
-pub(crate) const MESSAGE_ID: &str = "outbox-message-id";
+use crate::{
+    Message, Origin, Outbox,
+    headers::{MESSAGE_ID, POSITION},
+    lease::Lease,
+    store::DbTime,
+};
 
 /// One attempt to handle a message, with the message's id, key and headers. Cheap to clone.
 #[derive(Debug, Clone)]

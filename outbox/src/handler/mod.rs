@@ -27,7 +27,7 @@ pub use self::{
     together::{Answering, Answers, Batched, FromState},
 };
 pub(crate) use self::{
-    delivery::{DeliveryParts, MESSAGE_ID, POSITION, Position, Settles},
+    delivery::{DeliveryParts, Position, Settles},
     handed::{Answer, Said},
     outcome::Failed,
     pool_demand::{PoolDemand, PoolUser},

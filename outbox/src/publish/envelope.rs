@@ -17,7 +17,7 @@ use crate::{
     Error, Invalid, Message, Outbox,
     error::Kind,
     expiry::{EXPIRES, Expires},
-    handler::{MESSAGE_ID, POSITION},
+    headers::{MESSAGE_ID, POSITION},
     lane::{LaneKey, Order},
     lifecycle::LONGEST_DELAY,
     route::{Variant, lane_column},

@@ -57,7 +57,12 @@ impl Environment {
         if at.is_some_and(|at| at.elapsed() < INTERVAL) {
             return Ok(());
         }
-        let theirs = within(timeout, ASKING, theirs(store.admin(), own, at.is_none())).await?;
+        let theirs = within(
+            timeout,
+            ASKING,
+            Box::pin(theirs(store.admin(), own, at.is_none())),
+        )
+        .await?;
         let mut found = self.found();
         match theirs {
             Some(theirs) if theirs != *own => {

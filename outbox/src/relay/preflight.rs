@@ -113,7 +113,7 @@ impl<S> Setup<S> {
             let versions =
                 within(self.config.store_timeout, "checking the tables", versions).await?;
             store::compatible(&versions)?;
-            self.subscribed.join(&*self.store).await?;
+            Box::pin(self.subscribed.join(&*self.store)).await?;
             self.checked.store(true, Ordering::Relaxed);
         }
         self.check_environment().await

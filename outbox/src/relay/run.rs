@@ -134,11 +134,12 @@ impl<S: Send + Sync + 'static> Run<S> {
         let mut claims = pin!(async {
             if self.mode == Mode::Drain {
                 let mut connection = self.setup.connection(self.setup.config.store_timeout);
-                stranded::check(self, &mut connection).await;
+                Box::pin(stranded::check(self, &mut connection)).await;
                 connection.close().await;
-                fan_out::drain(self).await?;
+                Box::pin(fan_out::drain(self)).await?;
             }
-            claim::run(self).await?;
+            // Boxed, because deeply nested futures exceed the compiler's recursion limit in an application's release build.
+            Box::pin(claim::run(self)).await?;
             // If the lanes task sends no result, it has panicked. The panic surfaces when the task is joined.
             lanes.await.unwrap_or(Ok(()))
         });

@@ -55,7 +55,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             return Ok(false);
         }
         if run.mode == Mode::Drain {
-            fan_out::drain(run).await?;
+            Box::pin(fan_out::drain(run)).await?;
         }
         self.watermarks.reset();
         Ok(true)

@@ -10,7 +10,8 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use crate::{
-    handler::{Delivery, DeliveryParts, Failed, MESSAGE_ID, PoolUser, Position, Settles},
+    handler::{Delivery, DeliveryParts, Failed, PoolUser, Position, Settles},
+    headers::MESSAGE_ID,
     lane::LaneKey,
     lease::Lease,
     lifecycle::Reclaim,

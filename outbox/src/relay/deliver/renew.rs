@@ -46,7 +46,7 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
             let is_reachable = sent.is_ok();
             health.note(Operation::Registering, sent);
             if is_reachable {
-                done.run_until_cancelled(stranded::check(&run, &mut connection))
+                done.run_until_cancelled(Box::pin(stranded::check(&run, &mut connection)))
                     .await;
             }
         }

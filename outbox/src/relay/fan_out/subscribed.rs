@@ -187,7 +187,7 @@ impl Handler {
         };
         let mut tries = 1;
         let joined = loop {
-            let joined = store.admin().change_subscribers(&join, None).await;
+            let joined = Box::pin(store.admin().change_subscribers(&join, None)).await;
             match joined.context("subscribing to a topic") {
                 // The change can conflict with a concurrent unsubscribe.
                 Err(error) if error.is_retryable() && tries < TRIES => tries += 1,

@@ -67,6 +67,7 @@ impl<'c> Executor<'c> {
         Self::new(outbox, Connection::Borrowed(on))
     }
 
+    #[cfg(any(feature = "schedule", feature = "testing"))]
     pub(super) fn on(&mut self) -> On<'_> {
         self.connection.on()
     }

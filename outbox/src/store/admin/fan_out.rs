@@ -50,8 +50,9 @@ impl Executor<'_> {
         let keyed = messages.iter().filter(|(_, has_dedup_key)| *has_dedup_key);
         let keyed: Vec<_> = keyed.map(|(id, _)| *id).collect();
         if !keyed.is_empty() {
-            let free = SQL.statement("free_dedup_keys").bind(&*keyed);
-            self.change(free).await?;
+            for name in ["free_dedup_keys", "end_replacing"] {
+                self.change(SQL.statement(name).bind(&*keyed)).await?;
+            }
         }
 
         let count = i32::try_from(subscribers.len()).unwrap_or(i32::MAX);

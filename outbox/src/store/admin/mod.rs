@@ -53,6 +53,11 @@ impl Admin {
 
     /// Takes a connection from the pool.
     async fn executor(&self, access: Access) -> Result<Executor<'static>, sqlx::Error> {
+        // Boxed, because deeply nested futures exceed the compiler's recursion limit in an application's release build.
+        Box::pin(self.connect(access)).await
+    }
+
+    async fn connect(&self, access: Access) -> Result<Executor<'static>, sqlx::Error> {
         let _ = access;
         #[cfg_attr(
             not(any(feature = "mysql", feature = "postgres", feature = "sqlite")),

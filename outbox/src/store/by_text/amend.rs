@@ -54,6 +54,7 @@ struct Locked {
     message_id: Option<Uuid>,
     /// For how many subscribers the message was fanned out, if that is known.
     copies: Option<usize>,
+    attempts: u32,
 }
 
 /// Returns why the rows can't be changed. A message is changed for all subscribers or for none, so if `is_whole` is false because
@@ -93,7 +94,9 @@ impl Amending<'_, '_> {
                     .rows(statements.find_by_id.of(dialect), &asked)
                     .await?
                     .pop();
-                let names_a_copy = row.as_ref().is_some_and(|row| row.message_id != Some(*id));
+                // The unnamed handler's copy has the published id. That id means the copy alone once the handler has failed on it.
+                let names_a_copy = |row: &Locked| row.message_id != Some(*id) || row.attempts > 0;
+                let names_a_copy = row.as_ref().is_some_and(names_a_copy);
                 (row, names_a_copy)
             }
             Target::DedupKey { topic, key } => {
@@ -117,6 +120,7 @@ impl Amending<'_, '_> {
         };
         // A single copy can be rescheduled by its own id or its subscriber's name.
         let is_alone = names_a_copy && matches!(self.amendment, Amendment::Reschedule(_));
+        let has_copy = named.is_some();
         let message = match (named, target) {
             (
                 Some(Locked {
@@ -129,12 +133,13 @@ impl Amending<'_, '_> {
             (None, Target::Id(id)) => *id,
             (None, Target::DedupKey { .. }) => return Ok((Vec::new(), true)),
         };
-        let copies = self.copies(message).await?;
+        let copies = self.copies(message, has_copy).await?;
         let is_whole = copies.iter().all(|row| row.copies == Some(copies.len()));
         Ok((copies, is_whole))
     }
 
-    async fn copies(&mut self, message: Uuid) -> Result<Vec<Locked>, Error> {
+    /// Locks the copies of a message. `has_copy` says whether one of them is known to exist.
+    async fn copies(&mut self, message: Uuid, has_copy: bool) -> Result<Vec<Locked>, Error> {
         let (statements, dialect) = (self.outbox.by_text(), self.on.dialect());
         let asked = json!([self.on.id(message)]);
         let copies = self
@@ -144,7 +149,7 @@ impl Amending<'_, '_> {
         // the message may have been fanned out since.
         if copies.is_empty()
             && dialect == Dialect::Mysql
-            && !self.ask(&statements.in_snapshot, &asked).await?.is_empty()
+            && (has_copy || !self.ask(&statements.in_snapshot, &asked).await?.is_empty())
         {
             return self.rows(&statements.find_new_copies, &asked).await;
         }

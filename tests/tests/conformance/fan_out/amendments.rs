@@ -1,8 +1,8 @@
 //! A published id or a dedup key reaches all copies of a message.
 
-use outbox::{Cancellation, Delivery, Fate, MessageRef, Publish, Rescheduling};
+use outbox::{Cancellation, Delivery, Fate, HandlerError, MessageRef, Publish, Rescheduling};
 use outbox_tests::{
-    Db, on_every_database,
+    Db, Recorder, on_every_database,
     recorder::Task,
     relay,
     team::{ALL, MAILER, SEARCH, Team, once},
@@ -17,6 +17,7 @@ on_every_database! {
         a_cancel_removes_all_copies,
         a_reschedule_moves_all_copies,
         a_message_that_one_subscriber_has_handled_is_running,
+        the_failed_copy_of_the_unnamed_handler_is_rescheduled_alone,
         an_id_is_a_duplicate_while_any_copy_exists,
         a_subscriber_gets_the_same_id_for_the_same_message,
         headers_that_a_handler_passes_on_do_not_change_the_identity,
@@ -102,6 +103,19 @@ async fn a_message_that_one_subscriber_has_handled_is_running(db: Db) {
     assert_eq!(cancel(&db, &published).await, Cancellation::Gone);
 }
 
+async fn the_failed_copy_of_the_unnamed_handler_is_rescheduled_alone(db: Db) {
+    let plain = Recorder::new(|_| async { Err(HandlerError::retry("not now")) });
+    let team = Team {
+        plain,
+        ..Team::succeeding()
+    };
+    let relay = relay!(db, ALL, team);
+    let published = db.publish(&Task::named("one")).await;
+    assert_eq!(drained(&relay).await.delivered, 2);
+    assert_eq!(postpone(&db, &published).await, Rescheduling::Rescheduled);
+    assert_eq!(cancel(&db, &published).await, Cancellation::Running);
+}
+
 async fn an_id_is_a_duplicate_while_any_copy_exists(db: Db) {
     subscribe(&db).await;
     let (team, id, task) = (Team::succeeding(), Uuid::new_v4(), Task::named("one"));
@@ -127,7 +141,7 @@ async fn a_subscriber_gets_the_same_id_for_the_same_message(db: Db) {
         publish(&db, &task.publication().id(id)).await;
         drained(&relay).await;
     }
-    let ids = |recorder: &outbox_tests::Recorder| {
+    let ids = |recorder: &Recorder| {
         let deliveries = recorder.calls().into_iter().map(|call| call.delivery);
         Vec::from_iter(
             deliveries
@@ -170,9 +184,15 @@ async fn a_cancel_finds_copies_that_are_newer_than_its_snapshot(db: Db) {
     let published = db.publish(&Task::named("one")).await;
     let mut tx = db.begin().await;
     tx.execute("SELECT count(*) FROM outbox").await;
+    publish(&db, &Task::named("newer").publication().dedup_key("k")).await;
     fan_out(&db).await;
-    let outcome = db.outbox().cancel(&published, &mut tx).await;
-    assert_eq!(outcome.expect("answers"), Cancellation::Cancelled);
+    for message in [
+        MessageRef::from(&published),
+        MessageRef::dedup_key::<Task>("k"),
+    ] {
+        let outcome = db.outbox().cancel(message, &mut tx).await;
+        assert_eq!(outcome.expect("answers"), Cancellation::Cancelled);
+    }
     tx.commit().await;
     assert_eq!(db.count("1 = 1").await, 0);
 }

@@ -337,7 +337,7 @@ async fn unnoticed(db: Db, change: &'static str) {
 
 async fn a_column_that_changes_its_type_stops_no_claim(db: Db) {
     let change = db.pick(
-        "ALTER TABLE outbox ALTER COLUMN key TYPE varchar(1000)",
+        "DROP VIEW outbox_status; ALTER TABLE outbox ALTER COLUMN key TYPE varchar(1000)",
         "ALTER TABLE outbox MODIFY COLUMN `key` varchar(500) CHARACTER SET utf8mb4",
         "of no use here",
     );

@@ -130,7 +130,7 @@ async fn deleted_rows_kept_by_an_old_snapshot_are_scanned_only_once(db: Db) {
     let mut snapshot = inner.pool.begin_with(begin).await.expect("begins");
     let taken = sqlx::query("SELECT FROM outbox");
     taken.execute(&mut *snapshot).await.expect("reads");
-    let probes = blocks_of("query LIKE '%LATERAL%'");
+    let probes = blocks_of("query LIKE 'WITH clock%'");
     // The number of blocks that probes read while draining the given number of messages.
     let drain = async |messages: usize, lease: Duration| {
         db.insert_tasks(TASK, messages).await;

@@ -208,7 +208,9 @@ async fn the_creation_scripts_refuse_older_tables_in_use(db: Db) {
     let relay = db.uuid(uuid::Uuid::new_v4());
     for sql in [
         "INSERT INTO outbox (topic, payload) VALUES ('a/07', '{}')".to_owned(),
-        format!("DELETE FROM outbox; INSERT INTO outbox_relays (id, routes) VALUES ({relay}, '[]')"),
+        format!(
+            "DELETE FROM outbox; INSERT INTO outbox_relays (id, routes) VALUES ({relay}, '[]')"
+        ),
     ] {
         db.execute(&sql).await;
         let refusal = run_by_client(&db, &creation).expect_err("the tables are in use");

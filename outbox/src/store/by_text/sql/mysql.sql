@@ -71,14 +71,14 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
 
 -- name: find_by_id
 -- Binds `[id]`. The locking read returns the current row, regardless of the transaction's snapshot.
-SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies) AS CHAR) AS answer
+SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 
 -- name: find_by_dedup_key
 -- Binds `[topic, dedup_key, subscriber]`.
-SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies) AS CHAR) AS answer
+SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (topic VARCHAR(255) PATH '$[0]',
     dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]', subscriber VARCHAR(255) PATH '$[2]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
@@ -90,7 +90,7 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)
 -- name: find_copies
 -- Binds `[published id]`. Only the outer query locks, because a locking read of the index `copies` could lock the gap into which all
 -- publishers insert. The LIMIT keeps the server from merging the two queries.
-SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies) AS CHAR) AS answer
+SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
 FROM (SELECT copy.id FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
     STRAIGHT_JOIN `outbox` AS copy FORCE INDEX (copies) ON copy.message_id = UNHEX(asked.id) LIMIT 1000000) AS seen
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = seen.id
@@ -103,14 +103,14 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id);
 
 -- name: find_new_copies
 -- Binds `[published id]`. Also finds the copies that are newer than the transaction's snapshot.
-SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies) AS CHAR) AS answer
+SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (copies) ON o.message_id = UNHEX(asked.id)
 /*!80001 FOR UPDATE OF o */ /*M! FOR UPDATE */;
 
 -- name: find_copies_by_key
 -- Binds `[topic, dedup_key]`.
-SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies) AS CHAR) AS answer
+SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)), o.state, o.lane, LOWER(HEX(o.message_id)), o.copies, o.attempts) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (topic VARCHAR(255) PATH '$[0]',
     dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)

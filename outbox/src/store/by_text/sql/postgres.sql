@@ -43,27 +43,27 @@ FROM jsonb_array_elements($1::text::jsonb) AS message (row), LATERAL (
 -- name: find_by_id
 -- Binds `[id]`. Waits if the row is locked, and then holds the lock, so that the reported state stays true until the caller's
 -- transaction ends.
-SELECT json_build_array(id, state, lane, message_id, copies)::text AS answer FROM "public"."outbox"
+SELECT json_build_array(id, state, lane, message_id, copies, attempts)::text AS answer FROM "public"."outbox"
 WHERE id = ($1::text::json->>0)::uuid
 FOR UPDATE;
 
 -- name: find_by_dedup_key
 -- Binds `[topic, dedup_key, subscriber]`.
-SELECT json_build_array(id, state, lane, message_id, copies)::text AS answer FROM "public"."outbox"
+SELECT json_build_array(id, state, lane, message_id, copies, attempts)::text AS answer FROM "public"."outbox"
 WHERE topic = ($1::text::json->>0) COLLATE "C" AND dedup_key = ($1::text::json->>1) COLLATE "C"
     AND subscriber = ($1::text::json->>2) COLLATE "C"
 FOR UPDATE;
 
 -- name: find_copies
 -- Binds `[published id]`.
-SELECT json_build_array(id, state, lane, message_id, copies)::text AS answer FROM "public"."outbox"
+SELECT json_build_array(id, state, lane, message_id, copies, attempts)::text AS answer FROM "public"."outbox"
 WHERE message_id = ($1::text::json->>0)::uuid
 ORDER BY subscriber
 FOR UPDATE;
 
 -- name: find_copies_by_key
 -- Binds `[topic, dedup_key]`.
-SELECT json_build_array(id, state, lane, message_id, copies)::text AS answer FROM "public"."outbox"
+SELECT json_build_array(id, state, lane, message_id, copies, attempts)::text AS answer FROM "public"."outbox"
 WHERE topic = ($1::text::json->>0) COLLATE "C" AND dedup_key = ($1::text::json->>1) COLLATE "C" AND subscriber > ''
 ORDER BY subscriber
 FOR UPDATE;

@@ -35,22 +35,22 @@ CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_copies" ON o.message_id = mes
 -- Binds `[id]`. This is an UPDATE so that it takes the file's write lock. The reported state then stays true until the caller's
 -- transaction ends.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET attempts = attempts WHERE id = ?1->>0
-RETURNING json_array(id, state, lane, message_id, copies) AS answer;
+RETURNING json_array(id, state, lane, message_id, copies, attempts) AS answer;
 
 -- name: find_by_dedup_key
 -- Binds `[topic, dedup_key, subscriber]`.
 UPDATE "main"."outbox" INDEXED BY "outbox_dedup_keys" SET attempts = attempts
 WHERE topic = ?1->>0 AND dedup_key = ?1->>1 AND subscriber = ?1->>2
-RETURNING json_array(id, state, lane, message_id, copies) AS answer;
+RETURNING json_array(id, state, lane, message_id, copies, attempts) AS answer;
 
 -- name: find_copies
 -- Binds `[published id]`. The preceding statement has taken the file's write lock.
-SELECT json_array(id, state, lane, message_id, copies) AS answer
+SELECT json_array(id, state, lane, message_id, copies, attempts) AS answer
 FROM "main"."outbox" INDEXED BY "outbox_copies" WHERE message_id = ?1->>0;
 
 -- name: find_copies_by_key
 -- Binds `[topic, dedup_key]`.
-SELECT json_array(id, state, lane, message_id, copies) AS answer
+SELECT json_array(id, state, lane, message_id, copies, attempts) AS answer
 FROM "main"."outbox" INDEXED BY "outbox_dedup_keys" WHERE topic = ?1->>0 AND dedup_key = ?1->>1 AND subscriber > '';
 
 -- name: cancel

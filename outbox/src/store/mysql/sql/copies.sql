@@ -13,6 +13,14 @@ STRAIGHT_JOIN `outbox` AS earlier FORCE INDEX (dedup) ON earlier.topic = o.topic
 SET earlier.dedup_key = NULL
 WHERE o.late_replacements IS NOT NULL AND earlier.subscriber <> '';
 
+-- name: end_replacing
+-- Publishers of format 6 find the message to replace by topic and dedup key alone, and could take a copy for it. During the transition,
+-- the copies of a message that was published with `replace` therefore get no dedup key.
+UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+SET o.dedup_key = NULL
+WHERE o.late_replacements IS NOT NULL AND EXISTS (SELECT 1 FROM `outbox_settings` WHERE name = 'transition');
+
 -- name: copy
 -- Binds `copies` and `subscribers_as_of`, and then `[[id of the original, id of the copy, subscriber], ...]`.
 -- A replay has no `copies`, and drops the dedup key. A copy is skipped if its subscriber still has its id or its dedup key.

@@ -15,6 +15,13 @@ WHERE copy.id = ANY(ARRAY(
             WHERE topic = o.topic COLLATE "C" AND dedup_key = o.dedup_key COLLATE "C" OFFSET 0) AS earlier
     WHERE o.late_replacements IS NOT NULL AND earlier.subscriber <> ''));
 
+-- name: end_replacing
+-- Publishers of format 6 find the message to replace by topic and dedup key alone, and could take a copy for it. During the transition,
+-- the copies of a message that was published with `replace` therefore get no dedup key.
+UPDATE "public"."outbox" AS o SET dedup_key = NULL
+WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.late_replacements IS NOT NULL
+    AND EXISTS (SELECT FROM "public"."outbox_settings" WHERE name = 'transition');
+
 -- name: copy
 -- Binds `copies` and `subscribers_as_of`, and then three parallel arrays: the original's id, the copy's id, and the subscriber.
 -- A replay has no `copies`, and drops the dedup key. A copy is skipped if its subscriber still has its id or its dedup key.

@@ -12,6 +12,13 @@ WHERE id IN (
     CROSS JOIN "main"."outbox" AS earlier INDEXED BY "outbox_dedup_keys" ON earlier.topic = o.topic AND earlier.dedup_key = o.dedup_key
     WHERE o.late_replacements IS NOT NULL AND earlier.subscriber <> '');
 
+-- name: end_replacing
+-- Publishers of format 6 find the message to replace by topic and dedup key alone, and could take a copy for it. During the transition,
+-- the copies of a message that was published with `replace` therefore get no dedup key.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET dedup_key = NULL
+WHERE id IN (SELECT value FROM json_each(?1)) AND late_replacements IS NOT NULL
+    AND EXISTS (SELECT 1 FROM "main"."outbox_settings" WHERE name = 'transition');
+
 -- name: copy
 -- Binds `copies` and `subscribers_as_of`, and then `[[id of the original, id of the copy, subscriber], ...]`.
 -- A replay has no `copies`, and drops the dedup key. A copy is skipped if its subscriber still has its id or its dedup key.

@@ -3,17 +3,17 @@
 -- the statement asks for `>=` the next share. The unary `+` removes a column's affinity, with which the index would only be searched
 -- by topic. CROSS JOIN fixes the order of the join.
 WITH RECURSIVE step (at) AS (
-    SELECT (SELECT rowid FROM "main"."outbox" INDEXED BY "outbox_kept" WHERE state = 'delivered'
+    SELECT (SELECT id FROM "main"."outbox" INDEXED BY "outbox_kept" WHERE state = 'delivered'
         ORDER BY topic, subscriber, lane, blocked_key, version, sealed, share LIMIT 1)
     UNION ALL
-    SELECT (SELECT rowid FROM "main"."outbox" INDEXED BY "outbox_kept"
+    SELECT (SELECT id FROM "main"."outbox" INDEXED BY "outbox_kept"
         WHERE state = 'delivered' AND (topic, subscriber, lane, blocked_key, version, sealed, share)
             >= (+o.topic, +o.subscriber, +o.lane, +o.blocked_key, +o.version, +o.sealed, o.share + 1)
         ORDER BY topic, subscriber, lane, blocked_key, version, sealed, share LIMIT 1)
-    FROM step CROSS JOIN "main"."outbox" AS o NOT INDEXED ON o.rowid = step.at
+    FROM step CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = step.at
 )
 SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share
-FROM step CROSS JOIN "main"."outbox" AS o NOT INDEXED ON o.rowid = step.at;
+FROM step CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = step.at;
 
 -- name: delivered_count
 SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_kept"
@@ -34,17 +34,17 @@ WHERE id IN (
 
 -- name: dead_routes
 WITH RECURSIVE step (at) AS (
-    SELECT (SELECT rowid FROM "main"."outbox" INDEXED BY "outbox_dead_routes" WHERE state = 'dead'
+    SELECT (SELECT id FROM "main"."outbox" INDEXED BY "outbox_dead_routes" WHERE state = 'dead'
         ORDER BY topic, subscriber, lane, blocked_key, version, sealed, share LIMIT 1)
     UNION ALL
-    SELECT (SELECT rowid FROM "main"."outbox" INDEXED BY "outbox_dead_routes"
+    SELECT (SELECT id FROM "main"."outbox" INDEXED BY "outbox_dead_routes"
         WHERE state = 'dead' AND (topic, subscriber, lane, blocked_key, version, sealed, share)
             >= (+o.topic, +o.subscriber, +o.lane, +o.blocked_key, +o.version, +o.sealed, o.share + 1)
         ORDER BY topic, subscriber, lane, blocked_key, version, sealed, share LIMIT 1)
-    FROM step CROSS JOIN "main"."outbox" AS o NOT INDEXED ON o.rowid = step.at
+    FROM step CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = step.at
 )
 SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share
-FROM step CROSS JOIN "main"."outbox" AS o NOT INDEXED ON o.rowid = step.at;
+FROM step CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = step.at;
 
 -- name: dead_count
 SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" INDEXED BY "outbox_dead_routes"
