@@ -10,7 +10,7 @@ use crate::{
     DeadLetters, Error, Invalid, Message, MessageState,
     error::{Context as _, Kind},
     expiry::EXPIRES,
-    handler::{MESSAGE_ID, POSITION},
+    headers::{MESSAGE_ID, POSITION},
     publish::{Contents, check_json},
     route::Route,
     seal::Sealer,
