@@ -13,7 +13,7 @@ use outbox_tests::{
     each, eventually,
     keys::Keys,
     on_every_database,
-    recorder::{TASKS, Task},
+    recorder::{TASK, TASKS, Task},
     relay, scaled,
     wait::{LONG, millis, secs, within},
     worker::signal,
@@ -219,7 +219,7 @@ async fn released_programs_keep_their_order_tenants_seals_expiry_and_replacement
 
     let sealing = Keys::named("2026").outbox(&db);
     let (recorder, judge) = (Recorder::succeeding(), Judge::content());
-    let tasks = relay!(db, TASKS, recorder; outbox(&sealing)).spawn();
+    let tasks = relay!(db, TASKS, recorder; outbox(&sealing), tenants(TASK)).spawn();
     let accounts = relay!(db, ACCOUNTS, judge; outbox(&sealing)).spawn();
     eventually(LONG, || db.count("state <> 'dead'"), |rows| *rows == 0).await;
     tasks.shutdown().await.expect("stops");
