@@ -104,6 +104,14 @@ ALTER TABLE "public"."outbox"
     -- When an operator erased the payload, the key and the headers.
     ADD COLUMN "erased_at" timestamptz;
 
+-- The first column of the two indexes that every message passes through. Postgres compares index entries much faster if all their
+-- columns have a fixed width: with the topic and the subscriber themselves, inserting a row takes half as many instructions again.
+CREATE OR REPLACE FUNCTION "public"."outbox_queue_hash"(topic text, subscriber text) RETURNS bigint LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN hashtextextended(topic COLLATE "C", hashtextextended(subscriber COLLATE "C", 0));
+
+-- Every role that writes a message needs it. The grant is for databases where functions are private by default.
+GRANT EXECUTE ON FUNCTION "public"."outbox_queue_hash"(text, text) TO PUBLIC;
+
 ALTER TABLE "public"."outbox_relays"
     ADD COLUMN "name" text,
     -- The outages of the relay's handlers.

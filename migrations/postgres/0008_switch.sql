@@ -5,9 +5,9 @@
 -- Publishers continue meanwhile. Otherwise this script builds the indexes, and publishers wait for it. An interrupted build leaves
 -- an invalid index, which you must drop before you try again.
 --
---> CREATE INDEX CONCURRENTLY IF NOT EXISTS "outbox_waiting" ON "public"."outbox" ("topic" COLLATE "C", "subscriber", "lane", "blocked_key", "version", "sealed", "share", "available_at", "seq", "id") WHERE "state" = 'pending' AND "unsettled" = 0 AND "fencing_token" IS NULL;
+--> CREATE INDEX CONCURRENTLY IF NOT EXISTS "outbox_waiting" ON "public"."outbox" ("public"."outbox_queue_hash"("topic", "subscriber"), "lane", "blocked_key", "version", "sealed", "share", "available_at", "seq", "id") WHERE "state" = 'pending' AND "unsettled" = 0 AND "fencing_token" IS NULL;
 --> CREATE INDEX CONCURRENTLY IF NOT EXISTS "outbox_in_lanes" ON "public"."outbox" ("topic" COLLATE "C", "subscriber", "lane", "available_at", "seq", "id") WHERE "state" = 'pending' AND "fencing_token" IS NOT NULL;
---> CREATE INDEX CONCURRENTLY IF NOT EXISTS "outbox_leases" ON "public"."outbox" ("topic" COLLATE "C", "subscriber", "lane", "blocked_key", "version", "sealed", "share", "leased_until") WHERE "unsettled" > 0;
+--> CREATE INDEX CONCURRENTLY IF NOT EXISTS "outbox_leases" ON "public"."outbox" ("public"."outbox_queue_hash"("topic", "subscriber"), "lane", "blocked_key", "version", "sealed", "share", "leased_until") WHERE "unsettled" > 0;
 --> CREATE INDEX CONCURRENTLY IF NOT EXISTS "outbox_dead_routes" ON "public"."outbox" ("topic" COLLATE "C", "subscriber", "lane", "blocked_key", "version", "sealed", "share", (coalesce("settled_at", "created_at")), "id") WHERE "state" = 'dead';
 --> CREATE INDEX CONCURRENTLY IF NOT EXISTS "outbox_kept" ON "public"."outbox" ("topic" COLLATE "C", "subscriber", "lane", "blocked_key", "version", "sealed", "share", (coalesce("settled_at", "created_at")), "id") WHERE "state" = 'delivered';
 --> CREATE UNIQUE INDEX CONCURRENTLY IF NOT EXISTS "outbox_dedup_keys" ON "public"."outbox" ("topic" COLLATE "C", "dedup_key" COLLATE "C", "subscriber") WHERE "dedup_key" IS NOT NULL;
@@ -22,6 +22,8 @@ DECLARE
     broken text;
 BEGIN
     broken := CASE
+        -- A longer topic would not fit into the index of dead letters.
+        WHEN octet_length(NEW.topic) > 2000 AND TG_OP = 'INSERT' THEN 'topic must not be longer than 255 bytes'
         WHEN NEW.version < 1 THEN 'version must be at least 1'
         WHEN json_typeof(NEW.headers) <> 'object' THEN 'headers must be a JSON object'
         WHEN NEW.state NOT IN ('pending', 'processing', 'delivered', 'dead')
@@ -76,7 +78,8 @@ $$;
 
 -- Rows that a claim takes by an update, in claim order.
 CREATE INDEX IF NOT EXISTS "outbox_waiting" ON "public"."outbox"
-    ("topic" COLLATE "C", "subscriber", "lane", "blocked_key", "version", "sealed", "share", "available_at", "seq", "id")
+    ("public"."outbox_queue_hash"("topic", "subscriber"), "lane", "blocked_key", "version", "sealed", "share",
+        "available_at", "seq", "id")
     WHERE "state" = 'pending' AND "unsettled" = 0 AND "fencing_token" IS NULL;
 
 -- Rows of lanes that were not updated since their publish. A claim only reads them.
@@ -86,7 +89,7 @@ CREATE INDEX IF NOT EXISTS "outbox_in_lanes" ON "public"."outbox"
 
 -- Rows that were claimed and not settled, by the end of their lease.
 CREATE INDEX IF NOT EXISTS "outbox_leases" ON "public"."outbox"
-    ("topic" COLLATE "C", "subscriber", "lane", "blocked_key", "version", "sealed", "share", "leased_until")
+    ("public"."outbox_queue_hash"("topic", "subscriber"), "lane", "blocked_key", "version", "sealed", "share", "leased_until")
     WHERE "unsettled" > 0;
 
 CREATE INDEX IF NOT EXISTS "outbox_dead_routes" ON "public"."outbox"

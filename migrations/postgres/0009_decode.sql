@@ -138,7 +138,7 @@ BEGIN
         FOR routine IN SELECT oid FROM pg_proc WHERE oid IN (
             to_regprocedure('"public"."outbox_publish"'
                 || '(text, json, text, integer, uuid, json, text, interval, interval, text, boolean)'),
-            to_regprocedure('"public"."outbox_has_copies"(uuid)'),
+            to_regprocedure('"public"."outbox_has_copies"(uuid)'), to_regprocedure('"public"."outbox_queue_hash"(text, text)'),
             to_regproc('"public"."outbox_check"'), to_regproc('"public"."outbox_decode"'), to_regproc('"public"."outbox_gate"'))
         LOOP
             EXECUTE format('ALTER FUNCTION %s OWNER TO %s', routine, messages.relowner::regrole);

@@ -54,6 +54,7 @@ DROP FUNCTION IF EXISTS "public"."outbox_decode", "public"."outbox_gate" CASCADE
 DROP INDEX IF EXISTS "public"."outbox_old_dedup";
 DROP INDEX "public"."outbox_waiting", "public"."outbox_in_lanes", "public"."outbox_leases", "public"."outbox_dead_routes",
     "public"."outbox_kept", "public"."outbox_dedup_keys", "public"."outbox_copies";
+DROP FUNCTION "public"."outbox_queue_hash"(text, text);
 ALTER TABLE "public"."outbox" ADD COLUMN IF NOT EXISTS "token" uuid;
 DROP FUNCTION "public"."outbox_check" CASCADE;
 

@@ -112,11 +112,12 @@ async fn a_changed_collation_hides_no_messages_or_dedup_keys(db: Db) {
 }
 
 /// Returns the number of indexes of earlier formats that remain, and the number of valid ones that begin with a topic in the C
-/// collation.
+/// collation or with the hash of a queue.
 async fn indexes(db: &Db) -> (i64, i64) {
     let old = "SELECT count(*) FROM pg_class WHERE relname ~ '^outbox_(claim|lease|dead_route|delivered|dedup)(_c)?$'";
     let new = "SELECT count(*) FROM pg_index WHERE indrelid = 'outbox'::regclass AND indisvalid \
-               AND indcollation[0] = (SELECT oid FROM pg_collation WHERE collname = 'C')";
+               AND (indcollation[0] = (SELECT oid FROM pg_collation WHERE collname = 'C') \
+               OR pg_get_indexdef(indexrelid, 1, true) LIKE 'outbox_queue_hash%')";
     (db.scalar(old).await, db.scalar(new).await)
 }
 

@@ -1,3 +1,6 @@
+-- The indexes of waiting and of leased rows begin with the hash of the queue; migration 7 says why. A statement that reads them
+-- compares the hash, which selects the index, and then the topic and the subscriber themselves.
+
 -- name: now
 SELECT statement_timestamp();
 
@@ -18,7 +21,8 @@ FROM clock, unnest($1::text[], $2::text[], $3::int[], $4::boolean[], $5::smallin
     WITH ORDINALITY AS route (topic, subscriber, version, sealed, share, due, lease, n)
 LEFT JOIN LATERAL (
     SELECT available_at AS at FROM "public"."outbox" AS o
-    WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+    WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(route.topic, route.subscriber)
+        AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
             = (route.topic, route.subscriber, 0, 0, route.version, route.sealed, route.share)
         AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
         AND o.available_at >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + route.due * interval '1 microsecond')
@@ -26,7 +30,8 @@ LEFT JOIN LATERAL (
 ) AS pending ON true
 LEFT JOIN LATERAL (
     SELECT leased_until AS at FROM "public"."outbox" AS o
-    WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+    WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(route.topic, route.subscriber)
+        AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
             = (route.topic, route.subscriber, 0, 0, route.version, route.sealed, route.share)
         AND o.unsettled > 0
         AND o.leased_until >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + route.lease * interval '1 microsecond')
@@ -49,7 +54,8 @@ SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettle
     leased_until = statement_timestamp() + $11 * interval '1 microsecond'
 WHERE o.ctid = ANY(ARRAY(
         SELECT ctid FROM "public"."outbox"
-        WHERE (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
+        WHERE "public"."outbox_queue_hash"(topic, subscriber) = "public"."outbox_queue_hash"($1, $2)
+            AND (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
             AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL
             AND available_at <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
             AND available_at >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + $8 * interval '1 microsecond')
@@ -65,7 +71,8 @@ RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.availab
 
 -- name: expired
 SELECT id, attempts, unsettled FROM "public"."outbox"
-WHERE (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
+WHERE "public"."outbox_queue_hash"(topic, subscriber) = "public"."outbox_queue_hash"($1, $2)
+    AND (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
     AND unsettled > 0 AND state IN ('pending', 'processing')
     AND leased_until <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
     AND leased_until >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + $8 * interval '1 microsecond')

@@ -136,21 +136,23 @@ ORDER BY o.discarded_at DESC, o.id DESC
 LIMIT $6;
 
 -- name: undeliverable
--- Finds each topic that has waiting rows with one index descent, and returns rows of the topics that are not valid.
+-- Finds each queue that has waiting rows with one index descent, and returns rows of the topics that are not valid.
 WITH RECURSIVE waiting AS (
-    (SELECT o.topic COLLATE "C" AS topic FROM "public"."outbox" AS o
+    (SELECT "public"."outbox_queue_hash"(o.topic, o.subscriber) AS hash, o.topic COLLATE "C" AS topic FROM "public"."outbox" AS o
         WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
-        ORDER BY o.topic COLLATE "C", o.subscriber, o.lane LIMIT 1)
+        ORDER BY hash, o.lane LIMIT 1)
     UNION ALL
-    SELECT later.topic FROM waiting, LATERAL (
-        SELECT o.topic COLLATE "C" AS topic FROM "public"."outbox" AS o
-        WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL AND o.topic COLLATE "C" > waiting.topic
-        ORDER BY o.topic COLLATE "C", o.subscriber, o.lane LIMIT 1) AS later
+    SELECT later.* FROM waiting, LATERAL (
+        SELECT "public"."outbox_queue_hash"(o.topic, o.subscriber) AS hash, o.topic COLLATE "C" FROM "public"."outbox" AS o
+        WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
+            AND "public"."outbox_queue_hash"(o.topic, o.subscriber) > waiting.hash
+        ORDER BY hash, o.lane LIMIT 1) AS later
 )
 SELECT found.id FROM waiting, LATERAL (
     SELECT o.id FROM "public"."outbox" AS o
-    WHERE o.topic COLLATE "C" = waiting.topic AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
-    ORDER BY o.subscriber, o.lane LIMIT $1) AS found
+    WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = waiting.hash AND o.topic COLLATE "C" = waiting.topic
+        AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
+    ORDER BY o.lane LIMIT $1) AS found
 WHERE octet_length(waiting.topic) NOT BETWEEN 1 AND 255 OR waiting.topic ~ '[^a-z0-9._-]'
 LIMIT $1;
 

@@ -14,7 +14,8 @@ WITH RECURSIVE walk AS (
     UNION ALL
     SELECT walk.lane, walk.blocked_key, later.* FROM walk, LATERAL (
         SELECT o.version, o.sealed, o.share, o.available_at, o.seq, o.id FROM "public"."outbox" AS o
-        WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key) = ($1, $2, walk.lane, walk.blocked_key)
+        WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"($1, $2)
+            AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key) = ($1, $2, walk.lane, walk.blocked_key)
             AND (o.version, o.sealed, o.share) > (walk.version, walk.sealed, walk.share)
             AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
         ORDER BY o.version, o.sealed, o.share, o.available_at, o.seq, o.id
@@ -34,7 +35,8 @@ WITH RECURSIVE walk AS (
 SELECT (SELECT min(available_at) FROM variants WHERE variants.lane = scanned.lane),
     CASE WHEN scanned.lane = 0 THEN (
         SELECT min(o.leased_until) FROM "public"."outbox" AS o
-        WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, 0) AND o.unsettled > 0 AND o.state IN ('pending', 'processing')
+        WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"($1, $2)
+            AND (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, 0) AND o.unsettled > 0 AND o.state IN ('pending', 'processing')
     ) ELSE (
         SELECT o.available_at FROM "public"."outbox" AS o
         WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, scanned.lane)
@@ -79,7 +81,8 @@ ORDER BY scanned.n;
     SELECT available_at, seq, id FROM variants WHERE lane = 0
     UNION ALL
     SELECT o.available_at, o.seq, o.id FROM "public"."outbox" AS o
-    WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, 0) AND o.unsettled > 0 AND o.state IN ('pending', 'processing')
+    WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"($1, $2)
+        AND (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, 0) AND o.unsettled > 0 AND o.state IN ('pending', 'processing')
     UNION ALL
     SELECT LEAST(statement_timestamp(), timestamptz 'epoch' + $9 * interval '1 microsecond'), 9223372036854775807,
         uuid 'ffffffff-ffff-ffff-ffff-ffffffffffff'
@@ -121,7 +124,8 @@ ORDER BY scanned.n;
             SELECT written.* FROM variants AS v, LATERAL (
                 SELECT o.id, o.ctid AS row, o.available_at, o.seq, o.version, o.retry_at, true AS is_written
                 FROM "public"."outbox" AS o
-                WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+                WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"($1, $2)
+                    AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
                         = ($1, $2, v.lane, v.blocked_key, v.version, v.sealed, v.share)
                     AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
                     AND o.available_at >= v.available_at
@@ -217,7 +221,8 @@ SELECT o.id, o.key FROM "public"."outbox" AS o
 WHERE o.id = ANY(ARRAY(
         SELECT due.id FROM variants AS v, LATERAL (
             SELECT w.id, w.available_at, w.seq FROM "public"."outbox" AS w
-            WHERE (w.topic COLLATE "C", w.subscriber, w.lane, w.blocked_key, w.version, w.sealed, w.share)
+            WHERE "public"."outbox_queue_hash"(w.topic, w.subscriber) = "public"."outbox_queue_hash"($1, $2)
+                AND (w.topic COLLATE "C", w.subscriber, w.lane, w.blocked_key, w.version, w.sealed, w.share)
                     = ($1, $2, 0, 0, v.version, v.sealed, v.share)
                 AND w.state = 'pending' AND w.unsettled = 0 AND w.fencing_token IS NULL
                 AND w.available_at BETWEEN v.available_at AND statement_timestamp()
@@ -235,7 +240,8 @@ FOR UPDATE SKIP LOCKED;
 )
 SELECT o.id, o.key, (o.state = 'dead')::int, o.errors::text,
     (SELECT count(*) FROM (SELECT FROM "public"."outbox" AS w
-        WHERE (w.topic COLLATE "C", w.subscriber, w.lane, w.blocked_key) = ($1, $2, $3, $4)
+        WHERE "public"."outbox_queue_hash"(w.topic, w.subscriber) = "public"."outbox_queue_hash"($1, $2)
+            AND (w.topic COLLATE "C", w.subscriber, w.lane, w.blocked_key) = ($1, $2, $3, $4)
             AND w.state = 'pending' AND w.unsettled = 0 AND w.fencing_token IS NULL
         LIMIT $5) AS few)
 FROM "public"."outbox" AS o

@@ -49,7 +49,9 @@ WITH held AS MATERIALIZED (
     WHERE o.id = ANY(ARRAY(
             SELECT unnest(in_flight) FROM held
             UNION ALL
-            SELECT id FROM "public"."outbox" WHERE (topic COLLATE "C", subscriber, lane) = ($1, $2, $3) AND unsettled > 0))
+            SELECT id FROM "public"."outbox"
+            WHERE "public"."outbox_queue_hash"(topic, subscriber) = "public"."outbox_queue_hash"($1, $2)
+                AND (topic COLLATE "C", subscriber, lane) = ($1, $2, $3) AND unsettled > 0))
         AND o.state || '' IN ('pending', 'processing') AND (o.unsettled + 0 > 0 OR o.fencing_token IS NOT NULL)
         AND (o.topic || '', o.subscriber || '', o.lane + 0) = ($1, $2, $3)
     FOR UPDATE
@@ -78,7 +80,8 @@ WITH RECURSIVE waiting AS (
     SELECT later.* FROM waiting, LATERAL (
         SELECT o.lane, o.blocked_key, o.version, o.sealed, o.share, o.available_at, o.seq, o.id, o.retry_at
         FROM "public"."outbox" AS o
-        WHERE (o.topic COLLATE "C", o.subscriber) = ($1, $2)
+        WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"($1, $2)
+            AND (o.topic COLLATE "C", o.subscriber) = ($1, $2)
             AND (o.lane, o.blocked_key, o.version, o.sealed, o.share)
                 > (waiting.lane, waiting.blocked_key, waiting.version, waiting.sealed, waiting.share)
             AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
@@ -108,7 +111,8 @@ ORDER BY blocked_key, is_dead DESC, available_at, seq, id;
 -- as ordered, or before the topic had subscribers.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL
-WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key) = ($1, $2, 0, 0) AND o.unsettled > 0
+WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"($1, $2)
+    AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key) = ($1, $2, 0, 0) AND o.unsettled > 0
     AND o.state IN ('pending', 'processing') AND o.leased_until <= statement_timestamp()
 RETURNING o.id;
 
@@ -134,7 +138,8 @@ RETURNING o.id;
 UPDATE "public"."outbox" AS o
 SET lane = 0, blocked_key = 0, retry_at = NULL, fencing_token = NULL, leased_until = NULL
 WHERE o.id = ANY(ARRAY(
-        (SELECT id FROM "public"."outbox" WHERE (topic COLLATE "C", subscriber) = ($1, $2) AND lane > 0
+        (SELECT id FROM "public"."outbox" WHERE "public"."outbox_queue_hash"(topic, subscriber) = "public"."outbox_queue_hash"($1, $2)
+            AND (topic COLLATE "C", subscriber) = ($1, $2) AND lane > 0
             AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL
             ORDER BY lane LIMIT $3)
         UNION ALL

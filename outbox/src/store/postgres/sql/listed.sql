@@ -1,7 +1,8 @@
 -- name: due
 -- Selects only the ids, so that an unreadable value in another column cannot fail the query.
 SELECT id FROM "public"."outbox"
-WHERE (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
+WHERE "public"."outbox_queue_hash"(topic, subscriber) = "public"."outbox_queue_hash"($1, $2)
+    AND (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
     AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL
     AND available_at <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
 ORDER BY available_at, seq, id
@@ -9,7 +10,8 @@ LIMIT $6;
 
 -- name: expired
 SELECT id FROM "public"."outbox"
-WHERE (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
+WHERE "public"."outbox_queue_hash"(topic, subscriber) = "public"."outbox_queue_hash"($1, $2)
+    AND (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
     AND unsettled > 0 AND state IN ('pending', 'processing')
     AND leased_until <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
 ORDER BY leased_until, id

@@ -1,31 +1,37 @@
 -- name: walk
 -- The common start of the statements that cover all routes: `list`, and those of `stats.sql`. It walks each index with one descent
--- for each route. If the first parameter is not NULL, only that topic is covered, and the first route after it is read but not
--- listed.
+-- for each route. If the first parameter is not NULL, `route` has only that topic. The first two indexes are not sorted by topic, so
+-- their walks then still take one descent for each queue of another topic.
 --
 -- The index of the unwritten rows has no variants. `lanes` therefore lists only their lanes, and `route` does not include them.
 WITH RECURSIVE waiting AS (
     (SELECT o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share FROM "public"."outbox" AS o
-        WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL AND o.topic COLLATE "C" >= coalesce($1::text, '')
-        ORDER BY o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share LIMIT 1)
+        WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
+        ORDER BY "public"."outbox_queue_hash"(o.topic, o.subscriber), o.lane, o.blocked_key, o.version, o.sealed, o.share LIMIT 1)
     UNION ALL
     SELECT later.* FROM waiting AS r, LATERAL (
         SELECT o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share FROM "public"."outbox" AS o
         WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
-            AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) > ROW(r.*)
-        ORDER BY o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share LIMIT 1) AS later
-    WHERE r.topic = coalesce($1, r.topic)
+            AND ("public"."outbox_queue_hash"(o.topic, o.subscriber), o.lane, o.blocked_key, o.version, o.sealed, o.share)
+                > ("public"."outbox_queue_hash"(r.topic, r.subscriber),
+                    CASE WHEN r.topic = coalesce($1::text, r.topic) THEN r.lane ELSE 32767::smallint END,
+                    r.blocked_key, r.version, r.sealed, r.share)
+        ORDER BY "public"."outbox_queue_hash"(o.topic, o.subscriber), o.lane, o.blocked_key, o.version, o.sealed, o.share
+        LIMIT 1) AS later
 ), leased AS (
     (SELECT o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share FROM "public"."outbox" AS o
-        WHERE o.unsettled > 0 AND o.topic COLLATE "C" >= coalesce($1::text, '')
-        ORDER BY o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share LIMIT 1)
+        WHERE o.unsettled > 0
+        ORDER BY "public"."outbox_queue_hash"(o.topic, o.subscriber), o.lane, o.blocked_key, o.version, o.sealed, o.share LIMIT 1)
     UNION ALL
     SELECT later.* FROM leased AS r, LATERAL (
         SELECT o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share FROM "public"."outbox" AS o
         WHERE o.unsettled > 0
-            AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) > ROW(r.*)
-        ORDER BY o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share LIMIT 1) AS later
-    WHERE r.topic = coalesce($1, r.topic)
+            AND ("public"."outbox_queue_hash"(o.topic, o.subscriber), o.lane, o.blocked_key, o.version, o.sealed, o.share)
+                > ("public"."outbox_queue_hash"(r.topic, r.subscriber),
+                    CASE WHEN r.topic = coalesce($1::text, r.topic) THEN r.lane ELSE 32767::smallint END,
+                    r.blocked_key, r.version, r.sealed, r.share)
+        ORDER BY "public"."outbox_queue_hash"(o.topic, o.subscriber), o.lane, o.blocked_key, o.version, o.sealed, o.share
+        LIMIT 1) AS later
 ), kept AS (
     (SELECT o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share FROM "public"."outbox" AS o
         WHERE o.state = 'delivered' AND o.topic COLLATE "C" >= coalesce($1::text, '')
@@ -84,10 +90,12 @@ WHERE coalesce(
                 AND o.state = 'pending' AND o.fencing_token IS NOT NULL
             ORDER BY o.lane LIMIT 1),
         (SELECT 1 FROM "public"."outbox" AS o
-            WHERE o.topic = (queue->>0) COLLATE "C" AND o.subscriber = queue->>1 AND o.lane > 0
+            WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(queue->>0, queue->>1)
+                AND o.topic = (queue->>0) COLLATE "C" AND o.subscriber = queue->>1 AND o.lane > 0
                 AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
             ORDER BY o.lane LIMIT 1),
         (SELECT 1 FROM "public"."outbox" AS o
-            WHERE o.topic = (queue->>0) COLLATE "C" AND o.subscriber = queue->>1 AND o.lane > 0
+            WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(queue->>0, queue->>1)
+                AND o.topic = (queue->>0) COLLATE "C" AND o.subscriber = queue->>1 AND o.lane > 0
                 AND o.unsettled > 0
             ORDER BY o.lane LIMIT 1)) IS NOT NULL;

@@ -68,7 +68,8 @@ SELECT id, at, found::int::bigint, n FROM (
         count(*) OVER () AS looked
     FROM (
         (SELECT o.id, o.available_at AS at, o.seq, o.key FROM "public"."outbox" AS o
-        WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+        WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"($1, $2)
+            AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
             AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
             AND ($9::bigint IS NULL
                 OR (o.available_at, o.seq, o.id) < (timestamptz 'epoch' + $9 * interval '1 microsecond', $12, $10::uuid))
@@ -96,7 +97,8 @@ SELECT id, at, found::int::bigint, n FROM (
         count(*) OVER () AS looked
     FROM (
         (SELECT o.id, o.leased_until AS at, o.key FROM "public"."outbox" AS o
-        WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+        WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"($1, $2)
+            AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
             AND o.unsettled > 0
             AND o.leased_until <= coalesce(timestamptz 'epoch' + $9 * interval '1 microsecond', 'infinity')
             AND ($9::bigint IS NULL

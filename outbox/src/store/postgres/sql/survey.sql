@@ -10,18 +10,21 @@ WHERE c.relname = $1::text::name AND c.relkind IN ('r', 'p');
 SELECT 'number'::text
 WHERE CASE WHEN coalesce(
     (SELECT 1 FROM "public"."outbox" AS o WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
-        ORDER BY o.topic COLLATE "C" LIMIT 1),
+        ORDER BY "public"."outbox_queue_hash"(o.topic, o.subscriber) LIMIT 1),
     (SELECT 1 FROM "public"."outbox" AS o WHERE o.state = 'pending'
         AND o.fencing_token IS NOT NULL ORDER BY o.topic COLLATE "C" LIMIT 1),
-    (SELECT 1 FROM "public"."outbox" AS o WHERE o.unsettled > 0 ORDER BY o.topic COLLATE "C" LIMIT 1)) IS NOT NULL
+    (SELECT 1 FROM "public"."outbox" AS o WHERE o.unsettled > 0
+        ORDER BY "public"."outbox_queue_hash"(o.topic, o.subscriber) LIMIT 1)) IS NOT NULL
 THEN EXISTS (SELECT FROM jsonb_array_elements($1::text::jsonb) AS route WHERE statement_timestamp() >= LEAST(
         (SELECT o.available_at FROM "public"."outbox" AS o
-            WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+            WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(route->>0, route->>1)
+                AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
                 = (route->>0, route->>1, 0, 0, (route->>2)::int, (route->>3)::boolean, (route->>4)::smallint)
                 AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
             ORDER BY o.available_at LIMIT 1),
         (SELECT o.leased_until FROM "public"."outbox" AS o
-            WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
+            WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(route->>0, route->>1)
+                AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
                 = (route->>0, route->>1, 0, 0, (route->>2)::int, (route->>3)::boolean, (route->>4)::smallint)
                 AND o.unsettled > 0
             ORDER BY o.leased_until LIMIT 1)))
@@ -31,10 +34,12 @@ THEN EXISTS (SELECT FROM jsonb_array_elements($1::text::jsonb) AS route WHERE st
                 AND o.state = 'pending' AND o.fencing_token IS NOT NULL
             ORDER BY o.lane LIMIT 1),
         (SELECT 1 FROM "public"."outbox" AS o
-            WHERE o.topic = (queue->>0) COLLATE "C" AND o.subscriber = queue->>1 AND o.lane > 0
+            WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(queue->>0, queue->>1)
+                AND o.topic = (queue->>0) COLLATE "C" AND o.subscriber = queue->>1 AND o.lane > 0
                 AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
             ORDER BY o.lane LIMIT 1),
         (SELECT 1 FROM "public"."outbox" AS o
-            WHERE o.topic = (queue->>0) COLLATE "C" AND o.subscriber = queue->>1 AND o.lane > 0
+            WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(queue->>0, queue->>1)
+                AND o.topic = (queue->>0) COLLATE "C" AND o.subscriber = queue->>1 AND o.lane > 0
                 AND o.unsettled > 0
             ORDER BY o.lane LIMIT 1)) IS NOT NULL) END;
