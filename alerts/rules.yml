@@ -20,6 +20,16 @@ groups:
           summary: "Messages of {{ $labels.topic }} have been failing for more than two minutes"
           next: "Run `outbox stats` to see the last error. Messages are dead-lettered when they run out of attempts."
 
+      # An outage counts no attempts, and a single message that waits for it is never due for long, so no other rule would fire.
+      - alert: OutboxUnavailable
+        expr: max by (job, topic) (outbox_outage_seconds) > 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The handler or destination of {{ $labels.topic }} has been unavailable for three minutes"
+          next: "Run `outbox stats` to see the error. Delivery resumes by itself once you have fixed the cause. No messages are lost."
+
       - alert: OutboxDeadLetters
         expr: max by (job, topic) (outbox_messages{state="dead"}) > 0
         labels:

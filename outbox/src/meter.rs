@@ -166,6 +166,8 @@ pub(crate) fn describe() {
         describe_gauge!("outbox_failing_messages", failing);
         let failing = "how long the oldest failing message has been failing";
         describe_gauge!("outbox_oldest_failing_seconds", Unit::Seconds, failing);
+        let outage = "how long the handler or sink has been unavailable, at the last `Outbox::stats`";
+        describe_gauge!("outbox_outage_seconds", Unit::Seconds, outage);
         let unrouted = "1 if there are pending messages that no live relay serves, at the last `Outbox::stats`";
         describe_gauge!("outbox_unrouted", unrouted);
         describe_gauge!("outbox_relays", "live relays at the last `Outbox::stats`");
@@ -199,6 +201,7 @@ mod backlog {
         oldest_due: f64,
         failing: u64,
         failing_for: f64,
+        unavailable_for: f64,
         held_up: u64,
         is_unrouted: bool,
         /// The number of rows in each of `STATES`.
@@ -227,7 +230,10 @@ mod backlog {
     impl Figures {
         fn of(route: &RouteStats) -> Self {
             let failing_for = route.failing_since.and_then(|since| since.elapsed().ok());
+            let outage = route.unavailable.as_ref();
+            let unavailable_for = outage.and_then(|outage| outage.since.elapsed().ok());
             Self {
+                unavailable_for: unavailable_for.unwrap_or_default().as_secs_f64(),
                 oldest_due: route.oldest_due.unwrap_or_default().as_secs_f64(),
                 failing: route.failing,
                 failing_for: failing_for.unwrap_or_default().as_secs_f64(),
@@ -250,6 +256,7 @@ mod backlog {
             gauge!("outbox_oldest_due_seconds", &labels).set(self.oldest_due);
             gauge!("outbox_failing_messages", &labels).set(float(self.failing));
             gauge!("outbox_oldest_failing_seconds", &labels).set(self.failing_for);
+            gauge!("outbox_outage_seconds", &labels).set(self.unavailable_for);
             gauge!("outbox_held_up_keys", &labels).set(float(self.held_up));
             gauge!("outbox_unrouted", &labels).set(float(self.is_unrouted.into()));
             for (state, rows) in STATES.into_iter().zip(self.rows) {

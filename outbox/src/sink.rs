@@ -9,7 +9,7 @@ pub use crate::router::forwards::Forwards;
 use crate::{
     FromRef, HandlerError, Message, Router,
     decode::{Undecodable, decode, is_json},
-    handler::{Answering, Handed, IntoOutcome as _, Policy, Raw, Said},
+    handler::{Answering, Handed, IntoOutcome as _, Outcome, Policy, Raw, Said},
     router::{
         Entry,
         check::{HandlerInfo, Payload},
@@ -93,7 +93,7 @@ pub trait Sink: Clone + Send + Sync + 'static {
     fn deliver(&self, messages: Vec<Outgoing>) -> impl Future<Output = ()> + Send;
 }
 
-/// A message that a [`Sink`] has to send. Report its outcome with `ack`, `fail`, `unavailable` or `unanswered`.
+/// A message that a [`Sink`] has to send. Report its outcome with `ack`, `fail`, `unavailable`, `ambiguous` or `unanswered`.
 #[must_use = "dropping a message without reporting its outcome counts as a failed attempt"]
 pub struct Outgoing(Handed);
 
@@ -205,10 +205,36 @@ impl Outgoing {
         self.answer(Err(HandlerError::unavailable(why.to_string())));
     }
 
+    /// Reports an answer that could mean either an outage or a fault of this message. For example, a 404 could mean that the URL is
+    /// wrong, or that the message names a deleted customer.
+    ///
+    /// The relay postpones the message without counting an attempt, and continues with others. The message is blamed once it has
+    /// failed twice in a call of its own, with a success of another message in between. From then on, this method has the effect
+    /// of [`fail`](Self::fail). If all messages fail, none is blamed, and the topic waits. An
+    /// [unavailable](HandlerError::unavailable) error always has the effect of `fail`.
+    ///
+    /// ```
+    /// use outbox::{HandlerError, sink::Outgoing};
+    ///
+    /// fn answer(message: Outgoing, status: u16) {
+    ///     match status {
+    ///         200 => message.ack(),
+    ///         404 => message.ambiguous(HandlerError::retry("not found")),
+    ///         other => message.unavailable(format!("status {other}")),
+    ///     }
+    /// }
+    /// ```
+    pub fn ambiguous(self, error: impl Into<HandlerError>) {
+        self.0.answer(match Err(error.into()).into_outcome() {
+            Outcome(Err(failed)) if !failed.is_unavailable => Said::Ambiguous(failed),
+            outcome => Said::Handled(outcome),
+        });
+    }
+
     /// Reports that the destination did not answer in time, so it may or may not have the message.
     ///
     /// If the destination answered for another message during the second half of the wait, this counts as a failed attempt. Otherwise
-    /// the destination counts as [unavailable](Self::unavailable).
+    /// the silence is [ambiguous](Self::ambiguous).
     ///
     /// ```
     /// use std::time::Duration;

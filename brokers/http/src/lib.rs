@@ -74,6 +74,7 @@ impl Http {
         match reply {
             Reply::Taken => message.ack(),
             Reply::Refused(error) => message.fail(error),
+            Reply::Ambiguous(error) => message.ambiguous(error),
             Reply::None(why) => message.unanswered(why),
         }
     }
@@ -84,6 +85,9 @@ impl Http {
         match reply::of_response(&response, action) {
             Reply::Refused(error) if self.0.keeps_error_body && !error.is_unavailable() => {
                 Reply::Refused(error.detail(body::text(response).await))
+            }
+            Reply::Ambiguous(error) if self.0.keeps_error_body => {
+                Reply::Ambiguous(error.detail(body::text(response).await))
             }
             reply => {
                 self.0.discarder.discard(response);

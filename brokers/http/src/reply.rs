@@ -18,6 +18,7 @@ const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(15 * 60);
 pub(crate) enum Reply {
     Taken,
     Refused(HandlerError),
+    Ambiguous(HandlerError),
     /// No response arrived, because the request timed out or the connection was lost.
     None(String),
 }
@@ -39,11 +40,12 @@ pub(crate) fn of_response(response: &Response, action: StatusAction) -> Reply {
     );
     Reply::Refused(match (action, delay) {
         (StatusAction::Delivered, _) => return Reply::Taken,
+        (StatusAction::Ambiguous, None) => return Reply::Ambiguous(HandlerError::retry(text)),
         (StatusAction::Retry, Some(delay)) if is_throttled => {
             HandlerError::retry_after(delay, text)
         }
         (StatusAction::Retry, _) => HandlerError::retry(text),
-        (StatusAction::Unavailable, Some(delay)) => {
+        (StatusAction::Unavailable | StatusAction::Ambiguous, Some(delay)) => {
             HandlerError::unavailable(text).until(SystemTime::now() + delay)
         }
         (StatusAction::Unavailable, None) => HandlerError::unavailable(text),

@@ -17,6 +17,10 @@ pub enum StatusAction {
     Unavailable,
     /// The receiver will never accept this message, so it is dead-lettered immediately.
     DeadLetter,
+    /// The status could mean that the receiver accepts no messages, or that it refuses only this one. No attempt is counted, and
+    /// other messages continue. If they succeed and this one keeps failing, it is treated as with `Retry`. If they fail too, the
+    /// whole topic waits.
+    Ambiguous,
 }
 
 /// Overrides of the default actions, by status.
@@ -27,11 +31,12 @@ impl Statuses {
     pub(crate) fn action(&self, status: u16) -> StatusAction {
         self.0.get(&status).copied().unwrap_or(match status {
             200..300 => StatusAction::Delivered,
-            300..400 | 401 | 403 | 404 | 407 | 410 | 429 | 502..=504 => StatusAction::Unavailable,
+            300..400 | 401 | 407 | 429 | 502 | 503 => StatusAction::Unavailable,
+            400 | 403 | 404 | 410 | 504 => StatusAction::Ambiguous,
             // The method, the URL and the content headers are the same for every message of a topic. If these statuses meant
             // `DeadLetter`, one wrong setting would dead-letter the entire backlog.
             405 | 406 | 411 | 414 | 415 => StatusAction::Unavailable,
-            400 | 412 | 413 | 422 | 431 => StatusAction::DeadLetter,
+            412 | 413 | 422 | 431 => StatusAction::DeadLetter,
             _ => StatusAction::Retry,
         })
     }

@@ -17,6 +17,7 @@ on_every_database![
     a_busy_hour_raises_no_alert,
     a_backlog_raises_an_alert,
     a_failing_handler_raises_an_alert,
+    one_message_with_a_wrong_password_raises_an_alert,
     dead_letters_raise_an_alert,
     an_unrouted_topic_raises_an_alert,
     a_missing_relay_raises_an_alert,
@@ -222,6 +223,21 @@ async fn a_failing_handler_raises_an_alert(db: Db) {
     assert_fired(
         &scraped(&db, 7).await,
         Some(("OutboxHandlerFails", labels, summary)),
+    );
+    relay.shutdown().await.expect("stops");
+}
+
+async fn one_message_with_a_wrong_password_raises_an_alert(db: Db) {
+    db.publish(&Task::named("monthly")).await;
+    let recorder = Recorder::new(|_| async { Err(HandlerError::unavailable("wrong password")) });
+    let relay = relay!(db, TASKS, recorder).spawn();
+    let reported = || db.scalar("SELECT count(*) FROM outbox_relays WHERE unavailable IS NOT NULL");
+    eventually(LONG, reported, |relays| *relays == 1).await;
+    let labels = json!({"topic": "lab.task"});
+    let summary = "The handler or destination of lab.task has been unavailable for three minutes";
+    assert_fired(
+        &scraped(&db, 7).await,
+        Some(("OutboxUnavailable", labels, summary)),
     );
     relay.shutdown().await.expect("stops");
 }

@@ -4,7 +4,7 @@ use std::any::Any;
 
 use tokio::sync::mpsc;
 
-use super::{Delivery, Outcome};
+use super::{Delivery, Failed, Outcome};
 
 /// A message as the relay passes it to a sink or to a batch handler.
 #[derive(Debug)]
@@ -34,6 +34,8 @@ pub(crate) enum Said {
     Panicked(Box<dyn Any + Send>),
     /// The broker did not answer.
     Silence(String),
+    /// The failure could be an outage, or a fault of the message.
+    Ambiguous(Failed),
 }
 
 impl Handed {

@@ -258,13 +258,11 @@ impl<S> Served<S> {
 
     /// How many rows a claim may take now.
     pub(super) fn allowance(&self) -> usize {
-        if self.availability.waits().is_some() {
-            0
-        } else if self.availability.is_unavailable() {
-            // A single trial message tests whether the dependency has recovered.
-            usize::from(!self.availability.is_tried() && !self.limiter.has_waiting())
-        } else {
-            self.limiter.allowance()
+        match self.availability.trials() {
+            None => self.limiter.allowance(),
+            // Rows that are claimed but have not started will use the trials.
+            Some(_) if self.limiter.has_waiting() => 0,
+            Some(trials) => trials.min(self.limiter.allowance().max(1)),
         }
     }
 

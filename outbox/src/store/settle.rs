@@ -104,6 +104,14 @@ impl FailureText {
         }
     }
 
+    /// Puts a fixed text in front.
+    pub(crate) fn after(self, start: &str) -> Self {
+        Self {
+            stored: format!("{start}{}", self.stored),
+            logged: start.len() + self.logged,
+        }
+    }
+
     /// The text for the message's row.
     pub(crate) fn stored(&self) -> &str {
         &self.stored
@@ -149,6 +157,11 @@ pub(crate) enum Verdict {
         blocks: Option<LaneKey>,
         text: FailureText,
     },
-    /// A message of an ordered topic never started, because its key is blocked. It moves to the key's queue.
-    Behind { key: LaneKey, attempts: u32 },
+    /// A message of an ordered topic moves to its key's queue, and no attempt is counted. Either the key is already blocked, or the
+    /// message itself is postponed by `delay`, and blocks the key until then.
+    Behind {
+        key: LaneKey,
+        attempts: u32,
+        delay: Option<Duration>,
+    },
 }

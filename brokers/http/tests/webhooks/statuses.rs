@@ -32,9 +32,13 @@ async fn action(
     configure: impl Fn(HttpBuilder) -> HttpBuilder,
 ) -> StatusAction {
     let code = StatusCode::from_u16(status).expect("a status");
-    let (url, _) = server(move || async move { code.into_response() }).await;
+    let (url, requests) = server(move || async move { code.into_response() }).await;
     publish(db, 5).await;
-    let counts = drained(db, &configure(to(&url)).build().expect("a sink")).await;
+    publish(db, 6).await;
+    let http = configure(to(&url)).build().expect("a sink");
+    let relay = relay!(db, ROUTER, http; concurrency(1));
+    let counts = relay.drain().await.expect("drains");
+    let requests = requests.lock().expect("not poisoned").len();
     db.execute("DELETE FROM outbox").await;
     let Counts {
         delivered,
@@ -44,10 +48,11 @@ async fn action(
         ..
     } = counts;
     match [delivered, retried, given_back, dead] {
-        [1, 0, 0, 0] => StatusAction::Delivered,
-        [0, 1, 0, 0] => StatusAction::Retry,
-        [0, 0, 1, 0] => StatusAction::Unavailable,
-        [0, 0, 0, 1] => StatusAction::DeadLetter,
+        [2, 0, 0, 0] => StatusAction::Delivered,
+        [0, 2, 0, 0] => StatusAction::Retry,
+        [0, 0, 1.., 0] if requests == 1 => StatusAction::Unavailable,
+        [0, 0, 2, 0] => StatusAction::Ambiguous,
+        [0, 0, 0, 2] => StatusAction::DeadLetter,
         _ => panic!("{status}: {counts:?}"),
     }
 }
@@ -56,11 +61,12 @@ async fn action(
 async fn each_status_has_its_documented_default() {
     let db = Db::sqlite().await;
     let unavailable = [
-        302, 401, 403, 404, 405, 406, 407, 410, 411, 414, 415, 429, 502, 503, 504,
+        302, 401, 405, 406, 407, 411, 414, 415, 429, 502, 503,
     ];
     for (expected, statuses) in [
         (StatusAction::Delivered, &[200, 202, 204][..]),
-        (StatusAction::DeadLetter, &[400, 412, 413, 422, 431]),
+        (StatusAction::DeadLetter, &[412, 413, 422, 431]),
+        (StatusAction::Ambiguous, &[400, 403, 404, 410, 504]),
         (StatusAction::Unavailable, &unavailable),
         (StatusAction::Retry, &[408, 409, 500]),
     ] {
@@ -83,6 +89,7 @@ async fn the_action_for_a_status_can_be_configured() {
         (202, StatusAction::Retry),
         (400, StatusAction::Unavailable),
         (404, StatusAction::DeadLetter),
+        (422, StatusAction::Ambiguous),
     ];
     let configure = |builder| {
         changed

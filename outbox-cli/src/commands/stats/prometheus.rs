@@ -52,6 +52,16 @@ pub(super) fn text(stats: &Stats) -> String {
     );
     page.of_routes(
         stats,
+        "outbox_outage_seconds",
+        "how long the handler or sink has been unavailable",
+        |route| {
+            let since = route.unavailable.as_ref().map(|outage| outage.since);
+            let age = since.and_then(|since| since.elapsed().ok());
+            age.unwrap_or_default().as_secs_f64()
+        },
+    );
+    page.of_routes(
+        stats,
         "outbox_held_up_keys",
         "number of keys of ordered topics that are blocked by a failed message",
         |route| route.held_up,

@@ -54,6 +54,7 @@ enum Action {
     Retry,
     Unavailable,
     DeadLetter,
+    Ambiguous,
 }
 
 impl From<Action> for StatusAction {
@@ -63,6 +64,7 @@ impl From<Action> for StatusAction {
             Action::Retry => Self::Retry,
             Action::Unavailable => Self::Unavailable,
             Action::DeadLetter => Self::DeadLetter,
+            Action::Ambiguous => Self::Ambiguous,
         }
     }
 }

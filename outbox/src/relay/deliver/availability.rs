@@ -1,5 +1,8 @@
-//! Tracks outages of a handler's dependency, such as its mail server or broker. During an outage the handler's messages wait, and one
-//! message at a time is delivered as a trial to test for recovery.
+//! Tracks outages of a handler's dependency, such as its mail server or broker. During an outage the handler's messages wait, and a
+//! round of trials after each wait tests for recovery.
+//!
+//! A round normally has one trial. If the failures are doubtful (see [`Suspects`]), the messages at the front may be the only ones
+//! that fail, so the rounds grow until they reach the others.
 
 use std::{
     sync::{
@@ -9,6 +12,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use uuid::Uuid;
+
+use super::suspects::{Answer, Attempt, Finding, Suspects};
+
 /// The first wait of an outage. The wait doubles after each failed trial, up to `LONGEST_WAIT`.
 pub(super) const FIRST_WAIT: Duration = Duration::from_millis(250);
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
@@ -16,11 +23,18 @@ const LONGEST_WAIT: Duration = Duration::from_secs(30);
 /// The longest wait that a handler or a broker may ask for.
 const LONGEST_ASKED: Duration = Duration::from_secs(60 * 60);
 
+/// This many doubtful failures in a row start an outage. It is also the size of the first round of trials after one.
+const DOUBTFUL_IN_A_ROW: usize = 16;
+const LARGEST_ROUND: usize = 256;
+
 /// The availability of one handler or sink. It is shared by all versions of the topic and all runs of the relay.
 #[derive(Debug, Default)]
 pub(crate) struct Availability {
-    /// True during an outage. While it is false, no delivery takes the lock on `state`.
+    /// True during an outage.
     is_unavailable: AtomicBool,
+    /// True while there are suspects, or a failure that no answer has followed. While both flags are false, no delivery takes the
+    /// lock on `state`.
+    has_failures: AtomicBool,
     state: Mutex<Outage>,
     /// When the sink last answered for any message.
     heard: Mutex<Option<Instant>>,
@@ -30,8 +44,17 @@ pub(crate) struct Availability {
 struct Outage {
     /// The most recent wait, or `None` if there is no outage.
     wait: Option<Wait>,
-    /// A trial is running.
+    /// The first trial of a round is running.
     on_trial: bool,
+    /// How many trials the next round has besides its first.
+    further_trials: usize,
+    /// The trials that the last round has not used. They can be used during the wait, so that a new message is tried at once.
+    spare_trials: usize,
+    /// The number of doubtful failures since the last answer.
+    doubtful: usize,
+    /// A failure was reported to the relay's health, and no answer has followed.
+    is_reported: bool,
+    suspects: Suspects,
     /// A wait that has not yet been reported to the other relays.
     untold: Option<Untold>,
 }
@@ -54,6 +77,20 @@ struct Wait {
 }
 
 impl Wait {
+    fn local(began: Instant, length: Duration) -> Self {
+        Self {
+            began,
+            length,
+            is_for_all: false,
+            shared_at: None,
+        }
+    }
+
+    /// The length of the wait after this one. A wait for all relays has length zero once it has ended, hence the lower bound.
+    fn next(self) -> Duration {
+        (self.length * 2).clamp(FIRST_WAIT, LONGEST_WAIT)
+    }
+
     fn left(self, now: Instant) -> Duration {
         (self.began + self.length).saturating_duration_since(now)
     }
@@ -63,13 +100,37 @@ impl Wait {
 #[derive(Debug)]
 pub(crate) struct Admitted {
     at: Instant,
+    /// See [`Attempt::success_before`].
+    success_before: Option<Instant>,
+    is_trial: bool,
+    /// Set for the first trial of a round.
     trial_of: Option<Arc<Availability>>,
 }
 
 impl Admitted {
-    /// Whether this attempt is the trial that tests for recovery.
+    /// Whether this attempt is a trial that tests for recovery.
     pub(crate) fn is_trial(&self) -> bool {
-        self.trial_of.is_some()
+        self.is_trial
+    }
+
+    fn failed(&self, message: Uuid, answer: Answer) -> Attempt {
+        Attempt {
+            message,
+            ended: Instant::now(),
+            success_before: self.success_before,
+            answer,
+        }
+    }
+}
+
+impl Outage {
+    /// Returns to rounds of one trial.
+    fn single_trials(&mut self) {
+        (self.further_trials, self.spare_trials) = (0, 0);
+    }
+
+    fn may_open_round(&self, wait: Wait, now: Instant) -> bool {
+        !self.on_trial && wait.left(now).is_zero()
     }
 }
 
@@ -84,26 +145,98 @@ impl Drop for Admitted {
 impl Availability {
     /// Returns permission to call the handler, or `None` if the message has to wait. `at` is the current time.
     pub(crate) fn admit(self: &Arc<Self>, at: Instant) -> Option<Admitted> {
-        if !self.is_unavailable() {
-            return Some(Admitted { at, trial_of: None });
+        let mut admitted = Admitted {
+            at,
+            success_before: None,
+            is_trial: false,
+            trial_of: None,
+        };
+        if self.is_quiet() {
+            return Some(admitted);
         }
         let mut outage = self.locked();
+        admitted.success_before = outage.suspects.last_success();
+        admitted.is_trial = outage.wait.is_some();
         match outage.wait {
-            None => Some(Admitted { at, trial_of: None }),
-            Some(wait) if outage.on_trial || !wait.left(at).is_zero() => None,
-            Some(_) => {
-                outage.on_trial = true;
-                let trial_of = Some(Arc::clone(self));
-                Some(Admitted { at, trial_of })
+            None => {}
+            Some(wait) if outage.may_open_round(wait, at) => {
+                (outage.on_trial, outage.spare_trials) = (true, outage.further_trials);
+                admitted.trial_of = Some(Arc::clone(self));
             }
+            Some(_) => outage.spare_trials = outage.spare_trials.checked_sub(1)?,
         }
+        Some(admitted)
+    }
+
+    /// How many trials may start now, or `None` if there is no outage.
+    pub(crate) fn trials(&self) -> Option<usize> {
+        if !self.is_unavailable() {
+            return None;
+        }
+        let outage = self.locked();
+        Some(match outage.may_open_round(outage.wait?, Instant::now()) {
+            true => 1 + outage.further_trials,
+            false => outage.spare_trials,
+        })
+    }
+
+    /// Whether this message must be delivered in a call of its own.
+    pub(crate) fn goes_alone(&self, message: Uuid) -> bool {
+        self.is_unavailable() || (!self.is_quiet() && self.locked().suspects.goes_alone(message))
+    }
+
+    /// Records an ambiguous answer. Returns how long to postpone the message, or `None` if the message is to blame.
+    pub(crate) fn ambiguous(
+        &self,
+        admitted: &Admitted,
+        message: Uuid,
+        was_alone: bool,
+    ) -> Option<Duration> {
+        let mut outage = self.locked();
+        self.has_failures.store(true, Ordering::Relaxed);
+        let attempt = admitted.failed(message, Answer::Ambiguous { was_alone });
+        match outage.suspects.failed(attempt) {
+            Finding::Doubtful(failures) => Some(self.doubtful(&mut outage, admitted, failures)),
+            Finding::Outage | Finding::Blamed => None,
+        }
+    }
+
+    /// Records a failure that may concern only its message. Returns how long to postpone the message.
+    fn doubtful(&self, outage: &mut Outage, admitted: &Admitted, failures: u32) -> Duration {
+        let now = Instant::now();
+        (outage.doubtful, outage.is_reported) = (outage.doubtful.saturating_add(1), true);
+        let length = match outage.wait {
+            None if outage.doubtful >= DOUBTFUL_IN_A_ROW => Some(FIRST_WAIT),
+            Some(wait) if admitted.at > wait.began && wait.left(now).is_zero() => Some(wait.next()),
+            _ => None,
+        };
+        if let Some(length) = length {
+            let round = 2 * (outage.further_trials + 1);
+            outage.further_trials = round.clamp(DOUBTFUL_IN_A_ROW, LARGEST_ROUND) - 1;
+            outage.wait = Some(Wait::local(now, length));
+            self.is_unavailable.store(true, Ordering::Relaxed);
+        }
+        let own = FIRST_WAIT.saturating_mul(2_u32.saturating_pow(failures - 1));
+        // An operator can end a wait for all relays early.
+        let local = outage.wait.filter(|wait| !wait.is_for_all);
+        let left = local.map_or(Duration::ZERO, |wait| wait.left(now));
+        own.max(left).min(LONGEST_WAIT)
     }
 
     /// Records that an attempt found the dependency unavailable. `asked` is the minimum wait that the handler requested. Returns how
     /// long to postpone the message.
-    pub(crate) fn missing(&self, admitted: &Admitted, asked: Duration) -> Duration {
-        let now = Instant::now();
-        let mut outage = self.locked();
+    pub(crate) fn missing(&self, admitted: &Admitted, message: Uuid, asked: Duration) -> Duration {
+        let others_passed = self.heard_since(admitted.at);
+        let attempt = admitted.failed(message, Answer::Unavailable { others_passed });
+        let (now, mut outage) = (attempt.ended, self.locked());
+        self.has_failures.store(true, Ordering::Relaxed);
+        if let Finding::Doubtful(failures) = outage.suspects.failed(attempt)
+            && asked.is_zero()
+        {
+            return self.doubtful(&mut outage, admitted, failures);
+        }
+        outage.single_trials();
+        outage.is_reported = true;
         let asked = asked.min(LONGEST_ASKED);
         let length = match outage.wait {
             // An attempt that began before the current wait matters only if it asks for a longer wait.
@@ -113,17 +246,11 @@ impl Availability {
                 _ if wait.is_for_all => return FIRST_WAIT,
                 left => return left.max(FIRST_WAIT),
             },
-            // A wait for all relays has length zero once it has ended, hence the lower bound.
-            Some(wait) => (wait.length * 2).clamp(FIRST_WAIT, LONGEST_WAIT),
+            Some(wait) => wait.next(),
             None => FIRST_WAIT,
         };
         let length = length.max(asked);
-        outage.wait = Some(Wait {
-            began: now,
-            length,
-            is_for_all: false,
-            shared_at: None,
-        });
+        outage.wait = Some(Wait::local(now, length));
         self.is_unavailable.store(true, Ordering::Relaxed);
         length
     }
@@ -131,6 +258,7 @@ impl Availability {
     /// Records that an attempt reported how long the outage will last. Such a wait applies to all relays.
     pub(crate) fn missing_for(&self, left: Duration, why: &str) {
         let (began, mut outage) = (Instant::now(), self.locked());
+        outage.single_trials();
         let is_known = |wait: Wait| wait.left(began) + FIRST_WAIT > left;
         if outage.wait.is_some_and(is_known) {
             return;
@@ -171,6 +299,7 @@ impl Availability {
         let (now, mut outage) = (Instant::now(), self.locked());
         match (left, outage.wait) {
             (Some(left), wait) => {
+                outage.single_trials();
                 let longer = wait.filter(|wait| wait.left(now) + FIRST_WAIT > left);
                 let mut wait = longer.unwrap_or(Wait {
                     began: now,
@@ -194,18 +323,35 @@ impl Availability {
         }
     }
 
-    /// Records that an attempt reached the dependency. Returns true if this ends an outage.
-    pub(crate) fn answered(&self, admitted: &Admitted) -> bool {
-        if !self.is_unavailable() {
+    /// Records that an attempt reached the dependency. Returns true if this ends an outage, or a series of doubtful failures.
+    pub(crate) fn answered(&self, admitted: &Admitted, message: Uuid, is_success: bool) -> bool {
+        if self.is_quiet() {
             return false;
         }
         let mut outage = self.locked();
-        let is_news = outage.wait.is_some_and(|wait| admitted.at > wait.began);
+        outage.suspects.forget(message);
+        if is_success {
+            outage.suspects.succeeded(admitted.at, Instant::now());
+        }
+        // In a round of several trials, another one may already have started the next wait.
+        let is_in_round = admitted.is_trial && outage.further_trials > 0;
+        let is_news = match outage.wait {
+            Some(wait) => admitted.at > wait.began || is_in_round,
+            None => outage.is_reported,
+        };
         if is_news {
-            outage.wait = None;
+            (outage.wait, outage.doubtful, outage.is_reported) = (None, 0, false);
+            outage.single_trials();
             self.is_unavailable.store(false, Ordering::Relaxed);
         }
+        let has_failures = outage.is_reported || !outage.suspects.is_empty();
+        self.has_failures.store(has_failures, Ordering::Relaxed);
         is_news
+    }
+
+    /// Forgets the failures of a message.
+    pub(crate) fn forget(&self, message: Uuid) {
+        self.locked().suspects.forget(message);
     }
 
     /// Records that the sink answered for a message.
@@ -216,21 +362,23 @@ impl Availability {
     /// Whether the sink answered for other messages while this call was waiting. Only the second half of the wait counts, because the
     /// broker may have stalled after an earlier answer.
     pub(crate) fn heard_during(&self, admitted: &Admitted) -> bool {
-        let heard = *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
-        let half = admitted.at + admitted.at.elapsed() / 2;
-        heard.is_some_and(|heard| heard >= half)
+        self.heard_since(admitted.at + admitted.at.elapsed() / 2)
     }
 
-    /// Whether a trial is running.
-    pub(crate) fn is_tried(&self) -> bool {
-        self.is_unavailable() && self.locked().on_trial
+    fn heard_since(&self, since: Instant) -> bool {
+        let heard = *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        heard.is_some_and(|heard| heard >= since)
+    }
+
+    fn is_quiet(&self) -> bool {
+        !self.is_unavailable() && !self.has_failures.load(Ordering::Relaxed)
     }
 
     pub(crate) fn is_unavailable(&self) -> bool {
         self.is_unavailable.load(Ordering::Relaxed)
     }
 
-    /// The remaining wait, or `None` if a message may be attempted.
+    /// The time until the next round of trials, or `None` if there is no such wait.
     pub(crate) fn waits(&self) -> Option<Duration> {
         if !self.is_unavailable() {
             return None;
@@ -246,83 +394,4 @@ impl Availability {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn admitted(availability: &Arc<Availability>) -> Admitted {
-        availability.admit(Instant::now()).expect("admitted")
-    }
-
-    /// Ends the current wait.
-    fn waited(availability: &Availability) {
-        let mut outage = availability.locked();
-        let wait = outage.wait.as_mut().expect("a wait");
-        wait.began -= wait.length;
-    }
-
-    #[test]
-    fn only_one_trial_runs_at_a_time() {
-        let availability = Arc::new(Availability::default());
-        let first = admitted(&availability);
-        assert_eq!(availability.missing(&first, Duration::ZERO), FIRST_WAIT);
-        assert!(availability.admit(Instant::now()).is_none() && availability.waits().is_some());
-        waited(&availability);
-        let trial = admitted(&availability);
-        assert!(
-            availability.admit(Instant::now()).is_none(),
-            "a trial is running"
-        );
-        assert!(availability.answered(&trial), "the trial ends the outage");
-        let others = [admitted(&availability), admitted(&availability)];
-        assert!(
-            !availability.answered(&others[0]),
-            "the outage has already ended"
-        );
-    }
-
-    #[test]
-    fn a_trial_that_ends_without_an_answer_makes_room_for_the_next() {
-        let availability = Arc::new(Availability::default());
-        availability.missing(&admitted(&availability), Duration::ZERO);
-        waited(&availability);
-        drop(admitted(&availability));
-        assert!(availability.admit(Instant::now()).is_some());
-    }
-
-    #[test]
-    fn each_wait_is_twice_as_long_up_to_a_limit() {
-        let availability = Arc::new(Availability::default());
-        let mut waits = Vec::new();
-        for _ in 0..9 {
-            let trial = admitted(&availability);
-            waits.push(availability.missing(&trial, Duration::ZERO).as_millis());
-            waited(&availability);
-        }
-        assert_eq!(
-            waits,
-            [250, 500, 1_000, 2_000, 4_000, 8_000, 16_000, 30_000, 30_000]
-        );
-    }
-
-    #[test]
-    fn a_broker_may_ask_for_a_longer_wait() {
-        let availability = Arc::new(Availability::default());
-        let minute = Duration::from_secs(60);
-        let first = admitted(&availability);
-        assert_eq!(availability.missing(&first, minute), minute);
-        waited(&availability);
-        let second = admitted(&availability);
-        assert_eq!(availability.missing(&second, Duration::MAX), minute * 60);
-    }
-
-    #[test]
-    fn attempts_that_began_before_the_wait_do_not_change_it() {
-        let availability = Arc::new(Availability::default());
-        let [first, second, third] = [(); 3].map(|()| admitted(&availability));
-        availability.missing(&first, Duration::ZERO);
-        availability.missing(&second, Duration::ZERO);
-        assert!(!availability.answered(&third));
-        let wait = availability.locked().wait.expect("a wait");
-        assert_eq!(wait.length, FIRST_WAIT, "the wait is not doubled");
-    }
-}
+mod tests;

@@ -2,6 +2,7 @@
 
 use std::{
     any::Any,
+    collections::HashSet,
     panic::AssertUnwindSafe,
     sync::Arc,
     time::{Duration, Instant},
@@ -112,6 +113,7 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
         trace_context::link(&span, message.delivery.published_headers());
     }
     rows.span = span.clone();
+    let is_alone = messages.len() == 1;
     let call = std::panic::catch_unwind(AssertUnwindSafe(|| {
         span.in_scope(|| callee.start(messages, &run.setup.state))
     }));
@@ -129,21 +131,25 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
         tell(&run, served, &mut rows, &admitted, answer);
     }
     run.tell_others(served).await;
+    if let (Ended::TimedOut(after), Callee::Sink(_)) = (&ended, callee) {
+        let answered: HashSet<_> = rows.ambiguous.iter().map(|(number, _)| *number).collect();
+        for number in (0..rows.all.len()).filter(|number| !answered.contains(number)) {
+            let said = Said::Silence(format!("the sink did not answer within {after:?}"));
+            tell(&run, served, &mut rows, &admitted, Answer { number, said });
+        }
+    }
+    for answer in std::mem::take(&mut rows.ambiguous) {
+        Box::pin(run.settle_ambiguous(served, &mut rows, &admitted, answer, is_alone)).await;
+    }
     let failed = match ended {
         Ended::Returned => Failed::retry("the sink did not answer for this message".to_owned()),
         Ended::Panicked(panic) => run.panicked(served.told_as, panic),
-        Ended::TimedOut(after) => match callee {
-            Callee::Handler(_) => Failed::timed_out(after),
-            Callee::Sink(_) => {
-                let why = format!("the sink did not answer within {after:?}");
-                silence(served, &admitted, why)
-            }
-        },
+        Ended::TimedOut(after) => Failed::timed_out(after),
         Ended::LeaseLost => return,
         Ended::Killed => return rows.abandon(),
     };
     let chance = rows.chance;
-    rows.settle_all(|leased| run.unanswered(served, leased, &admitted, &failed, chance));
+    rows.settle_all(|leased| run.failed(served, leased, &failed, chance));
 }
 
 /// Builds the messages for the call, and settles the rows that can't be delivered.
@@ -282,41 +288,14 @@ fn tell<S: Send + Sync + 'static>(
         }
         Said::Panicked(panic) => {
             let failed = run.panicked(served.told_as, panic);
-            rows.settle(number, |leased| {
-                run.unanswered(served, leased, admitted, &failed, chance)
-            });
+            rows.settle(number, |leased| run.failed(served, leased, &failed, chance));
         }
-        Said::Silence(why) => {
-            let failed = silence(served, admitted, why);
-            rows.settle(number, |leased| {
-                run.unanswered(served, leased, admitted, &failed, chance)
-            });
+        // The broker answered for other messages in the meantime, so the silence counts against this one.
+        Said::Silence(why) if served.availability.heard_during(admitted) => {
+            let failed = Failed::retry(why);
+            rows.settle(number, |leased| run.failed(served, leased, &failed, chance));
         }
-    }
-}
-
-/// The failure for a message that the broker did not answer. It counts against the message only if the broker answered for other
-/// messages in the meantime. Otherwise it counts as an outage.
-fn silence<S>(served: &Served<S>, admitted: &Admitted, why: String) -> Failed {
-    Failed {
-        is_unavailable: !served.availability.heard_during(admitted),
-        ..Failed::retry(why)
-    }
-}
-
-impl<S> Run<S> {
-    /// The verdict for a message that got no definite answer from the sink or handler.
-    fn unanswered(
-        &self,
-        served: &Served<S>,
-        leased: &Leased<S>,
-        admitted: &Admitted,
-        failed: &Failed,
-        chance: f64,
-    ) -> Verdict {
-        match failed.is_unavailable {
-            true => self.unavailable(served, admitted, failed),
-            false => self.failed(served, leased, failed, chance),
-        }
+        Said::Silence(why) => rows.ambiguous.push((number, Failed::retry(why))),
+        Said::Ambiguous(failed) => rows.ambiguous.push((number, failed)),
     }
 }

@@ -17,6 +17,7 @@ struct Open<S: 'static> {
 ///
 /// When a handler's whole call fails, the relay can't tell which message caused it. A handler's batch therefore contains only messages
 /// with the same attempt number, and batches shrink with each attempt. A sink answers for each message, so it needs neither rule.
+/// A trial, and a message that got an ambiguous answer, have a call of their own.
 pub(super) fn grouped<S: 'static>(
     served: &Served<S>,
     rows: impl IntoIterator<Item = Joining<S>>,
@@ -24,6 +25,10 @@ pub(super) fn grouped<S: 'static>(
     let is_sink = matches!(served.work, Work::Many(Callee::Sink(_)));
     let (mut groups, mut open) = (Vec::new(), Vec::<Open<S>>::new());
     for row in rows {
+        if served.availability.goes_alone(row.leased.row.id) {
+            groups.push(vec![row]);
+            continue;
+        }
         let (attempt, most) = match (is_sink, row.leased.row.attempts) {
             (true, _) => (0, served.batch),
             (false, attempt) => (attempt, served.retry.company(attempt, served.batch)),

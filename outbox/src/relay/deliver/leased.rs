@@ -211,7 +211,7 @@ impl<S: 'static> Leased<S> {
         self.row.payload = seal::open(seal, served.topic, &self.row.payload).map_err(|error| {
             let text = error.to_string();
             match error.is_missing_key {
-                true => run.unavailable(served, admitted, &Failed::retry(text)),
+                true => run.unavailable(served, self, admitted, &Failed::retry(text)),
                 false => Verdict::Dead {
                     text: run.setup.error_texts.of(&text).into(),
                 },

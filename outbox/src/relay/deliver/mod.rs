@@ -1,5 +1,6 @@
 //! Takes a claimed row to its recorded outcome: runs the handler, renews the lease, and settles the row.
 
+mod ambiguous;
 pub(super) mod availability;
 pub(super) mod call;
 pub(super) mod dispatch;
@@ -14,6 +15,7 @@ pub(super) mod rows;
 pub(super) mod settle;
 pub(super) mod side_by_side;
 mod span;
+mod suspects;
 mod tell;
 pub(super) mod user_code;
 mod verdict;

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 use tracing::Span;
 
 use super::{leased::Leased, span::record_failure};
-use crate::{handler::Delivery, relay::backoff::random, store::Verdict};
+use crate::{handler::{Delivery, Failed}, relay::backoff::random, store::Verdict};
 
 /// How often the leases of all rows are checked. Only the lease of the first row is watched continuously.
 const LOOK: Duration = Duration::from_millis(500);
@@ -51,6 +51,8 @@ pub(super) struct Rows<S: 'static> {
     pub(super) span: Span,
     /// The jitter for all rows. Rows that fail together get the same backoff, so that they can be retried together.
     pub(super) chance: f64,
+    /// The ambiguous answers so far, by the index of the row. They are judged when the call has ended.
+    pub(super) ambiguous: Vec<(usize, Failed)>,
     has_failed: bool,
     /// When to check all leases again.
     look_at: Instant,
@@ -62,6 +64,7 @@ impl<S: 'static> Rows<S> {
             all: rows.into_iter().map(Some).collect(),
             span: Span::none(),
             chance: random(),
+            ambiguous: Vec::new(),
             has_failed: false,
             look_at: Instant::now() + LOOK,
         }

@@ -29,9 +29,14 @@ impl<S> Run<S> {
         if let Err(failed) = &outcome.0
             && failed.is_unavailable
         {
-            return self.unavailable(served, admitted, failed);
+            return self.unavailable(served, leased, admitted, failed);
         }
-        self.answered(served, admitted);
+        let (id, is_success) = (leased.row.id, outcome.0.is_ok());
+        if served.availability.answered(admitted, id, is_success) {
+            let operation = Operation::Delivering(served.name);
+            let works = Ok::<_, String>(());
+            self.setup.health_state.note(operation, works);
+        }
         match outcome.0 {
             Ok(()) if leased.lease.is_in_tx() => {
                 let failed = Failed::retry(UNCOMMITTED.to_owned());
@@ -43,19 +48,11 @@ impl<S> Run<S> {
         }
     }
 
-    /// Records that the handler's dependency is available.
-    pub(super) fn answered(&self, served: &Served<S>, admitted: &Admitted) {
-        if served.availability.answered(admitted) {
-            let operation = Operation::Delivering(served.name);
-            let works = Ok::<_, String>(());
-            self.setup.health_state.note(operation, works);
-        }
-    }
-
     /// The verdict for a message whose handler or sink is unavailable.
     pub(super) fn unavailable(
         &self,
         served: &Served<S>,
+        leased: &Leased<S>,
         admitted: &Admitted,
         failed: &Failed,
     ) -> Verdict {
@@ -75,8 +72,13 @@ impl<S> Run<S> {
                 // wait early.
                 FIRST_WAIT
             }
-            None => served.availability.missing(admitted, asked),
+            None => served.availability.missing(admitted, leased.row.id, asked),
         };
+        self.postponed(served, delay, why)
+    }
+
+    /// The verdict for a failure that does not count as an attempt.
+    pub(super) fn postponed(&self, served: &Served<S>, delay: Duration, why: String) -> Verdict {
         let operation = Operation::Delivering(served.name);
         self.setup.health_state.note(operation, Err(&why));
         Verdict::Postpone { delay, why }

@@ -361,6 +361,7 @@ fn put_behind<S: 'static>(key: LaneKey, rows: impl IntoIterator<Item = InOrder<S
         let verdict = Verdict::Behind {
             key,
             attempts: leased.row.attempts.saturating_sub(1),
+            delay: None,
         };
         leased.settle(verdict);
     }
@@ -417,7 +418,16 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
                 // the lane.
                 (Verdict::DeadInLine { blocks: None, text }, None)
             }
-            Verdict::Postpone { .. } | Verdict::Release { .. } => {
+            Verdict::Postpone { delay, .. } => {
+                // Block the key for that time, so that the next trial takes another key. Only this one may be failing.
+                let verdict = Verdict::Behind {
+                    key,
+                    attempts: leased.row.attempts.saturating_sub(1),
+                    delay: Some(delay),
+                };
+                (verdict, Some(HeldUp::Until(Instant::now() + delay)))
+            }
+            Verdict::Release { .. } => {
                 // The message keeps its position, and so do all messages behind it.
                 hand.end(Ending::Unavailable);
                 (leased.release(), None)

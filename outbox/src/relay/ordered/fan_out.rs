@@ -109,19 +109,19 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         Ok(())
     }
 
-    /// Fans out the messages in these lanes or key queues. Returns their total number as the count of the first lane.
+    /// Fans out the messages in these lanes or key queues. Returns their total number as the count of the first one.
     pub(super) async fn hand_out(
         &mut self,
         topic: usize,
         places: Vec<Place>,
         from_line: bool,
-    ) -> Result<[Claimed; LANES], Error> {
+    ) -> Result<Claimed, Error> {
         let (ordered, known) = (&self.run.setup.ordered[topic], &mut self.topics[topic]);
         let held_up = match from_line {
             true => HashSet::new(),
             false => self.run.hands[topic].held_up(),
         };
-        let first = places.first().map(|place| place.number);
+        let first = places.first().map(|place| (place.number, place.blocked_key));
         let next = OrderedClaim {
             relay: self.run.id,
             held_by: known.token,
@@ -158,9 +158,10 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 0
             }
         };
-        let mut claimed = [Claimed::default(); LANES];
-        if let Some(lane) = first {
-            claimed[lane].rows = rows;
+        let mut claimed = Claimed::default();
+        if let Some((lane, key)) = first {
+            claimed.lanes[lane].rows = rows;
+            claimed.keys.extend(key.filter(|_| rows > 0));
         }
         Ok(claimed)
     }

@@ -1,6 +1,6 @@
-//! Claims from the lanes that the relay holds, and from the queues of their blocked keys.
+//! Claims from the lanes that the relay holds.
 
-use std::{collections::hash_map::Entry, time::Instant};
+use std::{collections::HashSet, time::Instant};
 
 use uuid::Uuid;
 
@@ -31,21 +31,29 @@ const SPARE: usize = 16;
 
 /// The capacity that is available to one claim from a set of lanes.
 #[derive(Debug)]
-struct Room {
+pub(super) struct Room {
     /// The row limit for each lane.
-    limits: Vec<usize>,
+    pub(super) limits: Vec<usize>,
     /// The row limit for all lanes together.
-    limit: usize,
+    pub(super) limit: usize,
     /// How many rows of this topic would fill the relay.
     filling: usize,
 }
 
+/// What a claim returned.
+#[derive(Debug, Default)]
+pub(super) struct Claimed {
+    pub(super) lanes: [OfLane; LANES],
+    /// The blocked keys from whose queues it returned rows.
+    pub(super) keys: HashSet<LaneKey>,
+}
+
 /// What a claim returned from one lane.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Claimed {
+pub(super) struct OfLane {
     pub(super) rows: usize,
     /// One of the rows may be a poison message.
-    pub(super) is_careful: bool,
+    is_careful: bool,
 }
 
 pub(super) fn number_of(rows: usize) -> u32 {
@@ -74,35 +82,18 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         if let Some(at) = lines.next {
             round = round.and(Round::until(at));
         }
-        for key in lines.keys {
-            if !is_held(&self.topics[topic], key.lane()) {
-                continue;
+        if self.topics[topic].lanes_go_first {
+            round = round.and(self.claim_lanes(topic).await?);
+            // If the lanes found no room, keep the next room for them, unless rows of their own are using it.
+            let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
+            let is_scarce = lines.is_busy || served.availability.is_unavailable();
+            if !(self.topics[topic].lanes_go_first && is_scarce) {
+                round = round.and(self.claim_blocked(topic, lines.keys).await?);
             }
-            let Some(room) = self.room_for(topic, &[key.lane()], true) else {
-                continue;
-            };
-            let place = Place {
-                number: key.lane(),
-                was_written: true,
-                watermark: None,
-                blocked_key: Some(key),
-                limit: number_of(room.limits[0]),
-            };
-            let claimed = self.claim(topic, vec![place], &room, true).await?;
-            let known = &mut self.topics[topic];
-            if claimed[key.lane()].rows > 0 {
-                known.in_vain.remove(&key);
-            } else if let Entry::Vacant(in_vain) = known.in_vain.entry(key) {
-                // The queue is empty, or its first message was postponed. Listing the blocked keys again shows which.
-                in_vain.insert(Instant::now());
-                known.looked_at = None;
-            } else {
-                // Still nothing to claim: the query for blocked keys ignores which versions this relay reads.
-                continue;
-            }
-            round = Round::Again;
+        } else {
+            round = round.and(self.claim_blocked(topic, lines.keys).await?);
+            round = round.and(self.claim_lanes(topic).await?);
         }
-        let round = round.and(self.claim_lanes(topic).await?);
         if !probes && self.topics[topic].due.is_empty() {
             // The claims may have stopped at rows without a lane, which only a probe finds.
             return Ok(Round::Again);
@@ -127,6 +118,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         known.is_refused = true;
         let mut due = std::mem::take(&mut known.due);
         due.retain(|number| known.lanes[*number] == Lane::Held);
+        known.lanes_go_first &= !due.is_empty();
         let mut round = Round::Idle(None);
         let (mut careful, mut next, mut last) = (Vec::new(), Vec::new(), Vec::new());
         for lanes in due.chunks(at_once) {
@@ -143,7 +135,8 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 blocked_key: None,
                 limit: number_of(*limit),
             });
-            let claimed = self.claim(topic, places.collect(), &room, false).await?;
+            let claimed = self.claim(topic, places.collect(), &room, false).await?.lanes;
+            self.topics[topic].lanes_go_first = false;
             let all = claimed.iter().map(|lane| lane.rows).sum::<usize>();
             for (number, limit) in lanes.iter().zip(room.limits.iter().copied()) {
                 match &claimed[*number] {
@@ -163,8 +156,8 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         Ok(round)
     }
 
-    /// Returns how many rows to claim from each of these lanes, or from a key's queue in one lane. Returns `None` if there is no room.
-    fn room_for(&mut self, topic: usize, lanes: &[usize], of_line: bool) -> Option<Room> {
+    /// Returns how many rows to claim from each of these lanes, or from keys' queues in them. Returns `None` if there is no room.
+    pub(super) fn room_for(&mut self, topic: usize, lanes: &[usize], of_line: bool) -> Option<Room> {
         if self.topics[topic].readers == Readers::Several {
             let limit = self.topics[topic].handed_out;
             return Some(Room {
@@ -220,14 +213,14 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         })
     }
 
-    /// Claims from these lanes or key queues, and starts delivering the rows. Returns the result for each lane.
-    async fn claim(
+    /// Claims from these lanes or key queues, and starts delivering the rows.
+    pub(super) async fn claim(
         &mut self,
         topic: usize,
         places: Vec<Place>,
         room: &Room,
         from_line: bool,
-    ) -> Result<[Claimed; LANES], Error> {
+    ) -> Result<Claimed, Error> {
         if self.topics[topic].readers == Readers::Several {
             return self.hand_out(topic, places, from_line).await;
         }
@@ -253,11 +246,13 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         if !rows.is_empty() {
             self.run.activity.claimed(Task::HoldingLanes);
         }
-        let mut claimed = [Claimed::default(); LANES];
+        let mut claimed = Claimed::default();
         let mut last = [None; LANES];
         for row in &rows {
-            let lane = LaneKey::of(row.row.key.as_deref()).lane();
-            let of_lane = &mut claimed[lane];
+            let key = LaneKey::of(row.row.key.as_deref());
+            claimed.keys.extend(from_line.then_some(key));
+            let lane = key.lane();
+            let of_lane = &mut claimed.lanes[lane];
             of_lane.rows += 1;
             of_lane.is_careful |= row.crashes() > 1;
             last[lane] = row.snapshot.map(|snapshot| (row.row.due_at, snapshot));

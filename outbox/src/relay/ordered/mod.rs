@@ -4,6 +4,7 @@
 //! holder's leases have expired, and makes the rows that were left claimed pending again. Whenever the relay cannot be sure of a
 //! topic's state, for example after it lost a lease or a lane, it *restarts* the topic by restoring all of its lanes in the same way.
 
+mod blocked;
 pub(super) mod deliver;
 mod fan_out;
 mod fetch;
@@ -68,6 +69,8 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
         readers: Readers::One,
         handed_out: fan_out::MOST,
         in_vain: HashMap::new(),
+        last_key: None,
+        lanes_go_first: false,
         written: [false; LANES],
         watermarks: Default::default(),
         looked_at: None,
@@ -148,6 +151,10 @@ struct Topic {
     handed_out: usize,
     /// Blocked keys that were listed as due, but whose queues returned no rows to a claim.
     in_vain: HashMap<LaneKey, Instant>,
+    /// The blocked key that had the last turn.
+    last_key: Option<LaneKey>,
+    /// Rows of blocked keys were claimed, and the lanes have not had a turn since.
+    lanes_go_first: bool,
     /// When the relay last checked for free lanes and blocked keys.
     looked_at: Option<Instant>,
     /// The lanes in which the last probe found rows that have been updated since they were published.

@@ -17,6 +17,9 @@ use crate::{
 
 const SQL: &File = sql_file!("routes");
 
+/// Upper limit on the index entries that MySQL reads in one step.
+const WALK_AHEAD: u32 = 500;
+
 /// Versions start at 1, so this variant sorts before all others.
 const BEFORE_ALL: Variant = Variant {
     version: 0,
@@ -128,13 +131,23 @@ impl Executor<'_> {
     ) -> Result<Vec<Route<String>>, sqlx::Error> {
         let (start, mut routes) = (start.owned(), Vec::new());
         loop {
+            // Thousands of blocked keys each have a route of a few rows, so read further ahead as the list grows.
+            let ahead = u32::try_from(routes.len() / 2).map_or(WALK_AHEAD, |rows| rows.clamp(1, WALK_AHEAD));
             let next = SQL
                 .statement("next")
                 .bind_route(routes.last().unwrap_or(&start));
-            let next = self.rows(next).await?.pop();
-            match next.map(|row| row.route(0)).transpose()? {
-                Some(route) if is_wanted(&route) => routes.push(route),
-                _ => return Ok(routes),
+            let rows = self.rows(next.bind(ahead)).await?;
+            for row in &rows {
+                let route = row.route(0)?;
+                if !is_wanted(&route) {
+                    return Ok(routes);
+                }
+                if routes.last() != Some(&route) {
+                    routes.push(route);
+                }
+            }
+            if rows.len() < ahead as usize {
+                return Ok(routes);
             }
         }
     }

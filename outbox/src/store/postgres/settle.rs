@@ -99,11 +99,14 @@ struct Sorted<'a> {
     release: (Vec<Uuid>, Vec<Uuid>, Vec<i32>, Vec<i32>),
     held_up: HeldUp<'a>,
     dead_in_line: (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>, Vec<i64>),
-    behind: (Vec<Uuid>, Vec<Uuid>, Vec<i32>, Vec<i64>),
+    behind: Behind,
 }
 
 /// Ids, tokens, error texts, delays, and blocked keys.
 type HeldUp<'a> = (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>, Vec<i64>, Vec<i64>);
+
+/// Ids, tokens, attempts, blocked keys, and delays.
+type Behind = (Vec<Uuid>, Vec<Uuid>, Vec<i32>, Vec<i64>, Vec<Option<i64>>);
 
 impl<'a> Sorted<'a> {
     fn add(&mut self, settlement: &'a Settlement) {
@@ -142,8 +145,8 @@ impl<'a> Sorted<'a> {
                 );
                 self.dead_in_line.extend([row]);
             }
-            Verdict::Behind { key, attempts } => {
-                let row = (message, token, stored(*attempts), key.column());
+            Verdict::Behind { key, attempts, delay } => {
+                let row = (message, token, stored(*attempts), key.column(), delay.map(micros));
                 self.behind.extend([row]);
             }
         }
@@ -193,10 +196,10 @@ impl<'a> Sorted<'a> {
             let dead = super::query(outbox, &sql.dead_in_line);
             statements.push(dead.bind(ids).bind(tokens).bind(texts).bind(keys));
         }
-        let (ids, tokens, attempts, keys) = self.behind;
+        let (ids, tokens, attempts, keys, delays) = self.behind;
         if !ids.is_empty() {
-            let behind = super::query(outbox, &sql.behind);
-            statements.push(behind.bind(ids).bind(tokens).bind(attempts).bind(keys));
+            let behind = super::query(outbox, &sql.behind).bind(ids).bind(tokens);
+            statements.push(behind.bind(attempts).bind(keys).bind(delays));
         }
         statements
     }

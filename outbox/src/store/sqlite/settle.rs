@@ -229,10 +229,11 @@ impl OfClaim {
                     .bind(text.stored())
                     .bind(blocks.map(lane))
                     .bind(blocks.map(LaneKey::column)),
-                Verdict::Behind { key, attempts } => bound(&statements.behind)
+                Verdict::Behind { key, attempts, delay } => bound(&statements.behind)
                     .bind(attempts)
                     .bind(lane(key))
-                    .bind(key.column()),
+                    .bind(key.column())
+                    .bind(delay.map(millis)),
                 _ => continue,
             };
             rows.extend(query.fetch_all(&mut *tx).await?);

@@ -12,5 +12,6 @@ mod inbox_ids;
 mod overlapping_waits;
 mod pool_use;
 mod sink_checks;
+mod trials;
 mod unavailable;
 mod unavailable_until;

@@ -1,6 +1,6 @@
 -- name: next
--- Returns the route after the given one. MySQL does not use an index for `>` on row values, so the comparison is spelled out. It
--- becomes seven ranges, which are read in the order of the index.
+-- Returns the routes of the next ?8 rows after the given route. MySQL does not use an index for `>` on row values, so the comparison
+-- is spelled out. It becomes seven ranges, which are read in the order of the index.
 SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share FROM `outbox` AS o FORCE INDEX (route)
 WHERE o.topic > CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
     OR o.topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin AND (
@@ -10,7 +10,7 @@ WHERE o.topic > CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
                 o.blocked_key > ?4 OR o.blocked_key = ?4 AND (
                     o.version > ?5 OR o.version = ?5 AND (o.sealed > ?6 OR o.sealed = ?6 AND o.share > ?7)))))
 ORDER BY o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share
-LIMIT 1;
+LIMIT ?8;
 
 -- name: waits
 -- Returns a row if the route has a pending or processing row.

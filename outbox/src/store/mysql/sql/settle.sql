@@ -130,12 +130,12 @@ SET o.fencing_token = NULL, o.state = 'dead', o.blocked_key = lease.blocked_key,
 WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';
 
 -- name: behind
--- Undoes the claim, and moves the message to its key's queue.
+-- Undoes the claim, and moves the message to its key's queue. The delay is NULL unless the message itself blocks the key.
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]',
     text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', delay BIGINT PATH '$[3]',
     attempts INT PATH '$[4]', blocked_key BIGINT PATH '$[5]')) AS lease
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(lease.id)
 SET o.fencing_token = NULL, o.state = 'pending', o.blocked_key = lease.blocked_key, o.attempts = lease.attempts, o.unsettled = 0,
-    o.leased_until = NULL
+    o.leased_until = NULL, o.retry_at = UTC_TIMESTAMP(6) + INTERVAL lease.delay MICROSECOND
 WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';

@@ -157,11 +157,12 @@ WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token
 RETURNING o.id;
 
 -- name: behind
--- Undoes the claim, and moves the message to its key's queue.
+-- Undoes the claim, and moves the message to its key's queue. The delay is NULL unless the message itself blocks the key.
 UPDATE "public"."outbox" AS o
 SET state = 'pending', blocked_key = settled.blocked_key, attempts = settled.attempts, unsettled = 0,
-    fencing_token = NULL, leased_until = NULL
-FROM unnest($1::uuid[], $2::uuid[], $3::int[], $4::bigint[]) AS settled (id, fencing_token, attempts, blocked_key)
+    fencing_token = NULL, leased_until = NULL, retry_at = statement_timestamp() + settled.delay * interval '1 microsecond'
+FROM unnest($1::uuid[], $2::uuid[], $3::int[], $4::bigint[], $5::bigint[])
+    AS settled (id, fencing_token, attempts, blocked_key, delay)
 WHERE o.id = ANY(ARRAY[settled.id]) AND o.fencing_token = settled.fencing_token
     AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
 RETURNING o.id;

@@ -99,8 +99,9 @@ WHERE id = ?1 AND fencing_token = ?2 AND state = 'processing'
 RETURNING id;
 
 -- name: behind
--- Undoes the claim, and moves the message to its key's queue.
+-- Undoes the claim, and moves the message to its key's queue. The delay is NULL unless the message itself blocks the key.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
-SET lane = ?4, blocked_key = ?5, state = 'pending', attempts = ?3, unsettled = 0, fencing_token = NULL, leased_until = NULL
+SET lane = ?4, blocked_key = ?5, state = 'pending', attempts = ?3, unsettled = 0, fencing_token = NULL, leased_until = NULL,
+    retry_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?6
 WHERE id = ?1 AND fencing_token = ?2 AND state = 'processing'
 RETURNING id;

@@ -1,0 +1,272 @@
+//! Messages that always fail without a clear reason never stop the others, and an outage never produces dead letters.
+
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicUsize, Ordering},
+};
+
+use outbox::{HandlerError, Health, Outgoing};
+use outbox_tests::{
+    Db, Gate,
+    accounts::{ACCOUNTS, ACCOUNTS_10, ACCOUNTS_LEAVE, AccountChanged, Judge, change},
+    broker::{Broker, FORWARDS},
+    each, eventually, on_every_database,
+    recorder::Task,
+    relay,
+    wait::{HARDLY_EVER, LONG, millis, within},
+};
+
+use crate::support::{all_delivered, drained, row};
+
+on_every_database![
+    a_refused_ordered_message_blocks_only_its_key,
+    an_unavailable_key_does_not_take_every_trial,
+    refused_messages_die_and_do_not_starve_the_others,
+    a_message_that_fails_its_whole_batch_is_the_only_one_blamed,
+    nothing_dies_while_every_answer_is_ambiguous,
+    a_blamed_message_stays_blamed_after_a_restart,
+    a_missing_partition_costs_no_attempt_and_stops_no_other_key,
+    throttling_half_of_the_requests_costs_no_attempt,
+    failing_keys_take_turns_with_each_other_and_with_good_keys,
+];
+
+fn not_found() -> HandlerError {
+    HandlerError::retry("the receiver answered 404")
+}
+
+/// A broker that gives an ambiguous answer for each message whose key starts with `gone`.
+fn refusing(batch: usize) -> Broker {
+    Broker::new(batch, |messages| async {
+        for message in messages {
+            match is_gone(&message) {
+                true => message.ambiguous(not_found()),
+                false => message.ack(),
+            }
+        }
+    })
+}
+
+fn is_gone(message: &Outgoing) -> bool {
+    message.key().is_some_and(|key| key.starts_with("gone"))
+}
+
+fn names(prefix: &str, count: usize) -> Vec<String> {
+    (0..count).map(|n| format!("{prefix}-{n}")).collect()
+}
+
+fn tasks(prefix: &str, count: usize) -> Vec<Task> {
+    Vec::from_iter(names(prefix, count).iter().map(|name| Task::named(name)))
+}
+
+async fn change_all(db: &Db, accounts: &[String], changes: u32) {
+    let accounts = Vec::from_iter(accounts.iter().map(String::as_str));
+    change(db, &accounts, 1..=changes).await;
+}
+
+async fn sent(broker: &Broker, at_least: usize) {
+    let sent = async || broker.sent().len();
+    eventually(LONG, sent, |sent| *sent >= at_least).await;
+}
+
+async fn rows(db: &Db, condition: &str, expected: i64) {
+    eventually(LONG, || db.count(condition), |rows| *rows == expected).await;
+}
+
+async fn a_refused_ordered_message_blocks_only_its_key(db: Db) {
+    let broker = refusing(1);
+    change(&db, &["gone"], 1..=2).await;
+    let relay = relay!(db, ACCOUNTS_LEAVE, broker.state(); max_attempts(3)).spawn();
+    sent(&broker, 2).await;
+    assert_eq!(db.count("state = 'dead'").await, 0, "it may be an outage");
+
+    change(&db, &ACCOUNTS_10, 1..=5).await;
+    rows(&db, "state = 'dead' AND attempts = 3", 1).await;
+    rows(&db, "state <> 'dead'", 1).await;
+    let blocked = each!(db, pool => db.outbox().held_up(pool, "lab.account").await);
+    let blocked = blocked.expect("lists");
+    assert_eq!(blocked.len(), 1, "{blocked:?}");
+    assert_eq!(blocked[0].key.as_deref(), Some("gone"));
+    let counts = relay.shutdown().await.expect("stops");
+    assert_eq!((counts.delivered, counts.dead), (50, 1), "{counts:?}");
+    let of_key = broker.sent().into_iter();
+    let of_key = of_key.filter(|sent| sent.key.as_deref() == Some("gone"));
+    let of_key: BTreeSet<_> = of_key.map(|sent| sent.id).collect();
+    assert_eq!(of_key.len(), 1, "the key's second message waits");
+}
+
+async fn an_unavailable_key_does_not_take_every_trial(db: Db) {
+    let back = Gate::closed();
+    let (is_back, tried) = (back.clone(), Gate::closed());
+    let was_tried = tried.clone();
+    let judge = Judge::new(millis(0), move |account, _, _| {
+        was_tried.open();
+        match account == "gone" && !is_back.is_open() {
+            true => Err(HandlerError::unavailable("its shard is down")),
+            false => Ok(()),
+        }
+    });
+    change(&db, &["gone"], 1..=3).await;
+    let relay = relay!(db, ACCOUNTS, judge; max_attempts(1)).spawn();
+    within(LONG, tried.pass()).await;
+    rows(&db, "blocked_key <> 0", 3).await;
+    change(&db, &ACCOUNTS_10, 1..=5).await;
+    eventually(LONG, async || judge.count(), |done| *done == 50).await;
+
+    back.open();
+    all_delivered(&db).await;
+    let counts = relay.shutdown().await.expect("stops");
+    assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
+    assert_eq!(judge.done()["gone"], [1, 2, 3]);
+    assert_eq!(judge.violations(), [""; 0]);
+}
+
+async fn refused_messages_die_and_do_not_starve_the_others(db: Db) {
+    let broker = refusing(1);
+    db.publish_all(&tasks("gone", 100)).await;
+    db.publish_all(&tasks("good", 24)).await;
+    let relay = relay!(db, FORWARDS, broker.state(); concurrency(1), max_attempts(2)).spawn();
+    rows(&db, "state = 'dead' AND attempts = 2", 100).await;
+    rows(&db, "state <> 'dead'", 0).await;
+    let counts = relay.shutdown().await.expect("stops");
+    assert_eq!((counts.delivered, counts.dead), (24, 100), "{counts:?}");
+}
+
+async fn a_message_that_fails_its_whole_batch_is_the_only_one_blamed(db: Db) {
+    let broker = Broker::new(10, |messages| async {
+        let is_refused = messages.iter().any(is_gone);
+        for message in messages {
+            match is_refused {
+                true => message.ambiguous(not_found()),
+                false => message.ack(),
+            }
+        }
+    });
+    let mut all = tasks("good", 9);
+    all.insert(0, Task::named("gone"));
+    db.publish_all(&all).await;
+    let relay = relay!(db, FORWARDS, broker.state(); concurrency(1), max_attempts(1)).spawn();
+    let more_traffic = async || {
+        db.publish(&Task::named("later")).await;
+        db.count("state = 'dead'").await
+    };
+    eventually(LONG, more_traffic, |dead| *dead > 0).await;
+    rows(&db, "state <> 'dead'", 0).await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(broker.calls()[0].len(), 10);
+    assert_eq!(db.count("state = 'dead'").await, 1);
+    assert_eq!(row(&db, broker.sent()[0].id).await.state, "dead");
+}
+
+async fn nothing_dies_while_every_answer_is_ambiguous(db: Db) {
+    let fixed = Gate::closed();
+    let is_fixed = fixed.clone();
+    let broker = Broker::new(1, move |messages| {
+        for message in messages {
+            match is_fixed.is_open() {
+                true => message.ack(),
+                false => message.ambiguous(HandlerError::dead_letter("bad signature")),
+            }
+        }
+        async {}
+    });
+    db.publish_all(&Task::numbered(40)).await;
+    let relay = relay!(db, FORWARDS, broker.state(); max_attempts(1)).spawn();
+    // Each message has then failed three times on average.
+    sent(&broker, 120).await;
+    let health = relay.health();
+    assert!(format!("{health:?}").contains("bad signature"), "{health:?}");
+
+    fixed.open();
+    all_delivered(&db).await;
+    eventually(LONG, async || relay.health(), |it| *it == Health::Live).await;
+    let counts = relay.shutdown().await.expect("stops");
+    assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
+}
+
+async fn a_blamed_message_stays_blamed_after_a_restart(db: Db) {
+    let broker = refusing(1);
+    let id = db.publish(&Task::named("gone")).await.id;
+    let relay = relay!(db, FORWARDS, broker.state(); max_attempts(2), backoff(HARDLY_EVER, HARDLY_EVER), jitter(0.0));
+    let relay = relay.spawn();
+    sent(&broker, 2).await;
+    db.publish(&Task::named("good")).await;
+    rows(&db, "state = 'pending' AND attempts = 1", 1).await;
+    relay.shutdown().await.expect("stops");
+
+    db.execute("UPDATE outbox SET available_at = created_at").await;
+    let counts = drained(&relay!(db, FORWARDS, broker.state(); max_attempts(2))).await;
+    assert_eq!(counts.dead, 1, "{counts:?}");
+    assert_eq!(
+        row(&db, id).await.last_text(),
+        "the destination accepts other messages, but not this one: the receiver answered 404"
+    );
+}
+
+async fn a_missing_partition_costs_no_attempt_and_stops_no_other_key(db: Db) {
+    let back = Gate::closed();
+    let is_back = back.clone();
+    let judge = Judge::new(millis(0), move |account, _, _| {
+        match account.starts_with("gone") && !is_back.is_open() {
+            true => Err(HandlerError::unavailable("the partition has no leader")),
+            false => Ok(()),
+        }
+    });
+    let state = judge.broker(100).state();
+    change_all(&db, &[names("gone", 20), names("good", 60)].concat(), 3).await;
+    let relay = relay!(db, ACCOUNTS_LEAVE, state; max_attempts(1)).spawn();
+    eventually(LONG, async || judge.count(), |done| *done == 180).await;
+    change_all(&db, &names("later", 10), 1).await;
+    eventually(LONG, async || judge.count(), |done| *done == 190).await;
+
+    back.open();
+    eventually(LONG * 2, || db.count("1 = 1"), |rows| *rows == 0).await;
+    let counts = relay.shutdown().await.expect("stops");
+    assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
+    assert!(judge.done()["gone-7"] == [1, 2, 3], "{:?}", judge.done());
+    assert_eq!(judge.violations(), [""; 0]);
+}
+
+async fn throttling_half_of_the_requests_costs_no_attempt(db: Db) {
+    let requests = AtomicUsize::new(0);
+    let broker = Broker::new(10, move |messages| {
+        for message in messages {
+            match requests.fetch_add(1, Ordering::SeqCst) % 2 {
+                0 => message.ack(),
+                _ => message.unavailable("too many requests"),
+            }
+        }
+        async {}
+    });
+    db.publish_all(&Task::numbered(20)).await;
+    let relay = relay!(db, FORWARDS, broker.state(); max_attempts(1)).spawn();
+    all_delivered(&db).await;
+    let counts = relay.shutdown().await.expect("stops");
+    assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
+}
+
+async fn failing_keys_take_turns_with_each_other_and_with_good_keys(db: Db) {
+    const FAILING: usize = 300;
+    // The failing keys are due again at once, so they could use every claim.
+    let judge = Judge::new(millis(0), |account, _, _| match account.starts_with("gone") {
+        true => Err(HandlerError::retry_after(millis(1), "no such customer")),
+        false => Ok(()),
+    });
+    change_all(&db, &names("gone", FAILING), 1).await;
+    let relay = relay!(db, ACCOUNTS, judge; max_attempts(1_000_000)).spawn();
+    rows(&db, "attempts >= 3", FAILING as i64).await;
+
+    let retried = relay.counts().retried;
+    let good = names("good", 200).into_iter().flat_map(|account| {
+        (1..=5).map(move |number| AccountChanged {
+            account: account.clone(),
+            number,
+        })
+    });
+    db.publish_all(&Vec::from_iter(good)).await;
+    eventually(LONG, async || judge.count(), |done| *done == 1_000).await;
+    let counts = relay.shutdown().await.expect("stops");
+    assert!(counts.retried > retried, "the failing keys continue");
+    assert_eq!(counts.lease_lost, 0, "{counts:?}");
+    assert_eq!(db.count("state <> 'pending'").await, 0, "nothing is claimed");
+    assert_eq!(judge.violations(), [""; 0]);
+}
