@@ -24,7 +24,7 @@ use tokio_util::{
     task::TaskTracker,
 };
 
-use super::{Many, OneOfMany};
+use super::{Many, OneOfMany, arrival::{Arrival, POLLS_FOR_OTHERS}};
 use crate::{
     Counts, DatabasePool, Error, Health, Origin,
     relay::{
@@ -96,6 +96,7 @@ impl Member {
         many: &Arc<Many<S>>,
         database: &Arc<Database>,
         origin: Origin,
+        arrival: Arrival,
     ) -> Self {
         let (wake, woken) = mpsc::unbounded_channel();
         let (name, stop) = (kept(&origin.to_string()), many.common.stop.child_token());
@@ -111,6 +112,7 @@ impl Member {
             origin,
             name,
             stop,
+            arrival: Some(arrival),
             setup: None,
             is_checked: false,
             in_vain: 0,
@@ -139,6 +141,8 @@ struct Turns<S: 'static> {
     origin: Origin,
     name: &'static str,
     stop: CancellationToken,
+    /// Set until the outbox has been prepared for its first turn.
+    arrival: Option<Arrival>,
     setup: Option<Arc<Setup<S>>>,
     /// Whether the outbox's tables, and the relay's privileges on them, have passed the preflight checks.
     is_checked: bool,
@@ -173,7 +177,8 @@ impl<S: Send + Sync + 'static> Turns<S> {
         loop {
             // Named handlers subscribe without waiting for work, so that they are registered before another service fans out a
             // message.
-            let has_to_subscribe = !self.is_checked && self.many.setup.subscribed.has_names();
+            let is_new = !self.is_checked || self.arrival.is_some();
+            let has_to_subscribe = is_new && self.many.setup.subscribed.has_names();
             if !has_to_subscribe {
                 match timeout(FORGET_AFTER, woken.recv()).await {
                     Ok(Some(Reason::Work)) => {}
@@ -204,6 +209,17 @@ impl<S: Send + Sync + 'static> Turns<S> {
     /// Takes turns until the outbox is idle. A drain takes a single turn of unlimited length.
     async fn take_turns(&mut self) -> Result<(), Error> {
         let database = Arc::clone(&self.database);
+        if let Some(mut arrival) = self.arrival.take() {
+            if let Err(error) = self.subscribe(&mut arrival).await {
+                // If the tables do not exist yet, other services are waiting for them too.
+                arrival.is_late |= error.is_schema_mismatch();
+                self.arrival = Some(arrival);
+                return Err(error);
+            }
+            if arrival.is_late && self.many.setup.subscribed.has_names() {
+                sleep(self.many.setup.config.poll_interval * POLLS_FOR_OTHERS).await;
+            }
+        }
         loop {
             let _turn = self.beside_handlers(database.turn()).await;
             let run = self.begin().await?;
@@ -215,6 +231,22 @@ impl<S: Send + Sync + 'static> Turns<S> {
             self.end(&run).await;
             return Ok(());
         }
+    }
+
+    /// Registers the relay's subscribers and, if the outbox is new, those of the other outboxes.
+    async fn subscribe(&mut self, arrival: &mut Arrival) -> Result<(), Error> {
+        const SUBSCRIBING: &str = "registering subscribers";
+        let database = Arc::clone(&self.database);
+        let _turn = database.turn().await;
+        let timeout = self.many.setup.config.store_timeout;
+        if !arrival.siblings.is_empty() {
+            // If this fails, the checks below report why.
+            let setup = self.setup()?;
+            let listed = tokio::time::timeout(timeout, setup.store.admin().subscribers()).await;
+            arrival.was_empty |= matches!(listed, Ok(Ok(listed)) if listed.is_empty());
+        }
+        let setup = self.checked_setup().await?;
+        within(timeout, SUBSCRIBING, arrival.inherit(&setup, &*database.pool)).await
     }
 
     /// Awaits `wait`. In the meantime, ends the current run once its last outcome has been recorded.
@@ -313,12 +345,17 @@ impl<S: Send + Sync + 'static> Turns<S> {
         }
     }
 
-    async fn checked_setup(&mut self) -> Result<Arc<Setup<S>>, Error> {
+    fn setup(&mut self) -> Result<Arc<Setup<S>>, Error> {
         let setup = match &self.setup {
             Some(setup) => Arc::clone(setup),
             None => Arc::new(self.new_setup()?),
         };
         self.setup = Some(Arc::clone(&setup));
+        Ok(setup)
+    }
+
+    async fn checked_setup(&mut self) -> Result<Arc<Setup<S>>, Error> {
+        let setup = self.setup()?;
         if !self.is_checked {
             within(
                 setup.config.store_timeout,

@@ -1,6 +1,7 @@
 //! A relay that serves many outboxes. [`list`] names the outboxes, [`survey`] finds those in a database that have work, and
 //! [`member`] serves each one until it is idle. An idle outbox has no connection and sends no statements of its own.
 
+mod arrival;
 mod list;
 mod member;
 mod survey;
@@ -112,6 +113,8 @@ impl<S: Send + Sync + 'static> Many<S> {
         let config = &self.setup.config;
         let Some(list) = &config.outboxes else { return };
         let (mut found, mut surveys) = (Vec::new(), BTreeMap::new());
+        // The outboxes of databases that are listed later have appeared while the relay was running.
+        let mut is_late = false;
         loop {
             let answer = list.find(config.store_timeout).await.map_err(|why| {
                 let why = self.setup.error_texts.of(&why);
@@ -119,6 +122,7 @@ impl<S: Send + Sync + 'static> Many<S> {
                     "the function given to `find_outboxes` failed: {why}"
                 ))
             });
+            let is_listed = answer.is_ok();
             self.note(
                 Operation::ListingOutboxes,
                 answer.map(|answer| found = answer),
@@ -128,7 +132,7 @@ impl<S: Send + Sync + 'static> Many<S> {
             for (database, tables) in all {
                 let survey = surveys.entry(database.clone()).or_insert_with(|| {
                     let (sender, tables) = watch::channel(tables.clone());
-                    self.spawn(survey::run(Arc::clone(self), database, tables));
+                    self.spawn(survey::run(Arc::clone(self), database, tables, is_late));
                     sender
                 });
                 survey.send_replace(tables);
@@ -136,6 +140,7 @@ impl<S: Send + Sync + 'static> Many<S> {
             if self.mode == Mode::Drain {
                 return;
             }
+            is_late |= is_listed;
             tokio::time::sleep(self.listing_interval()).await;
         }
     }

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::{
     Many,
+    arrival::{Arrival, siblings},
     list::{OtherDatabase, Tables},
     member::{Database, Member, Reason},
 };
@@ -29,17 +30,19 @@ use crate::{
 /// Maximum number of outboxes that one statement checks. Postgres locks each table and its indexes while the statement runs.
 const AT_ONCE: usize = 100;
 
-/// Surveys a database until the relay stops or the database is removed from the list.
+/// Surveys a database until the relay stops or the database is removed from the list. `is_late` is true if the database was added while
+/// the relay was running.
 pub(super) async fn run<S: Send + Sync + 'static>(
     many: Arc<Many<S>>,
     other: Option<OtherDatabase>,
     tables: watch::Receiver<Vec<Tables>>,
+    is_late: bool,
 ) {
     let operation = Operation::Surveying(other.as_ref().map(|other| kept(&other.name)));
     let mut removed = tables.clone();
     let surveying = async {
         loop {
-            match Survey::new(&many, other.clone()) {
+            match Survey::new(&many, other.clone(), is_late) {
                 Ok(survey) => return survey.serve(operation, tables).await,
                 Err(error) => many.note(operation, Err(error)),
             }
@@ -70,13 +73,15 @@ struct Survey<'m, S: 'static> {
     /// The error for an invalid table name in the last listing, if there was one.
     misnamed: Option<String>,
     listed_at: Option<Instant>,
+    /// Whether the outboxes that the next listing adds have appeared while the relay was running.
+    is_late: bool,
     /// When an outbox was last woken only to be purged, and how many times that has happened.
     visited_at: Instant,
     visits: usize,
 }
 
 impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
-    fn new(many: &'m Arc<Many<S>>, other: Option<OtherDatabase>) -> Result<Self, Error> {
+    fn new(many: &'m Arc<Many<S>>, other: Option<OtherDatabase>, is_late: bool) -> Result<Self, Error> {
         let config = &many.setup.config;
         let pool = match &other {
             None => Arc::clone(&many.builder.pool),
@@ -93,6 +98,7 @@ impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
             refused: BTreeSet::new(),
             misnamed: None,
             listed_at: None,
+            is_late,
             visited_at: Instant::now(),
             visits: 0,
         })
@@ -139,43 +145,55 @@ impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
             .map_or(Ok(()), |why| Err(Error::config(why)))
     }
 
-    /// Resolves the list to the tables that it currently selects.
-    async fn list(&mut self, tables: &[Tables]) -> Result<BTreeSet<Table>, Error> {
+    /// Resolves each entry of the list to the tables that it currently selects.
+    async fn list(&mut self, tables: &[Tables]) -> Result<Vec<Vec<Table>>, Error> {
         let own = self.many.setup.outbox.settings().table.name();
         let mut names = Vec::new();
         for tables in tables {
-            match tables {
-                Tables::Named(name) => names.push(name.clone()),
+            names.push(match tables {
+                Tables::Named(name) => vec![name.clone()],
                 Tables::InSchemas { prefix } => {
                     let schemas =
                         with_session!(self.connection, "listing schemas", |session| session
                             .schemas_with(own))?;
                     let schemas = schemas.iter().filter(|schema| schema.starts_with(prefix));
-                    names.extend(schemas.map(|schema| format!("{schema}.{own}")));
+                    schemas.map(|schema| format!("{schema}.{own}")).collect()
                 }
-            }
+            });
         }
-        let parsed = names.iter().map(|name| Table::parse(name));
-        self.misnamed = parsed
-            .clone()
-            .find_map(Result::err)
-            .map(|error| error.to_string());
-        Ok(parsed.flatten().collect())
+        let misnamed = names.iter().flatten().find_map(|name| Table::parse(name).err());
+        self.misnamed = misnamed.map(|error| error.to_string());
+        let parsed = |names: &Vec<String>| names.iter().flat_map(|name| Table::parse(name)).collect();
+        Ok(names.iter().map(parsed).collect())
     }
 
-    /// Makes `found` the set of tables that are served.
-    async fn follow(&mut self, found: BTreeSet<Table>) {
-        if !self.members.keys().eq(&found) {
+    /// Makes the tables of these entries the ones that are served.
+    async fn follow(&mut self, entries: Vec<Vec<Table>>) {
+        let found = BTreeSet::from_iter(entries.iter().flatten());
+        if !self.members.keys().eq(found.iter().copied()) {
             // Reconnect, because the server caches a large plan for each statement of the previous list.
             self.connection.close().await;
         }
         self.members.retain(|table, _| found.contains(table));
-        for table in found {
-            self.members.entry(table).or_insert_with_key(|table| {
-                let origin = Origin::new(self.name.clone(), table.clone());
-                Member::start(self.many, &self.database, origin)
-            });
+        for tables in &entries {
+            // Outboxes that are new themselves may not have all their subscribers yet.
+            let is_settled = |table: &&Table| !self.is_late || self.members.contains_key(*table);
+            let mut settled = Vec::from_iter(tables.iter().filter(is_settled));
+            settled.sort_unstable();
+            for table in tables {
+                if !self.members.contains_key(table) {
+                    let origin = Origin::new(self.name.clone(), table.clone());
+                    let arrival = Arrival {
+                        is_late: self.is_late,
+                        was_empty: false,
+                        siblings: siblings(&settled, table),
+                    };
+                    let member = Member::start(self.many, &self.database, origin, arrival);
+                    self.members.insert(table.clone(), member);
+                }
+            }
         }
+        self.is_late = true;
         self.refused.clear();
         self.listed_at = Some(Instant::now());
     }

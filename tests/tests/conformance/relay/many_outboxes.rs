@@ -37,7 +37,7 @@ on_every_database! {
         subscribers_and_retention_work_in_each_outbox,
         killed_relays_lose_nothing,
     ],
-    servers: [schemas_can_be_added_and_removed_while_the_relay_runs],
+    servers: [schemas_can_be_added_and_removed_while_the_relay_runs, the_first_message_of_a_new_schema_reaches_every_service],
     // These tests connect to other databases by URL, and rely on the server's counters.
     direct: [
         a_thousand_idle_schemas_cost_little,
@@ -246,6 +246,45 @@ async fn killed_relays_lose_nothing(db: Db) {
     relay.kill();
     let ends = workers.entries().into_iter().filter(|entry| !entry.start);
     assert_eq!(BTreeSet::from_iter(ends.map(|end| end.id)).len(), 600);
+}
+
+async fn the_first_message_of_a_new_schema_reaches_every_service(db: Db) {
+    let prefix = format!("c{}_", uuid::Uuid::new_v4().simple());
+    let customer = async |name: &str| {
+        db.execute(&format!("CREATE SCHEMA {prefix}{name}")).await;
+        let outbox = migrated(&db, &format!("{prefix}{name}.outbox")).await;
+        db.publish_to(&outbox, &Task::named(name)).await;
+    };
+    let subscribers = async |name: &str, at_least: i64| {
+        let count = format!("SELECT count(*) FROM {prefix}{name}.outbox_subscribers WHERE subscriber <> '(unnamed)'");
+        eventually(LONG, || db.scalar(&count), |now| *now >= at_least).await;
+    };
+    let (team, all) = (Team::succeeding(), || [Outboxes::schemas(&prefix)]);
+    let mailer = relay!(db, team::MAILER, team; outboxes([Outboxes::table("outbox")]), outboxes(all()), poll_interval(millis(250))).spawn();
+    let search = relay!(db, team::SEARCH, team; outboxes(all()));
+    // The mailer has finished its first listing when it has registered in the other outbox.
+    eventually(LONG, || db.scalar("SELECT count(*) FROM outbox_subscribers"), |now| *now > 0).await;
+
+    // There is no other schema to learn from, and the second service finds this one after the first.
+    customer("first").await;
+    subscribers("first", 1).await;
+    let running = search.clone().spawn();
+    team.mailer.0.started(1).await;
+    subscribers("first", 2).await;
+    team.search.0.started(1).await;
+    running.shutdown().await.expect("stops");
+
+    // The second service is down.
+    customer("second").await;
+    team.mailer.0.started(2).await;
+    mailer.shutdown().await.expect("stops");
+    drained(&search).await;
+    let both = once(&["first", "second"]);
+    assert_eq!(team.starts()[..2], [both.clone(), both]);
+    for name in ["first", "second"] {
+        let cascade = db.pick("CASCADE", "", "");
+        db.execute(&format!("DROP SCHEMA {prefix}{name} {cascade}")).await;
+    }
 }
 
 async fn schemas_can_be_added_and_removed_while_the_relay_runs(db: Db) {
