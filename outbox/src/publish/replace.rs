@@ -70,7 +70,8 @@ impl Publication<'_> {
     /// # Errors
     ///
     /// [`Error::is_config`], before anything is sent, if the publication has no dedup key, has an [id](Self::id), is for an ordered
-    /// topic, or is for an outbox with `captured(true)`. See [`Outbox::publish`] for other errors.
+    /// topic, or is for an outbox with `captured(true)`. Also, without changing anything, if the existing message is
+    /// [sealed](crate::docs::sealing) and this one is not. See [`Outbox::publish`] for other errors.
     pub fn replace<'t, Via, T: Enlist<Via> + ?Sized>(
         self,
         tx: &'t mut T,
@@ -120,6 +121,13 @@ async fn write(outbox: &Outbox, mut on: On<'_>, mut new: Envelope) -> Result<Rep
         let Some(earlier) = store::predecessor(outbox, &mut on, &new).await? else {
             continue;
         };
+        if earlier.is_sealed && !new.variant.sealed {
+            return Err(Error::config(format!(
+                "the message of topic `{}` with this dedup key is sealed, and its replacement would be stored unencrypted; \
+                 write `.to(&outbox).replace(tx)` with an outbox that has the seal",
+                new.topic
+            )));
+        }
         let late = late_replacements(&earlier);
         if earlier.is_untried && late <= MOST_LATE {
             if let Some(expires) = &mut new.expires {

@@ -23,6 +23,7 @@ pub(crate) struct Predecessor {
     pub(crate) late_replacements: u32,
     /// How long the message has been due, or zero if it is not due yet.
     pub(crate) overdue: Duration,
+    pub(crate) is_sealed: bool,
 }
 
 /// Finds the published message that has the envelope's dedup key, and locks it until the transaction ends.
@@ -36,10 +37,11 @@ pub(crate) async fn predecessor(
     let Some(row) = on.ask(REPLACING, sql, &asked).await?.pop() else {
         return Ok(None);
     };
-    let (id, untried, late_replacements, overdue): (_, u8, _, i64) = read(&row)?;
+    let (id, untried, late_replacements, overdue, sealed): (_, u8, _, i64, u8) = read(&row)?;
     Ok(Some(Predecessor {
         id,
         is_untried: untried == 1,
+        is_sealed: sealed == 1,
         late_replacements,
         overdue: Duration::from_micros(overdue.max(0).unsigned_abs()),
     }))

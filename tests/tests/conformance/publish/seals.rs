@@ -24,6 +24,7 @@ on_every_database! {
         validation_runs_before_sealing_and_after_opening,
         a_payload_that_the_cipher_rejects_is_dead_lettered,
         a_correction_is_sealed_or_refused,
+        a_sealed_message_is_not_replaced_by_a_clear_one,
         relays_without_a_seal_claim_nothing_sealed,
         a_sealed_topic_can_become_ordered_and_go_back,
     ],
@@ -197,6 +198,23 @@ async fn a_payload_that_the_cipher_rejects_is_dead_lettered(db: Db) {
         assert_eq!(drained(&relay).await.dead, 1);
         let row = row(&db, id).await;
         assert!(row.last_text().contains(says), "{row:?}");
+    }
+}
+
+async fn a_sealed_message_is_not_replaced_by_a_clear_one(db: Db) {
+    let (outbox, task) = (Keys::named("2026").outbox(&db), Task::named("secret"));
+    let publication = || task.publication().dedup_key("key");
+    db.publish_to(&outbox, &publication()).await;
+    // The second time, the sealed message has been attempted, so the replacement would be added beside it.
+    for attempts in [0, 1] {
+        db.execute(&format!("UPDATE outbox SET attempts = {attempts}")).await;
+        let mut tx = db.begin().await;
+        let refused = publication().to(&db.outbox()).replace(&mut tx).await;
+        let error = refused.expect_err("is refused");
+        assert!(error.is_config() && error.to_string().contains("is sealed"), "{error}");
+        tx.commit().await;
+        assert_sealed(&db).await;
+        assert_eq!(db.count("dedup_key IS NOT NULL").await, 1);
     }
 }
 

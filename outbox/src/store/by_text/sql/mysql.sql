@@ -141,10 +141,11 @@ WHERE o.state = 'pending';
 
 -- name: predecessor
 -- Binds `[topic, dedup_key]`, and locks the row.
--- Returns `[id, 1 if it was never attempted, late_replacements, microseconds since it is due]`.
+-- Returns `[id, 1 if it was never attempted, late_replacements, microseconds since it is due, 1 if it is sealed]`.
 SELECT CAST(JSON_ARRAY(LOWER(HEX(o.id)),
     IF(o.state = 'pending' AND o.attempts = 0 AND o.unsettled = 0 AND o.redrives = 0 AND o.settled_at IS NULL AND o.lane = 0, 1, 0),
-    IFNULL(o.late_replacements, 0), TIMESTAMPDIFF(MICROSECOND, o.available_at, UTC_TIMESTAMP(6))) AS CHAR) AS answer
+    IFNULL(o.late_replacements, 0), TIMESTAMPDIFF(MICROSECOND, o.available_at, UTC_TIMESTAMP(6)),
+    IF(o.sealed, 1, 0)) AS CHAR) AS answer
 FROM JSON_TABLE(?, '$' COLUMNS (topic VARCHAR(255) PATH '$[0]',
     dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[1]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (dedup)

@@ -87,10 +87,11 @@ RETURNING o.id::text AS answer;
 
 -- name: predecessor
 -- Binds `[topic, dedup_key]`, and locks the row.
--- Returns `[id, 1 if it was never attempted, late_replacements, microseconds since it is due]`.
+-- Returns `[id, 1 if it was never attempted, late_replacements, microseconds since it is due, 1 if it is sealed]`.
 SELECT json_build_array(id,
     (state = 'pending' AND attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL AND lane = 0)::int,
-    coalesce(late_replacements, 0), (extract(epoch FROM clock_timestamp() - available_at) * 1000000)::bigint)::text AS answer
+    coalesce(late_replacements, 0), (extract(epoch FROM clock_timestamp() - available_at) * 1000000)::bigint,
+    sealed::int)::text AS answer
 FROM "public"."outbox"
 WHERE topic = ($1::text::json->>0) COLLATE "C" AND dedup_key = ($1::text::json->>1) COLLATE "C" AND subscriber = ''
 FOR UPDATE;

@@ -71,10 +71,10 @@ RETURNING id AS answer;
 
 -- name: predecessor
 -- Binds `[topic, dedup_key]`. The preceding INSERT has taken the file's write lock.
--- Returns `[id, 1 if it was never attempted, late_replacements, microseconds since it is due]`.
+-- Returns `[id, 1 if it was never attempted, late_replacements, microseconds since it is due, 1 if it is sealed]`.
 SELECT json_array(id, state = 'pending' AND attempts = 0 AND unsettled = 0 AND redrives = 0 AND settled_at IS NULL AND lane = 0,
     ifnull(late_replacements, 0),
-    (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - available_at) * 1000) AS answer
+    (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - available_at) * 1000, sealed <> 0) AS answer
 FROM "main"."outbox" INDEXED BY "outbox_dedup_keys" WHERE topic = ?1->>0 AND dedup_key = ?1->>1 AND subscriber = '';
 
 -- name: replace
