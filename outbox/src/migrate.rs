@@ -319,7 +319,7 @@ impl Outbox {
     /// if the database is unreachable.
     pub async fn check(&self, pool: &impl DatabasePool) -> Result<(), Error> {
         let store = store::reach(self.prepared(), pool)?;
-        store.check_row_security(Uses::default()).await?;
+        store.check_access(Uses::default()).await?;
         store::compatible(&store.versions().await?)
     }
 }

@@ -69,7 +69,7 @@ async fn try_writing(store: &Arc<dyn Store>, config: &Config) -> Result<(), Erro
 
 async fn check_rights(store: &dyn Store, uses: Uses) -> Result<(), Error> {
     match store.missing_rights(uses).await? {
-        None => store.check_row_security(uses).await,
+        None => store.check_access(uses).await,
         Some(rights) => Err(Error::config(format!(
             "the relay's role \"{}\" lacks privileges: {}; have the owner of the tables run: {}",
             rights.role,

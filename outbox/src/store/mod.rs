@@ -176,8 +176,8 @@ pub(crate) trait Store: Send + Sync {
     /// Returns the privileges that a relay needs and its role lacks, with the statements that grant them.
     async fn missing_rights(&self, uses: Uses) -> Result<Option<MissingRights>, Error>;
 
-    /// Fails if row-level security hides rows of the tables from this role.
-    async fn check_row_security(&self, _uses: Uses) -> Result<(), Error> {
+    /// Fails if row-level security hides rows of the tables from this role, or if the message table is partitioned.
+    async fn check_access(&self, _uses: Uses) -> Result<(), Error> {
         Ok(())
     }
 

@@ -7,6 +7,7 @@ mod lanes;
 mod listed;
 mod migrate;
 mod notify;
+mod partitions;
 mod publish;
 mod rights;
 mod row_security;
@@ -200,7 +201,8 @@ impl Store for Postgres {
         rights::missing(self, uses).await
     }
 
-    async fn check_row_security(&self, uses: Uses) -> Result<(), Error> {
+    async fn check_access(&self, uses: Uses) -> Result<(), Error> {
+        partitions::check(self).await?;
         row_security::check(self, uses).await
     }
 

@@ -22,6 +22,9 @@ use super::{
 /// Microseconds from the Unix epoch, which `DbTime` uses, to the Postgres epoch in 2000.
 const MICROS_TO_2000: i64 = 946_684_800_000_000;
 
+/// The wire format of `jsonb` is this byte, followed by the text.
+const JSONB_VERSION: char = '\u{1}';
+
 impl Columns for PgRow {
     #[inline]
     fn id(&self, column: usize) -> Result<Uuid, sqlx::Error> {
@@ -33,15 +36,17 @@ impl Columns for PgRow {
         self.try_get_unchecked(column)
     }
 
-    /// Also reads `json` columns, whose wire format is the original text.
+    /// Also reads `json` columns, whose wire format is the original text, and columns that a DBA has changed to `jsonb`.
     #[inline]
     fn maybe_text(&self, column: usize) -> Result<Option<String>, sqlx::Error> {
         let value = self.try_get_raw(column)?;
         if value.is_null() {
             return Ok(None);
         }
-        let text = value.as_str().map(|text| Some(text.to_owned()));
-        text.map_err(|error| undecodable(column, error))
+        let text = value.as_str().map_err(|error| undecodable(column, error))?;
+        let is_jsonb = |_: &&str| value.type_info().oid() == Some(JSONB);
+        let jsonb = text.strip_prefix(JSONB_VERSION).filter(is_jsonb);
+        Ok(Some(jsonb.unwrap_or(text).to_owned()))
     }
 
     #[inline]
@@ -115,6 +120,7 @@ pub(super) fn column<'a, I, T>(items: &'a [I], value: impl Fn(&'a I) -> T) -> Ve
 /// The OIDs of built-in types and their array types, which are the same on every Postgres server.
 const JSON: Oid = Oid(114);
 const JSONS: Oid = Oid(199);
+const JSONB: Oid = Oid(3802);
 const TID: Oid = Oid(27);
 const TIDS: Oid = Oid(1010);
 

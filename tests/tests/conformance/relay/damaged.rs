@@ -4,9 +4,9 @@ use std::time::Instant;
 
 use outbox::{Health, RelayHandle};
 use outbox_tests::{
-    Db, Recorder, Server, eventually, on_every_database,
+    Db, Recorder, Server, accounts::{ACCOUNTS, Judge, change}, eventually, on_every_database,
     recorder::{ALL, OTHER_TASK, OtherTask, TASK, TASKS, Task},
-    relay, trace,
+    relay, trace, try_relay,
     wait::{LONG, millis, secs},
 };
 use uuid::Uuid;
@@ -24,6 +24,8 @@ on_every_database! {
         a_row_with_a_corrupt_value_blocks_no_other_rows,
         an_internal_error_in_one_settle_blocks_no_other_settles,
         a_full_disk_changes_no_outcome,
+        a_payload_column_that_becomes_jsonb_blames_no_message,
+        a_table_with_children_is_refused,
     ],
     // Runs on a dedicated server.
     direct: [a_damaged_page_stops_no_other_topic]
@@ -283,4 +285,32 @@ async fn a_damaged_page_stops_no_other_topic(like: Db) {
     }
     assert!(trouble(&relay, OTHER_TASK).await.contains("page"));
     relay.shutdown().await.expect("stops");
+}
+
+async fn a_payload_column_that_becomes_jsonb_blames_no_message(db: Db) {
+    let (recorder, judge) = (Recorder::succeeding(), Judge::content());
+    let tasks = relay!(db, TASKS, recorder).spawn();
+    let accounts = relay!(db, ACCOUNTS, judge; lease(secs(2))).spawn();
+    for number in [1, 2] {
+        // This key begins like a `jsonb` value on the wire.
+        db.publish(&Task::named("\u{1}task")).await;
+        change(&db, &["a"], number..=number).await;
+        eventually(LONG, || db.count("state <> 'dead'"), |left| *left == 0).await;
+        db.execute("ALTER TABLE outbox ALTER COLUMN payload TYPE jsonb").await;
+    }
+    for relay in [tasks, accounts] {
+        assert_eq!(relay.shutdown().await.expect("stops").dead, 0);
+    }
+    assert_eq!(judge.done()["a"], [1, 2]);
+    let calls = recorder.calls();
+    assert_eq!(calls.len(), 2);
+    assert_eq!(calls[1].delivery.key(), Some("\u{1}task"));
+}
+
+async fn a_table_with_children_is_refused(db: Db) {
+    db.execute("CREATE TABLE mails () INHERITS (outbox)").await;
+    let error = try_relay!(db, TASKS, Recorder::succeeding()).expect_err("is refused");
+    assert!(error.is_config() && error.to_string().contains("is partitioned or has child tables"), "{error}");
+    db.execute("DROP TABLE mails").await;
+    try_relay!(db, TASKS, Recorder::succeeding()).expect("starts");
 }
