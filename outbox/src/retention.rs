@@ -78,7 +78,8 @@ impl Retention {
         self
     }
 
-    /// Deletes ids from the [inbox](crate::Inbox) after this long. Default: 30 days.
+    /// Deletes ids from the [inbox](crate::Inbox) after this long. Default: 30 days, or longer if another relay of the outbox has
+    /// asked for that.
     ///
     /// A message that arrives again after its id was deleted is handled again. Choose an age that is longer than your broker keeps
     /// messages, and note that some brokers keep them indefinitely.

@@ -9,10 +9,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Error, Retention,
+    error::Context as _,
     relay::{
         Run,
         activity::Task,
-        connection::{Connection, with_session},
+        connection::{Connection, with_session, within},
         health::Operation,
     },
     retention::{CHUNK, INBOX, Purging, rest},
@@ -44,13 +45,18 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
     }
     let mut tick = tokio::time::interval(interval(config.retention, config.poll_interval));
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut mine = false;
+    let (mut mine, mut unrecorded) = (false, config.retention.inbox);
     while done.run_until_cancelled(tick.tick()).await.is_some() {
         let ours = done.run_until_cancelled(run.setup.check_environment());
         if !matches!(ours.await, Some(Ok(()))) {
             // The claiming task reports this error.
             run.activity.idle(Task::Purging);
             continue;
+        }
+        if let Some(age) = unrecorded
+            && done.run_until_cancelled(record(&run, age)).await == Some(true)
+        {
+            unrecorded = None;
         }
         let purge = purge(&run, &mut connection, tick.period(), &mut mine);
         let Some(purged) = done.run_until_cancelled(purge).await else {
@@ -71,6 +77,28 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
         });
         connection.close().await;
     }
+}
+
+/// Records the relay's inbox retention for the relays that have none. Returns false if that should be tried again.
+async fn record<S>(run: &Run<S>, age: Duration) -> bool {
+    const RECORDING: &str = "recording the inbox's retention";
+    let admin = run.setup.store.admin();
+    let recorded = async {
+        let known = admin.inbox_retention().await?.unwrap_or_default();
+        match known.max(INBOX).as_secs() == age.max(INBOX).as_secs() {
+            true => Ok(()),
+            false => admin.set_inbox_retention(age).await,
+        }
+    };
+    let recorded = async { recorded.await.context(RECORDING) };
+    let Err(error) = within(run.setup.config.store_timeout, RECORDING, recorded).await else {
+        return true;
+    };
+    tracing::warn!(
+        "relays without `Retention::inbox` may purge the inbox too early; check that the role has INSERT and UPDATE on the settings \
+         table: {error}"
+    );
+    !error.is_retryable()
 }
 
 /// Waits until an inbox exists and this relay has the privileges to purge it.
@@ -117,7 +145,6 @@ async fn purge<S>(
     // If a relay crashes while it holds the lock, another one takes over after three intervals.
     let (relay, hold) = (run.id, interval * 3);
     let mut ages = run.setup.config.retention;
-    ages.inbox.get_or_insert(INBOX);
     let mut purging: Option<Purging> = None;
     let mut purged = 0;
     loop {
@@ -128,6 +155,13 @@ async fn purge<S>(
         })?;
         if !*mine {
             return Ok(purged);
+        }
+        if ages.inbox.is_none() {
+            // Another service may have asked for longer.
+            const READING: &str = "reading the inbox's retention";
+            let asked = async { run.setup.store.admin().inbox_retention().await.context(READING) };
+            let asked = within(run.setup.config.store_timeout, READING, asked).await?;
+            ages.inbox = Some(asked.unwrap_or_default().max(INBOX));
         }
         let began = Instant::now();
         let step = with_session!(*connection, "purging messages", |session| async {

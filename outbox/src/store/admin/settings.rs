@@ -1,5 +1,7 @@
 //! Settings that are stored with the tables, and so apply to every relay.
 
+use std::time::Duration;
+
 use super::{
     Access, Admin, Executor,
     statement::{File, sql_file},
@@ -14,7 +16,27 @@ const ENVIRONMENT: &str = "environment";
 /// Present in tables that were upgraded from a format that did not record which topics have an unnamed handler.
 pub(super) const UNNAMED_HANDLERS: &str = "unnamed handlers";
 
+/// The last `Retention::inbox` that a relay was started with, in seconds.
+const INBOX_RETENTION: &str = "inbox retention";
+
 impl Admin {
+    /// Returns the inbox retention that a relay has asked for, if any.
+    pub(crate) async fn inbox_retention(&self) -> Result<Option<Duration>, sqlx::Error> {
+        let mut db = self.executor(Access::Read).await?;
+        let seconds = db.setting(INBOX_RETENTION).await;
+        let seconds = db.end(seconds).await?;
+        // If the value is unreadable, nothing may be deleted.
+        Ok(seconds.map(|it| it.parse().map_or(Duration::MAX, Duration::from_secs)))
+    }
+
+    pub(crate) async fn set_inbox_retention(&self, age: Duration) -> Result<(), sqlx::Error> {
+        let seconds = age.as_secs().to_string();
+        let set = SQL.statement("set").bind(INBOX_RETENTION).bind(&*seconds);
+        let mut db = self.executor(Access::Write).await?;
+        let set = db.change(set).await;
+        db.end(set).await.map(drop)
+    }
+
     /// Returns the environment that the tables belong to, if one is set.
     pub(crate) async fn environment(&self) -> Result<Option<String>, sqlx::Error> {
         let mut db = self.executor(Access::Read).await?;

@@ -28,6 +28,7 @@ on_every_database! {
         an_id_that_is_none_is_refused,
         the_inbox_detects_an_older_message_of_a_key,
         a_relay_purges_old_inbox_entries,
+    a_relay_without_an_inbox_retention_keeps_ids_as_long_as_another_asked,
     ],
     postgres: [
         a_request_in_progress_is_reported_as_running,
@@ -318,6 +319,32 @@ async fn a_relay_purges_old_inbox_entries(db: Db) {
     relay.shutdown().await.expect("stops");
     let by_hand = each!(db, pool => db.outbox().purge(pool).inbox(Duration::ZERO).run().await);
     assert_eq!(by_hand.expect("purges"), 1);
+}
+
+async fn a_relay_without_an_inbox_retention_keeps_ids_as_long_as_another_asked(db: Db) {
+    const DAY: u64 = 86_400;
+    migrated(&db).await;
+    let purges = async |retention: Retention, days: &[u64], left: i64| {
+        for days in days {
+            let (id, mut tx) = (format!("{days} days"), db.begin().await);
+            let received = BILLING.receive(&*id, &mut tx).await.expect("receives");
+            assert!(received.is_first());
+            tx.commit().await;
+            let old = db.ago(secs(days * DAY));
+            db.execute(&format!("UPDATE outbox_inbox SET handled_at = {old} WHERE message = '{id}'")).await;
+        }
+        let relay = relay!(db, TASKS, Recorder::succeeding(); retention(retention)).spawn();
+        let ids = || db.scalar("SELECT COUNT(*) FROM outbox_inbox");
+        let ids = eventually(LONG, ids, |ids| *ids <= left).await;
+        relay.shutdown().await.expect("stops");
+        assert_eq!(ids, left);
+    };
+    let by_default = Retention::new().discarded(secs(1));
+    purges(by_default.inbox(secs(90 * DAY)), &[40, 100], 1).await;
+    purges(by_default, &[101], 1).await;
+    // A service can also lower the retention again.
+    purges(by_default.inbox(secs(35 * DAY)), &[], 0).await;
+    purges(by_default, &[31, 36], 1).await;
 }
 
 async fn a_relay_that_cannot_purge_the_inbox_reports_the_missing_privileges(db: Db) {
