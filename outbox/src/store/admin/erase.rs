@@ -88,7 +88,26 @@ impl Admin {
         key: &str,
         entry: &Entry,
     ) -> Result<u64, sqlx::Error> {
-        self.erase_with(by_key("journal", topic, key), entry).await
+        let filters = self.filters_naming(topic, key).await?;
+        let mut tx = self.executor(Access::Transaction).await?;
+        let erased = async {
+            let mut erased = 0;
+            for filter in filters.iter().map(|(filter, _)| Some(&**filter)).chain([None]) {
+                erased += tx.change(by_key("journal", topic, key).bind(filter)).await?;
+            }
+            tx.note_change(Some(entry), erased).await
+        }
+        .await;
+        tx.end(erased).await
+    }
+
+    /// Returns the filters that name the key, each with the number of journal entries of other keys that have it.
+    async fn filters_naming(&self, topic: &str, key: &str) -> Result<Vec<(String, u64)>, sqlx::Error> {
+        let rows = self.read(by_key("filters", topic, key).bind(in_json(key))).await?;
+        let filters = rows.iter().map(|row| Ok((row.text(0)?, row.rows(1)?)));
+        let mut filters = filters.collect::<Result<Vec<_>, sqlx::Error>>()?;
+        filters.retain(|(filter, _)| names(filter, key));
+        Ok(filters)
     }
 
     /// Counts the records of discarded messages, and the journal entries, that would be erased.
@@ -98,7 +117,9 @@ impl Admin {
         key: &str,
     ) -> Result<(u64, u64), sqlx::Error> {
         let row = one(self.read(by_key("count", topic, key)).await?)?;
-        Ok((row.rows(0)?, row.rows(1)?))
+        let filters = self.filters_naming(topic, key).await?;
+        let by_filter: u64 = filters.iter().map(|(_, entries)| entries).sum();
+        Ok((row.rows(0)?, row.rows(1)? + by_filter))
     }
 
     async fn erase_with(&self, statement: Statement, entry: &Entry) -> Result<u64, sqlx::Error> {
@@ -115,7 +136,27 @@ impl Admin {
 fn by_key(name: &'static str, topic: &str, key: &str) -> Statement {
     of_topic(SQL.statement(name), Some(topic))
         .bind(key)
-        .bind(in_json(key))
+}
+
+/// Whether a text in a filter has the key as a whole word. The key `7` is in `invoice-7`, but not in `invoice-172`.
+fn names(filter: &str, key: &str) -> bool {
+    let Ok(serde_json::Value::Object(fields)) = serde_json::from_str(filter) else {
+        // The entry was not written by this library, so nothing is known about the rest of it.
+        return true;
+    };
+    let continues = |one: Option<char>, next: Option<char>| {
+        [one, next].iter().all(|it| it.is_some_and(|it| it.is_ascii_alphanumeric()))
+    };
+    let mut texts = fields.values().filter_map(serde_json::Value::as_str);
+    texts.any(|text| {
+        let mut starts = text.char_indices().map(|(at, _)| text.split_at(at));
+        starts.any(|(before, rest)| {
+            rest.strip_prefix(key).is_some_and(|after| {
+                !continues(before.chars().next_back(), key.chars().next())
+                    && !continues(key.chars().next_back(), after.chars().next())
+            })
+        })
+    })
 }
 
 /// The key as it appears in the JSON of a filter. `None` for an empty key, which would match every filter.

@@ -1,6 +1,6 @@
 //! Erasing a customer's data: none of their personal data remains, and nobody else's data is removed.
 
-use outbox::{Erased, Standing, operator::Correction};
+use outbox::{Erased, MessageRef, Standing, operator::Correction};
 use outbox_tests::{
     Db, each, on_every_database,
     recorder::{TASK, Task},
@@ -16,6 +16,7 @@ on_every_database![
     erase_removes_personal_data_and_keeps_the_rest,
     erase_keeps_pending_messages_unless_asked,
     a_dry_run_erases_nothing,
+    a_short_key_erases_only_the_journal_entries_that_name_it,
     an_erased_dead_letter_reaches_no_handler,
     an_erased_dead_letter_can_only_be_discarded,
     an_erased_dead_letter_is_not_sealed_and_does_not_block_its_key,
@@ -140,6 +141,23 @@ async fn erase_keeps_pending_messages_unless_asked(db: Db) {
     let story = each!(db, pool => db.outbox().story(pool, waits).await);
     let story = story.expect("a story").expect("there is a note");
     assert!(matches!(story.standing, Standing::Discarded { .. }));
+}
+
+async fn a_short_key_erases_only_the_journal_entries_that_name_it(db: Db) {
+    let outbox = db.outbox().operated_by("ann");
+    for key in ["invoice-172", "invoice-7", "77", "7"] {
+        db.publish(&Task::named("other").publication().dedup_key(key)).await;
+        let mut tx = db.begin().await;
+        let message = MessageRef::dedup_key::<Task>(key);
+        outbox.cancel(message, &mut tx).await.expect("cancels");
+        tx.commit().await;
+    }
+    for (key, dry_run, entries) in [("dedup_key", false, 0), ("7", true, 2), ("7", false, 2)] {
+        let erased = each!(db, pool => outbox.erase(pool, TASK, key).dry_run(dry_run).await);
+        assert_eq!(erased.expect("erases").journal, entries, "{key}");
+    }
+    let kept = "SELECT count(*) FROM outbox_journal WHERE filter LIKE '%172%' OR filter LIKE '%77%'";
+    assert_eq!(db.scalar(kept).await, 2);
 }
 
 async fn a_dry_run_erases_nothing(db: Db) {

@@ -27,11 +27,21 @@ WHERE (topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
     AND `key` = ?4;
 
 -- name: journal
+-- Erases the entries that have the key ?4, or exactly the filter ?5.
 UPDATE `outbox_journal` SET filter = NULL, replaced = NULL, `key` = NULL
 WHERE (topic IS NULL OR topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
     OR (topic = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
         AND subscriber = CONVERT(CONVERT(?3 USING utf8mb4) USING ascii) COLLATE ascii_bin))
-    AND (`key` = ?4 OR INSTR(filter, ?5) > 0);
+    AND (`key` = ?4 OR filter = ?5);
+
+-- name: filters
+-- Counts the entries of other keys by their filter, if it contains the text ?5.
+SELECT filter, count(*) FROM `outbox_journal`
+WHERE (topic IS NULL OR topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
+    OR (topic = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
+        AND subscriber = CONVERT(CONVERT(?3 USING utf8mb4) USING ascii) COLLATE ascii_bin))
+    AND (`key` IS NULL OR `key` <> ?4) AND INSTR(filter, ?5) > 0
+GROUP BY filter;
 
 -- name: count
 SELECT (SELECT COUNT(*) FROM `outbox_discarded`
@@ -43,4 +53,4 @@ SELECT (SELECT COUNT(*) FROM `outbox_discarded`
         WHERE (topic IS NULL OR topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin
             OR (topic = CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin
                 AND subscriber = CONVERT(CONVERT(?3 USING utf8mb4) USING ascii) COLLATE ascii_bin))
-            AND (`key` = ?4 OR INSTR(filter, ?5) > 0));
+            AND `key` = ?4);

@@ -45,13 +45,21 @@ UPDATE "public"."outbox_discarded" SET errors = '[]', key = NULL
 WHERE (topic = $1 COLLATE "C" OR (topic COLLATE "C", subscriber) = ($2, $3)) AND key = $4;
 
 -- name: journal
+-- Erases the entries that have the key $4, or exactly the filter $5.
 UPDATE "public"."outbox_journal" SET filter = NULL, replaced = NULL, key = NULL
 WHERE (topic IS NULL OR topic = $1 COLLATE "C" OR (topic COLLATE "C", subscriber) = ($2, $3))
-    AND (key = $4 OR strpos(filter, $5) > 0);
+    AND (key = $4 OR filter = $5);
+
+-- name: filters
+-- Counts the entries of other keys by their filter, if it contains the text $5.
+SELECT filter, count(*) FROM "public"."outbox_journal"
+WHERE (topic IS NULL OR topic = $1 COLLATE "C" OR (topic COLLATE "C", subscriber) = ($2, $3))
+    AND (key IS NULL OR key <> $4) AND strpos(filter, $5) > 0
+GROUP BY filter;
 
 -- name: count
 SELECT (SELECT count(*) FROM "public"."outbox_discarded"
         WHERE (topic = $1 COLLATE "C" OR (topic COLLATE "C", subscriber) = ($2, $3)) AND key = $4),
     (SELECT count(*) FROM "public"."outbox_journal"
         WHERE (topic IS NULL OR topic = $1 COLLATE "C" OR (topic COLLATE "C", subscriber) = ($2, $3))
-            AND (key = $4 OR strpos(filter, $5) > 0));
+            AND key = $4);

@@ -27,13 +27,21 @@ UPDATE "main"."outbox_discarded" SET errors = '[]', key = NULL
 WHERE (topic = ?1 OR (topic, subscriber) = (?2, ?3)) AND key = ?4;
 
 -- name: journal
+-- Erases the entries that have the key ?4, or exactly the filter ?5.
 UPDATE "main"."outbox_journal" SET filter = NULL, replaced = NULL, key = NULL
 WHERE (topic IS NULL OR topic = ?1 OR (topic, subscriber) = (?2, ?3))
-    AND (key = ?4 OR instr(filter, ?5) > 0);
+    AND (key = ?4 OR filter = ?5);
+
+-- name: filters
+-- Counts the entries of other keys by their filter, if it contains the text ?5.
+SELECT filter, count(*) FROM "main"."outbox_journal"
+WHERE (topic IS NULL OR topic = ?1 OR (topic, subscriber) = (?2, ?3))
+    AND (key IS NULL OR key <> ?4) AND instr(filter, ?5) > 0
+GROUP BY filter;
 
 -- name: count
 SELECT (SELECT count(*) FROM "main"."outbox_discarded"
         WHERE (topic = ?1 OR (topic, subscriber) = (?2, ?3)) AND key = ?4),
     (SELECT count(*) FROM "main"."outbox_journal"
         WHERE (topic IS NULL OR topic = ?1 OR (topic, subscriber) = (?2, ?3))
-            AND (key = ?4 OR instr(filter, ?5) > 0));
+            AND key = ?4);
