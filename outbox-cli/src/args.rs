@@ -11,7 +11,7 @@ use clap::{Args as Group, Parser, Subcommand};
 use uuid::Uuid;
 
 pub(crate) use self::{
-    dead::{Dead, Discard, Filter, List, Reasons, Redrive, Show},
+    dead::{Add, Dead, Discard, Filter, List, Reasons, Redrive, Show},
     look::{Erase, Find, Journal, Story},
 };
 

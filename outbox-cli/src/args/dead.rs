@@ -20,6 +20,7 @@ pub(crate) enum Dead {
     Show(Show),
     Redrive(Redrive),
     Discard(Discard),
+    Add(Add),
 }
 
 /// Filters that select dead letters; a dead letter must match all of them
@@ -186,4 +187,21 @@ pub(crate) struct Discard {
     pub(crate) filter: Filter,
     #[command(flatten)]
     pub(crate) how: How,
+}
+
+/// Turn a waiting message into a dead letter
+///
+/// Use this for a message that waits for a destination that will never accept it. In an ordered topic, the dead letter does not
+/// block its key: later messages continue, and a redrive delivers it out of order.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  outbox dead add 01890a5d-ac96-774b-bcce-b302099a8057 --reason 'the customer no longer exists'")]
+pub(crate) struct Add {
+    /// Message id
+    #[arg(value_name = "ID", value_parser = id::of_dead)]
+    pub(crate) id: Uuid,
+    /// Reason for giving up on the message
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reason: String,
 }

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::{story, topics};
 use crate::{
-    args::{Dead, Discard, Filter, How, Redrive},
+    args::{Add, Dead, Discard, Filter, How, Redrive},
     bulk::{self, Verb},
     database::{Database, each},
     failure::Failure,
@@ -26,6 +26,7 @@ pub(crate) async fn dead(database: &Database, args: Dead) -> Result<(), Failure>
         Dead::Show(args) => show::show(database, &args).await,
         Dead::Redrive(args) => redrive(database, &args).await,
         Dead::Discard(args) => discard(database, &args).await,
+        Dead::Add(args) => add(database, &args).await,
     }
 }
 
@@ -97,6 +98,13 @@ async fn discard(database: &Database, args: &Discard) -> Result<(), Failure> {
     .await
 }
 
+async fn add(database: &Database, &Add { id, ref reason }: &Add) -> Result<(), Failure> {
+    if letters(database).add(id, reason).await? {
+        return print("1 message dead-lettered");
+    }
+    Err(is_not(database, id, "waiting").await?)
+}
+
 /// Changes all dead letters that match the filter.
 async fn sweep(
     database: &Database,
@@ -140,13 +148,18 @@ async fn none(database: &Database, filter: &Filter, json: bool) -> Result<(), Fa
 
 /// Builds the error for an id that is not a dead letter, with the message's actual state.
 async fn not_dead(database: &Database, id: Uuid) -> Result<Failure, Failure> {
+    is_not(database, id, "a dead letter").await
+}
+
+/// Builds the error for a message that is not in the expected state.
+async fn is_not(database: &Database, id: Uuid, expected: &str) -> Result<Failure, Failure> {
     Ok(match story::of(database, id).await? {
         None => story::unknown(id),
         Some(story) if story.id != id => Failure::Nothing(format!(
             "message {id} has a copy for each subscriber, with an id of its own; run `outbox show {id}` to list the copies"
         )),
         Some(story) => Failure::Nothing(format!(
-            "message {id} is not a dead letter ({}); run `outbox show {id}` for details",
+            "message {id} is not {expected} ({}); run `outbox show {id}` for details",
             story.standing
         )),
     })

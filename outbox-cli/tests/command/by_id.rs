@@ -1,6 +1,6 @@
 //! `outbox dead redrive` and `discard` of messages that are named by their ids.
 
-use outbox_tests::{Db, on_every_database};
+use outbox_tests::{Db, on_every_database, recorder::Task};
 
 use crate::{command, outbox, run_with, settled};
 
@@ -10,6 +10,7 @@ on_every_database![
     several_ids_require_confirmation,
     a_topic_and_headers_are_corrected,
     an_erased_dead_letter_is_not_redriven,
+    a_waiting_message_is_dead_lettered,
 ];
 
 async fn messages_are_redriven_by_their_ids(db: Db) {
@@ -158,4 +159,14 @@ async fn an_erased_dead_letter_is_not_redriven(db: Db) {
     }
     let ran = outbox(&db, &["dead", "discard", &id, "--reason", "erased"]).await;
     assert_eq!(ran.ok(), "1 message discarded\n");
+}
+
+async fn a_waiting_message_is_dead_lettered(db: Db) {
+    let id = db.publish(&Task::named("stuck")).await.id.to_string();
+    let args = ["dead", "add", &id, "--reason", "no such customer"];
+    assert_eq!(outbox(&db, &args).await.ok(), "1 message dead-lettered\n");
+    let listed = outbox(&db, &["dead", "show", &id]).await;
+    assert!(listed.ok().contains("no such customer"), "{}", listed.shown());
+    let again = outbox(&db, &args).await;
+    assert!(again.code == 3 && again.err.contains("is not waiting"), "{}", again.shown());
 }

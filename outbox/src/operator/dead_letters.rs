@@ -239,6 +239,34 @@ impl DeadLetters {
         discarded.context("discarding a dead letter")
     }
 
+    /// Turns a waiting message into a dead letter, with the reason as its last error. Returns `false`, and changes nothing, if no
+    /// message with this id is waiting, for example because a relay has it in flight. For a subscriber's copy, pass the copy's id.
+    ///
+    /// In an [ordered topic](crate::docs::order), this dead letter does not block its key. Later messages continue, and a redrive
+    /// delivers it out of order.
+    ///
+    /// ```no_run
+    /// # async fn example(pool: &impl outbox::DatabasePool, id: uuid::Uuid) -> Result<(), outbox::Error> {
+    /// let outbox = outbox::Outbox::default();
+    /// outbox.dead_letters(pool).add(id, "the customer no longer exists").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// See [`list`](Self::list).
+    pub async fn add(self, id: Uuid, reason: &str) -> Result<bool, Error> {
+        let reason = told(reason);
+        let text = format!("dead-lettered by an operator: {reason}");
+        let entry = Entry {
+            reason: Some(reason),
+            ..Entry::new(&self.signature, "dead-letter")
+        };
+        let added = self.store?.admin().give_up(id, &text, &entry).await;
+        added.context("dead-lettering a message")
+    }
+
     /// Discards all selected dead letters, oldest first. Messages that are dead-lettered after the operation starts are not
     /// discarded.
     ///

@@ -78,6 +78,33 @@ impl Admin {
         self.change_one(id, &discard, None, entry).await
     }
 
+    /// Dead-letters a waiting message. Returns false if no waiting row has this id.
+    pub(crate) async fn give_up(&self, id: Uuid, text: &str, entry: &Entry) -> Result<bool, sqlx::Error> {
+        retry!(Duration::ZERO, "sweep", self.try_give_up(id, text, entry))
+    }
+
+    async fn try_give_up(&self, id: Uuid, text: &str, entry: &Entry) -> Result<bool, sqlx::Error> {
+        let (ids, mut tx) = (&[id][..], self.executor(Access::Transaction).await?);
+        let changed = async {
+            if tx.dialect == Dialect::Postgres {
+                tx.take_from_lanes(ids).await?;
+            }
+            if tx.change(SQL.statement("give_up").bind(ids).bind(text)).await? == 0 {
+                return Ok(false);
+            }
+            let row = one(tx.rows(SQL.statement("named").bind(id).bind(false)).await?)?;
+            let entry = Entry {
+                message: Some(id),
+                key: row.maybe_text(7)?,
+                ..entry.clone()
+            };
+            tx.note_in(Some(row.route(0)?.queue.borrowed()), &entry).await?;
+            Ok(true)
+        }
+        .await;
+        tx.end(changed).await
+    }
+
     /// Redrives or discards one chunk of dead letters, oldest first. A sweep is long, so a deadlock does not end it.
     pub(crate) async fn sweep(
         &self,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{
-    Access, Admin,
+    Access, Admin, Executor,
     dead_letters::of_topic,
     one,
     statement::{File, Statement, sql_file},
@@ -56,11 +56,7 @@ impl Admin {
         let mut tx = self.executor(Access::Transaction).await?;
         let discarded = async {
             if tx.dialect == Dialect::Postgres {
-                // A row of a lane is `pending` even while it is in flight. Only the lane's own row can tell.
-                let any_in_lane = SQL.statement("any_in_lane").bind(ids);
-                if !tx.rows(any_in_lane).await?.is_empty() {
-                    tx.change(SQL.statement("from_lanes").bind(ids)).await?;
-                }
+                tx.take_from_lanes(ids).await?;
             } else {
                 tx.change(statement("note_waiting")).await?;
             }
@@ -130,6 +126,17 @@ impl Admin {
         }
         .await;
         tx.end(erased).await
+    }
+}
+
+impl Executor<'_> {
+    /// On Postgres, clears the tokens of those of these rows that wait in a lane. Such a row is `pending` even while it is in flight,
+    /// which only the lane's own row can tell.
+    pub(super) async fn take_from_lanes(&mut self, ids: &[Uuid]) -> Result<(), sqlx::Error> {
+        if !self.rows(SQL.statement("any_in_lane").bind(ids)).await?.is_empty() {
+            self.change(SQL.statement("from_lanes").bind(ids)).await?;
+        }
+        Ok(())
     }
 }
 

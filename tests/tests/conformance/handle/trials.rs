@@ -8,19 +8,22 @@ use std::{
 use outbox::{HandlerError, Health, Outgoing};
 use outbox_tests::{
     Db, Gate,
-    accounts::{ACCOUNTS, ACCOUNTS_10, ACCOUNTS_LEAVE, AccountChanged, Judge, change},
+    accounts::{ACCOUNTS, ACCOUNTS_10, ACCOUNTS_LEAVE, AccountChanged, Judge, change, in_hand},
     broker::{Broker, FORWARDS},
     each, eventually, on_every_database,
     recorder::Task,
     relay,
     wait::{HARDLY_EVER, LONG, millis, within},
 };
+use uuid::Uuid;
 
 use crate::support::{all_delivered, drained, row};
 
 on_every_database![
     a_refused_ordered_message_blocks_only_its_key,
     an_unavailable_key_does_not_take_every_trial,
+    an_operator_can_dead_letter_waiting_messages_of_an_ordered_key,
+    a_message_in_flight_is_not_dead_lettered_by_an_operator,
     refused_messages_die_and_do_not_starve_the_others,
     a_message_that_fails_its_whole_batch_is_the_only_one_blamed,
     nothing_dies_while_every_answer_is_ambiguous,
@@ -118,6 +121,52 @@ async fn an_unavailable_key_does_not_take_every_trial(db: Db) {
     assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
     assert_eq!(judge.done()["gone"], [1, 2, 3]);
     assert_eq!(judge.violations(), [""; 0]);
+}
+
+async fn publish_change(db: &Db, number: u32) -> Uuid {
+    let account = "a".to_owned();
+    db.publish(&AccountChanged { account, number }).await.id
+}
+
+async fn dead_letter(db: &Db, id: Uuid) -> bool {
+    let outbox = db.outbox().operated_by("ann");
+    each!(db, pool => outbox.dead_letters(pool).add(id, "no use").await).expect("answers")
+}
+
+async fn an_operator_can_dead_letter_waiting_messages_of_an_ordered_key(db: Db) {
+    let judge = Judge::new(millis(0), |_, number, _| match number {
+        1 => Err(HandlerError::unavailable("its shard is gone")),
+        _ => Ok(()),
+    });
+    let mut ids = Vec::new();
+    for number in 1..=4 {
+        ids.push(publish_change(&db, number).await);
+    }
+    assert!(dead_letter(&db, ids[3]).await, "it was never claimed");
+    let relay = relay!(db, ACCOUNTS, judge).spawn();
+    rows(&db, "blocked_key <> 0", 3).await;
+    eventually(LONG, || dead_letter(&db, ids[0]), |is_done| *is_done).await;
+    rows(&db, "state <> 'dead'", 0).await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(judge.done()["a"], [2, 3]);
+    assert_eq!(row(&db, ids[0]).await.last_text(), "dead-lettered by an operator: no use");
+    let entries = "SELECT count(*) FROM outbox_journal WHERE action = 'dead-letter' AND operator = 'ann'";
+    assert_eq!(db.scalar(entries).await, 2);
+
+    let redriven = each!(db, pool => db.outbox().dead_letters(pool).redrive(ids[3]).await);
+    assert!(redriven.expect("redrives"));
+    assert_eq!(drained(&relay!(db, ACCOUNTS, judge)).await.delivered, 1);
+}
+
+async fn a_message_in_flight_is_not_dead_lettered_by_an_operator(db: Db) {
+    let gate = Gate::closed();
+    let id = publish_change(&db, 1).await;
+    let relay = relay!(db, ACCOUNTS, Judge::gated(&gate, millis(0))).spawn();
+    eventually(LONG, || in_hand(&db), |rows| *rows == 1).await;
+    assert!(!dead_letter(&db, id).await);
+    gate.open();
+    all_delivered(&db).await;
+    assert_eq!(relay.shutdown().await.expect("stops").lease_lost, 0);
 }
 
 async fn refused_messages_die_and_do_not_starve_the_others(db: Db) {

@@ -171,3 +171,14 @@ SET o.state = 'dead', o.attempts = 1, o.fencing_token = NULL, o.settled_at = UTC
         JSON_OBJECT('attempt', 1, 'at', TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) DIV 1000,
             'text', CONVERT(?2 USING utf8mb4)))
 WHERE o.state = 'pending' AND o.unsettled = 0;
+
+-- name: give_up
+-- The dead letter does not block its key. A pending row that has a token is in flight in its lane.
+UPDATE JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
+SET o.state = 'dead', o.blocked_key = 0, o.retry_at = NULL, o.settled_at = UTC_TIMESTAMP(6),
+    o.errors = JSON_ARRAY_APPEND(
+        JSON_REMOVE(o.errors, IF(JSON_LENGTH(o.errors) >= 10, '$[0]', '$[10]')), '$',
+        JSON_OBJECT('attempt', o.attempts, 'at', TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) DIV 1000,
+            'text', CONVERT(?2 USING utf8mb4)))
+WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL;

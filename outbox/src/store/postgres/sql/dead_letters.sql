@@ -169,3 +169,12 @@ SET state = 'dead', attempts = 1, fencing_token = NULL, settled_at = statement_t
         || jsonb_build_array(jsonb_build_object('attempt', 1,
             'at', (extract(epoch FROM statement_timestamp()) * 1000)::bigint, 'text', $2::text))
 WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'pending' AND o.unsettled + 0 = 0;
+
+-- name: give_up
+-- The dead letter does not block its key. A pending row that has a token is in flight in its lane.
+UPDATE "public"."outbox" AS o
+SET state = 'dead', blocked_key = 0, retry_at = NULL, settled_at = statement_timestamp(),
+    errors = (CASE WHEN jsonb_array_length(o.errors) >= 10 THEN o.errors - 0 ELSE o.errors END)
+        || jsonb_build_array(jsonb_build_object('attempt', o.attempts,
+            'at', (extract(epoch FROM statement_timestamp()) * 1000)::bigint, 'text', $2::text))
+WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'pending' AND o.unsettled + 0 = 0 AND o.fencing_token IS NULL;

@@ -135,3 +135,13 @@ SET state = 'dead', attempts = 1, fencing_token = NULL,
         CASE WHEN json_array_length(errors) >= 10 THEN json_remove(errors, '$[0]') ELSE errors END,
         '$[#]', json_object('attempt', 1, 'at', CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), 'text', ?2))
 WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0;
+
+-- name: give_up
+-- The dead letter does not block its key. A pending row that has a token is in flight in its lane.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+SET state = 'dead', blocked_key = 0, retry_at = NULL,
+    settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), errors = json_insert(
+        CASE WHEN json_array_length(errors) >= 10 THEN json_remove(errors, '$[0]') ELSE errors END,
+        '$[#]', json_object('attempt', attempts, 'at',
+            CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), 'text', ?2))
+WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL;
