@@ -166,7 +166,8 @@ pub(crate) fn describe() {
         describe_gauge!("outbox_failing_messages", failing);
         let failing = "how long the oldest failing message has been failing";
         describe_gauge!("outbox_oldest_failing_seconds", Unit::Seconds, failing);
-        let outage = "how long the handler or sink has been unavailable, at the last `Outbox::stats`";
+        let outage =
+            "how long the handler or sink has been unavailable, at the last `Outbox::stats`";
         describe_gauge!("outbox_outage_seconds", Unit::Seconds, outage);
         let unrouted = "1 if there are pending messages that no live relay serves, at the last `Outbox::stats`";
         describe_gauge!("outbox_unrouted", unrouted);

@@ -225,10 +225,11 @@ impl Outgoing {
     /// }
     /// ```
     pub fn ambiguous(self, error: impl Into<HandlerError>) {
-        self.0.answer(match Err(error.into()).into_outcome() {
-            Outcome(Err(failed)) if !failed.is_unavailable => Said::Ambiguous(failed),
-            outcome => Said::Handled(outcome),
-        });
+        self.0
+            .answer(match Err::<(), _>(error.into()).into_outcome() {
+                Outcome(Err(failed)) if !failed.is_unavailable => Said::Ambiguous(failed),
+                outcome => Said::Handled(outcome),
+            });
     }
 
     /// Reports that the destination did not answer in time, so it may or may not have the message.

@@ -166,7 +166,15 @@ async fn a_waiting_message_is_dead_lettered(db: Db) {
     let args = ["dead", "add", &id, "--reason", "no such customer"];
     assert_eq!(outbox(&db, &args).await.ok(), "1 message dead-lettered\n");
     let listed = outbox(&db, &["dead", "show", &id]).await;
-    assert!(listed.ok().contains("no such customer"), "{}", listed.shown());
+    assert!(
+        listed.ok().contains("no such customer"),
+        "{}",
+        listed.shown()
+    );
     let again = outbox(&db, &args).await;
-    assert!(again.code == 3 && again.err.contains("is not waiting"), "{}", again.shown());
+    assert!(
+        again.code == 3 && again.err.contains("is not waiting"),
+        "{}",
+        again.shown()
+    );
 }

@@ -90,7 +90,9 @@ impl Rigged {
 fn without_backoff(mut settlement: Settlement) -> Settlement {
     if let Verdict::Retry { delay, .. }
     | Verdict::HeldUp { delay, .. }
-    | Verdict::Behind { delay: Some(delay), .. }
+    | Verdict::Behind {
+        delay: Some(delay), ..
+    }
     | Verdict::Postpone { delay, .. } = &mut settlement.verdict
     {
         *delay = Duration::ZERO;

@@ -50,7 +50,7 @@ async fn action(
     match [delivered, retried, given_back, dead] {
         [2, 0, 0, 0] => StatusAction::Delivered,
         [0, 2, 0, 0] => StatusAction::Retry,
-        [0, 0, 1.., 0] if requests == 1 => StatusAction::Unavailable,
+        [0, 0, 1 | 2, 0] if requests == 1 => StatusAction::Unavailable,
         [0, 0, 2, 0] => StatusAction::Ambiguous,
         [0, 0, 0, 2] => StatusAction::DeadLetter,
         _ => panic!("{status}: {counts:?}"),
@@ -60,9 +60,7 @@ async fn action(
 #[tokio::test]
 async fn each_status_has_its_documented_default() {
     let db = Db::sqlite().await;
-    let unavailable = [
-        302, 401, 405, 406, 407, 411, 414, 415, 429, 502, 503,
-    ];
+    let unavailable = [302, 401, 405, 406, 407, 411, 414, 415, 429, 502, 503];
     for (expected, statuses) in [
         (StatusAction::Delivered, &[200, 202, 204][..]),
         (StatusAction::DeadLetter, &[412, 413, 422, 431]),

@@ -6,7 +6,11 @@ use tokio::sync::oneshot;
 use tracing::Span;
 
 use super::{leased::Leased, span::record_failure};
-use crate::{handler::{Delivery, Failed}, relay::backoff::random, store::Verdict};
+use crate::{
+    handler::{Delivery, Failed},
+    relay::backoff::random,
+    store::Verdict,
+};
 
 /// How often the leases of all rows are checked. Only the lease of the first row is watched continuously.
 const LOOK: Duration = Duration::from_millis(500);

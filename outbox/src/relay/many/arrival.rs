@@ -46,7 +46,8 @@ impl Arrival {
                 _ => continue,
             };
             let listed = listed.into_iter().map(|it| (it.topic, it.name));
-            let is_common = |it: &(String, String)| common.as_ref().is_none_or(|all| all.contains(it));
+            let is_common =
+                |it: &(String, String)| common.as_ref().is_none_or(|all| all.contains(it));
             common = Some(listed.filter(is_common).collect());
         }
         // The unnamed handler sorts first, but can only join a topic that has named subscribers.

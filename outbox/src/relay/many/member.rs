@@ -24,7 +24,10 @@ use tokio_util::{
     task::TaskTracker,
 };
 
-use super::{Many, OneOfMany, arrival::{Arrival, POLLS_FOR_OTHERS}};
+use super::{
+    Many, OneOfMany,
+    arrival::{Arrival, POLLS_FOR_OTHERS},
+};
 use crate::{
     Counts, DatabasePool, Error, Health, Origin,
     relay::{
@@ -246,7 +249,12 @@ impl<S: Send + Sync + 'static> Turns<S> {
             arrival.was_empty |= matches!(listed, Ok(Ok(listed)) if listed.is_empty());
         }
         let setup = self.checked_setup().await?;
-        within(timeout, SUBSCRIBING, arrival.inherit(&setup, &*database.pool)).await
+        within(
+            timeout,
+            SUBSCRIBING,
+            arrival.inherit(&setup, &*database.pool),
+        )
+        .await
     }
 
     /// Awaits `wait`. In the meantime, ends the current run once its last outcome has been recorded.

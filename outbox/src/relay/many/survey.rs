@@ -81,7 +81,11 @@ struct Survey<'m, S: 'static> {
 }
 
 impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
-    fn new(many: &'m Arc<Many<S>>, other: Option<OtherDatabase>, is_late: bool) -> Result<Self, Error> {
+    fn new(
+        many: &'m Arc<Many<S>>,
+        other: Option<OtherDatabase>,
+        is_late: bool,
+    ) -> Result<Self, Error> {
         let config = &many.setup.config;
         let pool = match &other {
             None => Arc::clone(&many.builder.pool),
@@ -161,9 +165,13 @@ impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
                 }
             });
         }
-        let misnamed = names.iter().flatten().find_map(|name| Table::parse(name).err());
+        let misnamed = names
+            .iter()
+            .flatten()
+            .find_map(|name| Table::parse(name).err());
         self.misnamed = misnamed.map(|error| error.to_string());
-        let parsed = |names: &Vec<String>| names.iter().flat_map(|name| Table::parse(name)).collect();
+        let parsed =
+            |names: &Vec<String>| names.iter().flat_map(|name| Table::parse(name)).collect();
         Ok(names.iter().map(parsed).collect())
     }
 

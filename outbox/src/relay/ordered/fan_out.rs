@@ -8,7 +8,6 @@ use super::{Claimed, Holder, deliver::Ending, fetch::number_of};
 use crate::{
     Error,
     error::Context as _,
-    lane::LANES,
     relay::{
         Mode,
         connection::{Connection, with_session, within},
@@ -121,7 +120,9 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             true => HashSet::new(),
             false => self.run.hands[topic].held_up(),
         };
-        let first = places.first().map(|place| (place.number, place.blocked_key));
+        let first = places
+            .first()
+            .map(|place| (place.number, place.blocked_key));
         let next = OrderedClaim {
             relay: self.run.id,
             held_by: known.token,

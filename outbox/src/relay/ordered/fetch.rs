@@ -135,7 +135,10 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 blocked_key: None,
                 limit: number_of(*limit),
             });
-            let claimed = self.claim(topic, places.collect(), &room, false).await?.lanes;
+            let claimed = self
+                .claim(topic, places.collect(), &room, false)
+                .await?
+                .lanes;
             self.topics[topic].lanes_go_first = false;
             let all = claimed.iter().map(|lane| lane.rows).sum::<usize>();
             for (number, limit) in lanes.iter().zip(room.limits.iter().copied()) {
@@ -157,7 +160,12 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     }
 
     /// Returns how many rows to claim from each of these lanes, or from keys' queues in them. Returns `None` if there is no room.
-    pub(super) fn room_for(&mut self, topic: usize, lanes: &[usize], of_line: bool) -> Option<Room> {
+    pub(super) fn room_for(
+        &mut self,
+        topic: usize,
+        lanes: &[usize],
+        of_line: bool,
+    ) -> Option<Room> {
         if self.topics[topic].readers == Readers::Several {
             let limit = self.topics[topic].handed_out;
             return Some(Room {

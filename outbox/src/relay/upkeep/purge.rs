@@ -159,7 +159,14 @@ async fn purge<S>(
         if ages.inbox.is_none() {
             // Another service may have asked for longer.
             const READING: &str = "reading the inbox's retention";
-            let asked = async { run.setup.store.admin().inbox_retention().await.context(READING) };
+            let asked = async {
+                run.setup
+                    .store
+                    .admin()
+                    .inbox_retention()
+                    .await
+                    .context(READING)
+            };
             let asked = within(run.setup.config.store_timeout, READING, asked).await?;
             ages.inbox = Some(asked.unwrap_or_default().max(INBOX));
         }

@@ -79,7 +79,12 @@ impl Admin {
     }
 
     /// Dead-letters a waiting message. Returns false if no waiting row has this id.
-    pub(crate) async fn give_up(&self, id: Uuid, text: &str, entry: &Entry) -> Result<bool, sqlx::Error> {
+    pub(crate) async fn give_up(
+        &self,
+        id: Uuid,
+        text: &str,
+        entry: &Entry,
+    ) -> Result<bool, sqlx::Error> {
         retry!(Duration::ZERO, "sweep", self.try_give_up(id, text, entry))
     }
 
@@ -89,7 +94,11 @@ impl Admin {
             if tx.dialect == Dialect::Postgres {
                 tx.take_from_lanes(ids).await?;
             }
-            if tx.change(SQL.statement("give_up").bind(ids).bind(text)).await? == 0 {
+            if tx
+                .change(SQL.statement("give_up").bind(ids).bind(text))
+                .await?
+                == 0
+            {
                 return Ok(false);
             }
             let row = one(tx.rows(SQL.statement("named").bind(id).bind(false)).await?)?;
@@ -98,7 +107,8 @@ impl Admin {
                 key: row.maybe_text(7)?,
                 ..entry.clone()
             };
-            tx.note_in(Some(row.route(0)?.queue.borrowed()), &entry).await?;
+            tx.note_in(Some(row.route(0)?.queue.borrowed()), &entry)
+                .await?;
             Ok(true)
         }
         .await;

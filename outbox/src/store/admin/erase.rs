@@ -88,8 +88,14 @@ impl Admin {
         let mut tx = self.executor(Access::Transaction).await?;
         let erased = async {
             let mut erased = 0;
-            for filter in filters.iter().map(|(filter, _)| Some(&**filter)).chain([None]) {
-                erased += tx.change(by_key("journal", topic, key).bind(filter)).await?;
+            for filter in filters
+                .iter()
+                .map(|(filter, _)| Some(&**filter))
+                .chain([None])
+            {
+                erased += tx
+                    .change(by_key("journal", topic, key).bind(filter))
+                    .await?;
             }
             tx.note_change(Some(entry), erased).await
         }
@@ -98,8 +104,14 @@ impl Admin {
     }
 
     /// Returns the filters that name the key, each with the number of journal entries of other keys that have it.
-    async fn filters_naming(&self, topic: &str, key: &str) -> Result<Vec<(String, u64)>, sqlx::Error> {
-        let rows = self.read(by_key("filters", topic, key).bind(in_json(key))).await?;
+    async fn filters_naming(
+        &self,
+        topic: &str,
+        key: &str,
+    ) -> Result<Vec<(String, u64)>, sqlx::Error> {
+        let rows = self
+            .read(by_key("filters", topic, key).bind(in_json(key)))
+            .await?;
         let filters = rows.iter().map(|row| Ok((row.text(0)?, row.rows(1)?)));
         let mut filters = filters.collect::<Result<Vec<_>, sqlx::Error>>()?;
         filters.retain(|(filter, _)| names(filter, key));
@@ -133,7 +145,11 @@ impl Executor<'_> {
     /// On Postgres, clears the tokens of those of these rows that wait in a lane. Such a row is `pending` even while it is in flight,
     /// which only the lane's own row can tell.
     pub(super) async fn take_from_lanes(&mut self, ids: &[Uuid]) -> Result<(), sqlx::Error> {
-        if !self.rows(SQL.statement("any_in_lane").bind(ids)).await?.is_empty() {
+        if !self
+            .rows(SQL.statement("any_in_lane").bind(ids))
+            .await?
+            .is_empty()
+        {
             self.change(SQL.statement("from_lanes").bind(ids)).await?;
         }
         Ok(())
@@ -141,8 +157,7 @@ impl Executor<'_> {
 }
 
 fn by_key(name: &'static str, topic: &str, key: &str) -> Statement {
-    of_topic(SQL.statement(name), Some(topic))
-        .bind(key)
+    of_topic(SQL.statement(name), Some(topic)).bind(key)
 }
 
 /// Whether a text in a filter has the key as a whole word. The key `7` is in `invoice-7`, but not in `invoice-172`.
@@ -152,7 +167,9 @@ fn names(filter: &str, key: &str) -> bool {
         return true;
     };
     let continues = |one: Option<char>, next: Option<char>| {
-        [one, next].iter().all(|it| it.is_some_and(|it| it.is_ascii_alphanumeric()))
+        [one, next]
+            .iter()
+            .all(|it| it.is_some_and(|it| it.is_ascii_alphanumeric()))
     };
     let mut texts = fields.values().filter_map(serde_json::Value::as_str);
     texts.any(|text| {

@@ -132,7 +132,8 @@ impl Executor<'_> {
         let (start, mut routes) = (start.owned(), Vec::new());
         loop {
             // Thousands of blocked keys each have a route of a few rows, so read further ahead as the list grows.
-            let ahead = u32::try_from(routes.len() / 2).map_or(WALK_AHEAD, |rows| rows.clamp(1, WALK_AHEAD));
+            let ahead = u32::try_from(routes.len() / 2)
+                .map_or(WALK_AHEAD, |rows| rows.clamp(1, WALK_AHEAD));
             let next = SQL
                 .statement("next")
                 .bind_route(routes.last().unwrap_or(&start));

@@ -19,6 +19,9 @@ pub(super) const UNNAMED_HANDLERS: &str = "unnamed handlers";
 /// The last `Retention::inbox` that a relay was started with, in seconds.
 const INBOX_RETENTION: &str = "inbox retention";
 
+/// In seconds. No row is older, and every database can subtract it from the current time.
+const FIFTY_YEARS: u64 = 50 * 365 * 86_400;
+
 impl Admin {
     /// Returns the inbox retention that a relay has asked for, if any.
     pub(crate) async fn inbox_retention(&self) -> Result<Option<Duration>, sqlx::Error> {
@@ -26,7 +29,8 @@ impl Admin {
         let seconds = db.setting(INBOX_RETENTION).await;
         let seconds = db.end(seconds).await?;
         // If the value is unreadable, nothing may be deleted.
-        Ok(seconds.map(|it| it.parse().map_or(Duration::MAX, Duration::from_secs)))
+        let seconds = seconds.map(|it| it.parse().unwrap_or(FIFTY_YEARS).min(FIFTY_YEARS));
+        Ok(seconds.map(Duration::from_secs))
     }
 
     pub(crate) async fn set_inbox_retention(&self, age: Duration) -> Result<(), sqlx::Error> {

@@ -165,7 +165,11 @@ impl Sorted {
                 let row = json!([id, token, text.stored(), null, null, blocked_key]);
                 self.dead_in_line.push(row);
             }
-            Verdict::Behind { key, attempts, delay } => {
+            Verdict::Behind {
+                key,
+                attempts,
+                delay,
+            } => {
                 let (attempts, delay) = (stored(*attempts), delay.map(micros));
                 let row = json!([id, token, null, delay, attempts, key.column()]);
                 self.behind.push(row);

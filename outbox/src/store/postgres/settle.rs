@@ -145,8 +145,18 @@ impl<'a> Sorted<'a> {
                 );
                 self.dead_in_line.extend([row]);
             }
-            Verdict::Behind { key, attempts, delay } => {
-                let row = (message, token, stored(*attempts), key.column(), delay.map(micros));
+            Verdict::Behind {
+                key,
+                attempts,
+                delay,
+            } => {
+                let row = (
+                    message,
+                    token,
+                    stored(*attempts),
+                    key.column(),
+                    delay.map(micros),
+                );
                 self.behind.extend([row]);
             }
         }

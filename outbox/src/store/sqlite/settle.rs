@@ -229,7 +229,11 @@ impl OfClaim {
                     .bind(text.stored())
                     .bind(blocks.map(lane))
                     .bind(blocks.map(LaneKey::column)),
-                Verdict::Behind { key, attempts, delay } => bound(&statements.behind)
+                Verdict::Behind {
+                    key,
+                    attempts,
+                    delay,
+                } => bound(&statements.behind)
                     .bind(attempts)
                     .bind(lane(key))
                     .bind(key.column())

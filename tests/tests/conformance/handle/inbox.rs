@@ -331,7 +331,10 @@ async fn a_relay_without_an_inbox_retention_keeps_ids_as_long_as_another_asked(d
             assert!(received.is_first());
             tx.commit().await;
             let old = db.ago(secs(days * DAY));
-            db.execute(&format!("UPDATE outbox_inbox SET handled_at = {old} WHERE message = '{id}'")).await;
+            db.execute(&format!(
+                "UPDATE outbox_inbox SET handled_at = {old} WHERE message = '{id}'"
+            ))
+            .await;
         }
         let relay = relay!(db, TASKS, Recorder::succeeding(); retention(retention)).spawn();
         let ids = || db.scalar("SELECT COUNT(*) FROM outbox_inbox");

@@ -149,8 +149,12 @@ async fn an_operator_can_dead_letter_waiting_messages_of_an_ordered_key(db: Db) 
     rows(&db, "state <> 'dead'", 0).await;
     relay.shutdown().await.expect("stops");
     assert_eq!(judge.done()["a"], [2, 3]);
-    assert_eq!(row(&db, ids[0]).await.last_text(), "dead-lettered by an operator: no use");
-    let entries = "SELECT count(*) FROM outbox_journal WHERE action = 'dead-letter' AND operator = 'ann'";
+    assert_eq!(
+        row(&db, ids[0]).await.last_text(),
+        "dead-lettered by an operator: no use"
+    );
+    let entries =
+        "SELECT count(*) FROM outbox_journal WHERE action = 'dead-letter' AND operator = 'ann'";
     assert_eq!(db.scalar(entries).await, 2);
 
     let redriven = each!(db, pool => db.outbox().dead_letters(pool).redrive(ids[3]).await);
@@ -223,7 +227,10 @@ async fn nothing_dies_while_every_answer_is_ambiguous(db: Db) {
     // Each message has then failed three times on average.
     sent(&broker, 120).await;
     let health = relay.health();
-    assert!(format!("{health:?}").contains("bad signature"), "{health:?}");
+    assert!(
+        format!("{health:?}").contains("bad signature"),
+        "{health:?}"
+    );
 
     fixed.open();
     all_delivered(&db).await;
@@ -242,7 +249,8 @@ async fn a_blamed_message_stays_blamed_after_a_restart(db: Db) {
     rows(&db, "state = 'pending' AND attempts = 1", 1).await;
     relay.shutdown().await.expect("stops");
 
-    db.execute("UPDATE outbox SET available_at = created_at").await;
+    db.execute("UPDATE outbox SET available_at = created_at")
+        .await;
     let counts = drained(&relay!(db, FORWARDS, broker.state(); max_attempts(2))).await;
     assert_eq!(counts.dead, 1, "{counts:?}");
     assert_eq!(
@@ -296,9 +304,11 @@ async fn throttling_half_of_the_requests_costs_no_attempt(db: Db) {
 async fn failing_keys_take_turns_with_each_other_and_with_good_keys(db: Db) {
     const FAILING: usize = 300;
     // The failing keys are due again at once, so they could use every claim.
-    let judge = Judge::new(millis(0), |account, _, _| match account.starts_with("gone") {
-        true => Err(HandlerError::retry_after(millis(1), "no such customer")),
-        false => Ok(()),
+    let judge = Judge::new(millis(0), |account, _, _| {
+        match account.starts_with("gone") {
+            true => Err(HandlerError::retry_after(millis(1), "no such customer")),
+            false => Ok(()),
+        }
     });
     change_all(&db, &names("gone", FAILING), 1).await;
     let relay = relay!(db, ACCOUNTS, judge; max_attempts(1_000_000)).spawn();
@@ -316,6 +326,10 @@ async fn failing_keys_take_turns_with_each_other_and_with_good_keys(db: Db) {
     let counts = relay.shutdown().await.expect("stops");
     assert!(counts.retried > retried, "the failing keys continue");
     assert_eq!(counts.lease_lost, 0, "{counts:?}");
-    assert_eq!(db.count("state <> 'pending'").await, 0, "nothing is claimed");
+    assert_eq!(
+        db.count("state <> 'pending'").await,
+        0,
+        "nothing is claimed"
+    );
     assert_eq!(judge.violations(), [""; 0]);
 }

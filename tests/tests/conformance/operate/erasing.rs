@@ -146,7 +146,8 @@ async fn erase_keeps_pending_messages_unless_asked(db: Db) {
 async fn a_short_key_erases_only_the_journal_entries_that_name_it(db: Db) {
     let outbox = db.outbox().operated_by("ann");
     for key in ["invoice-172", "invoice-7", "77", "7"] {
-        db.publish(&Task::named("other").publication().dedup_key(key)).await;
+        db.publish(&Task::named("other").publication().dedup_key(key))
+            .await;
         let mut tx = db.begin().await;
         let message = MessageRef::dedup_key::<Task>(key);
         outbox.cancel(message, &mut tx).await.expect("cancels");
@@ -156,7 +157,8 @@ async fn a_short_key_erases_only_the_journal_entries_that_name_it(db: Db) {
         let erased = each!(db, pool => outbox.erase(pool, TASK, key).dry_run(dry_run).await);
         assert_eq!(erased.expect("erases").journal, entries, "{key}");
     }
-    let kept = "SELECT count(*) FROM outbox_journal WHERE filter LIKE '%172%' OR filter LIKE '%77%'";
+    let kept =
+        "SELECT count(*) FROM outbox_journal WHERE filter LIKE '%172%' OR filter LIKE '%77%'";
     assert_eq!(db.scalar(kept).await, 2);
 }
 

@@ -207,11 +207,15 @@ async fn a_sealed_message_is_not_replaced_by_a_clear_one(db: Db) {
     db.publish_to(&outbox, &publication()).await;
     // The second time, the sealed message has been attempted, so the replacement would be added beside it.
     for attempts in [0, 1] {
-        db.execute(&format!("UPDATE outbox SET attempts = {attempts}")).await;
+        db.execute(&format!("UPDATE outbox SET attempts = {attempts}"))
+            .await;
         let mut tx = db.begin().await;
         let refused = publication().to(&db.outbox()).replace(&mut tx).await;
         let error = refused.expect_err("is refused");
-        assert!(error.is_config() && error.to_string().contains("is sealed"), "{error}");
+        assert!(
+            error.is_config() && error.to_string().contains("is sealed"),
+            "{error}"
+        );
         tx.commit().await;
         assert_sealed(&db).await;
         assert_eq!(db.count("dedup_key IS NOT NULL").await, 1);

@@ -4,7 +4,9 @@ use std::time::Instant;
 
 use outbox::{Health, RelayHandle};
 use outbox_tests::{
-    Db, Recorder, Server, accounts::{ACCOUNTS, Judge, change}, eventually, on_every_database,
+    Db, Recorder, Server,
+    accounts::{ACCOUNTS, Judge, change},
+    eventually, on_every_database,
     recorder::{ALL, OTHER_TASK, OtherTask, TASK, TASKS, Task},
     relay, trace, try_relay,
     wait::{LONG, millis, secs},
@@ -296,7 +298,8 @@ async fn a_payload_column_that_becomes_jsonb_blames_no_message(db: Db) {
         db.publish(&Task::named("\u{1}task")).await;
         change(&db, &["a"], number..=number).await;
         eventually(LONG, || db.count("state <> 'dead'"), |left| *left == 0).await;
-        db.execute("ALTER TABLE outbox ALTER COLUMN payload TYPE jsonb").await;
+        db.execute("ALTER TABLE outbox ALTER COLUMN payload TYPE jsonb")
+            .await;
     }
     for relay in [tasks, accounts] {
         assert_eq!(relay.shutdown().await.expect("stops").dead, 0);
@@ -310,7 +313,13 @@ async fn a_payload_column_that_becomes_jsonb_blames_no_message(db: Db) {
 async fn a_table_with_children_is_refused(db: Db) {
     db.execute("CREATE TABLE mails () INHERITS (outbox)").await;
     let error = try_relay!(db, TASKS, Recorder::succeeding()).expect_err("is refused");
-    assert!(error.is_config() && error.to_string().contains("is partitioned or has child tables"), "{error}");
+    assert!(
+        error.is_config()
+            && error
+                .to_string()
+                .contains("is partitioned or has child tables"),
+        "{error}"
+    );
     db.execute("DROP TABLE mails").await;
-    try_relay!(db, TASKS, Recorder::succeeding()).expect("starts");
+    assert!(try_relay!(db, TASKS, Recorder::succeeding()).is_ok());
 }

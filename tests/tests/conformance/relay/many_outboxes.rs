@@ -256,14 +256,21 @@ async fn the_first_message_of_a_new_schema_reaches_every_service(db: Db) {
         db.publish_to(&outbox, &Task::named(name)).await;
     };
     let subscribers = async |name: &str, at_least: i64| {
-        let count = format!("SELECT count(*) FROM {prefix}{name}.outbox_subscribers WHERE subscriber <> '(unnamed)'");
+        let count = format!(
+            "SELECT count(*) FROM {prefix}{name}.outbox_subscribers WHERE subscriber <> '(unnamed)'"
+        );
         eventually(LONG, || db.scalar(&count), |now| *now >= at_least).await;
     };
     let (team, all) = (Team::succeeding(), || [Outboxes::schemas(&prefix)]);
     let mailer = relay!(db, team::MAILER, team; outboxes([Outboxes::table("outbox")]), outboxes(all()), poll_interval(millis(250))).spawn();
     let search = relay!(db, team::SEARCH, team; outboxes(all()));
     // The mailer has finished its first listing when it has registered in the other outbox.
-    eventually(LONG, || db.scalar("SELECT count(*) FROM outbox_subscribers"), |now| *now > 0).await;
+    eventually(
+        LONG,
+        || db.scalar("SELECT count(*) FROM outbox_subscribers"),
+        |now| *now > 0,
+    )
+    .await;
 
     // There is no other schema to learn from, and the second service finds this one after the first.
     customer("first").await;
@@ -283,7 +290,8 @@ async fn the_first_message_of_a_new_schema_reaches_every_service(db: Db) {
     assert_eq!(team.starts()[..2], [both.clone(), both]);
     for name in ["first", "second"] {
         let cascade = db.pick("CASCADE", "", "");
-        db.execute(&format!("DROP SCHEMA {prefix}{name} {cascade}")).await;
+        db.execute(&format!("DROP SCHEMA {prefix}{name} {cascade}"))
+            .await;
     }
 }
 

@@ -17,7 +17,10 @@ fn waited(availability: &Availability) {
 fn only_one_trial_runs_at_a_time() {
     let availability = Arc::new(Availability::default());
     let first = admitted(&availability);
-    assert_eq!(availability.missing(&first, Uuid::new_v4(), Duration::ZERO), FIRST_WAIT);
+    assert_eq!(
+        availability.missing(&first, Uuid::new_v4(), Duration::ZERO),
+        FIRST_WAIT
+    );
     assert!(availability.admit(Instant::now()).is_none() && availability.waits().is_some());
     waited(&availability);
     let trial = admitted(&availability);
@@ -25,7 +28,10 @@ fn only_one_trial_runs_at_a_time() {
         availability.admit(Instant::now()).is_none(),
         "a trial is running"
     );
-    assert!(availability.answered(&trial, Uuid::nil(), true), "the trial ends the outage");
+    assert!(
+        availability.answered(&trial, Uuid::nil(), true),
+        "the trial ends the outage"
+    );
     let others = [admitted(&availability), admitted(&availability)];
     assert!(
         !availability.answered(&others[0], Uuid::nil(), true),
@@ -48,7 +54,11 @@ fn each_wait_is_twice_as_long_up_to_a_limit() {
     let mut waits = Vec::new();
     for _ in 0..9 {
         let trial = admitted(&availability);
-        waits.push(availability.missing(&trial, Uuid::new_v4(), Duration::ZERO).as_millis());
+        waits.push(
+            availability
+                .missing(&trial, Uuid::new_v4(), Duration::ZERO)
+                .as_millis(),
+        );
         waited(&availability);
     }
     assert_eq!(
@@ -65,7 +75,10 @@ fn a_broker_may_ask_for_a_longer_wait() {
     assert_eq!(availability.missing(&first, Uuid::new_v4(), minute), minute);
     waited(&availability);
     let second = admitted(&availability);
-    assert_eq!(availability.missing(&second, Uuid::new_v4(), Duration::MAX), minute * 60);
+    assert_eq!(
+        availability.missing(&second, Uuid::new_v4(), Duration::MAX),
+        minute * 60
+    );
 }
 
 #[test]
