@@ -287,7 +287,7 @@ async fn the_topic_waits_for_retry_after_when_the_receiver_returns_429() {
         async move {
             match call {
                 0 => (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "2")]).into_response(),
-                1 => StatusCode::BAD_REQUEST.into_response(),
+                1 => StatusCode::UNPROCESSABLE_ENTITY.into_response(),
                 _ => StatusCode::OK.into_response(),
             }
         }

@@ -113,6 +113,7 @@ fn rounds_of_trials_grow_while_the_answers_are_ambiguous() {
     assert_eq!(rounds, [16, 16, 32, 64, 128, 256, 256, 256]);
     let trial = admitted(&availability);
     availability.missing(&trial, Uuid::new_v4(), Duration::ZERO);
+    drop(trial);
     waited(&availability);
     assert_eq!(availability.trials(), Some(1), "the answer was clear");
 }
