@@ -1,5 +1,7 @@
 //! Reads `mutants.toml`, the list of deliberate faults that the tests must catch. That file describes the format.
 
+mod combine;
+
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     fs,
@@ -8,6 +10,8 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
+
+pub use crate::combine::{Combined, SELECTOR};
 
 /// A deliberate fault, and the checks that must fail because of it.
 #[derive(Debug, Deserialize)]
@@ -18,7 +22,7 @@ pub struct Mutant {
     /// Paths of conformance tests, or parts of paths.
     #[serde(default)]
     pub tests: Vec<String>,
-    /// Arguments of cargo commands, separated by spaces.
+    /// Arguments of `cargo test` commands, separated by spaces.
     #[serde(default)]
     pub cargo: Vec<String>,
     edit: Vec<Edit>,
@@ -139,6 +143,7 @@ mod tests {
             "update tests/mutants/mutants.toml:\n{}",
             stale.join("\n")
         );
+        Combined::new(&mutants, repository()).expect("the mutants can share one build");
     }
 
     /// Whether the conformance suite has a function for `folder::module::…::name`.

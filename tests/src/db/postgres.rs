@@ -34,12 +34,14 @@ impl PostgresDb {
     }
 
     /// The name of a migrated database to copy. Each test runs in a process of its own, so the processes share the template
-    /// through the server. Its name depends on the build of the test program, because another build may migrate differently.
+    /// through the server. Its name depends on the build of the test program and on the mutant that `scripts/mutants` selects,
+    /// because either may change the migrations.
     async fn template() -> String {
         let program = std::env::current_exe().expect("a test knows its own path");
         let built = program.metadata().and_then(|file| file.modified());
         let mut hasher = DefaultHasher::new();
         (program, built.expect("the program's time")).hash(&mut hasher);
+        std::env::var_os("OUTBOX_MUTANT").hash(&mut hasher);
         let template = format!("outbox_template_{:x}", hasher.finish());
 
         let mut admin = Self::admin(&Self::server()).await;
