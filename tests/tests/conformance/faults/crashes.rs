@@ -12,7 +12,7 @@ use outbox_tests::{
 use uuid::Uuid;
 
 use crate::support::{
-    all_delivered, delivered, expire_leases, in_state, insert_expired, row, until,
+    all_delivered, delivered, drained, expire_leases, in_state, insert_expired, row, until,
 };
 
 on_every_database![
@@ -20,6 +20,7 @@ on_every_database![
     a_poison_message_is_started_twice_and_then_dead_lettered,
     a_poison_message_does_not_dead_letter_others,
     a_possible_poison_message_runs_in_isolation,
+    a_message_whose_last_attempt_crashed_among_others_gets_an_isolated_run,
     isolated_runs_do_not_starve_other_messages,
     a_message_deleted_while_awaiting_isolation_blocks_no_others,
     a_failed_claim_for_an_isolated_run_blocks_no_other_messages,
@@ -279,6 +280,16 @@ async fn attempts_survive_a_restart(db: Db) {
         "exactly five starts"
     );
     assert_eq!((dead.attempts, dead.errors.len()), (5, 5));
+}
+
+/// The first attempt failed normally, and the process crashed during the other two. Another message may have caused those crashes.
+async fn a_message_whose_last_attempt_crashed_among_others_gets_an_isolated_run(db: Db) {
+    let id = insert_expired(&db, "bystander").await;
+    db.execute("UPDATE outbox SET attempts = 3").await;
+    let recorder = Recorder::succeeding();
+    let counts = drained(&relay!(db, TASKS, recorder; max_attempts(3))).await;
+    assert_eq!((counts.delivered, counts.dead), (1, 0), "{counts:?}");
+    assert_eq!(recorder.starts(id), 1);
 }
 
 /// Inserts rows whose relays crashed twice, so that each needs an isolated run.
