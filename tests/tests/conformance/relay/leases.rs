@@ -4,16 +4,18 @@ use std::time::{Duration, Instant};
 
 use outbox::{Counts, HandlerError};
 use outbox_tests::{
-    Call, Db, Recorder, eventually, on_every_database,
+    Call, Db, Gate, Recorder, eventually, on_every_database,
     recorder::{End, TASKS, Task},
     relay,
-    wait::{LONG, SAFE_LEASE, millis, secs, within},
+    wait::{HARDLY_EVER, LONG, SAFE_LEASE, millis, secs, within},
 };
 
-use crate::support::{all_delivered, delivered, in_state};
+use crate::support::{all_delivered, delivered, drained, in_state};
 
 on_every_database! {
     all: [
+        a_claim_holds_its_lease_before_the_first_renewal,
+        a_row_stays_claimed_until_its_handler_ends,
         a_lease_is_renewed_while_the_handler_runs,
         waiting_rows_are_renewed_too,
         a_handler_ends_with_its_lease,
@@ -26,6 +28,48 @@ on_every_database! {
         a_handlers_long_transaction_causes_no_lost_leases,
         a_handlers_very_long_transaction_eventually_commits,
     ]
+}
+
+/// Holds the task named `held` until the gate opens, and lets every task succeed.
+fn holding(gate: &Gate) -> Recorder {
+    let gate = gate.clone();
+    Recorder::new(move |call| {
+        let gate = gate.clone();
+        async move {
+            if call.name == "held" {
+                gate.pass().await;
+            }
+            Ok(())
+        }
+    })
+}
+
+async fn a_claim_holds_its_lease_before_the_first_renewal(db: Db) {
+    let gate = Gate::closed();
+    let recorder = holding(&gate);
+    let id = db.publish(&Task::named("held")).await.id;
+    let one = relay!(db, TASKS, recorder; lease(HARDLY_EVER)).spawn();
+    recorder.started(1).await;
+    // If the lease had expired, either relay would have reclaimed the row by the end of this drain.
+    drained(&relay!(db, TASKS, Recorder::succeeding())).await;
+    assert_eq!(db.count("state = 'processing' AND attempts = 1").await, 1);
+    gate.open();
+    delivered(&db, id).await;
+    one.shutdown().await.expect("stops");
+}
+
+async fn a_row_stays_claimed_until_its_handler_ends(db: Db) {
+    let gate = Gate::closed();
+    let recorder = holding(&gate);
+    let held = db.publish(&Task::named("held")).await.id;
+    let relay = relay!(db, TASKS, recorder).spawn();
+    recorder.started(1).await;
+    // A settle that was queued when the first handler started would be written no later than this one.
+    delivered(&db, db.publish(&Task::named("later")).await.id).await;
+    assert_eq!(db.count("state = 'processing'").await, 1);
+    gate.open();
+    delivered(&db, held).await;
+    relay.shutdown().await.expect("stops");
 }
 
 async fn a_lease_is_renewed_while_the_handler_runs(db: Db) {
