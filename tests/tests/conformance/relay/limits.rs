@@ -26,6 +26,7 @@ on_every_database! {
         messages_beyond_the_limit_are_left_for_other_relays,
         a_reclaimed_message_respects_the_limit,
         no_more_start_than_the_rate_allows,
+        a_message_waits_for_the_rate_while_other_topics_are_delivered,
         a_rate_limited_relay_does_not_busy_poll,
         a_stop_does_not_wait_for_the_rate,
         a_drain_respects_the_limits_and_ends,
@@ -78,6 +79,7 @@ static TWO_AT_ONCE: outbox::Router<Recorder> = outbox::router![two_at_once, run_
 static TWENTY_A_SECOND: outbox::Router<Recorder> = outbox::router![twenty_a_second, run_errand];
 static FIVE_HUNDRED_A_SECOND: outbox::Router<Recorder> = outbox::router![five_hundred_a_second];
 static ONE_AN_HOUR: outbox::Router<Recorder> = outbox::router![one_an_hour];
+static ONE_AN_HOUR_AND_ERRANDS: outbox::Router<Recorder> = outbox::router![one_an_hour, run_errand];
 
 /// Handlers that wait for the gate to open and count how many of them are running.
 #[derive(Clone, Default)]
@@ -251,6 +253,22 @@ async fn no_more_start_than_the_rate_allows(db: Db) {
     all_delivered(&db).await;
     relay.shutdown().await.expect("stops");
     assert_spread(began, &recorder, 25);
+}
+
+/// A slow machine keeps to a rate of twenty per second even without a limit, but not to one per hour.
+async fn a_message_waits_for_the_rate_while_other_topics_are_delivered(db: Db) {
+    let recorder = Recorder::succeeding();
+    let first = db.publish(&Task::named("first")).await.id;
+    let relay = relay!(db, ONE_AN_HOUR_AND_ERRANDS, recorder).spawn();
+    delivered(&db, first).await;
+    let second = db.publish(&Task::named("second")).await.id;
+    // The topics take turns, so the relay has considered the second task by the time that these are delivered.
+    for n in 0..5 {
+        let id = db.publish(&errand(n)).await.id;
+        delivered(&db, id).await;
+    }
+    relay.shutdown().await.expect("stops");
+    assert_eq!(recorder.starts(second), 0);
 }
 
 async fn a_rate_limited_relay_does_not_busy_poll(db: Db) {
