@@ -10,7 +10,7 @@ use outbox_tests::{
     Db, Gate, Recorder, each, eventually, on_every_database,
     recorder::{ALL, OTHER_TASK, OTHER_TASKS, OtherTask, TASK, TASKS, Task},
     relay,
-    wait::{LONG, millis, secs, within},
+    wait::{HARDLY_EVER, LONG, millis, secs, within},
 };
 
 use crate::support::{all_delivered, delivered, insert, row};
@@ -476,7 +476,7 @@ async fn one_message_among_twenty_relays_runs_once(db: Db) {
 async fn an_expired_lease_is_found_under_load(db: Db) {
     // The only served topic gets more messages than can be delivered before the abandoned lease expires.
     db.insert_tasks("lab.task", 6_000).await;
-    let expires = db.ahead(millis(200));
+    let expires = db.ahead(HARDLY_EVER);
     let columns = [
         ("state", "'processing'"),
         ("unsettled", "1"),
@@ -489,6 +489,14 @@ async fn an_expired_lease_is_found_under_load(db: Db) {
         Ok(())
     });
     let running = relay!(db, TASKS, recorder; concurrency(16), window(64)).spawn();
+    // The lease expires after the relay's first probe, which would find it even in a relay that never probes under load.
+    recorder.started(1).await;
+    db.execute(&format!(
+        "UPDATE outbox SET leased_until = {} WHERE id = {}",
+        db.ago(secs(1)),
+        db.uuid(left_behind)
+    ))
+    .await;
     eventually(
         LONG,
         || async { recorder.starts(left_behind) },
