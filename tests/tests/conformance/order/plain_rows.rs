@@ -7,7 +7,7 @@ use outbox_tests::{
     Db,
     accounts::{ACCOUNTS, Judge, change},
     eventually, on_every_database, relay,
-    wait::LONG,
+    wait::{HARDLY_EVER, LONG, secs},
 };
 use uuid::Uuid;
 
@@ -19,6 +19,8 @@ on_every_database! {
         plain_rows_with_equal_times_and_random_ids_keep_their_order,
         a_plain_row_keeps_its_dedup_key_in_a_lane,
     ],
+    postgres: [a_published_message_waits_for_a_plain_row_that_a_killed_relay_had_claimed]
+    sqlite: [a_published_message_waits_for_a_plain_row_that_a_killed_relay_had_claimed]
 }
 
 /// The start of an INSERT that sets the topic, the key, the payload and `more` columns.
@@ -66,6 +68,35 @@ async fn a_published_message_waits_for_a_backlog_of_plain_rows(db: Db) {
     let counts = relay!(db, ACCOUNTS, judge).drain().await.expect("drains");
     assert_eq!(counts.delivered, 1_202, "{counts:?}");
     assert_eq!(judge.done()["a"], [1, 2]);
+}
+
+/// A relay from before the topic was ordered has claimed the second message, and has then been killed. The claim that takes the
+/// first message would also take the third, unless it stops at the claimed row.
+async fn a_published_message_waits_for_a_plain_row_that_a_killed_relay_had_claimed(db: Db) {
+    change(&db, &["a"], 1..=1).await;
+    db.execute(&format!(
+        "{} ({}, 'processing', 1, 1, {}, {})",
+        insert(
+            &db,
+            ", state, attempts, unsettled, fencing_token, leased_until"
+        ),
+        values("lab.account", "a", 2),
+        db.uuid(Uuid::new_v4()),
+        db.ahead(HARDLY_EVER)
+    ))
+    .await;
+    change(&db, &["a"], 3..=3).await;
+    let judge = Judge::content();
+    let relay = relay!(db, ACCOUNTS, judge).spawn();
+    eventually(LONG, async || judge.count(), |count| *count >= 1).await;
+    db.execute(&format!(
+        "UPDATE outbox SET leased_until = {} WHERE lane = 0",
+        db.ago(secs(1))
+    ))
+    .await;
+    eventually(LONG, async || judge.count(), |count| *count == 3).await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(judge.done()["a"], [1, 2, 3]);
 }
 
 #[outbox::message(topic = "lab.entry", ordered)]
