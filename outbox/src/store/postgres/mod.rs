@@ -202,8 +202,8 @@ impl Store for Postgres {
     }
 
     async fn check_access(&self, uses: Uses) -> Result<(), Error> {
-        partitions::check(self).await?;
-        row_security::check(self, uses).await
+        row_security::check(self, uses).await?;
+        partitions::check(self).await
     }
 
     async fn open(&self, limits: Limits) -> Result<Box<dyn Session>, Error> {

@@ -158,15 +158,15 @@ async fn role_timeouts_do_not_affect_the_relay(db: Db) {
     // Make every row change take longer than the role's timeout allows.
     db.execute(
         "CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql AS \
-         $$ BEGIN PERFORM pg_sleep(0.2); RETURN coalesce(NEW, OLD); END $$; \
+         $$ BEGIN PERFORM pg_sleep(0.5); RETURN coalesce(NEW, OLD); END $$; \
          CREATE TRIGGER linger BEFORE UPDATE OR DELETE ON outbox FOR EACH STATEMENT EXECUTE FUNCTION linger()",
     )
     .await;
     set_defaults(
         &db,
         &[
-            ("statement_timeout", "100ms"),
-            ("idle_in_transaction_session_timeout", "100ms"),
+            ("statement_timeout", "400ms"),
+            ("idle_in_transaction_session_timeout", "400ms"),
         ],
     )
     .await;

@@ -198,6 +198,7 @@ async fn a_message_that_fails_its_whole_batch_is_the_only_one_blamed(db: Db) {
     all.insert(0, Task::named("gone"));
     db.publish_all(&all).await;
     let relay = relay!(db, FORWARDS, broker.state(); concurrency(1), max_attempts(1)).spawn();
+    sent(&broker, 10).await;
     let more_traffic = async || {
         db.publish(&Task::named("later")).await;
         db.count("state = 'dead'").await
