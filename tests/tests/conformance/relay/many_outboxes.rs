@@ -356,6 +356,8 @@ async fn a_thousand_idle_schemas_cost_little(_: Db) {
     // An outbox also counts as idle if its messages are delayed or belong to another service.
     db.execute(
         "DO $$ BEGIN FOR n IN 1..999 LOOP EXECUTE format('CREATE SCHEMA customer_%1$s;
+            CREATE FUNCTION customer_%1$s.outbox_queue_hash(text, text) RETURNS bigint LANGUAGE sql IMMUTABLE
+                RETURN public.outbox_queue_hash($1, $2);
             CREATE TABLE customer_%1$s.outbox (LIKE public.outbox INCLUDING ALL);
             INSERT INTO customer_%1$s.outbox (topic, payload, available_at)
             VALUES (''lab.task'', ''{}'', now() + interval ''1 day''), (''other'', ''{}'', now())', n); COMMIT; END LOOP; END $$",
