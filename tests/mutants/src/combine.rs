@@ -104,7 +104,8 @@ impl<'a> Combined<'a> {
             change(file, &|text| edit.apply(text))?;
         }
         change("outbox/src/lib.rs", &|text| {
-            text.push_str(MUTATED_SQL);
+            // Mutants leave variables unused, and some tests require a build without warnings.
+            *text = format!("#![allow(warnings)]\n{text}{MUTATED_SQL}");
             Ok(())
         })?;
         Ok(combined)
