@@ -246,7 +246,7 @@ async fn one_locked_row_does_not_block_the_renewal_of_others(db: Db) {
 }
 
 async fn connections_that_break_cost_no_delivery(db: Db) {
-    let gate = outbox_tests::Gate::closed();
+    let gate = Gate::closed();
     let recorder = Recorder::new({
         let gate = gate.clone();
         move |_| {
