@@ -20,6 +20,8 @@ pub(crate) struct Publish<'a> {
     /// The `#[allow]` attribute for its impls.
     pub(crate) allow: Option<TokenStream>,
     pub(crate) methods: bool,
+    /// Whether the type is a `sealed` message. A call of a method that writes to the default outbox then does not compile.
+    pub(crate) sealed: bool,
 }
 
 impl Publish<'_> {
@@ -78,6 +80,9 @@ impl Publish<'_> {
         // A type without parameters outlives any reference to it, so it needs no bound.
         let outlives =
             (!generics.params.is_empty()).then(|| quote_spanned!(span=> where Self: #of_message));
+        let refusal = self
+            .sealed
+            .then(|| quote_spanned!(span=> + #private::WithoutSeal<Self>));
         quote_spanned! {span=>
             #allow
             impl #impl_generics #ident #type_generics #bounds {
@@ -86,7 +91,7 @@ impl Publish<'_> {
                 /// # Errors
                 ///
                 /// See `outbox::Outbox::publish`.
-                #vis fn publish<#of_outbox, #via, #of_tx: #krate::Enlist<#via> + ?#private::Sized>(
+                #vis fn publish<#of_outbox, #via, #of_tx: #krate::Enlist<#via> + ?#private::Sized #refusal>(
                     &self,
                     #tx: &#of_outbox mut #of_tx,
                 ) -> #private::Publishing<#of_outbox, #krate::Published> {
@@ -109,7 +114,7 @@ impl Publish<'_> {
                     #of_message,
                     #via,
                     #of_messages: #private::IntoIterator<Item = &#of_message Self>,
-                    #of_tx: #krate::Enlist<#via> + ?#private::Sized,
+                    #of_tx: #krate::Enlist<#via> + ?#private::Sized #refusal,
                 >(
                     #messages: #of_messages,
                     #tx: &#of_outbox mut #of_tx,

@@ -46,6 +46,10 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     #[doc(hidden)]
     const SUBSCRIBERS: bool = false;
 
+    /// Whether only an outbox with a seal may store the message. Set by `sealed`, and inherited by later versions.
+    #[doc(hidden)]
+    const SEALED_ONLY: bool = false;
+
     /// Whether a field is marked `#[outbox(tenant)]`.
     #[doc(hidden)]
     const HAS_TENANT: bool = false;

@@ -53,6 +53,14 @@ pub trait Plain: serde::Serialize + serde::de::DeserializeOwned + Send + Sync + 
 
 impl<T: serde::Serialize + serde::de::DeserializeOwned + Send + Sync + 'static> Plain for T {}
 
+/// A bound on the transaction in the methods of a `sealed` message that would write to the default outbox. No type implements it.
+#[diagnostic::on_unimplemented(
+    message = "`{M}` is `sealed`, but this call would store it unencrypted",
+    label = "publishes to the default outbox, which has no seal",
+    note = "write `outbox.publish(&message, &mut tx)`, with an outbox from `Outbox::builder().seal(keys)`"
+)]
+pub trait WithoutSeal<M> {}
+
 /// A placeholder for a router entry that does not name a type, such as a plain function.
 #[derive(Debug)]
 pub enum NotAHandler {}

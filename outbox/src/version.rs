@@ -12,6 +12,8 @@ pub struct Lineage {
     /// The message's path; see [`Message::PATH`].
     pub(crate) path: &'static str,
     has_tenant: bool,
+    /// Whether this version or an earlier one is declared `sealed`.
+    pub(crate) needs_seal: bool,
     earlier: Option<&'static Lineage>,
 }
 
@@ -23,6 +25,7 @@ impl Lineage {
             version: M::VERSION,
             path: M::PATH,
             has_tenant: M::HAS_TENANT,
+            needs_seal: M::SEALED_ONLY || matches!(M::EARLIER, Some(earlier) if earlier.needs_seal),
             earlier: M::EARLIER,
         }
     }
@@ -33,6 +36,7 @@ impl Lineage {
             version: 1,
             path: "",
             has_tenant: false,
+            needs_seal: false,
             earlier: None,
         }
     }
@@ -43,6 +47,7 @@ impl Lineage {
             version,
             path: topic,
             has_tenant: false,
+            needs_seal: false,
             earlier: None,
         }
     }

@@ -41,6 +41,7 @@ pub(super) fn expand(event: &Event, sound: bool) -> TokenStream {
             .map(|clause| quote_spanned!(span=> #clause)),
         allow: deprecated.then(|| quote_spanned!(span=> #[allow(deprecated)])),
         methods: *methods,
+        sealed: false,
     };
     let mut tokens = publish.expand(&body);
     if sound {

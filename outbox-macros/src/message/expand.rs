@@ -59,6 +59,9 @@ pub(super) fn expand(message: &Message, sound: bool) -> TokenStream {
     let subscribers = message
         .subscribers
         .then(|| quote_spanned!(span=> const SUBSCRIBERS: #private::bool = true;));
+    let sealed = message
+        .sealed
+        .then(|| quote_spanned!(span=> const SEALED_ONLY: #private::bool = true;));
     let expires = message
         .expires
         .as_ref()
@@ -79,6 +82,7 @@ pub(super) fn expand(message: &Message, sound: bool) -> TokenStream {
             const PATH: &'static #private::str = ::core::concat!(::core::module_path!(), "::", #path);
             #order
             #subscribers
+            #sealed
             #expires
             #tenant
 
@@ -124,6 +128,7 @@ fn publish(message: &Message, bounds: Option<TokenStream>, sound: bool) -> Token
         bounds,
         allow: allow(message),
         methods: *methods,
+        sealed: message.sealed,
     };
     publish.expand(&body)
 }

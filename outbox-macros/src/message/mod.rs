@@ -26,6 +26,7 @@ const ARGUMENTS: &[&str] = &[
     "from",
     "ordered",
     "subscribers",
+    "sealed",
     "expires",
     "then",
     "validate",

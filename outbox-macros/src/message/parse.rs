@@ -27,6 +27,8 @@ pub(super) struct Parsed {
     pub(super) order: Option<Order>,
     /// `subscribers`: every handler of the topic must have a name.
     pub(super) subscribers: bool,
+    /// `sealed`: only an outbox with a seal may store the message.
+    pub(super) sealed: bool,
     pub(super) expires: Option<Expires>,
     pub(super) schema: Schema,
     pub(super) validate: Option<ExprPath>,
@@ -140,17 +142,16 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         .unwrap_or(true);
     let version = Version::parse(&mut args, errors);
     let order = Order::parse(&mut args, errors);
-    let subscribers = match args.take("subscribers") {
-        Some(Arg { value: None, .. }) => true,
-        Some(arg) => {
-            errors.at(
-                &arg.name,
-                "write `subscribers` without a value: each handler declares its own name",
-            );
-            false
-        }
-        None => false,
-    };
+    let subscribers = switch(
+        args.take("subscribers"),
+        "write `subscribers` without a value: each handler declares its own name",
+        errors,
+    );
+    let sealed = switch(
+        args.take("sealed"),
+        "write `sealed` without a value: the cipher belongs to the outbox, as in `Outbox::builder().seal(keys)`",
+        errors,
+    );
     let expires = Expires::parse(&mut args, errors);
     let schema = Schema::parse(&mut args, errors);
 
@@ -185,6 +186,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         version,
         order,
         subscribers,
+        sealed,
         expires,
         schema,
         validate,
@@ -194,6 +196,18 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         deprecated,
         allows,
     })
+}
+
+/// Whether an argument that takes no value is present. Reports `wrong` if it has a value.
+fn switch(arg: Option<Arg>, wrong: &str, errors: &mut Errors) -> bool {
+    match arg {
+        Some(Arg { value: None, .. }) => true,
+        Some(arg) => {
+            errors.at(&arg.name, wrong);
+            false
+        }
+        None => false,
+    }
 }
 
 /// The arguments of `#[outbox::message]`, if this is the attribute that carries them.

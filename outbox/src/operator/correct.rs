@@ -110,6 +110,7 @@ impl DeadLetters {
             topic: M::TOPIC,
             version: contents.variant.version,
             oldest: Lineage::of::<M>().oldest(),
+            needs_seal: Lineage::of::<M>().needs_seal,
         };
         let checked = Checked {
             payload: Some((contents.payload, contents.depth)),
@@ -228,6 +229,7 @@ struct PayloadType {
     topic: &'static str,
     version: i32,
     oldest: u32,
+    needs_seal: bool,
 }
 
 impl Checked {
@@ -255,6 +257,12 @@ impl Checked {
         }
         let payload = self.payload.map(|(payload, _)| payload);
         let payload = match (route.variant.sealed, payload, seal) {
+            (false, ..) if self.of_type.is_some_and(|of_type| of_type.needs_seal) => {
+                return Err(refused(
+                    "payload",
+                    "is of a `sealed` type, but the dead letter is stored unencrypted; publish a new message, and discard this one",
+                ));
+            }
             (false, payload, _) => payload,
             (true, None, _) if topic.is_none() => None,
             (true, None, _) => {

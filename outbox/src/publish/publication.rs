@@ -14,6 +14,7 @@ use crate::{
     error::Kind,
     store::{Due, Envelope},
     trace_context,
+    version::Lineage,
 };
 
 /// A message together with its publish options. Create it with `message.publication()`.
@@ -36,6 +37,7 @@ trait AnyMessage: Sync {
         is_read_here: bool,
     ) -> Result<Envelope, Error>;
     fn topic(&self) -> &'static str;
+    fn needs_seal(&self) -> bool;
 }
 
 impl<M: Message> AnyMessage for M {
@@ -50,6 +52,10 @@ impl<M: Message> AnyMessage for M {
 
     fn topic(&self) -> &'static str {
         M::TOPIC
+    }
+
+    fn needs_seal(&self) -> bool {
+        Lineage::of::<M>().needs_seal
     }
 }
 
@@ -287,6 +293,13 @@ impl<'m> Publication<'m> {
             return Err(Error::config(
                 "a message of an outbox with `captured(true)` can't be delayed, because change data capture reads it immediately",
             ));
+        }
+        if settings.seal.is_none() && self.message.needs_seal() {
+            return Err(Error::config(format!(
+                "messages of `{}` are `sealed`, but this outbox has no seal; publish them to an outbox from \
+                 `Outbox::builder().seal(keys)`",
+                self.message.topic()
+            )));
         }
         let envelope =
             self.message

@@ -28,7 +28,7 @@ on_every_database! {
         relays_without_a_seal_claim_nothing_sealed,
         a_sealed_topic_can_become_ordered_and_go_back,
     ],
-    sqlite: [a_message_that_cannot_be_sealed_is_rejected,
+    sqlite: [a_message_that_cannot_be_sealed_is_rejected, a_sealed_type_is_never_stored_unencrypted,
         neither_version_nor_payload_decides_whether_a_message_is_sealed, a_seal_that_panics_costs_no_attempt],
 }
 
@@ -335,6 +335,69 @@ async fn a_message_that_cannot_be_sealed_is_rejected(db: Db) {
     assert_eq!(db.count("1 = 1").await, 0);
     let captured = db.outbox_builder().captured(true).seal(Keys::named("2026"));
     assert!(captured.build().expect_err("no relay opens it").is_config());
+}
+
+/// A task that must be encrypted.
+#[outbox::message(topic = "lab.task", sealed)]
+struct Secret {
+    name: String,
+    number: i64,
+}
+
+/// The next version, which does not repeat `sealed`.
+#[outbox::message(topic = "lab.task", version = 2, from = Secret)]
+struct NewSecret {
+    name: String,
+}
+
+impl From<Secret> for NewSecret {
+    fn from(Secret { name, .. }: Secret) -> Self {
+        Self { name }
+    }
+}
+
+#[derive(outbox::Event)]
+enum Confidential<'a> {
+    Secret(&'a Secret),
+}
+
+async fn a_sealed_type_is_never_stored_unencrypted(db: Db) {
+    let name = || "secret".to_owned();
+    let secret = Secret {
+        name: name(),
+        number: 0,
+    };
+    let (newer, event) = (NewSecret { name: name() }, Confidential::Secret(&secret));
+    let messages: [&dyn Publish; 3] = [&secret, &newer, &event];
+    let (clear, sealing) = (db.outbox(), Keys::named("2026").outbox(&db));
+    let (task, mut tx) = (Task::named("task"), db.begin().await);
+    for message in messages {
+        let batch = [task.publication(), message.publication().to(&sealing)];
+        let replacing = message.publication().dedup_key("key").to(&clear);
+        let errors = [
+            clear.publish(message, &mut tx).await.map(drop),
+            clear.publish_all(batch, &mut tx).await.map(drop),
+            replacing.replace(&mut tx).await.map(drop),
+        ];
+        for error in errors {
+            let error = error.expect_err("the outbox has no seal");
+            assert!(error.is_config(), "{error}");
+            assert!(error.to_string().contains("are `sealed`"), "{error}");
+        }
+        sealing.publish(message, &mut tx).await.expect("publishes");
+    }
+    tx.commit().await;
+    assert_eq!(db.count("1 = 1").await, 3);
+    assert_sealed(&db).await;
+
+    let id = db.publish(&task).await.id;
+    let dying = Recorder::new(|_| async { Err(HandlerError::dead_letter("never")) });
+    drained(&relay!(db, TASKS, dying)).await;
+    let before = row(&db, id).await;
+    let refused = each!(db, pool => sealing.dead_letters(pool).redrive_with(id, &secret).await);
+    let error = refused.expect_err("the row is not sealed");
+    assert!(error.to_string().contains("stored unencrypted"), "{error}");
+    assert_eq!(row(&db, id).await, before);
 }
 
 async fn a_seal_that_panics_costs_no_attempt(db: Db) {
