@@ -22,6 +22,9 @@ pub(super) struct Suspects {
     of: HashMap<Uuid, Suspect>,
     /// The latest start of an attempt that succeeded, and the latest end of one.
     success: Option<(Instant, Instant)>,
+    /// The latest message that was unavailable again although others had passed. While it is a suspect, only a part of the
+    /// dependency seems to be unavailable, such as one partition.
+    witness: Option<Uuid>,
     swept_at: Option<Instant>,
 }
 
@@ -107,7 +110,10 @@ impl Suspects {
             Answer::Unavailable { others_passed } => {
                 let since = |(_, ended)| ended > suspect.first_failure;
                 suspect.others_passed |= others_passed || self.success.is_some_and(since);
-                match known.is_some() && suspect.others_passed {
+                if known.is_some() && suspect.others_passed {
+                    self.witness = Some(attempt.message);
+                }
+                match self.witness.is_some_and(|it| self.of.contains_key(&it)) {
                     true => doubtful,
                     false => Finding::Outage,
                 }
@@ -196,6 +202,25 @@ mod tests {
         it.succeeds(3, 4);
         assert_eq!(it.fails(5, UNAVAILABLE), Finding::Doubtful(3));
         assert_eq!(it.fails(6, ALONE), Finding::Doubtful(4));
+    }
+
+    #[test]
+    fn a_first_failure_starts_no_outage_while_only_some_messages_fail() {
+        let mut it = Clocked::new();
+        let start = it.1;
+        let another = |second| Attempt {
+            message: Uuid::new_v4(),
+            ended: start + Duration::from_secs(second),
+            success_before: None,
+            answer: UNAVAILABLE,
+        };
+        it.fails(1, UNAVAILABLE);
+        it.succeeds(2, 3);
+        assert_eq!(it.0.failed(another(4)), Finding::Outage);
+        it.fails(5, UNAVAILABLE);
+        assert_eq!(it.0.failed(another(6)), Finding::Doubtful(1));
+        it.0.forget(Uuid::nil());
+        assert_eq!(it.0.failed(another(7)), Finding::Outage);
     }
 
     #[test]

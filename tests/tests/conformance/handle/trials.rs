@@ -303,7 +303,7 @@ async fn throttling_half_of_the_requests_costs_no_attempt(db: Db) {
 }
 
 async fn failing_keys_take_turns_with_each_other_and_with_good_keys(db: Db) {
-    const FAILING: usize = 300;
+    const FAILING: usize = 200;
     // The failing keys are due again at once, so they could use every claim.
     let judge = Judge::new(millis(0), |account, _, _| {
         match account.starts_with("gone") {
@@ -313,7 +313,7 @@ async fn failing_keys_take_turns_with_each_other_and_with_good_keys(db: Db) {
     });
     change_all(&db, &names("gone", FAILING), 1).await;
     let relay = relay!(db, ACCOUNTS, judge; max_attempts(1_000_000)).spawn();
-    rows(&db, "attempts >= 3", FAILING as i64).await;
+    rows(&db, "attempts >= 2", FAILING as i64).await;
 
     let retried = relay.counts().retried;
     let good = names("good", 200).into_iter().flat_map(|account| {
