@@ -42,7 +42,7 @@ pub enum Standing {
         /// When the next attempt is due.
         until: SystemTime,
     },
-    /// The message's topic is [paused](Outbox::pause).
+    /// The message's topic is [paused](crate::Outbox::pause).
     Paused {
         /// The reason that the operator gave.
         reason: Option<String>,
