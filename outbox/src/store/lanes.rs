@@ -291,7 +291,7 @@ impl OrderedClaim {
     #[cfg(feature = "postgres")]
     pub(super) fn is_simple(&self) -> bool {
         let all = self.places.iter().map(|place| place.limit).sum::<u32>();
-        let is_simple = |place: &Place| !place.was_written && !place.is_line();
+        let is_simple = |place: &Place| !place.was_written && place.blocked_key.is_none();
         all <= self.limit && self.places.iter().all(is_simple)
     }
 }
@@ -313,12 +313,6 @@ pub(crate) struct Place {
     pub(crate) blocked_key: Option<LaneKey>,
     /// At least 1.
     pub(crate) limit: u32,
-}
-
-impl Place {
-    pub(super) fn is_line(&self) -> bool {
-        self.blocked_key.is_some()
-    }
 }
 
 /// A claimed row, and the version of its payload.

@@ -108,7 +108,7 @@ async fn due(
     let statements = &outbox.mysql().lanes;
     let parts = [(None, None), (Some(place.number), place.blocked_key)];
     let (probe, routes) = survey(outbox, &mut *tx, claim.queue, &parts, claim.cutoff).await?;
-    if place.is_line() {
+    if place.blocked_key.is_some() {
         let lines = for_routes(&statements.lines, &mut *tx, &routes).await?;
         for (route, line) in routes.iter().zip(&lines) {
             if route.lane.is_some() && line.flag(0)? {

@@ -13,12 +13,9 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        COUNTED, DbTime, Entry, Executor, FirstInLine, KeptLane, Lanes, Line, On, OrderedClaim,
-        OrderedRow, Prepared, Restored, Restorer,
-        lanes::{FirstInLane, LaneProbe},
-        row::Columns as _,
-        sql::statements,
-        subscribers::FreshInOrder,
+        COUNTED, DbTime, Entry, Executor, FirstInLane, FirstInLine, KeptLane, LaneProbe, Lanes,
+        Line, On, OrderedClaim, OrderedRow, Prepared, Restored, Restorer, row::Columns as _,
+        sql::statements, subscribers::FreshInOrder,
     },
     Connected, Query,
     claim::data_version,
