@@ -144,7 +144,12 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             for (number, limit) in lanes.iter().zip(room.limits.iter().copied()) {
                 match &claimed[*number] {
                     lane if lane.is_careful => careful.push(*number),
-                    _ if limit == 0 => next.push(*number),
+                    _ if limit == 0 => {
+                        // The lane has due rows but no room. Its rows in flight may be settled before this round ends, and a drain
+                        // must not take that for the end.
+                        (self.waits, self.is_held_back) = (true, true);
+                        next.push(*number);
+                    }
                     // The lane may have more rows.
                     lane if lane.rows >= limit || all >= room.limit => last.push(*number),
                     _ => {}
