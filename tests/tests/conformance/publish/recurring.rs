@@ -7,7 +7,9 @@ use std::{
 
 use outbox::{Delivery, HandlerError, Health, Schedule, State, Tick, schedule, testing::Kit};
 use outbox_tests::{
-    Db, Recorder, eventually, on_every_database, relay, trace, try_relay,
+    Db, Recorder, eventually,
+    keys::Keys,
+    on_every_database, relay, trace, try_relay,
     wait::{LONG, secs, within},
 };
 use tokio::sync::Mutex;
@@ -31,6 +33,7 @@ on_every_database! {
         a_tick_whose_message_cannot_be_built_blocks_no_other_message,
         a_tick_whose_message_cannot_be_built_blocks_no_earlier_tick,
         an_invalid_schedule_is_rejected,
+        a_sealed_type_is_scheduled_only_with_a_seal,
         a_second_schedule_adds_to_the_first,
         a_relay_logs_scheduled_topics_that_have_no_handler,
         missed_ticks_are_counted,
@@ -329,6 +332,41 @@ async fn an_invalid_schedule_is_rejected(db: Db) {
         assert!(error.contains(expected), "{error}");
         assert!(error.contains("recurring.rs:"), "it says where: {error}");
     }
+}
+
+#[outbox::message(topic = "lab.day", sealed)]
+struct SecretDay {
+    day: String,
+}
+
+impl From<Tick> for SecretDay {
+    fn from(tick: Tick) -> Self {
+        let Day { day } = tick.into();
+        Self { day }
+    }
+}
+
+async fn a_sealed_type_is_scheduled_only_with_a_seal(db: Db) {
+    let secret = || {
+        far_away(
+            schedule![SecretDay at "0 0 1 1 *" in "UTC"],
+            schedule![SecretDay at "0 0 1 7 *" in "UTC"],
+        )
+    };
+    // A dead letter keeps the row, which shows how it was stored.
+    let dying = Recorder::new(|_| async { Err(HandlerError::dead_letter("never")) });
+    let error = try_relay!(db, ROUTER, dying; schedule(secret())).expect_err("it has no seal");
+    assert!(error.is_config(), "{error}");
+    assert!(error.to_string().contains("are `sealed`"), "{error}");
+
+    let sealing = Keys::named("2026").outbox(&db);
+    let relay = relay!(db, ROUTER, dying; outbox(&sealing), schedule(secret()));
+    drained(&relay).await;
+    let kit = Kit::new(relay.clone());
+    kit.advance(YEAR).await.expect("the clock moves");
+    drained(&relay).await;
+    assert_eq!(dying.calls().len(), 1);
+    assert_eq!(db.count("sealed").await, 1);
 }
 
 async fn a_second_schedule_adds_to_the_first(db: Db) {
