@@ -22,9 +22,9 @@ pub(super) struct Suspects {
     of: HashMap<Uuid, Suspect>,
     /// The latest start of an attempt that succeeded, and the latest end of one.
     success: Option<(Instant, Instant)>,
-    /// The latest message that was unavailable again although others had passed. While it is a suspect, only a part of the
-    /// dependency seems to be unavailable, such as one partition.
-    witness: Option<Uuid>,
+    /// The latest message that was reported as unavailable again after others had succeeded. This suggests that only a part of the
+    /// dependency is down, such as one partition, until the message is removed from `of`.
+    partial_outage: Option<Uuid>,
     swept_at: Option<Instant>,
 }
 
@@ -111,9 +111,12 @@ impl Suspects {
                 let since = |(_, ended)| ended > suspect.first_failure;
                 suspect.others_passed |= others_passed || self.success.is_some_and(since);
                 if known.is_some() && suspect.others_passed {
-                    self.witness = Some(attempt.message);
+                    self.partial_outage = Some(attempt.message);
                 }
-                match self.witness.is_some_and(|it| self.of.contains_key(&it)) {
+                match self
+                    .partial_outage
+                    .is_some_and(|it| self.of.contains_key(&it))
+                {
                     true => doubtful,
                     false => Finding::Outage,
                 }
