@@ -102,7 +102,8 @@ impl DeadLetters {
     ///
     /// # Errors
     ///
-    /// [`Error::is_invalid`] or [`Error::is_too_large`] if the message is rejected; nothing is written in that case. For other
+    /// [`Error::is_invalid`] or [`Error::is_too_large`] if the message is rejected, for example because its type is
+    /// [`sealed`](crate::docs::sealing) and the dead letter is stored unencrypted. Nothing is written in that case. For other
     /// errors, see [`list`](Self::list).
     pub async fn redrive_with<M: Message>(self, id: Uuid, message: &M) -> Result<bool, Error> {
         let contents = Contents::of(message, self.max_payload)?;

@@ -217,7 +217,8 @@ impl Outbox {
     /// * [`Error::is_invalid`] if the message fails its validation rules, contains infinity or NaN (which JSON can't represent), or
     ///   nests arrays and objects more than 127 levels deep (100 on MySQL, 31 on MariaDB before 12.2).
     /// * [`Error::is_too_large`] if the payload or the headers exceed a size limit.
-    /// * [`Error::is_config`] if an option is invalid, such as a delay of more than 100 years.
+    /// * [`Error::is_config`] if an option is invalid, such as a delay of more than 100 years, or if the message's type is
+    ///   [`sealed`](crate::docs::sealing) and the outbox has no seal.
     ///
     /// After these errors, you must roll the transaction back:
     ///
