@@ -19,6 +19,8 @@
 -- expires_after_ms   How long after that time the message expires.
 -- on_expiry          'dead', 'delete', or 'deliver' if a redrive has lifted the expiry.
 -- late_replacements  Set if the message was published as a replacement: how many times in a row it was replaced while overdue.
+-- dedup_window_ms    How long the id and the dedup key are remembered after the delivery.
+-- remembered_until   The end of that time, once the payload is gone.
 -- erased_at          When an operator erased the contents.
 SET @outbox_step = IF(NOT EXISTS (SELECT 1 FROM information_schema.columns
     WHERE table_schema = DATABASE() AND table_name = 'outbox' AND column_name = 'subscriber'),
@@ -39,6 +41,8 @@ SET @outbox_step = IF(NOT EXISTS (SELECT 1 FROM information_schema.columns
         ADD COLUMN `expires_after_ms` BIGINT,
         ADD COLUMN `on_expiry` VARCHAR(16) CHARACTER SET ascii COLLATE ascii_bin,
         ADD COLUMN `late_replacements` INT,
+        ADD COLUMN `dedup_window_ms` BIGINT,
+        ADD COLUMN `remembered_until` DATETIME(6),
         ADD COLUMN `erased_at` DATETIME(6)',
     'DO 0');
 PREPARE outbox_step FROM @outbox_step;
@@ -103,7 +107,9 @@ CREATE TABLE IF NOT EXISTS `outbox_settings` (
 CREATE TABLE IF NOT EXISTS `outbox_topics` (
     `topic` VARCHAR(255) CHARACTER SET ascii COLLATE ascii_bin NOT NULL PRIMARY KEY,
     `ordered` BOOLEAN NOT NULL DEFAULT FALSE,
-    `has_unnamed_handler` BOOLEAN NOT NULL DEFAULT FALSE
+    `has_unnamed_handler` BOOLEAN NOT NULL DEFAULT FALSE,
+    -- The topics of a group share one order for each key.
+    `order_group` VARCHAR(255) CHARACTER SET ascii COLLATE ascii_bin
 ) ENGINE = InnoDB;
 
 -- Which relay holds each lane of an ordered topic, and until when.

@@ -10,6 +10,7 @@ SET @outbox_step = IF(NOT EXISTS (SELECT 1 FROM information_schema.statistics
     'ALTER TABLE `outbox`
         ADD KEY `route` (`topic`, `subscriber`, `lane`, `blocked_key`, `version`, `sealed`, `share`, `phase`, `phase_at`, `seq`, `id`),
         ADD KEY `copies` (`message_id`),
+        ADD KEY `remembered` (`remembered_until`),
         DROP KEY `dedup`,
         ADD UNIQUE KEY `dedup` (`topic`, `dedup_key`, `subscriber` DESC),
         LOCK = NONE',

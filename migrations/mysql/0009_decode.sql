@@ -28,6 +28,7 @@ COMMIT;
 CREATE OR REPLACE SQL SECURITY INVOKER VIEW `outbox_status` AS
 SELECT o.`id`, o.`topic`, o.`subscriber`, o.`key`, o.`version`, o.`state`,
     CASE
+        WHEN o.`remembered_until` IS NOT NULL THEN 'delivered, and remembered until its dedup window ends'
         WHEN o.`state` = 'delivered' THEN 'delivered, and kept until it is purged'
         WHEN o.`state` = 'dead' AND o.`blocked_key` <> 0 THEN 'dead letter that blocks its key: waiting for an operator'
         WHEN o.`state` = 'dead' THEN 'dead letter: waiting for an operator'

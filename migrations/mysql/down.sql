@@ -12,6 +12,7 @@ SET @outbox_refusal = IF(EXISTS (SELECT 1 FROM `outbox_history` WHERE `version` 
         FROM `outbox` WHERE INSTR(`topic`, '@') > 0 OR INSTR(`topic`, '/') > 0),
     (SELECT CONCAT('format 6 cannot hold an ordered topic whose name with its subscriber exceeds 235 bytes: topic ', MIN(`topic`))
         FROM `outbox` WHERE `lane` > 0 AND LENGTH(`topic`) + IF(`subscriber` = '', 0, 1 + LENGTH(`subscriber`)) > 235),
+    (SELECT CONCAT('format 6 cannot hold a dedup window: topic ', MIN(`topic`)) FROM `outbox` WHERE `dedup_window_ms` IS NOT NULL),
     (SELECT CONCAT('format 6 cannot hold the order of waiting messages with the same key and due time: topic ', MIN(tied.`topic`))
         FROM (SELECT `topic`, `id`,
                 LAG(`id`) OVER (PARTITION BY `topic`, `subscriber`, `key`, `available_at` ORDER BY `seq`, `id`) AS earlier
@@ -27,7 +28,7 @@ COMMIT;
 -- A newer relay that still runs cannot claim without these indexes.
 SET @outbox_step = IF(EXISTS (SELECT 1 FROM information_schema.statistics
     WHERE table_schema = DATABASE() AND table_name = 'outbox' AND index_name = 'route'),
-    'ALTER TABLE `outbox` DROP KEY `route`, DROP KEY `copies`, LOCK = NONE',
+    'ALTER TABLE `outbox` DROP KEY `route`, DROP KEY `copies`, DROP KEY `remembered`, LOCK = NONE',
     'DO 0');
 PREPARE outbox_step FROM @outbox_step;
 EXECUTE outbox_step;
@@ -198,7 +199,7 @@ ALTER TABLE `outbox`
     DROP COLUMN `seq`, DROP COLUMN `fencing_token`, DROP COLUMN `claimed_by`, DROP COLUMN `retry_at`, DROP COLUMN `message_id`,
     DROP COLUMN `copies`, DROP COLUMN `subscribers_as_of`,
     DROP COLUMN `expires_from`, DROP COLUMN `expires_after_ms`, DROP COLUMN `on_expiry`,
-    DROP COLUMN `late_replacements`, DROP COLUMN `erased_at`;
+    DROP COLUMN `late_replacements`, DROP COLUMN `dedup_window_ms`, DROP COLUMN `remembered_until`, DROP COLUMN `erased_at`;
 ALTER TABLE `outbox_relays` DROP COLUMN `name`, DROP COLUMN `unavailable`, DROP COLUMN `knows`;
 ALTER TABLE `outbox_discarded` DROP COLUMN `subscriber`, DROP COLUMN `message_id`;
 ALTER TABLE `outbox_journal` DROP COLUMN `subscriber`;

@@ -32,7 +32,9 @@ CREATE TABLE "public"."outbox_settings" (
 CREATE TABLE "public"."outbox_topics" (
     "topic" text COLLATE "C" PRIMARY KEY,
     "ordered" boolean NOT NULL DEFAULT false,
-    "has_unnamed_handler" boolean NOT NULL DEFAULT false
+    "has_unnamed_handler" boolean NOT NULL DEFAULT false,
+    -- The topics of a group share one order for each key.
+    "order_group" text COLLATE "C"
 );
 
 -- The lanes of ordered topics. One relay at a time holds a lane, and delivers its messages.
@@ -101,6 +103,9 @@ ALTER TABLE "public"."outbox"
     ADD COLUMN "on_expiry" text,
     -- How often the message was replaced while it was overdue. NULL unless it was published by `replace`.
     ADD COLUMN "late_replacements" integer,
+    -- How long the id and the dedup key are remembered after the delivery, and the end of that time once the payload is gone.
+    ADD COLUMN "dedup_window_ms" bigint,
+    ADD COLUMN "remembered_until" timestamptz,
     -- When an operator erased the payload, the key and the headers.
     ADD COLUMN "erased_at" timestamptz;
 

@@ -12,6 +12,7 @@
 --> CREATE INDEX CONCURRENTLY IF NOT EXISTS "outbox_kept" ON "public"."outbox" ("topic" COLLATE "C", "subscriber", "lane", "blocked_key", "version", "sealed", "share", (coalesce("settled_at", "created_at")), "id") WHERE "state" = 'delivered';
 --> CREATE UNIQUE INDEX CONCURRENTLY IF NOT EXISTS "outbox_dedup_keys" ON "public"."outbox" ("topic" COLLATE "C", "dedup_key" COLLATE "C", "subscriber") WHERE "dedup_key" IS NOT NULL;
 --> CREATE INDEX CONCURRENTLY IF NOT EXISTS "outbox_copies" ON "public"."outbox" ("message_id") WHERE "message_id" IS NOT NULL;
+--> CREATE INDEX CONCURRENTLY IF NOT EXISTS "outbox_remembered" ON "public"."outbox" ("remembered_until") WHERE "remembered_until" IS NOT NULL;
 
 -- The rules for a message's row. A row that a relay could not read would stop its whole route, so the table rejects it.
 --
@@ -69,7 +70,8 @@ BEGIN
     IF EXISTS (SELECT FROM pg_index WHERE indrelid = '"public"."outbox"'::regclass AND NOT indisvalid AND indexrelid IN (
         to_regclass('"public"."outbox_waiting"'), to_regclass('"public"."outbox_in_lanes"'), to_regclass('"public"."outbox_leases"'),
         to_regclass('"public"."outbox_dead_routes"'), to_regclass('"public"."outbox_kept"'),
-        to_regclass('"public"."outbox_dedup_keys"'), to_regclass('"public"."outbox_copies"')))
+        to_regclass('"public"."outbox_dedup_keys"'), to_regclass('"public"."outbox_copies"'),
+        to_regclass('"public"."outbox_remembered"')))
     THEN
         RAISE 'an index build on "public"."outbox" was interrupted: drop the invalid index, and run this script again';
     END IF;
@@ -109,6 +111,10 @@ CREATE UNIQUE INDEX IF NOT EXISTS "outbox_dedup_keys" ON "public"."outbox"
 CREATE INDEX IF NOT EXISTS "outbox_copies" ON "public"."outbox"
     ("message_id")
     WHERE "message_id" IS NOT NULL;
+
+CREATE INDEX IF NOT EXISTS "outbox_remembered" ON "public"."outbox"
+    ("remembered_until")
+    WHERE "remembered_until" IS NOT NULL;
 
 DROP INDEX IF EXISTS "public"."outbox_claim", "public"."outbox_lease", "public"."outbox_dead_route", "public"."outbox_delivered",
     "public"."outbox_dedup", "public"."outbox_claim_c", "public"."outbox_lease_c", "public"."outbox_dead_route_c",

@@ -24,6 +24,7 @@ WHERE "version" BETWEEN 2140010000 AND 2141169999 AND "version" % 1000000 / 1000
 CREATE VIEW "public"."outbox_status" AS
 SELECT o."id", o."topic", o."subscriber", o."key", o."version", o."state",
     CASE
+        WHEN o."remembered_until" IS NOT NULL THEN 'delivered, and remembered until its dedup window ends'
         WHEN o."state" = 'delivered' THEN 'delivered, and kept until it is purged'
         WHEN o."state" = 'dead' AND o."blocked_key" <> 0 THEN 'dead letter that blocks its key: waiting for an operator'
         WHEN o."state" = 'dead' THEN 'dead letter: waiting for an operator'
@@ -59,7 +60,7 @@ LEFT JOIN "public"."outbox_lanes" AS lane
 CREATE OR REPLACE FUNCTION "public"."outbox_publish"(
     topic text, payload json, key text DEFAULT NULL, version integer DEFAULT 1, id uuid DEFAULT NULL, headers json DEFAULT NULL,
     dedup_key text DEFAULT NULL, delay interval DEFAULT NULL, expires_after interval DEFAULT NULL, on_expiry text DEFAULT 'dead',
-    wake boolean DEFAULT true
+    wake boolean DEFAULT true, dedup_window interval DEFAULT NULL
 ) RETURNS uuid LANGUAGE plpgsql AS $$
 #variable_conflict use_variable
 DECLARE
@@ -76,6 +77,8 @@ BEGIN
         WHEN json_typeof(headers) <> 'object' THEN 'headers must be a JSON object'
         WHEN delay < interval '0' THEN 'delay must not be negative'
         WHEN expires_after <= interval '0' THEN 'expires_after must be positive'
+        WHEN dedup_window <= interval '0' THEN 'dedup_window must be positive'
+        WHEN dedup_window IS NOT NULL AND id IS NULL AND dedup_key IS NULL THEN 'dedup_window needs an id or a dedup_key'
         WHEN on_expiry IS NULL OR on_expiry NOT IN ('dead', 'delete') THEN 'on_expiry must be dead or delete'
     END;
     IF broken IS NULL AND headers IS NOT NULL THEN
@@ -100,9 +103,10 @@ BEGIN
     PERFORM pg_current_xact_id();
     due := clock_timestamp() + coalesce(delay, interval '0');
     INSERT INTO "public"."outbox" ("id", "topic", "version", "key", "payload", "headers", "dedup_key", "available_at",
-        "expires_from", "expires_after_ms", "on_expiry")
+        "expires_from", "expires_after_ms", "on_expiry", "dedup_window_ms")
     VALUES (id, topic, version, key, payload, headers, dedup_key, due, CASE WHEN expires_after IS NOT NULL THEN due END,
-        ceil(extract(epoch FROM expires_after) * 1000), CASE WHEN expires_after IS NOT NULL THEN on_expiry END)
+        ceil(extract(epoch FROM expires_after) * 1000), CASE WHEN expires_after IS NOT NULL THEN on_expiry END,
+        ceil(extract(epoch FROM dedup_window) * 1000))
     ON CONFLICT DO NOTHING;
     IF NOT FOUND THEN
         RETURN NULL;
@@ -118,8 +122,8 @@ END
 $$;
 
 -- The function has the privileges of its caller.
-GRANT EXECUTE ON FUNCTION "public"."outbox_publish"(text, json, text, integer, uuid, json, text, interval, interval, text, boolean)
-    TO PUBLIC;
+GRANT EXECUTE ON FUNCTION "public"."outbox_publish"(
+    text, json, text, integer, uuid, json, text, interval, interval, text, boolean, interval) TO PUBLIC;
 
 -- Whoever can read the messages and the pauses can read the view. Before Postgres 15 a view always has the privileges of its owner,
 -- and would bypass row-level security, so a table that uses it gets no grants.
@@ -137,7 +141,7 @@ BEGIN
         EXECUTE format('ALTER VIEW "public"."outbox_status" OWNER TO %s', messages.relowner::regrole);
         FOR routine IN SELECT oid FROM pg_proc WHERE oid IN (
             to_regprocedure('"public"."outbox_publish"'
-                || '(text, json, text, integer, uuid, json, text, interval, interval, text, boolean)'),
+                || '(text, json, text, integer, uuid, json, text, interval, interval, text, boolean, interval)'),
             to_regprocedure('"public"."outbox_has_copies"(uuid)'), to_regprocedure('"public"."outbox_queue_hash"(text, text)'),
             to_regproc('"public"."outbox_check"'), to_regproc('"public"."outbox_decode"'), to_regproc('"public"."outbox_gate"'))
         LOOP

@@ -1,8 +1,8 @@
 -- Takes the tables from format 9 back to format 6. Stop all programs that use format 9 first, and run this in one transaction. It
 -- rewrites the rows and builds the old indexes, and publishers wait for it.
 --
--- Format 6 has no columns for `claimed_by`, `copies`, `subscribers_as_of` and `erased_at`, or for which topics are ordered. Those
--- facts are lost.
+-- Format 6 has no columns for `claimed_by`, `copies`, `subscribers_as_of` and `erased_at`, or for which topics are ordered or grouped.
+-- Those facts are lost.
 
 DO $$
 BEGIN
@@ -27,6 +27,7 @@ BEGIN
                     THEN 'a version above 9999 with a seal or a tenant'
                 WHEN "version" BETWEEN 2140010000 AND 2141169999 THEN 'a version that format 6 would read as a seal or a tenant'
                 WHEN "topic" ~ '[@/]' THEN 'a topic that format 6 would read as a lane or a subscriber'
+                WHEN "dedup_window_ms" IS NOT NULL THEN 'a dedup window'
             END AS problem
             FROM "public"."outbox"
             UNION ALL
@@ -48,12 +49,12 @@ END
 $$;
 
 DROP VIEW "public"."outbox_status";
-DROP FUNCTION "public"."outbox_publish"(text, json, text, integer, uuid, json, text, interval, interval, text, boolean),
+DROP FUNCTION "public"."outbox_publish"(text, json, text, integer, uuid, json, text, interval, interval, text, boolean, interval),
     "public"."outbox_has_copies"(uuid);
 DROP FUNCTION IF EXISTS "public"."outbox_decode", "public"."outbox_gate" CASCADE;
 DROP INDEX IF EXISTS "public"."outbox_old_dedup";
 DROP INDEX "public"."outbox_waiting", "public"."outbox_in_lanes", "public"."outbox_leases", "public"."outbox_dead_routes",
-    "public"."outbox_kept", "public"."outbox_dedup_keys", "public"."outbox_copies";
+    "public"."outbox_kept", "public"."outbox_dedup_keys", "public"."outbox_copies", "public"."outbox_remembered";
 DROP FUNCTION "public"."outbox_queue_hash"(text, text);
 ALTER TABLE "public"."outbox" ADD COLUMN IF NOT EXISTS "token" uuid;
 DROP FUNCTION "public"."outbox_check" CASCADE;
@@ -101,6 +102,7 @@ ALTER TABLE "public"."outbox"
     DROP COLUMN "seq", DROP COLUMN "fencing_token", DROP COLUMN "claimed_by", DROP COLUMN "retry_at", DROP COLUMN "message_id",
     DROP COLUMN "copies", DROP COLUMN "expires_from", DROP COLUMN "expires_after_ms", DROP COLUMN "on_expiry",
     DROP COLUMN "late_replacements", DROP COLUMN "erased_at", DROP COLUMN "subscribers_as_of",
+    DROP COLUMN "dedup_window_ms", DROP COLUMN "remembered_until",
     ADD CHECK ("version" >= 1),
     ADD CHECK (json_typeof("headers") = 'object'),
     ADD CHECK ("state" IN ('pending', 'processing', 'delivered', 'dead')),

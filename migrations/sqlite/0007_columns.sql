@@ -29,6 +29,9 @@ ALTER TABLE "main"."outbox" ADD COLUMN "expires_after_ms" INTEGER;
 ALTER TABLE "main"."outbox" ADD COLUMN "on_expiry" TEXT;
 -- Set if `replace` published the message: how many times in a row it was replaced while it was overdue.
 ALTER TABLE "main"."outbox" ADD COLUMN "late_replacements" INTEGER;
+-- How long the id and the dedup key are remembered after the delivery, and the end of that time once the payload is gone.
+ALTER TABLE "main"."outbox" ADD COLUMN "dedup_window_ms" INTEGER;
+ALTER TABLE "main"."outbox" ADD COLUMN "remembered_until" INTEGER;
 -- When an operator erased the contents.
 --
 -- SQLite reads the whole table for each added column that has a constraint, so this column carries the constraints of all the others.
@@ -53,6 +56,9 @@ ALTER TABLE "main"."outbox" ADD COLUMN "erased_at" INTEGER
         ("expires_from" IS NULL OR (typeof("expires_from") = 'integer' AND "expires_from" BETWEEN 0 AND 253402300799999))
         AND ("expires_after_ms" IS NULL OR (typeof("expires_after_ms") = 'integer' AND "expires_after_ms" >= 0))
         AND ("on_expiry" IS NULL OR "on_expiry" = 'dead' OR "on_expiry" = 'delete' OR "on_expiry" = 'deliver'))
+    CONSTRAINT "outbox_dedup_window" CHECK (
+        ("dedup_window_ms" IS NULL OR typeof("dedup_window_ms") = 'integer')
+        AND ("remembered_until" IS NULL OR typeof("remembered_until") = 'integer'))
     CONSTRAINT "outbox_erased_at" CHECK (
         "erased_at" IS NULL OR (typeof("erased_at") = 'integer' AND "erased_at" BETWEEN 0 AND 253402300799999));
 
@@ -99,7 +105,9 @@ CREATE TABLE "main"."outbox_settings" (
 CREATE TABLE "main"."outbox_topics" (
     "topic" TEXT PRIMARY KEY NOT NULL,
     "ordered" INTEGER NOT NULL DEFAULT 0 CHECK ("ordered" IN (0, 1)),
-    "has_unnamed_handler" INTEGER NOT NULL DEFAULT 0 CHECK ("has_unnamed_handler" IN (0, 1))
+    "has_unnamed_handler" INTEGER NOT NULL DEFAULT 0 CHECK ("has_unnamed_handler" IN (0, 1)),
+    -- The topics of a group share one order for each key.
+    "order_group" TEXT
 );
 
 -- Which relay holds each lane of an ordered topic, and until when.

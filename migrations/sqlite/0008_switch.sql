@@ -4,6 +4,8 @@
 -- and probes and the purge lock the tables "outbox_paused" and "outbox_duties". The purge of format 6 names indexes that are dropped.
 -- The DELETE of a format 2 purge names nothing that can go, so a relay that took the purge lock before this migration can
 -- still delete one chunk of rows that are past its retention.
+--
+-- `outbox::migrate` first builds each index in a transaction of its own, so that publishers can continue in between.
 
 -- The fencing token: drawn at random by each claim, and cleared by each settle.
 ALTER TABLE "main"."outbox" RENAME COLUMN "token" TO "fencing_token";
@@ -16,36 +18,40 @@ DROP INDEX "main"."outbox_delivered";
 DROP INDEX "main"."outbox_dedup";
 
 -- Rows that can be claimed, in claim order for each route.
-CREATE INDEX "main"."outbox_waiting"
+CREATE INDEX IF NOT EXISTS "main"."outbox_waiting"
     ON "outbox" ("topic", "subscriber", "lane", "blocked_key", "version", "sealed", "share", "available_at", "id")
     WHERE "state" = 'pending' AND "unsettled" = 0;
 
 -- Rows that were claimed and not settled, where relays look for expired leases.
-CREATE INDEX "main"."outbox_leases"
+CREATE INDEX IF NOT EXISTS "main"."outbox_leases"
     ON "outbox" ("topic", "subscriber", "lane", "blocked_key", "version", "sealed", "share", "leased_until")
     WHERE "unsettled" > 0;
 
 -- Dead letters by time, and by route. A row that was settled by hand may lack "settled_at".
-CREATE INDEX "main"."outbox_died" ON "outbox" ((ifnull("settled_at", "created_at")), "id")
+CREATE INDEX IF NOT EXISTS "main"."outbox_died" ON "outbox" ((ifnull("settled_at", "created_at")), "id")
     WHERE "state" = 'dead';
 
-CREATE INDEX "main"."outbox_dead_routes"
+CREATE INDEX IF NOT EXISTS "main"."outbox_dead_routes"
     ON "outbox" ("topic", "subscriber", "lane", "blocked_key", "version", "sealed", "share",
         (ifnull("settled_at", "created_at")), "id")
     WHERE "state" = 'dead';
 
 -- Delivered rows that are kept until they are purged.
-CREATE INDEX "main"."outbox_kept"
+CREATE INDEX IF NOT EXISTS "main"."outbox_kept"
     ON "outbox" ("topic", "subscriber", "lane", "blocked_key", "version", "sealed", "share",
         (ifnull("settled_at", "created_at")), "id")
     WHERE "state" = 'delivered';
 
-CREATE UNIQUE INDEX "main"."outbox_dedup_keys" ON "outbox" ("topic", "dedup_key", "subscriber")
+CREATE UNIQUE INDEX IF NOT EXISTS "main"."outbox_dedup_keys" ON "outbox" ("topic", "dedup_key", "subscriber")
     WHERE "dedup_key" IS NOT NULL;
 
 -- The subscribers' copies of a message.
-CREATE INDEX "main"."outbox_copies" ON "outbox" ("message_id")
+CREATE INDEX IF NOT EXISTS "main"."outbox_copies" ON "outbox" ("message_id")
     WHERE "message_id" IS NOT NULL;
+
+-- Delivered messages that are only remembered, by the end of their dedup window.
+CREATE INDEX IF NOT EXISTS "main"."outbox_remembered" ON "outbox" ("remembered_until")
+    WHERE "remembered_until" IS NOT NULL;
 
 DROP TRIGGER "main"."outbox_subscribed";
 ALTER TABLE "main"."outbox_subscribers" RENAME COLUMN "name" TO "subscriber";

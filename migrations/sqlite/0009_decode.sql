@@ -1,8 +1,9 @@
 -- Decodes the stored rows, and adds a view that shows what each message is waiting for.
 
 -- The transition's trigger decodes a row whenever its headers are set. A new database has no trigger, and no rows.
+-- `outbox::migrate` first runs this UPDATE in chunks, so that little is left for it here.
 UPDATE "main"."outbox" SET "headers" = "headers"
-WHERE "topic" GLOB '*[@/]*' OR "version" BETWEEN 2140010000 AND 2141169999 OR instr("headers", 'outbox-') > 0;
+WHERE ("topic" GLOB '*[@/]*' OR "version" BETWEEN 2140010000 AND 2141169999 OR instr("headers", 'outbox-') > 0);
 
 -- A copy from format 6 is ordered by its own rowid, and a new copy by the rowid of its original, which may be lower. Messages that
 -- still wait for their fan-out get a higher number, so that their copies follow the older copies of the same millisecond.
@@ -29,6 +30,7 @@ WHERE "topic" GLOB '?*@*' AND "topic" NOT GLOB '*@*@*' AND "topic" NOT GLOB '*[^
 CREATE VIEW "main"."outbox_status" AS
 SELECT o.id, o.topic, o.subscriber, o.key, o.version, o.state,
     CASE
+        WHEN o.remembered_until IS NOT NULL THEN 'delivered, and remembered until its dedup window ends'
         WHEN o.state = 'delivered' THEN 'delivered, and kept until it is purged'
         WHEN o.state = 'dead' AND o.blocked_key <> 0 THEN 'dead letter that blocks its key: waiting for an operator'
         WHEN o.state = 'dead' THEN 'dead letter: waiting for an operator'

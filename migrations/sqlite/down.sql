@@ -1,7 +1,7 @@
 -- Returns the tables to format 6. First stop every relay and publisher of the newer release. The script needs SQLite 3.35 or later.
 --
 -- It changes nothing if the tables hold data that format 6 cannot hold. Format 6 does not record which relay claimed a message, the
--- details of its fan-out, when it was erased, or which topics are ordered. Those facts are lost.
+-- details of its fan-out, when it was erased, or which topics are ordered or grouped. Those facts are lost.
 
 DROP TABLE IF EXISTS temp."outbox_refused";
 
@@ -17,6 +17,9 @@ FROM "main"."outbox" WHERE version BETWEEN 2140010000 AND 2141169999
 UNION
 SELECT 'format 6 cannot hold a topic that contains @ or /: topic ' || topic
 FROM "main"."outbox" WHERE topic GLOB '*[@/]*'
+UNION
+SELECT 'format 6 cannot hold a dedup window: topic ' || topic
+FROM "main"."outbox" WHERE dedup_window_ms IS NOT NULL
 UNION
 SELECT 'format 6 cannot hold the order of waiting messages with the same key and due time: topic ' || topic
 FROM (
@@ -47,6 +50,7 @@ DROP INDEX "main"."outbox_dead_routes";
 DROP INDEX "main"."outbox_kept";
 DROP INDEX "main"."outbox_dedup_keys";
 DROP INDEX "main"."outbox_copies";
+DROP INDEX "main"."outbox_remembered";
 
 -- A header that plain SQL has set provides the parts of an expiry that the columns lack.
 UPDATE "main"."outbox"
@@ -144,6 +148,8 @@ ALTER TABLE "main"."outbox_journal" DROP COLUMN "subscriber";
 
 -- This column goes first, because it carries the constraints of the others.
 ALTER TABLE "main"."outbox" DROP COLUMN "erased_at";
+ALTER TABLE "main"."outbox" DROP COLUMN "remembered_until";
+ALTER TABLE "main"."outbox" DROP COLUMN "dedup_window_ms";
 ALTER TABLE "main"."outbox" DROP COLUMN "late_replacements";
 ALTER TABLE "main"."outbox" DROP COLUMN "on_expiry";
 ALTER TABLE "main"."outbox" DROP COLUMN "expires_after_ms";

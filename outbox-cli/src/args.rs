@@ -97,6 +97,7 @@ pub(crate) enum Command {
     Keys(Keys),
     PassOver(PassOver),
     Unorder(Unorder),
+    Ungroup(Ungroup),
     Subscribers(Subscribers),
     Unsubscribe(Unsubscribe),
     Replay(Replay),
@@ -372,6 +373,17 @@ pub(crate) struct PassOver {
 #[derive(Debug, Group)]
 #[command(after_help = "Example: outbox unorder accounts.changed")]
 pub(crate) struct Unorder {
+    /// Topic name
+    pub(crate) topic: String,
+}
+
+/// Take a topic out of its order group
+///
+/// The topic stays ordered by itself. Run this before you start relays whose message type has another group or none, because they
+/// refuse to start otherwise.
+#[derive(Debug, Group)]
+#[command(after_help = "Example: outbox ungroup orders.cancelled")]
+pub(crate) struct Ungroup {
     /// Topic name
     pub(crate) topic: String,
 }

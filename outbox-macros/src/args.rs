@@ -9,7 +9,7 @@ use syn::{
 
 use crate::{errors::Errors, span::unraw, suggest::repair};
 
-/// The only argument that accepts a value in parentheses: `ordered(pass)`.
+/// The only argument that accepts values in parentheses: `ordered(pass, group = "orders")`.
 pub(crate) const ORDERED: &str = "ordered";
 
 /// One argument.
@@ -137,9 +137,8 @@ fn parse_one(input: ParseStream<'_>, valid: &[&str]) -> syn::Result<Arg> {
         }
         Some(input.parse()?)
     } else if input.peek(syn::token::Paren) && unraw(&name) == ORDERED {
-        let inner;
-        syn::parenthesized!(inner in input);
-        Some(inner.parse()?)
+        // An expression in parentheses, or a tuple.
+        Some(input.parse()?)
     } else {
         None
     };

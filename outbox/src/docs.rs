@@ -34,6 +34,7 @@ page!(axum, "start/axum.md", needs [], api
 page!(choosing, "start/choosing.md", needs [], api "[`Relay`](crate::Relay), [`Outbox`](crate::Outbox)");
 page!(processes, "handle/processes.md", needs [], api
     "[`Delivery::begin`](crate::Delivery::begin), [`Publication`](crate::Publication), [`Outbox::cancel`](crate::Outbox::cancel)");
+page!(combinations, "reference/combinations.md", needs [], api "[`Publication`](crate::Publication)");
 page!(glossary, "reference/glossary.md", needs [], api "the [crate root](crate)");
 page!(upgrading, "upgrade/upgrading.md", needs [], api "[`migrate`](crate::migrate()), [`check`](crate::check())");
 page!(brokers, "brokers/brokers.md", needs [], api
@@ -51,7 +52,8 @@ page!(sealing, "publish/sealing.md", needs [], api
     "[`Seal`](crate::Seal), [`OutboxBuilder::seal`](crate::OutboxBuilder::seal)");
 page!(order, "publish/order.md", needs [], api
     "[`message`](macro@crate::message), [`Outbox::held_up`](crate::Outbox::held_up), \
-     [`Outbox::pass_over`](crate::Outbox::pass_over), [`Outbox::unorder`](crate::Outbox::unorder)");
+     [`Outbox::pass_over`](crate::Outbox::pass_over), [`Outbox::unorder`](crate::Outbox::unorder), \
+     [`Outbox::ungroup`](crate::Outbox::ungroup)");
 page!(subscribers, "handle/subscribers.md", needs [], api
     "[`Delivery::message_id`](crate::Delivery::message_id), [`Outbox::subscribers`](crate::Outbox::subscribers), \
      [`Outbox::unsubscribe`](crate::Outbox::unsubscribe), [`Outbox::hand_over`](crate::Outbox::hand_over)");

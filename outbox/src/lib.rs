@@ -51,6 +51,7 @@ pub mod relay;
 mod schedule;
 
 // The operator's API, and code that all other modules use.
+mod cause;
 mod config;
 mod error;
 mod meter;

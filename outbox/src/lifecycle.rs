@@ -61,7 +61,13 @@ pub(crate) struct Retry {
     pub(crate) cap: Duration,
     /// The fraction of the delay that is random, from 0 (none) to 1 (all).
     pub(crate) jitter: f64,
+    /// The topic is ordered, so [`CRASHES_IN_ORDER`] applies.
+    pub(crate) is_ordered: bool,
 }
+
+/// An ordered message is dead-lettered after this many crashes in a row, even if it has attempts left. Each crash stops all keys of the
+/// process's lanes until their leases have expired.
+const CRASHES_IN_ORDER: u32 = 3;
 
 /// What a relay does with a message whose earlier claims ended without a settle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +83,10 @@ pub(crate) enum Reclaim {
 impl Retry {
     /// The number of consecutive claims that may end without a settle before the message gets an isolated run.
     fn suspicion(&self) -> u32 {
-        self.max_attempts.saturating_sub(1).clamp(1, 2)
+        match self.is_ordered {
+            true => CRASHES_IN_ORDER - 1,
+            false => self.max_attempts.saturating_sub(1).clamp(1, 2),
+        }
     }
 
     /// Decides what to do with a claimed message, from the row's counters *before* that claim.
@@ -89,11 +98,22 @@ impl Retry {
         let used_up = attempts >= self.max_attempts;
         let ran_alone = unsettled > self.suspicion() || self.max_attempts == 1;
         match (used_up, unsettled) {
+            (_, CRASHES_IN_ORDER..) if self.is_ordered => Reclaim::Dead,
             (true, 0) => Reclaim::Dead,
             (true, _) if ran_alone => Reclaim::Dead,
             (true, _) => Reclaim::Alone,
             (false, _) if unsettled >= self.suspicion() => Reclaim::Alone,
             (false, _) => Reclaim::Run,
+        }
+    }
+
+    /// The text of the dead letter when [`reclaim`](Self::reclaim) gives up on a message with these counters.
+    pub(crate) fn gave_up(&self, attempts: u32, unsettled: u32) -> String {
+        match unsettled {
+            0 => format!("gave up: all {} attempts are used up", self.max_attempts),
+            _ => format!(
+                "gave up after {attempts} attempts: the last one ended without a result (its relay crashed, or lost the lease)"
+            ),
         }
     }
 
@@ -148,6 +168,7 @@ mod tests {
         base: Duration::from_secs(1),
         cap: Duration::from_secs(300),
         jitter: 1.0,
+        is_ordered: false,
     };
 
     #[test]
@@ -201,6 +222,18 @@ mod tests {
             ..RETRY
         };
         assert_eq!(endless.company(u32::MAX - 1, usize::MAX), 1);
+    }
+
+    #[test]
+    fn an_ordered_message_has_one_isolated_run() {
+        let ordered = Retry {
+            is_ordered: true,
+            ..RETRY
+        };
+        assert_eq!(ordered.reclaim(1, 1), Reclaim::Run);
+        assert_eq!(ordered.reclaim(2, 2), Reclaim::Alone);
+        assert_eq!(ordered.reclaim(3, 3), Reclaim::Dead);
+        assert_eq!(RETRY.reclaim(3, 3), Reclaim::Alone);
     }
 
     #[test]

@@ -34,9 +34,27 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     #[doc(hidden)]
     const PATH: &'static str = "";
 
-    /// Whether the messages of a key are delivered in order. Set by `ordered`.
+    /// Whether the messages of a key are delivered in order. Set by `ordered`, or inherited.
     #[doc(hidden)]
-    const ORDER: Order = Order::None;
+    const ORDER: Order = match Self::EARLIER {
+        Some(earlier) if Self::INHERITS_ORDER => earlier.order,
+        _ => Order::None,
+    };
+
+    /// The group whose topics share one order for each key, or an empty string. Set by `ordered(group = "...")`, or inherited.
+    #[doc(hidden)]
+    const ORDER_GROUP: &'static str = match Self::EARLIER {
+        Some(earlier) if Self::INHERITS_ORDER => earlier.group,
+        _ => "",
+    };
+
+    /// Whether the type has an earlier version, a key, no tenant, and no argument `ordered`.
+    #[doc(hidden)]
+    const INHERITS_ORDER: bool = false;
+
+    /// Set by `ordered = false`.
+    #[doc(hidden)]
+    const DECLINES_ORDER: bool = false;
 
     /// How long the message may be attempted. Set by `expires`.
     #[doc(hidden)]

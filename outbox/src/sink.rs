@@ -72,6 +72,15 @@ pub trait Sink: Clone + Send + Sync + 'static {
         name.rsplit("::").next().unwrap_or(name).to_owned()
     }
 
+    /// Names the queue, stream or log to which this sink sends the messages of a topic.
+    ///
+    /// A broker keeps an order only within one of those, so the relay warns at startup if the topics of an
+    /// [order group](crate::docs::order) go to different ones. Default: an empty string, which stands for a single destination.
+    fn destination(&self, topic: &str) -> String {
+        let _ = topic;
+        String::new()
+    }
+
     /// Checks at startup that messages of this topic can be sent, for example that their queue exists. By default, nothing is
     /// checked.
     ///
@@ -426,6 +435,8 @@ pub(crate) struct Exit<S> {
     /// Returns the batch size for a topic.
     pub(crate) batch: fn(&S, &'static str) -> usize,
     pub(crate) check: fn(&S, &'static str) -> BoxFuture<'static, Result<(), HandlerError>>,
+    /// Returns the sink's type, and its destination for a topic.
+    pub(crate) destination: fn(&S, &'static str) -> (&'static str, String),
     pub(crate) examine: fn(Raw<'_>) -> Result<(), Undecodable>,
     pub(crate) deliver: fn(&S, Vec<Outgoing>) -> BoxFuture<'static, ()>,
 }
@@ -451,6 +462,12 @@ impl<S> Exit<S> {
             check: |state, topic| {
                 let sink = K::from_ref(state);
                 Box::pin(async move { sink.check(topic).await })
+            },
+            destination: |state, topic| {
+                (
+                    std::any::type_name::<K>(),
+                    K::destination(&K::from_ref(state), topic),
+                )
             },
             examine,
             deliver: |state, messages| {

@@ -3,6 +3,7 @@
 use crate::{
     Message,
     decode::{Undecodable, decode},
+    lane::Order,
 };
 
 /// A version of a message, linked to the earlier ones that this build still reads.
@@ -14,6 +15,11 @@ pub struct Lineage {
     has_tenant: bool,
     /// Whether this version or an earlier one is declared `sealed`.
     pub(crate) needs_seal: bool,
+    pub(crate) order: Order,
+    /// The order group, or an empty string.
+    pub(crate) group: &'static str,
+    /// Whether this version or an earlier one has `ordered = false`.
+    pub(crate) declines_order: bool,
     earlier: Option<&'static Lineage>,
 }
 
@@ -26,19 +32,17 @@ impl Lineage {
             path: M::PATH,
             has_tenant: M::HAS_TENANT,
             needs_seal: M::SEALED_ONLY || matches!(M::EARLIER, Some(earlier) if earlier.needs_seal),
+            order: M::ORDER,
+            group: M::ORDER_GROUP,
+            declines_order: M::DECLINES_ORDER
+                || matches!(M::EARLIER, Some(earlier) if earlier.declines_order),
             earlier: M::EARLIER,
         }
     }
 
     /// The lineage of a message that did not compile.
     pub(crate) const fn unknown() -> Self {
-        Self {
-            version: 1,
-            path: "",
-            has_tenant: false,
-            needs_seal: false,
-            earlier: None,
-        }
+        Self::of_topic("", 1)
     }
 
     /// The lineage of one version of an untyped topic. The topic serves as its path, which can't equal the path of a message type.
@@ -48,6 +52,9 @@ impl Lineage {
             path: topic,
             has_tenant: false,
             needs_seal: false,
+            order: Order::None,
+            group: "",
+            declines_order: false,
             earlier: None,
         }
     }
@@ -64,6 +71,11 @@ impl Lineage {
     /// Whether any of the versions has a tenant.
     pub(crate) fn has_tenants(&self) -> bool {
         self.has_tenant || self.earlier.is_some_and(Self::has_tenants)
+    }
+
+    /// Whether any of the versions is ordered.
+    pub(crate) fn has_order(&self) -> bool {
+        self.order != Order::None || self.earlier.is_some_and(Self::has_order)
     }
 
     /// The path of the message type that has this version.

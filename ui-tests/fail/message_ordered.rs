@@ -1,4 +1,4 @@
-// An ordered message has a key that is always there.
+// An ordered message has a key that is always there, and its options are valid.
 
 #[outbox::message(topic = "accounts.opened", ordered)]
 struct Opened {
@@ -13,6 +13,12 @@ struct Changed {
 
 #[outbox::message(topic = "accounts.closed", ordered(strictly))]
 struct Closed {
+    #[outbox(key)]
+    account: i64,
+}
+
+#[outbox::message(topic = "accounts.frozen", ordered(group = "Accounts"))]
+struct Frozen {
     #[outbox(key)]
     account: i64,
 }

@@ -105,6 +105,9 @@ pub(crate) fn add_own(
     add("outbox-topic", message.topic());
     add("outbox-message-id", &message.message_id().to_string());
     add("outbox-position", message.position().unwrap_or_default());
+    for name in ["outbox-causation-id", "outbox-correlation-id"] {
+        add(name, message.headers().get(name).map_or("", String::as_str));
+    }
     if source.is_none() {
         add("outbox-version", &version);
         add("outbox-key", key);

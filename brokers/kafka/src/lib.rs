@@ -126,6 +126,10 @@ impl Sink for Kafka {
         BATCH
     }
 
+    fn destination(&self, topic: &str) -> String {
+        (self.topic)(topic)
+    }
+
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
         let name = (self.topic)(topic);
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);

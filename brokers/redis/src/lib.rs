@@ -140,6 +140,10 @@ impl Sink for Redis {
         BATCH
     }
 
+    fn destination(&self, topic: &str) -> String {
+        (self.stream)(topic)
+    }
+
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
         let stream = (self.stream)(topic);
         let mut connection = self.connect().await?;

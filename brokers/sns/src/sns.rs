@@ -92,6 +92,10 @@ impl Sink for Sns {
         BATCH
     }
 
+    fn destination(&self, topic: &str) -> String {
+        (self.arn)(topic)
+    }
+
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
         let arn = (self.arn)(topic);
         let asked = self.client.get_topic_attributes().topic_arn(&arn).send();

@@ -91,6 +91,10 @@ impl Sink for Sqs {
         BATCH
     }
 
+    fn destination(&self, topic: &str) -> String {
+        (self.url)(topic)
+    }
+
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
         let url = (self.url)(topic);
         let asked = self.client.get_queue_attributes().queue_url(&url).send();

@@ -52,6 +52,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         Command::Adopt(args) => adopt::adopt(&database, &args).await,
         Command::Keys(args) => order::keys(&database, &args).await,
         Command::PassOver(args) => order::pass_over(&database, &args).await,
+        Command::Ungroup(args) => order::ungroup(&database, &args).await,
         Command::Unorder(args) => order::unorder(&database, &args).await,
         Command::Subscribers(args) => subscribers::subscribers(&database, &args).await,
         Command::Unsubscribe(args) => subscribers::unsubscribe(&database, &args).await,

@@ -1,10 +1,10 @@
-//! `outbox keys`, `outbox pass-over` and `outbox unorder`.
+//! `outbox keys`, `outbox pass-over`, `outbox unorder` and `outbox ungroup`.
 
 use outbox::HeldUpKey;
 use serde_json::json;
 
 use crate::{
-    args::{Keys, PassOver, Unorder},
+    args::{Keys, PassOver, Ungroup, Unorder},
     database::{Database, each},
     failure::Failure,
     show::{print, short, table, time, word},
@@ -94,4 +94,12 @@ pub(crate) async fn unorder(database: &Database, args: &Unorder) -> Result<(), F
         "messages of {} made unordered: {moved}",
         word(&args.topic)
     ))
+}
+
+pub(crate) async fn ungroup(database: &Database, args: &Ungroup) -> Result<(), Failure> {
+    let topic = word(&args.topic);
+    match each!(database, pool => database.outbox.ungroup(pool, &args.topic).await)? {
+        true => print(&format!("{topic} has left its order group")),
+        false => print(&format!("{topic} is in no order group")),
+    }
 }

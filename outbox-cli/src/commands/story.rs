@@ -155,6 +155,8 @@ fn for_people(story: &Story) -> String {
     if let Some(key) = &story.dedup_key {
         facts.push(("dedup key", key.clone()));
     }
+    facts.extend(story.causation_id.map(|id| ("caused by", id.to_string())));
+    facts.extend(story.correlation_id.clone().map(|id| ("correlation", id)));
     facts.extend([
         (
             "published",
@@ -193,6 +195,7 @@ fn stands(standing: &Standing) -> String {
         Standing::Unavailable {
             until: Some(until), ..
         } => format!("{standing}; until {}", time(*until)),
+        Standing::Remembered { until } => format!("{standing}; that is at {}", time(*until)),
         Standing::Unavailable { since, .. } => format!("{standing}; for {}", ago(*since)),
         Standing::Scheduled { until } | Standing::Failing { until } => {
             format!("{standing}; due at {}", time(*until))
@@ -228,7 +231,7 @@ fn next(story: &Story) -> Vec<String> {
             "start a relay that handles or forwards version {} of {topic}",
             story.version
         )],
-        Standing::HeldUp { by, .. } => vec![format!(
+        Standing::HeldUp { by, .. } | Standing::WaitingInGroup { by, .. } => vec![format!(
             "to see the message that blocks it: outbox show {by}"
         )],
         Standing::Dead { .. } => vec![
@@ -316,6 +319,10 @@ fn as_json(story: &Story) -> Value {
         Standing::Discarded { at, reason } => {
             ("discarded", json!({"at": time(*at), "reason": reason}))
         }
+        Standing::WaitingInGroup { by, topic } => {
+            ("waiting_in_group", json!({"by": by, "topic": topic}))
+        }
+        Standing::Remembered { until } => ("remembered", json!({"until": time(*until)})),
         _ => ("unknown", json!({})),
     };
     let mut standing = more;
@@ -327,6 +334,8 @@ fn as_json(story: &Story) -> Value {
         "version": story.version,
         "key": story.key,
         "dedup_key": story.dedup_key,
+        "causation_id": story.causation_id,
+        "correlation_id": story.correlation_id,
         "created_at": time(story.created_at),
         "due_at": time(story.due_at),
         "attempts": story.attempts,

@@ -46,6 +46,12 @@ async fn a_blocked_key_is_shown_and_unblocked(db: Db) {
     outbox(&db, &["pass-over", "lab.account", "a"]).await.ok();
     eventually(LONG, async || judge.count(), |count| *count == 2).await;
     relay.shutdown().await.expect("stops");
+    db.execute("UPDATE outbox_topics SET order_group = 'accounts'")
+        .await;
+    for answer in ["has left its order group", "is in no order group"] {
+        let ran = outbox(&db, &["ungroup", "lab.account"]).await;
+        assert_eq!(ran.ok(), format!("lab.account {answer}\n"));
+    }
     let moved = outbox(&db, &["unorder", "lab.account"]).await;
     assert_eq!(moved.ok(), "messages of lab.account made unordered: 1\n");
 }

@@ -1,4 +1,4 @@
-//! `outbox dead show`.
+//! `outbox dead show`, and the cause in `outbox show`.
 
 use outbox::HandlerError;
 use outbox_tests::{
@@ -14,6 +14,7 @@ on_every_database![
     a_dead_letter_is_shown,
     a_dead_letter_is_printed_as_json,
     a_redrive_shows_between_two_errors,
+    cause_and_correlation_are_shown,
 ];
 
 async fn a_dead_letter_is_shown(db: Db) {
@@ -45,6 +46,26 @@ async fn a_dead_letter_is_printed_as_json(db: Db) {
     assert_eq!(whole["payload"], "{\"amount\": 1.50}");
     assert_eq!(whole["headers"]["tenant"], "acme");
     assert_eq!(whole["errors"], shown["errors"]);
+}
+
+async fn cause_and_correlation_are_shown(db: Db) {
+    let (task, cause) = (Task::named("effect"), uuid::Uuid::now_v7().to_string());
+    let publication = task
+        .publication()
+        .header("outbox-causation-id", &cause)
+        .header("outbox-correlation-id", "request-7\u{1b}[2J");
+    let id = db.publish(&publication).await.id.to_string();
+    let shown = outbox(&db, &["show", &id]).await;
+    assert!(
+        shown.ok().contains(&cause) && shown.ok().contains("request-7"),
+        "{}",
+        shown.shown()
+    );
+    assert!(!shown.ok().contains('\u{1b}'), "{}", shown.shown());
+    let json = outbox(&db, &["show", &id, "--json"]).await;
+    let json: serde_json::Value = serde_json::from_str(json.ok()).expect("JSON");
+    assert_eq!(json["causation_id"], cause);
+    assert_eq!(json["correlation_id"], "request-7\u{1b}[2J");
 }
 
 async fn a_redrive_shows_between_two_errors(db: Db) {

@@ -6,7 +6,8 @@ use syn::{Attribute, ExprPath, Generics, Path, Type, Visibility, spanned::Spanne
 use super::{
     expires::Expires,
     key::{Key, check_order},
-    parse::{Field, From, Garde, Order, Parsed, Shape, Version},
+    order::Order,
+    parse::{Field, From, Garde, Parsed, Shape, Version},
     schema::Schema,
 };
 use crate::{errors::Errors, krate::Krate, topic_arg::Topic};
@@ -23,6 +24,8 @@ pub(super) struct Message {
     /// The message type of the previous version.
     pub(super) from: Option<ExprPath>,
     pub(super) order: Option<Order>,
+    /// `ordered = false`
+    pub(super) is_unordered: bool,
     pub(super) subscribers: bool,
     pub(super) sealed: bool,
     pub(super) expires: Option<Expires>,
@@ -48,6 +51,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
         topic,
         version,
         order,
+        is_unordered,
         subscribers,
         sealed,
         expires,
@@ -86,6 +90,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
         version,
         from,
         order,
+        is_unordered,
         subscribers,
         sealed,
         expires,

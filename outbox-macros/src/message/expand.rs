@@ -52,10 +52,7 @@ pub(super) fn expand(message: &Message, sound: bool) -> TokenStream {
         false => (None, None),
     };
     let version = proc_macro2::Literal::u32_unsuffixed(message.version);
-    let order = message.order.as_ref().map(|order| {
-        let order = ours(if order.passes { "Pass" } else { "Hold" });
-        quote_spanned!(span=> const ORDER: #private::Order = #private::Order::#order;)
-    });
+    let order = order(message);
     let subscribers = message
         .subscribers
         .then(|| quote_spanned!(span=> const SUBSCRIBERS: #private::bool = true;));
@@ -102,6 +99,29 @@ pub(super) fn expand(message: &Message, sound: bool) -> TokenStream {
         #successor
         #test
     }
+}
+
+/// Generates the constants that say whether the message is ordered. Without the argument, a new version has the order of the previous
+/// one, provided that it could have been declared `ordered`.
+fn order(message: &Message) -> Option<TokenStream> {
+    let span = over(&message.ident);
+    let private = message.krate.private(span);
+    let Some(order) = &message.order else {
+        let inherits = !matches!(message.key, Key::None) && matches!(message.tenant, Key::None);
+        let name = match message.is_unordered {
+            true => "DECLINES_ORDER",
+            false if inherits && message.from.is_some() => "INHERITS_ORDER",
+            false => return None,
+        };
+        let name = ours(name);
+        return Some(quote_spanned!(span=> const #name: #private::bool = true;));
+    };
+    let kind = ours(if order.passes { "Pass" } else { "Hold" });
+    let group = order.group.iter();
+    Some(quote_spanned! {span=>
+        const ORDER: #private::Order = #private::Order::#kind;
+        #(const ORDER_GROUP: &'static #private::str = #group;)*
+    })
 }
 
 fn publish(message: &Message, bounds: Option<TokenStream>, sound: bool) -> TokenStream {

@@ -3,7 +3,10 @@
 use proc_macro2::Ident;
 use syn::{ExprPath, Member, Type};
 
-use super::parse::{Field, Order, Shape, Variant};
+use super::{
+    order::Order,
+    parse::{Field, Shape, Variant},
+};
 use crate::errors::Errors;
 
 /// Where a message's key or tenant comes from.

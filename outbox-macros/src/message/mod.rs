@@ -11,6 +11,7 @@ mod contract;
 mod expand;
 mod expires;
 mod key;
+mod order;
 mod parse;
 mod schema;
 

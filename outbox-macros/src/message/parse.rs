@@ -5,9 +5,11 @@ use syn::{
     Attribute, Data, DeriveInput, Expr, ExprPath, Fields, Generics, Member, Path, Type, Visibility,
 };
 
-use super::{ARGUMENTS, CARRIER, attribute::derives, expires::Expires, schema::Schema};
+use super::{
+    ARGUMENTS, CARRIER, attribute::derives, expires::Expires, order::Order, schema::Schema,
+};
 use crate::{
-    args::{Arg, Args},
+    args::{Arg, Args, ORDERED},
     errors::Errors,
     krate::Krate,
     span::invocation,
@@ -25,6 +27,8 @@ pub(super) struct Parsed {
     pub(super) topic: Option<Topic>,
     pub(super) version: Version,
     pub(super) order: Option<Order>,
+    /// `ordered = false`: the message does not inherit the order of its previous version.
+    pub(super) is_unordered: bool,
     /// `subscribers`: every handler of the topic must have a name.
     pub(super) subscribers: bool,
     /// `sealed`: only an outbox with a seal may store the message.
@@ -50,13 +54,6 @@ pub(super) struct Version {
     pub(super) from: Option<From>,
     /// Whether any argument was invalid. If so, a missing argument is not reported as a separate error.
     pub(super) saw_wrong: bool,
-}
-
-/// `ordered`, `ordered(pass)`
-pub(super) struct Order {
-    pub(super) at: Ident,
-    /// Whether a key continues with its next message after a dead letter.
-    pub(super) passes: bool,
 }
 
 pub(super) enum From {
@@ -141,7 +138,12 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         .and_then(|arg| errors.ok(arg.flag("serde = false")))
         .unwrap_or(true);
     let version = Version::parse(&mut args, errors);
-    let order = Order::parse(&mut args, errors);
+    let ordered = args.take(ORDERED);
+    let is_unordered =
+        matches!(&ordered, Some(arg) if arg.value.is_some() && matches!(arg.flag(""), Ok(false)));
+    let order = ordered
+        .filter(|_| !is_unordered)
+        .map(|arg| Order::parse(arg, errors));
     let subscribers = switch(
         args.take("subscribers"),
         "write `subscribers` without a value: each handler declares its own name",
@@ -185,6 +187,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         topic,
         version,
         order,
+        is_unordered,
         subscribers,
         sealed,
         expires,
@@ -260,28 +263,6 @@ impl Version {
             });
         }
         version
-    }
-}
-
-impl Order {
-    fn parse(args: &mut Args, errors: &mut Errors) -> Option<Self> {
-        let arg = args.take("ordered")?;
-        let passes = match &arg.value {
-            None => false,
-            Some(Expr::Path(path)) if path.path.is_ident("pass") => true,
-            Some(other) => {
-                errors.at(
-                    other,
-                    "write `ordered` to have a dead letter block its key until an operator resolves it, or `ordered(pass)` \
-                     to continue with the next message",
-                );
-                false
-            }
-        };
-        Some(Self {
-            at: arg.name,
-            passes,
-        })
     }
 }
 

@@ -71,6 +71,7 @@ fn told(visit: &Visit, entry: &JournalEntry, here: Option<Uuid>) -> Markup {
         "pause" => "paused",
         "resume" => "resumed",
         "pass-over" => "unblocked a key, affecting",
+        "ungroup" => "removed the order group of",
         "unorder" => "removed the ordering of",
         "unsubscribe" => "ended a subscription, affecting",
         other => other,

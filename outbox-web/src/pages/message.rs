@@ -127,6 +127,12 @@ pub(crate) fn standing(visit: &Visit, standing: &Standing) -> Markup {
                 a href=(visit.links().to(&format!("messages/{by}"))) { "an earlier message with the same key" }
                 @if *is_dead { ", which is a dead letter." } @else { ", which failed and will be retried." }
             }
+            Standing::WaitingInGroup { by, topic } => {
+                "Waiting for "
+                a href=(visit.links().to(&format!("messages/{by}"))) { "an earlier message with the same key" }
+                " in " (foreign(topic)) ", which is in the same order group."
+            }
+            Standing::Remembered { until } => { "Delivered. Its id and dedup key are remembered for another " (ahead(*until)) "." }
             Standing::Running { .. } => "Claimed by a relay. The handler is running or is about to.",
             Standing::Abandoned { since } => {
                 "The lease expired " (ago(*since)) " ago without an outcome. The next relay will reclaim the message."

@@ -1,6 +1,7 @@
 //! The metadata of one delivery, as its handler sees it.
 
 use std::{
+    borrow::Cow,
     collections::BTreeMap,
     sync::{Arc, OnceLock},
     time::{Duration, Instant, SystemTime},
@@ -11,10 +12,11 @@ use uuid::Uuid;
 
 use super::PoolUser;
 use crate::{
-    Message, Origin, Outbox,
+    Message, Origin, Outbox, Publication,
+    cause::{CAUSATION_ID, CORRELATION_ID},
     headers::{MESSAGE_ID, POSITION},
     lease::Lease,
-    store::DbTime,
+    store::{DbTime, Verdict},
 };
 
 /// One attempt to handle a message, with the message's id, key and headers. Cheap to clone.
@@ -53,13 +55,13 @@ pub(crate) struct Position {
     pub(crate) seq: i64,
 }
 
-/// The data that a handler needs to settle its message in its own transaction: the outbox, the fencing token, and whether to keep
-/// the delivered row.
+/// The data that a handler needs to settle its message in its own transaction: the outbox, the fencing token, and what becomes
+/// of the delivered row.
 #[derive(Debug)]
 pub(crate) struct Settles {
     pub(crate) outbox: Outbox,
     pub(crate) token: Uuid,
-    pub(crate) keep: bool,
+    pub(crate) success: Verdict,
     pub(crate) pool_user: PoolUser,
 }
 
@@ -133,6 +135,25 @@ impl Delivery {
         // A test delivery gets the id through its header.
         let of_test = || self.0.headers.get(MESSAGE_ID)?.parse().ok();
         self.0.message_id.or_else(of_test).unwrap_or(self.0.id)
+    }
+
+    /// The id under which the message that caused this one was published. It is the header `outbox-causation-id`.
+    ///
+    /// A message has a cause if a handler published it after calling [`begin`](Self::begin) or [`settle_in`](Self::settle_in), or
+    /// with [`Publication::caused_by`].
+    pub fn causation_id(&self) -> Option<Uuid> {
+        self.0.headers.get(CAUSATION_ID)?.parse().ok()
+    }
+
+    /// The id that this message shares with the messages that led to it, and with those that it causes.
+    ///
+    /// It is the header `outbox-correlation-id`, which the first publisher can set to any text, such as the id of a request. Without
+    /// that header, it is the [`message_id`](Self::message_id) of the first message.
+    pub fn correlation_id(&self) -> Cow<'_, str> {
+        match self.0.headers.get(CORRELATION_ID) {
+            Some(id) => Cow::Borrowed(id),
+            None => Cow::Owned(self.message_id().to_string()),
+        }
     }
 
     /// The message's topic.
@@ -237,6 +258,17 @@ impl Delivery {
     /// ```
     pub fn cancellation(&self) -> &CancellationToken {
         self.0.cancellation.get_or_init(CancellationToken::new)
+    }
+}
+
+impl Publication<'_> {
+    /// Records that the message of `delivery` caused this one, and passes on its [correlation id](Delivery::correlation_id).
+    ///
+    /// A handler of single messages does not need this call once it has called [`Delivery::begin`] or [`Delivery::settle_in`]. Use it
+    /// in other handlers, in batch handlers, and in tasks that a handler has spawned.
+    pub fn caused_by(self, delivery: &Delivery) -> Self {
+        self.header(CAUSATION_ID, delivery.message_id().to_string())
+            .header(CORRELATION_ID, delivery.correlation_id())
     }
 }
 

@@ -10,6 +10,7 @@ use sqlx::{Pool, Transaction};
 use super::{Delivery, IntoOutcome, Outcome, delivery::Settles, error::BoxError};
 use crate::{
     Enlist, Enlisted, Error, Publishing,
+    cause::{self, Cause},
     error::{Context as _, Kind},
     publish::{EnlistedDatabase, answered},
     store::{self, LeaseId},
@@ -21,6 +22,8 @@ impl Delivery {
     ///
     /// The transaction must be in the outbox's own database. Call this method first in the transaction, then do your work,
     /// commit, and return.
+    ///
+    /// Messages that the handler publishes after this call carry this message's id as their [cause](Self::causation_id).
     ///
     /// The commit decides the outcome. If the handler returns without committing, the attempt has failed and the message is
     /// retried. If the handler fails after the commit, the attempt has succeeded. To have the compiler check that you commit, use
@@ -70,7 +73,7 @@ impl Delivery {
             let Some(Settles {
                 outbox,
                 token,
-                keep,
+                success,
                 ..
             }) = &parts.settles
             else {
@@ -80,10 +83,14 @@ impl Delivery {
                 message: parts.id,
                 token: *token,
             };
-            let settled = store::settle(outbox.prepared(), &mut on, lease, *keep);
+            let settled = store::settle(outbox.prepared(), &mut on, lease, success);
             match answered(outbox, "settling the message", settled).await? {
                 true => {
                     parts.lease.settled_in_tx();
+                    cause::set(Cause {
+                        id: delivery.message_id(),
+                        correlation_id: delivery.correlation_id().into_owned(),
+                    });
                     Ok(())
                 }
                 false => Err(Error::new(Kind::LeaseLost)),

@@ -129,6 +129,8 @@ impl Outbox {
     /// If the message has been copied for [subscribers](crate::docs::subscribers), this call deletes all copies or none, even if you
     /// pass the id of one copy. It returns [`Cancellation::Running`] if only some of the copies are still pending.
     ///
+    /// If the topic is [ordered](crate::docs::order), its deliveries may wait until the transaction ends, so keep it short.
+    ///
     /// It also waits for a handler that has called [`Delivery::begin`](crate::Delivery::begin) on the message, until that transaction
     /// ends. [Multi-step processes](crate::docs::processes) shows a lock order that avoids a deadlock with such a handler.
     ///
@@ -149,8 +151,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_not_in_transaction`] if `tx` has no open transaction; nothing is sent in that case. [`Error::is_config`] if
-    /// the message belongs to an ordered topic.
+    /// [`Error::is_not_in_transaction`] if `tx` has no open transaction; nothing is sent in that case.
     ///
     /// After a database error, roll the transaction back: [`Error::is_timeout`] if the publish timeout passes,
     /// [`Error::is_retryable`] if running the transaction again may succeed (at REPEATABLE READ, when a relay has claimed the
@@ -184,7 +185,8 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// The errors of [`cancel`](Self::cancel), and [`Error::is_config`] if the delay exceeds 100 years.
+    /// The errors of [`cancel`](Self::cancel), and [`Error::is_config`] if the delay exceeds 100 years or the message belongs to
+    /// an ordered topic.
     pub fn reschedule<'t, Via, T: Enlist<Via> + ?Sized>(
         &self,
         message: impl Into<MessageRef>,
@@ -258,7 +260,7 @@ impl Outbox {
             let amend = store::amend(outbox.prepared(), on, &target, amendment, entry.as_ref());
             match answered(&outbox, amendment.operation(), amend).await? {
                 Amended::Ordered => Err(Error::config(
-                    "cannot cancel or reschedule a message of an ordered topic, because later messages of its key would overtake it",
+                    "cannot reschedule a message of an ordered topic, because later messages of its key would overtake it",
                 )),
                 amended => Ok(O::from(amended)),
             }

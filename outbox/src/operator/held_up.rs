@@ -5,11 +5,11 @@ use std::time::{Duration, SystemTime};
 use uuid::Uuid;
 
 use crate::{
-    Error, Failure, Outbox,
+    Error, Failure, Outbox, Standing,
     error::Context as _,
     lane::{LANES, LaneKey},
     route::Queue,
-    store::{self, DatabasePool, Entry, Restored, Restorer, Session},
+    store::{self, DatabasePool, Entry, Restored, Restorer, Session, Target},
 };
 
 /// Maximum time to wait for one response from the database.
@@ -31,7 +31,7 @@ pub struct HeldUpKey {
     /// Whether the failed message is a dead letter. If so, the key stays blocked until an operator redrives, discards or
     /// [skips](Outbox::pass_over) the message. Otherwise the message is retried automatically.
     pub is_dead: bool,
-    /// The failed message's last error.
+    /// The failed message's last error or, in an order group, the message of another topic that it waits for.
     pub error: String,
     /// The time of the last failure, by the database's clock.
     pub failed_at: Option<SystemTime>,
@@ -64,6 +64,14 @@ impl Outbox {
     ) -> Result<Vec<HeldUpKey>, Error> {
         const DOING: &str = "listing blocked keys";
         let mut session = self.session(pool, topic).await?;
+        let store = store::reach(self.prepared(), pool)?;
+        let admin = store.admin();
+        let recorded = admin
+            .topics()
+            .await
+            .context(DOING)?
+            .remove(Queue::parse(topic).topic);
+        let is_grouped = recorded.is_some_and(|row| row.group.is_some());
         let mut keys = Vec::new();
         for queue in self.queues(pool, topic).await? {
             for line in session.lines(queue.borrowed()).await.context(DOING)? {
@@ -73,13 +81,23 @@ impl Outbox {
                     continue;
                 };
                 let last = Failure::read_all(&first.errors).pop();
+                let failed_at = last.as_ref().map(|failure| failure.at);
+                let mut error = last.map(|failure| failure.text);
+                if error.is_none()
+                    && is_grouped
+                    && let Some(row) = admin.message(&Target::Id(first.id)).await.context(DOING)?
+                    && let Some(earlier) = session.predecessor_of(&row).await.context(DOING)?
+                {
+                    let (by, topic) = (earlier.id(), earlier.queue.to_string());
+                    error = Some(Standing::WaitingInGroup { by, topic }.to_string());
+                }
                 keys.push(HeldUpKey {
                     topic: queue.to_string(),
                     key: first.key,
                     id: first.id,
                     is_dead: first.is_dead,
-                    failed_at: last.as_ref().map(|failure| failure.at),
-                    error: last.map(|failure| failure.text).unwrap_or_default(),
+                    failed_at,
+                    error: error.unwrap_or_default(),
                     waiting: first.waiting,
                 });
             }
@@ -173,6 +191,25 @@ impl Outbox {
             store.admin().forget_order(topic).await.context(DOING)?;
         }
         Ok(moved)
+    }
+
+    /// Takes a topic out of its [order group](crate::docs::order). Returns `false` if it was in none.
+    ///
+    /// The topic stays ordered by itself. Call this before you start relays whose message type has another group or none, because they
+    /// refuse to start otherwise. A relay that starts with the old group records it again.
+    ///
+    /// # Errors
+    ///
+    /// See [`held_up`](Self::held_up).
+    pub async fn ungroup(&self, pool: &impl DatabasePool, topic: &str) -> Result<bool, Error> {
+        Error::check_topic(topic)?;
+        let entry = Entry {
+            topic: Some(topic.to_owned()),
+            ..self.entry("ungroup")
+        };
+        let store = store::reach(self.prepared(), pool)?;
+        let left = store.admin().leave_group(topic, &entry).await;
+        left.context("taking a topic out of its order group")
     }
 
     /// The queues that a name stands for: a single subscriber, or a topic and all its subscribers.

@@ -1,7 +1,8 @@
 //! A message that has passed its checks and is ready to be inserted.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
+    sync::Mutex,
     time::{Duration, SystemTime},
 };
 
@@ -53,6 +54,7 @@ pub(crate) struct Addressed {
     pub(crate) id: Option<Uuid>,
     pub(crate) key: Option<String>,
     pub(crate) dedup_key: Option<String>,
+    pub(crate) dedup_window: Option<Duration>,
     pub(crate) headers: BTreeMap<String, String>,
     pub(crate) due: Due,
     pub(crate) expires_in: Option<Duration>,
@@ -83,6 +85,7 @@ impl Envelope {
         } = Contents::of(message, limit)?;
         depth.is_readable |= !is_read_here;
         let expires = expires::<M>(&addressed, is_read_here)?;
+        let dedup_window_ms = dedup_window_ms(&addressed)?;
         if addressed.headers.contains_key(REPLACES) {
             return Err(Error::config(format!(
                 "the header `{REPLACES}` is reserved for outbox; call `.replace(tx)` instead"
@@ -114,11 +117,7 @@ impl Envelope {
             }
         }
         check_delay(addressed.due)?;
-        let lane = lane::<M>(
-            key.as_deref(),
-            addressed.due,
-            addressed.dedup_key.as_deref(),
-        )?;
+        let lane = lane::<M>(key.as_deref(), addressed.due, addressed.replaces)?;
         // Only relays use lanes and shares, so a captured message gets neither.
         let lane = lane.filter(|_| is_read_here);
         let tenant = M::outbox_tenant(message).filter(|_| is_read_here && lane.is_none());
@@ -143,6 +142,7 @@ impl Envelope {
             headers,
             due: addressed.due,
             dedup_key: addressed.dedup_key,
+            dedup_window_ms,
         })
     }
 
@@ -192,38 +192,63 @@ fn expires<M: Message>(
     Ok(expires)
 }
 
+/// Returns the message's dedup window in milliseconds, if it has one.
+fn dedup_window_ms(addressed: &Addressed) -> Result<Option<i64>, Error> {
+    let Some(window) = addressed.dedup_window else {
+        return Ok(None);
+    };
+    if addressed.id.is_none() && addressed.dedup_key.is_none() {
+        return Err(Error::config(
+            "a dedup window needs something to remember; add `.dedup_key(key)` or `.id(id)`",
+        ));
+    }
+    if addressed.replaces {
+        return Err(Error::config(
+            "`replace` publishes again after a delivery, which a dedup window prevents; remove `.dedup_window(..)`, or call `publish`",
+        ));
+    }
+    if window.is_zero() || window > LONGEST_DELAY {
+        return Err(Error::config(
+            "a dedup window must be greater than zero and at most 100 years",
+        ));
+    }
+    Ok(i64::try_from(window.as_nanos().div_ceil(1_000_000)).ok())
+}
+
 /// Returns the lane of a message of an ordered topic, and rejects options that could break the order.
-fn lane<M: Message>(
-    key: Option<&str>,
-    due: Due,
-    dedup_key: Option<&str>,
-) -> Result<Option<usize>, Error> {
+fn lane<M: Message>(key: Option<&str>, due: Due, replaces: bool) -> Result<Option<usize>, Error> {
     let topic = M::TOPIC;
     if M::ORDER == Order::None {
         return Ok(None);
     }
-    let refused = |why: &str| {
-        Err(Error::config(format!(
-            "messages of `{topic}` are ordered: {why}"
-        )))
-    };
-    if due != Due::In(Duration::ZERO) {
-        return refused(
+    let refused = |why: &str| Error::config(format!("messages of `{topic}` are ordered: {why}"));
+    let error = match key {
+        _ if due != Due::In(Duration::ZERO) => refused(
             "they can't be delayed, because later messages with the same key would have to wait too",
-        );
-    }
-    if dedup_key.is_some() {
-        return refused(
-            "they can't have a dedup key; set an `id` on the publication instead, which also prevents duplicates",
-        );
-    }
-    match key {
-        Some(key) => Ok(Some(LaneKey::of(Some(key)).lane())),
+        ),
+        _ if replaces => refused(
+            "they can't be replaced, because the new contents would overtake later messages with the same key",
+        ),
+        Some(key) => return Ok(Some(LaneKey::of(Some(key)).lane())),
         None => {
             let invalid = Invalid::new("key", "is required, because the topic is ordered");
-            Err(Error::new(Kind::Invalid { topic, invalid }))
+            Error::new(Kind::Invalid { topic, invalid })
         }
+    };
+    if !M::INHERITS_ORDER {
+        return Err(error);
     }
+    // Such a call worked before versions inherited their order. The row gets its lane when it is due, like one from plain SQL.
+    static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    if WARNED.lock().is_ok_and(|mut warned| warned.insert(topic)) {
+        tracing::warn!(
+            topic,
+            "publishing a message that may lose its place in the order that its type inherits from version {}: {error}; write \
+             `ordered` on the type to refuse such messages, or `ordered = false` to give up the order",
+            M::VERSION - 1
+        );
+    }
+    Ok(None)
 }
 
 /// The serialized payload of a valid message.

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::{Enlist, Publish, Publishing, envelope::Addressed};
 use crate::{
-    Error, Message, Outbox, Published,
+    Error, Message, Outbox, Published, cause,
     error::Kind,
     store::{Due, Envelope},
     trace_context,
@@ -77,6 +77,7 @@ impl<'m> Publication<'m> {
             id: None,
             key: None,
             dedup_key: None,
+            dedup_window: None,
             headers: BTreeMap::new(),
             due: Due::In(Duration::ZERO),
             expires_in: None,
@@ -158,7 +159,7 @@ impl<'m> Publication<'m> {
     /// [`Fate::Duplicate`](crate::Fate::Duplicate). The key is limited to 1,024 bytes.
     ///
     /// A dead letter still counts as a duplicate. A delivered message does not count once it is deleted, which by default is
-    /// immediately.
+    /// immediately. To remember the key for longer, add a [`dedup_window`](Self::dedup_window).
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "orders.placed")]
@@ -175,6 +176,31 @@ impl<'m> Publication<'m> {
     /// ```
     pub fn dedup_key(mut self, key: impl Into<String>) -> Self {
         self.addressed.dedup_key = Some(key.into());
+        self
+    }
+
+    /// Remembers the message's [id](Self::id) and [dedup key](Self::dedup_key) for at least this long after its delivery, up to
+    /// 100 years. During that time, publishing either of them again is a [`Fate::Duplicate`](crate::Fate::Duplicate).
+    ///
+    /// The payload and the headers are not kept. See [Publish](crate::docs::publishing).
+    ///
+    /// Default: both are forgotten when the delivered message is deleted.
+    ///
+    /// ```no_run
+    /// # #[outbox::message(topic = "orders.placed")]
+    /// # #[derive(Debug, Clone, PartialEq)]
+    /// # struct OrderPlaced { id: i64 }
+    /// use std::time::Duration;
+    ///
+    /// # async fn example(tx: &mut impl outbox::publish::Enlist) -> Result<(), outbox::Error> {
+    /// let order = OrderPlaced { id: 42 };
+    /// let once_a_day = order.publication().dedup_key("order-42").dedup_window(Duration::from_secs(86_400));
+    /// once_a_day.publish(tx).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn dedup_window(mut self, window: Duration) -> Self {
+        self.addressed.dedup_window = Some(window);
         self
     }
 
@@ -288,6 +314,7 @@ impl<'m> Publication<'m> {
 
     pub(crate) fn unsealed(mut self, outbox: &Outbox) -> Result<Envelope, Error> {
         trace_context::inject(&mut self.addressed.headers);
+        cause::inject(&mut self.addressed.headers);
         let settings = outbox.settings();
         if settings.captured && self.addressed.due != Due::In(Duration::ZERO) {
             return Err(Error::config(

@@ -9,6 +9,7 @@ use super::{
     Relay, RelayBuilder, Setup,
     environment::Environment,
     fan_out::subscribed::Subscribed,
+    ordered,
     served::{Ordered, Served},
 };
 use crate::{DatabasePool, Error, Outbox, lane::Order, meter, router::Entry, store};
@@ -19,6 +20,7 @@ impl<S: Send + Sync + 'static> RelayBuilder<S, ()> {
         self.check_tenants()?;
         let setup = self.setup(state, self.outbox.clone(), &*self.pool)?;
         setup.check_sinks().await?;
+        ordered::warnings::warn(&self.entries, &setup.state);
         match &self.config.outboxes {
             None => setup.preflight().await?,
             Some(outboxes) => outboxes.check(&setup)?,

@@ -39,6 +39,7 @@ impl Default for Config {
                 base: Duration::from_secs(1),
                 cap: Duration::from_secs(300),
                 jitter: 1.0,
+                is_ordered: false,
             },
             grace: Duration::from_secs(30),
             prefetch: None,
@@ -84,6 +85,7 @@ impl Config {
             base,
             cap,
             jitter,
+            is_ordered: _,
         } = self.retry;
         let durations = [
             (

@@ -48,6 +48,7 @@ impl fmt::Display for Trouble {
 /// An operation that can fail, on the database or on a handler's dependency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Operation {
+    CheckingGroups,
     Claiming,
     ClaimingInOrder,
     ClaimingTopic(&'static str),
@@ -73,7 +74,10 @@ impl Operation {
     /// Records a failure of this operation in the metrics.
     pub(super) fn count_failure(self) {
         meter::failed(match self {
-            Self::Claiming | Self::ClaimingInOrder | Self::ClaimingTopic(_) => "claim",
+            Self::CheckingGroups
+            | Self::Claiming
+            | Self::ClaimingInOrder
+            | Self::ClaimingTopic(_) => "claim",
             Self::Delivering(topic) => return meter::unavailable(topic),
             // The dead letter that blocks the key is counted already.
             Self::DeliveringAllKeys(_) => return,
@@ -98,6 +102,7 @@ impl Operation {
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::CheckingGroups => "checking the order of groups",
             Self::Claiming => "claiming messages",
             Self::ClaimingInOrder => "claiming messages of ordered topics",
             Self::ClaimingTopic(topic) => {

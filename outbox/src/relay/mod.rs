@@ -24,6 +24,7 @@ mod health;
 mod log_limit;
 mod many;
 mod ordered;
+mod polling;
 mod preflight;
 mod report;
 mod run;
@@ -196,6 +197,8 @@ struct Run<S: 'static> {
     in_order: mpsc::UnboundedSender<Settlement>,
     /// The in-flight messages of each ordered topic.
     hands: Vec<Hand<S>>,
+    /// Holds back the messages that have an earlier one in another topic of their order group.
+    gate: ordered::group::Gate,
     counters: Arc<Counters>,
     /// Signals that a message may have been committed.
     wake: Wake,
@@ -255,6 +258,7 @@ impl<S: Send + Sync + 'static> Run<S> {
             outcomes,
             in_order,
             hands: setup.ordered.iter().map(|_| Hand::default()).collect(),
+            gate: ordered::group::Gate::default(),
             counters,
             wake: Wake::default(),
             stop,

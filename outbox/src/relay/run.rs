@@ -81,6 +81,8 @@ impl<S: Send + Sync + 'static> Run<S> {
             helpers.push(tokio::spawn(settler));
             let holder = ordered::run(Arc::clone(&self), done.clone(), drained);
             helpers.push(tokio::spawn(holder));
+            let groups = ordered::group::run(Arc::clone(&self), done.clone());
+            helpers.push(tokio::spawn(groups));
         }
 
         let claimed = self.claim_and_wait(lanes).await;
@@ -134,7 +136,7 @@ impl<S: Send + Sync + 'static> Run<S> {
         let mut claims = pin!(async {
             if self.mode == Mode::Drain {
                 let mut connection = self.setup.connection(self.setup.config.store_timeout);
-                Box::pin(stranded::check(self, &mut connection)).await;
+                while Box::pin(stranded::check(self, &mut connection)).await {}
                 connection.close().await;
                 Box::pin(fan_out::drain(self)).await?;
             }

@@ -121,6 +121,11 @@ impl Ordered {
     pub(super) fn served(&self) -> RangeInclusive<usize> {
         self.first..=self.first + newest(&self.versions)
     }
+
+    /// The index of one of this topic's versions in `Setup::served`.
+    pub(super) fn route_of(&self, version: u32) -> usize {
+        self.first + (version - self.versions.start()) as usize
+    }
 }
 
 /// The offset of the newest version from the oldest.
@@ -178,6 +183,7 @@ impl<S: 'static> Served<S> {
             base,
             cap,
             jitter: config.retry.jitter,
+            is_ordered: entry.promise.order != Order::None,
         };
         let timeout = policy.timeout.unwrap_or(Some(config.handler_timeout));
         let prefetch = config.prefetch();

@@ -40,6 +40,12 @@ impl<S: Send + Sync + 'static> Relay<S> {
         &self.setup.routes
     }
 
+    /// Whether the relay delivers this topic in order.
+    pub(crate) fn orders(&self, topic: &str) -> bool {
+        let mut ordered = self.setup.ordered.iter();
+        ordered.any(|ordered| ordered.queue.topic == topic)
+    }
+
     /// Returns a copy of this relay that uses `store`, has a lease of at most `longest_lease`, and has no listener.
     pub(crate) fn on(&self, store: Arc<dyn Store>, longest_lease: Duration) -> Self {
         let Setup {

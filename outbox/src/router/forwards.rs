@@ -116,6 +116,12 @@ impl<K: Sink> Forwards<K> {
             let sink = forwards.sinks[topic].clone();
             Box::pin(async move { sink.check(topic).await })
         },
+        destination: |forwards, topic| {
+            (
+                std::any::type_name::<K>(),
+                forwards.sinks[topic].destination(topic),
+            )
+        },
         examine: is_json,
         deliver: |forwards, messages| {
             let sink = messages

@@ -286,6 +286,7 @@ impl Scheduled {
                 headers: None,
                 due: crate::store::Due::In(std::time::Duration::ZERO),
                 dedup_key: None,
+                dedup_window_ms: None,
                 expires: None,
                 replaces: false,
                 has_own_id: false,

@@ -35,7 +35,7 @@ pub(crate) enum Amended {
     Done,
     /// The message is not pending. The state is `None` if the message does not exist.
     Not(Option<MessageState>),
-    /// The message belongs to an ordered topic, and must keep its position among the messages of its key.
+    /// The message cannot be rescheduled. It belongs to an ordered topic, and must keep its position among the messages of its key.
     Ordered,
 }
 

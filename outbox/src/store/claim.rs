@@ -200,6 +200,8 @@ pub(crate) struct Claimed {
     /// The id of the published message, if the row is a subscriber's copy.
     pub(crate) message_id: Option<Uuid>,
     pub(crate) expiry: Option<Box<StoredExpiry>>,
+    /// Whether the row's id and dedup key are remembered after the delivery.
+    pub(crate) has_dedup_window: bool,
     pub(crate) key: Option<String>,
     pub(crate) payload: String,
     pub(crate) headers: Option<String>,
@@ -220,11 +222,11 @@ pub(crate) struct Claimed {
 
 impl Claimed {
     /// The index of the column with the current time.
-    pub(super) const NOW: usize = 11;
+    pub(super) const NOW: usize = 12;
 
     /// Reads claimed rows and sorts them into claim order, which RETURNING does not preserve. The columns are `id`, `key`,
-    /// `payload`, `headers`, `attempts`, `created_at`, `available_at`, `message_id`, `expires_from`, `expires_after_ms`, `on_expiry`, and
-    /// the current time.
+    /// `payload`, `headers`, `attempts`, `created_at`, `available_at`, `message_id`, `expires_from`, `expires_after_ms`, `on_expiry`,
+    /// `dedup_window_ms`, and the current time.
     pub(super) fn read(rows: &[impl Columns]) -> Result<Vec<Self>, sqlx::Error> {
         let mut claimed = Vec::with_capacity(rows.len());
         for row in rows {
@@ -252,6 +254,7 @@ impl Claimed {
             id: row.id(0)?,
             message_id: row.maybe_id(7)?,
             expiry: (expiry != StoredExpiry::default()).then(|| Box::new(expiry)),
+            has_dedup_window: row.maybe_big(11)?.is_some(),
             key: key.unwrap_or_default(),
             payload: payload.ok().flatten().unwrap_or_default(),
             headers: headers.unwrap_or_default(),

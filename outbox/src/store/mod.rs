@@ -69,6 +69,7 @@ pub(crate) use self::{
     admin::{
         Access, Admin, Executor,
         dead_letters::{Action, Chunk, Corrected, Cursor, Filter, Page},
+        groups::{Earlier, Position},
         journal::{Entry, JournalPage, Signature},
         pauses::{ALL, pause_of},
         purge::{PurgeKind, PurgeTarget, Settled},
@@ -78,7 +79,7 @@ pub(crate) use self::{
         story::{Look, MessageRow, Phase},
         subscriptions::{Candidate, Subscribing},
         survey::Wanted,
-        topics::ServedTopic,
+        topics::{Recorded, ServedTopic},
     },
     amend::{Amended, Amendment, Target, amend},
     by_text::{

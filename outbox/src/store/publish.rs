@@ -53,6 +53,8 @@ pub(crate) struct Envelope {
     pub(crate) headers: Option<String>,
     pub(crate) due: Due,
     pub(crate) dedup_key: Option<String>,
+    /// How long the id and the dedup key are remembered after the delivery, in milliseconds. Only set if the row can be a duplicate.
+    pub(crate) dedup_window_ms: Option<i64>,
     /// Counts from the due time, which is also written to `expires_from`.
     pub(crate) expires: Option<Expires>,
     /// Whether the message is published by `replace`. Its `late_replacements` then starts at 0, and is NULL otherwise.

@@ -98,7 +98,7 @@ impl Plan {
             };
             match retry.reclaim(row.attempts, row.unsettled) {
                 Reclaim::Run => plan.run.push(run(row.unsettled + 1)),
-                Reclaim::Dead => plan.dead_letter(row),
+                Reclaim::Dead => plan.dead_letter(row, retry.gave_up(row.attempts, row.unsettled)),
                 Reclaim::Alone if alone && !plan.alone => {
                     // Claim no other row in this round. The other rows stay expired, so a later reclaim finds them.
                     plan.alone = true;
@@ -113,12 +113,7 @@ impl Plan {
         plan
     }
 
-    fn dead_letter(&mut self, row: &Expired) {
-        let reason = format!(
-            "gave up after {} attempts: the last one ended without a result \
-             (its relay crashed, or lost the lease)",
-            row.attempts
-        );
+    fn dead_letter(&mut self, row: &Expired, reason: String) {
         match self.dead.iter_mut().find(|(known, _)| *known == reason) {
             Some((_, ids)) => ids.push(row.id),
             None => self.dead.push((reason, vec![row.id])),

@@ -64,6 +64,8 @@ pub(crate) struct Settlement {
     pub(crate) verdict: Verdict,
     /// Whether the message expired before the attempt, in which case the outcome says nothing about its handler.
     pub(crate) has_expired: bool,
+    /// Whether the message was not attempted because it waits for another topic of its order group.
+    pub(crate) waits_in_group: bool,
     /// How many times the database has rejected this settlement.
     pub(crate) refusals: u32,
     /// Whether the response to an earlier try was lost. If the row is not found, that try may have settled it.
@@ -136,6 +138,8 @@ pub(crate) enum Verdict {
     Delivered,
     /// The message was handled. The row is kept in the `delivered` state.
     Kept,
+    /// The message was handled. The row loses its contents, and is kept in the `delivered` state until its dedup window ends.
+    Remembered,
     /// The attempt failed. The row is pending again, and due after the delay.
     Retry { delay: Duration, text: FailureText },
     /// The message failed permanently, and is dead-lettered.

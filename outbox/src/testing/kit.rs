@@ -13,7 +13,8 @@ use crate::{
     Counts, Error, Failure, MessageState, Relay,
     error::Context as _,
     lifecycle::LONGEST_DELAY,
-    store::{Store, testing::Standing},
+    route::Route,
+    store::{MessageRow, Store, Target, testing::Standing},
 };
 
 /// Delivers messages on demand in a test.
@@ -135,7 +136,12 @@ impl<S: Send + Sync + 'static> Kit<S> {
         ended.context("ending backoffs")?;
         for _ in 0..ROUNDS {
             let counts = self.rigged(None, true).drain().await?;
-            if counts == Counts::default() {
+            // A message that waits for a dead letter of its order group is claimed in every round.
+            if (Counts {
+                claimed: 0,
+                ..counts
+            }) == Counts::default()
+            {
                 return Ok(all);
             }
             all.add(counts);
@@ -241,6 +247,10 @@ impl<S: Send + Sync + 'static> Kit<S> {
     /// Delivery is at least once, so this can happen to any handler at any time. Use this method to test that a handler is
     /// idempotent. It returns the outcome of the second delivery, or that of the first call if there was no lease to lose.
     ///
+    /// If the topic is ordered or has subscribers, this delivers all due messages, as [`drain`](Self::drain) does. Every subscriber
+    /// gets the message twice, and later messages of an ordered key may be repeated after it. With subscribers, the result is the
+    /// outcome of a copy that was not delivered, if there is one.
+    ///
     /// The second delivery counts as another attempt. If `max_attempts` is 1, the message is dead-lettered instead.
     ///
     /// ```no_run
@@ -255,8 +265,26 @@ impl<S: Send + Sync + 'static> Kit<S> {
     ///
     /// # Errors
     ///
-    /// See [`deliver_one`](Self::deliver_one).
+    /// See [`deliver_one`](Self::deliver_one), except that the topic may be ordered or have subscribers.
     pub async fn deliver_twice(&self, id: Uuid) -> Result<Outcome, Error> {
+        let store = self.relay.store().admin();
+        let mut rows = store.copies(id).await.context(LOOKING)?;
+        let has_copies = !rows.is_empty();
+        rows.extend(store.message(&Target::Id(id)).await.context(LOOKING)?);
+        let subscribers = store.subscribers().await.context(LOOKING)?;
+        let needs_drain = |Route { queue, lane, .. }: &Route<String>| {
+            let is_shared = subscribers.iter().any(|listed| listed.topic == queue.topic);
+            has_copies
+                || lane.is_some()
+                || self.relay.orders(&queue.topic)
+                || (queue.is_published() && is_shared)
+        };
+        let waits = |row: &MessageRow| {
+            matches!(row.state, MessageState::Pending | MessageState::Processing)
+        };
+        if rows.iter().any(|row| waits(row) && needs_drain(&row.route)) {
+            return self.drain_twice(id).await;
+        }
         self.lose_next_lease(id);
         let first = self.deliver_one(id).await;
         self.losses.forget(id);
@@ -264,6 +292,36 @@ impl<S: Send + Sync + 'static> Kit<S> {
             Outcome::LeaseLost => self.deliver_one(id).await,
             other => Ok(other),
         }
+    }
+
+    /// Drains until the message, or each of its copies, has lost a lease and has been delivered again.
+    async fn drain_twice(&self, id: Uuid) -> Result<Outcome, Error> {
+        self.losses.add_with_copies(id);
+        let drained = async {
+            while self.drain().await?.lease_lost > 0 {}
+            Ok::<_, Error>(())
+        }
+        .await;
+        self.losses.forget(id);
+        drained?;
+        let store = self.relay.store().admin();
+        let copies = store.copies(id).await.context(LOOKING)?;
+        for id in copies.iter().map(|copy| copy.id).chain([id]) {
+            let Some(row) = store.message(&Target::Id(id)).await.context(LOOKING)? else {
+                continue;
+            };
+            let due_in = row.next_attempt_at().since(row.now);
+            let error = row.errors.last().map(|failure| failure.text.clone());
+            return Ok(match (row.state, error) {
+                (MessageState::Delivered, _) => continue,
+                (MessageState::Dead, reason) => Outcome::Dead {
+                    reason: reason.unwrap_or_default(),
+                },
+                (_, Some(error)) => Outcome::Failed { error, due_in },
+                (_, None) => Outcome::NotDue { due_in },
+            });
+        }
+        Ok(Outcome::Delivered)
     }
 
     /// Makes this kit's next delivery of the message lose its lease, as if the relay's process had stalled.

@@ -3,7 +3,7 @@
 //! The wrapper changes rows the way another relay would, and leaves everything else to the real store.
 
 use std::{
-    collections::HashSet,
+    collections::{HashMap, HashSet},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -28,24 +28,51 @@ use crate::{
     },
 };
 
-/// The ids of the messages that will lose their next lease.
+/// The messages that will lose their next lease.
 #[derive(Debug, Default)]
-pub(super) struct Losses(Mutex<HashSet<Uuid>>);
+pub(super) struct Losses(Mutex<Marked>);
+
+#[derive(Debug, Default)]
+struct Marked {
+    /// The ids of rows, or of published messages.
+    ids: HashSet<Uuid>,
+    /// The published ids whose copies lose their next lease too, each with the copies that were marked already.
+    copied: HashMap<Uuid, HashSet<Uuid>>,
+}
 
 impl Losses {
     pub(super) fn add(&self, id: Uuid) {
-        self.ids().insert(id);
+        self.marked().ids.insert(id);
     }
 
+    /// Marks a message, and each of its copies when that copy is claimed.
+    pub(super) fn add_with_copies(&self, id: Uuid) {
+        self.add(id);
+        self.marked().copied.insert(id, HashSet::new());
+    }
+
+    /// Unmarks a message and its copies.
     pub(super) fn forget(&self, id: Uuid) {
-        self.ids().remove(&id);
+        let mut marked = self.marked();
+        let copies = marked.copied.remove(&id).unwrap_or_default();
+        marked.ids.retain(|row| *row != id && !copies.contains(row));
     }
 
     pub(super) fn any(&self) -> bool {
-        !self.ids().is_empty()
+        !self.marked().ids.is_empty()
     }
 
-    fn ids(&self) -> MutexGuard<'_, HashSet<Uuid>> {
+    fn claimed<'r>(&self, rows: impl IntoIterator<Item = &'r Claimed>) {
+        let Marked { ids, copied } = &mut *self.marked();
+        for row in rows {
+            let copies = row.message_id.and_then(|id| copied.get_mut(&id));
+            if copies.is_some_and(|copies| copies.insert(row.id)) {
+                ids.insert(row.id);
+            }
+        }
+    }
+
+    fn marked(&self) -> MutexGuard<'_, Marked> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -69,15 +96,18 @@ pub(super) struct Only {
 }
 
 impl Rigged {
-    /// Expires the lease of each of these rows that is marked to lose it.
-    async fn lose(&self, ids: Vec<Uuid>) -> Result<(), sqlx::Error> {
-        let lost: Vec<_> = {
-            let losses = self.losses.ids();
-            ids.into_iter().filter(|id| losses.contains(id)).collect()
-        };
+    /// Expires the lease of each of these rows that is marked to lose it. The later rows of its ordered key lose theirs too, as they
+    /// would in a crash.
+    async fn lose(&self, rows: Vec<(Uuid, Option<(&str, LaneKey)>)>) -> Result<(), sqlx::Error> {
+        let (mut lost, mut keys) = (Vec::new(), Vec::new());
+        for (id, key) in rows {
+            if self.losses.marked().ids.remove(&id) || key.is_some_and(|key| keys.contains(&key)) {
+                lost.push(id);
+                keys.extend(key);
+            }
+        }
         for &id in &lost {
             self.store.admin().expire(id).await?;
-            self.losses.forget(id);
         }
         if !lost.is_empty() {
             // Wait until the rows' new lease deadline has passed, so that the next drain sees the leases as expired.
@@ -199,7 +229,9 @@ impl Claims for RiggedSession {
     }
 
     async fn claim(&mut self, claim: &Claim) -> Result<Vec<Claimed>, sqlx::Error> {
-        self.session.claim(claim).await
+        let rows = self.session.claim(claim).await?;
+        self.rigged.losses.claimed(&rows);
+        Ok(rows)
     }
 
     async fn reclaim(
@@ -277,10 +309,14 @@ impl Lanes for RiggedSession {
         &mut self,
         claim: &OrderedClaim,
     ) -> Result<Vec<OrderedRow>, sqlx::Error> {
-        match self.rigged.only {
-            None => self.session.claim_in_order(claim).await,
-            Some(_) => Ok(Vec::new()),
+        if self.rigged.only.is_some() {
+            return Ok(Vec::new());
         }
+        let rows = self.session.claim_in_order(claim).await?;
+        self.rigged
+            .losses
+            .claimed(rows.iter().map(|found| &found.row));
+        Ok(rows)
     }
 
     async fn spread(&mut self, queue: Queue<&str>, limit: u32) -> Result<u64, sqlx::Error> {
@@ -337,14 +373,16 @@ impl ListedClaims for RiggedSession {
 #[async_trait]
 impl Settles for RiggedSession {
     async fn renew(&mut self, leases: &[LeaseId], lease: Duration) -> Result<Renewed, sqlx::Error> {
-        let ids = leases.iter().map(|lease| lease.message).collect();
-        self.rigged.lose(ids).await?;
+        let rows = leases.iter().map(|lease| (lease.message, None));
+        self.rigged.lose(rows.collect()).await?;
         self.session.renew(leases, lease).await
     }
 
     async fn settle(&mut self, batch: &[Settlement]) -> Result<Vec<Uuid>, sqlx::Error> {
-        let ids = batch.iter().map(|settlement| settlement.lease.message);
-        self.rigged.lose(ids.collect()).await?;
+        let rows = batch
+            .iter()
+            .map(|one| (one.lease.message, one.key.map(|key| (one.topic, key))));
+        self.rigged.lose(rows.collect()).await?;
         if !self.rigged.retries_at_once {
             return self.session.settle(batch).await;
         }

@@ -1,5 +1,6 @@
 //! The conformance suite: what the outbox promises, tested on every database.
 
+mod combinations;
 mod copies;
 mod databases;
 mod fan_out;

@@ -63,6 +63,11 @@ async fn decoding_a_key_once_gives_the_published_key() {
 async fn printable_headers_of_the_publisher_arrive_unchanged() {
     let db = Db::sqlite().await;
     let sent = [
+        (
+            "outbox-causation-id",
+            "0198c0de-0000-7000-8000-000000000001",
+        ),
+        ("outbox-correlation-id", "request-7"),
         ("baggage", "user=J%C3%BCrgen, tier=\"a b\""),
         ("webhook_origin", "shop"),
     ];

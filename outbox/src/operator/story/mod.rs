@@ -13,6 +13,7 @@ pub use self::{find::Found, standing::Standing};
 use super::amend::MessageRef;
 use crate::{
     Contents, DeadLetter, Discarded, Error, Failure, Outbox,
+    cause::{CAUSATION_ID, CORRELATION_ID},
     error::Context as _,
     route::Queue,
     store::{self, Admin, DatabasePool, Entry, MessageRow, Signature, Store, Target},
@@ -34,6 +35,11 @@ pub struct Story {
     pub key: Option<String>,
     /// The message's dedup key.
     pub dedup_key: Option<String>,
+    /// The id of the message that [caused](crate::Delivery::causation_id) this one. Only [`Outbox::story`] sets this field and the
+    /// next, and not in [`copies`](Self::copies).
+    pub causation_id: Option<Uuid>,
+    /// The message's [correlation id](crate::Delivery::correlation_id), if it was published with one.
+    pub correlation_id: Option<String>,
     /// When the message was published.
     pub created_at: SystemTime,
     /// The earliest time at which the message may be delivered.
@@ -83,7 +89,14 @@ impl Outbox {
         message: impl Into<MessageRef>,
     ) -> Result<Option<Story>, Error> {
         let MessageRef(target) = message.into();
-        story(&*store::reach(self.prepared(), pool)?, &target).await
+        let store = store::reach(self.prepared(), pool)?;
+        let Some(mut story) = story(&*store, &target).await? else {
+            return Ok(None);
+        };
+        let mut headers = store.admin().headers(story.id).await.context(READING)?;
+        story.causation_id = headers.get(CAUSATION_ID).and_then(|id| id.parse().ok());
+        story.correlation_id = headers.remove(CORRELATION_ID);
+        Ok(Some(story))
     }
 
     /// Returns the payload and headers of a message in any state. The access is recorded in the [journal](Self::journal).
@@ -204,6 +217,8 @@ impl Story {
             due_at: row.next_attempt_at().into(),
             key: row.key,
             dedup_key: row.dedup_key,
+            causation_id: None,
+            correlation_id: None,
             attempts: row.attempts,
             redrives: row.redrives,
             errors: row.errors,
@@ -231,6 +246,8 @@ impl Story {
             version,
             key,
             dedup_key: None,
+            causation_id: None,
+            correlation_id: None,
             created_at,
             due_at: created_at,
             attempts,
@@ -249,12 +266,13 @@ impl Story {
         match self.standing {
             Standing::Dead { .. } => 0,
             Standing::Discarded { .. } => 5,
-            Standing::Delivered { .. } => 6,
+            Standing::Delivered { .. } | Standing::Remembered { .. } => 6,
             Standing::Failing { .. } => 1,
             // The message has failed, and its retry is due, running or stopped.
             _ if self.attempts > 0 && !self.errors.is_empty() => 1,
             Standing::Abandoned { .. }
             | Standing::HeldUp { .. }
+            | Standing::WaitingInGroup { .. }
             | Standing::Paused { .. }
             | Standing::Unavailable { .. }
             | Standing::Unrouted => 2,

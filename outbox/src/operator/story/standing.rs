@@ -57,6 +57,13 @@ pub enum Standing {
         /// Whether the failed message is a dead letter, which needs an operator's action.
         is_dead: bool,
     },
+    /// The message waits for an earlier message of its key in another topic of its [order group](crate::docs::order).
+    WaitingInGroup {
+        /// The id of the earlier message.
+        by: Uuid,
+        /// The topic of the earlier message, with the subscriber's name if that message is a subscriber's copy.
+        topic: String,
+    },
     /// A relay has claimed the message. Its handler is running or is about to.
     Running {
         /// The relay that claimed the message, if that relay is live; see [`LiveRelay::id`].
@@ -73,6 +80,12 @@ pub enum Standing {
     Delivered {
         /// When the message was delivered.
         at: SystemTime,
+    },
+    /// The message was delivered. Its contents are gone, and its id and dedup key are remembered for its
+    /// [dedup window](crate::Publication::dedup_window).
+    Remembered {
+        /// When the window ends.
+        until: SystemTime,
     },
     /// The message is a dead letter, and needs an operator's action.
     Dead {
@@ -116,6 +129,13 @@ impl fmt::Display for Standing {
                     f,
                     "blocked by message {by}, which has the same key and is a dead letter"
                 )
+            }
+            Self::WaitingInGroup { by, topic } => write!(
+                f,
+                "waiting for message {by} of {topic}, which has the same key and order group"
+            ),
+            Self::Remembered { .. } => {
+                f.write_str("delivered, and remembered until its dedup window ends")
             }
             Self::Running { .. } => f.write_str("running: claimed by a relay"),
             Self::Abandoned { .. } => {
@@ -165,6 +185,10 @@ impl<'s> Around<'s> {
         let settled_at = row.settled_at.unwrap_or(row.created_at).into();
         let leased_until = row.leased_until.unwrap_or(row.due_at);
         Ok(match row.state {
+            // Only a remembered row ages from a time in the future.
+            MessageState::Delivered if row.settled_at > Some(row.now) => {
+                Standing::Remembered { until: settled_at }
+            }
             MessageState::Delivered => Standing::Delivered { at: settled_at },
             MessageState::Dead => Standing::Dead { at: settled_at },
             MessageState::Processing if leased_until <= row.now => Standing::Abandoned {
@@ -198,6 +222,16 @@ impl<'s> Around<'s> {
             self.first.insert(line.clone(), first.context(READING)?);
         }
         let first = self.first.get(&line).and_then(Option::as_ref);
+        if let Some(session) = &mut self.session
+            && first.is_some_and(|first| !first.is_dead)
+            && let Some(earlier) = session.predecessor_of(row).await.context(READING)?
+            && (first.is_some_and(|first| first.id == row.id) || earlier.is_dead)
+        {
+            return Ok(Some(Standing::WaitingInGroup {
+                by: earlier.id(),
+                topic: earlier.queue.to_string(),
+            }));
+        }
         let first = first.filter(|first| first.id != row.id);
         Ok(first.map(|first| Standing::HeldUp {
             by: first.id,

@@ -12,6 +12,7 @@ mod round_robin;
 pub(super) mod watermarks;
 
 use std::{
+    ops::ControlFlow,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -29,10 +30,11 @@ use self::{
 use super::{
     Mode, Run,
     activity::Task,
-    backoff::{Backoff, random},
+    backoff::random,
     connection::{Connection, with_session},
     deliver::{dispatch::Handling, side_by_side::SideBySide},
     health::Operation,
+    polling::{Idled, Poller, Step},
     wake::{Woken, poll::idle},
 };
 use crate::{
@@ -81,7 +83,6 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(
             .collect(),
         cutoff: None,
         isolation: Isolation::new(config.lease),
-        backoff: Backoff::default(),
         cooldown: Cooldown::default(),
         backlogs: Backlogs::default(),
         unprobed: false,
@@ -89,7 +90,7 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(
         held_back: Vec::new(),
         refused: Refused::default(),
     };
-    let result = claimer.serve().await;
+    let result = run.poll(&mut claimer, &run.stop).await;
     claimer.connection.close().await;
     result
 }
@@ -110,7 +111,6 @@ struct Claimer<'a, S: 'static> {
     /// A drain claims only rows that were due at this time, by the database's clock.
     cutoff: Option<DbTime>,
     isolation: Isolation,
-    backoff: Backoff,
     cooldown: Cooldown,
     backlogs: Backlogs,
     /// The round began without a probe. If it claims nothing, a probe must find out when the next row is due.
@@ -129,73 +129,52 @@ impl<S> Run<S> {
     }
 }
 
-/// The result of one step.
-enum Step {
-    /// More rows may be ready to claim immediately.
-    Again,
-    /// There is nothing to claim. Holds the time until the next row is due.
-    Idle(Option<Duration>),
-}
+impl<S: Send + Sync + 'static> Poller for Claimer<'_, S> {
+    const TASK: Task = Task::Claiming;
+    const OPERATION: Operation = Operation::Claiming;
 
-impl<S: Send + Sync + 'static> Claimer<'_, S> {
-    async fn serve(&mut self) -> Result<(), Error> {
-        while !self.run.stop.is_cancelled() {
-            if self.round.is_over()
-                && let Some(until) = self.cooldown.take()
-            {
-                let over = tokio::time::sleep_until(until.into());
-                let _ = self.run.stop.run_until_cancelled(over).await;
-            }
-            if !self.run.setup.has_turn() {
-                self.run
-                    .stop
-                    .run_until_cancelled(self.run.setup.next_turn())
-                    .await;
-                continue;
-            }
-            let step = if self.has_room() {
-                self.step().await
-            } else {
-                self.wait_for_room().await
-            };
-            match step {
-                Ok(Step::Again) => {}
-                Ok(Step::Idle(next)) => {
-                    self.note(Operation::Claiming, Ok(()));
-                    self.backoff.reset();
-                    match self.run.mode {
-                        _ if !self.held_back.is_empty() => self.idle(next).await,
-                        Mode::Drain if self.run.in_flight.is_empty() && !self.isolation.waits() => {
-                            return self.refused.take_error().map_or(Ok(()), Err);
-                        }
-                        Mode::Drain => {
-                            let left = self.run.in_flight.left(|| !self.run.in_flight.is_empty());
-                            let _ = self.run.stop.run_until_cancelled(left).await;
-                        }
-                        Mode::Serve => self.idle(next).await,
-                    }
-                }
-                Err(error) if self.run.mode == Mode::Drain => return Err(error),
-                Err(error) => self.pause_after(&error).await,
-            }
+    async fn step(&mut self) -> Result<Step, Error> {
+        let run = self.run;
+        if self.round.is_over()
+            && let Some(until) = self.cooldown.take()
+        {
+            let over = tokio::time::sleep_until(until.into());
+            let _ = run.stop.run_until_cancelled(over).await;
         }
-        Ok(())
+        if !run.setup.has_turn() {
+            run.stop.run_until_cancelled(run.setup.next_turn()).await;
+            Ok(Step::Again)
+        } else if self.has_room() {
+            self.probe_or_claim().await
+        } else {
+            self.wait_for_room().await
+        }
     }
 
-    /// Handles a database failure: abandons the round and backs off.
-    async fn pause_after(&mut self, error: &Error) {
-        self.run.activity.busy(Task::Claiming);
-        self.note(Operation::Claiming, Err(error));
+    async fn idle(&mut self, next: Option<Duration>) -> Idled {
+        let run = self.run;
+        if run.mode == Mode::Serve || !self.held_back.is_empty() {
+            self.wait_for_rows(next).await;
+        } else if run.in_flight.is_empty() && !self.isolation.waits() {
+            return ControlFlow::Break(self.refused.take_error().map_or(Ok(()), Err));
+        } else {
+            let left = run.in_flight.left(|| !run.in_flight.is_empty());
+            let _ = run.stop.run_until_cancelled(left).await;
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn recover(&mut self, error: &Error) {
         self.round.clear();
         self.watermarks.reset();
         if error.is_timeout() {
             // The claim may have been too large. If it committed despite the timeout, its rows are reclaimed when their leases expire.
             self.max_rows = (self.max_rows / 2).max(1);
         }
-        let pause = tokio::time::sleep(self.backoff.next());
-        let _ = self.run.stop.run_until_cancelled(pause).await;
     }
+}
 
+impl<S: Send + Sync + 'static> Claimer<'_, S> {
     fn note(&self, operation: Operation, result: Result<(), &Error>) {
         self.run.setup.health_state.note(operation, result);
     }
@@ -204,8 +183,8 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         Operation::ClaimingTopic(self.run.setup.served[route].name)
     }
 
-    /// Runs one probe or one claim. A claim is never cancelled after it has been sent.
-    async fn step(&mut self) -> Result<Step, Error> {
+    /// Runs one probe or one claim.
+    async fn probe_or_claim(&mut self) -> Result<Step, Error> {
         let _claiming = self.run.setup.claiming().await;
         if !self.run.setup.has_turn() {
             return Ok(Step::Again);
@@ -215,13 +194,8 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             Some(connected) => connected?,
             None => return Ok(Step::Again),
         }
-        self.run.setup.check_tables().await?;
-        if self.run.mode == Mode::Drain && self.cutoff.is_none() {
-            let now = with_session!(self.connection, "reading the database's clock", |session| {
-                session.now()
-            });
-            self.cutoff = Some(now?);
-        }
+        let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
+        self.run.before_claims(connection, cutoff).await?;
         let empty = self.run.in_flight.is_empty();
         if empty
             && (self.isolation.ended()
@@ -253,11 +227,9 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         };
         match claimed {
             Ok(claimed) => {
-                self.note(Operation::Claiming, Ok(()));
                 if !self.run.setup.health_state.is_well() && !self.leaves_behind(found.route()) {
                     self.note(self.claiming_topic(found.route()), Ok(()));
                 }
-                self.backoff.reset();
                 self.max_rows = (self.max_rows * 2).min(CLAIM_BATCH);
                 match found {
                     Found::Due(route) if self.backlogs.gave_way(route, claimed) => {
@@ -266,7 +238,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
                     }
                     _ => self.round.served(found, claimed),
                 }
-                Ok(self.turn_ends())
+                Ok(self.turn_ends().worked())
             }
             Err(error) => self.claim_refused(found, error).await,
         }
@@ -310,7 +282,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
     }
 
     /// Waits until the next row is due, the next poll is due, or a notification arrives.
-    async fn idle(&mut self, next: Option<Duration>) {
+    async fn wait_for_rows(&mut self, next: Option<Duration>) {
         let run = self.run;
         let poll_interval = self.full_scan_in().min(run.setup.config.poll_interval);
         let mut wait = next.map_or(poll_interval, |next| next.min(poll_interval));

@@ -59,8 +59,7 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
     let (run, route, attempt) = (Arc::clone(&first.run), first.route, first.row.attempts);
     let served = &run.setup.served[route];
     let mut rows = Rows::new(rows);
-    // Expired messages must not count against the handler's rate. A message can also expire while it waits, so this is repeated below.
-    let messages = rows.settle_expired();
+    let messages = rows.keep(|row| row.leased.expired().map_or(Ok(()), Err));
     if messages == 0 {
         return;
     }
@@ -82,10 +81,7 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
     if !rows.drop_over() {
         return;
     }
-    for row in rows.all.iter_mut().flatten() {
-        row.leased.starts();
-    }
-    rows.settle_expired();
+    rows.keep(|row| row.leased.check().map(|headers| row.headers = headers));
     let Some(first) = rows.all.iter().position(Option::is_some) else {
         return;
     };
@@ -165,6 +161,7 @@ fn examined<S: Send + Sync + 'static>(
         let Some(Joining {
             leased,
             claimed_at,
+            headers,
             delivery: of_handler,
             ..
         }) = &mut rows.all[number]
@@ -176,23 +173,17 @@ fn examined<S: Send + Sync + 'static>(
             rows.settle(number, |_| verdict);
             continue;
         }
-        let examined = leased.examine(served).and_then(|headers| {
-            let raw = Raw {
-                version: served.version,
-                payload: &leased.row.payload,
-            };
-            examine(callee, raw).map(|()| headers)
-        });
-        let headers = match examined {
-            Ok(headers) => headers,
-            Err(text) => {
-                let text = run.setup.error_texts.of(&text).into();
-                rows.settle(number, |_| Verdict::Dead { text });
-                continue;
-            }
+        let raw = Raw {
+            version: served.version,
+            payload: &leased.row.payload,
         };
+        if let Err(text) = examine(callee, raw) {
+            let text = run.setup.error_texts.of(&text).into();
+            rows.settle(number, |_| Verdict::Dead { text });
+            continue;
+        }
         let is_handler = matches!(callee, Callee::Handler(_));
-        let delivery = leased.begins(*claimed_at, headers, is_handler);
+        let delivery = leased.begins(*claimed_at, std::mem::take(headers), is_handler);
         *of_handler = is_handler.then(|| delivery.clone());
         messages.push(Handed {
             delivery,

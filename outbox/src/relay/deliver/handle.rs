@@ -16,6 +16,7 @@ use super::{
     user_code::{dropped, out_of_time},
 };
 use crate::{
+    cause,
     handler::{Delivery, Failed, Outcome, Raw},
     lease::Lease,
     meter,
@@ -56,7 +57,6 @@ pub(crate) async fn attempt<S: Send + Sync + 'static>(
 ) -> End {
     let run = Arc::clone(&leased.run);
     let served = &run.setup.served[leased.route];
-    // Expired messages must not count against the handler's rate. A message can also expire while it waits, so this is repeated below.
     if let Some(verdict) = leased.expired() {
         return End::Verdict(verdict);
     }
@@ -80,17 +80,13 @@ pub(crate) async fn attempt<S: Send + Sync + 'static>(
     let Some(_slots) = slots.filter(|_| !run.stop.is_cancelled()) else {
         return End::Verdict(leased.release());
     };
-    leased.starts();
     let now = Instant::now();
     if leased.lease.is_over_at(now) {
         return End::LeaseLost;
     }
-    if let Some(verdict) = leased.expired() {
-        return End::Verdict(verdict);
-    }
-    let headers = match leased.examine(served) {
+    let headers = match leased.check() {
         Ok(headers) => headers,
-        Err(text) => return End::Verdict(Verdict::Dead { text: text.into() }),
+        Err(verdict) => return End::Verdict(verdict),
     };
     let Some(admitted) = served.availability.admit(now) else {
         return End::Verdict(leased.release());
@@ -172,7 +168,7 @@ async fn called<S>(
     let mut handler = AssertUnwindSafe(handler).catch_unwind();
     let ended = tokio::select! {
         biased;
-        finished = &mut handler => match finished {
+        finished = cause::scope(&mut handler) => match finished {
             Ok(outcome) => Ended::Finished(outcome),
             Err(panic) => Ended::Panicked(panic),
         },

@@ -135,6 +135,12 @@ impl InFlight {
         }
     }
 
+    /// The ids of all rows.
+    pub(crate) fn ids(&self) -> std::collections::HashSet<Uuid> {
+        let leases = locked(&self.leases);
+        leases.0.iter().map(|(_, held)| held.id.message).collect()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }

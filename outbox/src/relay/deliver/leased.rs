@@ -10,23 +10,16 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use crate::{
-    handler::{Delivery, DeliveryParts, Failed, PoolUser, Position, Settles},
-    headers::MESSAGE_ID,
+    handler::{Delivery, DeliveryParts, PoolUser, Position, Settles},
     lane::LaneKey,
     lease::Lease,
-    lifecycle::Reclaim,
     meter,
     relay::{
-        Run, Served,
+        Run,
         counts::add,
-        deliver::{
-            availability::Admitted,
-            expiry::{self, Expiring},
-            in_flight::Ticket,
-        },
+        deliver::{expiry::Expiring, in_flight::Ticket},
         ordered::deliver::{Ending, Hand, InHand},
     },
-    seal,
     store::{Claimed, LeaseId, Settlement, Told, Verdict},
 };
 
@@ -48,9 +41,11 @@ pub(crate) struct Leased<S: 'static> {
     ticket: Ticket,
     /// Set only for ordered topics.
     key: Option<LaneKey>,
-    expiring: Option<Box<Expiring>>,
+    pub(super) expiring: Option<Box<Expiring>>,
     /// The message expired and was not attempted.
-    has_expired: bool,
+    pub(super) has_expired: bool,
+    /// The message was not attempted, because it waits for another topic of its order group.
+    pub(crate) waits_in_group: bool,
     /// True until the handler may start.
     is_waiting: bool,
     is_open: bool,
@@ -87,6 +82,7 @@ impl<S: 'static> Leased<S> {
             route,
             expiring: Expiring::of(&row).map(Box::new),
             has_expired: false,
+            waits_in_group: false,
             row,
             lease,
             crashes: 0,
@@ -128,6 +124,7 @@ impl<S: 'static> Leased<S> {
             key: self.key,
             verdict,
             has_expired: self.has_expired,
+            waits_in_group: self.waits_in_group,
             refusals: 0,
             is_resent: false,
             told,
@@ -151,74 +148,22 @@ impl<S: 'static> Leased<S> {
         self.run.in_flight.remove(self.ticket);
     }
 
+    /// The verdict for a delivery that succeeds.
+    pub(super) fn success(&self) -> Verdict {
+        match self.run.setup.config.keeps_delivered() {
+            // The purge removes the contents of a retained row whose dedup window is still open.
+            true => Verdict::Kept,
+            false if self.row.has_dedup_window => Verdict::Remembered,
+            false => Verdict::Delivered,
+        }
+    }
+
     /// The verdict that releases the row, as if it had not been claimed.
     pub(crate) fn release(&self) -> Verdict {
         Verdict::Release {
             attempts: self.row.attempts.saturating_sub(1),
             unsettled: self.row.unsettled_before,
         }
-    }
-
-    /// The verdict for the message if it has expired.
-    pub(crate) fn expired(&mut self) -> Option<Verdict> {
-        let verdict = self.expiring.as_deref().and_then(Expiring::verdict);
-        self.has_expired = verdict.is_some();
-        verdict
-    }
-
-    /// The message's headers, or the reason why it can't be delivered.
-    pub(crate) fn examine(&self, served: &Served<S>) -> Result<BTreeMap<String, String>, String> {
-        let row = &self.row;
-        // The builder's `max_attempts` may have been lowered since the row's last attempt. Attempts lost to crashes don't count
-        // against the message here, unless only one attempt is allowed.
-        if row.unsettled_before == 0
-            && (self.crashes == 0 || served.retry.max_attempts == 1)
-            && served.retry.reclaim(row.attempts.saturating_sub(1), 0) == Reclaim::Dead
-        {
-            return Err(format!(
-                "gave up: all {} attempts are used up",
-                served.retry.max_attempts
-            ));
-        }
-        if row.unreadable {
-            return Err(
-                "the row can't be read: its key, payload or headers are not UTF-8".to_owned(),
-            );
-        }
-        let Some(headers) = &row.headers else {
-            return Ok(BTreeMap::new());
-        };
-        // serde's error text would quote a header value.
-        let mut headers = serde_json::from_str(headers)
-            .map_err(|_| "headers are not a JSON object of strings")?;
-        expiry::take(&mut headers, row)?;
-        // Only the column `message_id` says which message a row belongs to.
-        headers.remove(MESSAGE_ID);
-        Ok(headers)
-    }
-
-    /// Decrypts the payload if it is sealed. On failure, returns the verdict for the message.
-    pub(super) fn open_payload(
-        &mut self,
-        served: &Served<S>,
-        admitted: &Admitted,
-    ) -> Result<(), Verdict> {
-        // An operator's correction may have replaced a sealed payload by a clear one.
-        if !self.is_sealed || !seal::looks_sealed(&self.row.payload) {
-            return Ok(());
-        }
-        let (run, seal) = (&self.run, self.run.setup.outbox.settings().seal.as_ref());
-        self.row.payload = seal::open(seal, served.topic, &self.row.payload).map_err(|error| {
-            let text = error.to_string();
-            match error.is_missing_key {
-                true => run.unavailable(served, self, admitted, &Failed::retry(text)),
-                false => Verdict::Dead {
-                    text: run.setup.error_texts.of(&text).into(),
-                },
-            }
-        })?;
-        self.was_sealed = true;
-        Ok(())
     }
 
     /// Starts the delivery, and returns the `Delivery` for the handler or sink. Only a handler can settle the message in its own
@@ -229,6 +174,7 @@ impl<S: 'static> Leased<S> {
         headers: BTreeMap<String, String>,
         is_handler: bool,
     ) -> Delivery {
+        let success = self.success();
         let (setup, row) = (&self.run.setup, &mut self.row);
         let served = &setup.served[self.route];
         let late = || row.claimed_at.since(row.due_at) + claimed_at.elapsed();
@@ -252,7 +198,7 @@ impl<S: 'static> Leased<S> {
             settles: is_handler.then(|| Settles {
                 outbox: setup.outbox.clone(),
                 token: self.ticket.lease.token,
-                keep: setup.config.keeps_delivered(),
+                success,
                 pool_user: PoolUser {
                     demand: Arc::clone(&setup.pool_demand),
                     topic: served.told_as,

@@ -3,6 +3,7 @@
 mod ambiguous;
 pub(super) mod availability;
 pub(super) mod call;
+mod checks;
 pub(super) mod dispatch;
 mod expiry;
 mod group;

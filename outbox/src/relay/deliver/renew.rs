@@ -21,6 +21,9 @@ use crate::{
 /// The most leases that one statement renews.
 const RENEW_BATCH: usize = 500;
 
+/// The pause before the search for undeliverable rows is repeated, if it has left work.
+const BETWEEN_CHECKS: Duration = Duration::from_millis(50);
+
 /// Renews leases when they are half over. Uses its own connection, so that no claim or settle can block it.
 pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: CancellationToken) {
     let lease = run.setup.config.lease;
@@ -32,7 +35,14 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
     let mut tick = tokio::time::interval(lease / 8);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let health = &run.setup.health_state;
-    while done.run_until_cancelled(tick.tick()).await.is_some() {
+    let mut is_check_due = false;
+    loop {
+        tokio::select! {
+            biased;
+            () = done.cancelled() => break,
+            _ = tick.tick() => {}
+            () = tokio::time::sleep(BETWEEN_CHECKS), if is_check_due => {}
+        }
         let renewed = renew(&run, &mut connection, lease);
         let Some(renewed) = done.run_until_cancelled(renewed).await else {
             break;
@@ -43,12 +53,12 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
             let Some(sent) = done.run_until_cancelled(sent).await else {
                 break;
             };
-            let is_reachable = sent.is_ok();
+            is_check_due = sent.is_ok();
             health.note(Operation::Registering, sent);
-            if is_reachable {
-                done.run_until_cancelled(Box::pin(stranded::check(&run, &mut connection)))
-                    .await;
-            }
+        }
+        if is_check_due {
+            let check = Box::pin(stranded::check(&run, &mut connection));
+            is_check_due = done.run_until_cancelled(check).await == Some(true);
         }
     }
     heartbeat.end(&run, &mut connection).await;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use super::{leased::Leased, span::record_failure};
+use super::{checks::Headers, leased::Leased, span::record_failure};
 use crate::{
     handler::{Delivery, Failed},
     relay::backoff::random,
@@ -19,6 +19,8 @@ const LOOK: Duration = Duration::from_millis(500);
 pub(crate) struct Joining<S: 'static> {
     pub(crate) leased: Box<Leased<S>>,
     pub(crate) claimed_at: Instant,
+    /// The message's headers, from its check until its delivery begins.
+    pub(super) headers: Headers,
     /// For an ordered topic, the task that delivers the message's key. It receives the verdict instead of the settling task.
     pub(crate) judged: Option<Judged<S>>,
     /// The handler's `Delivery`, through which it is cancelled. A sink has none.
@@ -36,6 +38,7 @@ impl<S: 'static> Joining<S> {
         Self {
             leased,
             claimed_at,
+            headers: Headers::new(),
             judged,
             delivery: None,
         }
@@ -96,11 +99,10 @@ impl<S: 'static> Rows<S> {
         }
     }
 
-    /// Settles the messages that have expired, and returns how many rows remain.
-    pub(super) fn settle_expired(&mut self) -> usize {
+    /// Keeps the rows that pass `check`, and settles the others with its verdict. Returns how many rows remain.
+    pub(super) fn keep(&mut self, check: impl Fn(&mut Joining<S>) -> Result<(), Verdict>) -> usize {
         for number in 0..self.all.len() {
-            let row = self.all[number].as_mut();
-            if let Some(verdict) = row.and_then(|row| row.leased.expired()) {
+            if let Some(Err(verdict)) = self.all[number].as_mut().map(&check) {
                 self.settle(number, |_| verdict);
             }
         }

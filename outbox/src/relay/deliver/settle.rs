@@ -404,7 +404,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
                     .dead(lease.message, topic, Some(number), text.logged());
                 &counters.dead
             }
-            Verdict::Delivered | Verdict::Kept => {
+            Verdict::Delivered | Verdict::Kept | Verdict::Remembered => {
                 self.run.delivered(lease.message, topic);
                 &counters.delivered
             }
@@ -429,6 +429,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
                 self.run.failed_for_good(attempt(), text.logged());
                 &counters.dead
             }
+            Verdict::Behind { .. } if settlement.waits_in_group => return,
             Verdict::Release { .. } | Verdict::Behind { .. } => &counters.given_back,
         };
         add(counter, 1);

@@ -42,8 +42,7 @@ impl<S> Run<S> {
                 let failed = Failed::retry(UNCOMMITTED.to_owned());
                 self.failed(served, leased, &failed, chance())
             }
-            Ok(()) if self.setup.config.keeps_delivered() => Verdict::Kept,
-            Ok(()) => Verdict::Delivered,
+            Ok(()) => leased.success(),
             Err(failed) => self.failed(served, leased, &failed, chance()),
         }
     }

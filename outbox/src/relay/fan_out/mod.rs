@@ -6,6 +6,7 @@ pub(super) mod subscribed;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -15,12 +16,12 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::{
-    Run,
+    Mode, Run,
     activity::Task,
-    backoff::Backoff,
     claim::watermarks::Watermarks,
     connection::{Connection, with_session},
     health::Operation,
+    polling::{Idled, Poller, Step},
     wake::poll::committed,
 };
 use crate::{
@@ -40,8 +41,9 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
         }
         run.activity.busy(Task::HandingOut);
     }
-    let mut handing_out = HandingOut::new(&run);
-    let _ = done.run_until_cancelled(handing_out.serve(changes)).await;
+    let mut handing_out = HandingOut::new(&run, changes);
+    let polling = run.poll(&mut handing_out, &done);
+    let _ = done.run_until_cancelled(polling).await;
     handing_out.connection.close().await;
 }
 
@@ -70,11 +72,11 @@ pub(super) async fn may_hand_out<S>(run: &Run<S>) -> Result<bool, Error> {
 
 /// Fans out all messages that are currently due.
 pub(super) async fn drain<S: Send + Sync + 'static>(run: &Run<S>) -> Result<(), Error> {
-    if run.setup.subscribed.published().is_empty() || !may_hand_out(run).await? {
+    if run.setup.subscribed.published().is_empty() {
         return Ok(());
     }
-    let mut handing_out = HandingOut::new(run);
-    let drained = handing_out.all_due().await;
+    let mut handing_out = HandingOut::new(run, run.setup.subscribed.changes());
+    let drained = run.poll(&mut handing_out, &run.stop).await;
     handing_out.connection.close().await;
     drained
 }
@@ -88,6 +90,10 @@ const MOST: u32 = 1_000;
 struct HandingOut<'r, S: 'static> {
     run: &'r Run<S>,
     connection: Connection,
+    /// Signals that a topic has gained or lost subscribers.
+    changes: watch::Receiver<Vec<&'static str>>,
+    /// The result of [`may_hand_out`], once it is known.
+    is_allowed: Option<bool>,
     routes: Vec<Route>,
     /// One for each route.
     watermarks: Watermarks,
@@ -99,56 +105,59 @@ struct HandingOut<'r, S: 'static> {
     refused_at: Instant,
 }
 
+impl<S: Send + Sync + 'static> Poller for HandingOut<'_, S> {
+    const TASK: Task = Task::HandingOut;
+    const OPERATION: Operation = Operation::HandingOut;
+
+    async fn step(&mut self) -> Result<Step, Error> {
+        if self.is_allowed.is_none() {
+            self.is_allowed = Some(may_hand_out(self.run).await?);
+        }
+        if self.is_allowed == Some(true) {
+            self.all_due().await?;
+        }
+        Ok(Step::Idle(None))
+    }
+
+    async fn idle(&mut self, _: Option<Duration>) -> Idled {
+        let run = self.run;
+        run.activity.idle(Task::HandingOut);
+        if run.mode == Mode::Drain || self.is_allowed == Some(false) {
+            return ControlFlow::Break(Ok(()));
+        }
+        tokio::select! {
+            () = tokio::time::sleep(run.setup.config.poll_interval) => {}
+            _ = self.changes.changed() => {}
+            () = run.wake.published_anew() => {}
+            () = committed(run, &mut self.connection) => {}
+        }
+        run.activity.busy(Task::HandingOut);
+        self.watermarks.request_reset();
+        ControlFlow::Continue(())
+    }
+
+    fn recover(&mut self, _: &Error) {
+        self.watermarks.request_reset();
+    }
+
+    fn lasting_error(&self) -> Option<&Error> {
+        self.refused.first().map(|(_, error)| error)
+    }
+}
+
 impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
-    fn new(run: &'r Run<S>) -> Self {
+    fn new(run: &'r Run<S>, changes: watch::Receiver<Vec<&'static str>>) -> Self {
         let (setup, config) = (&run.setup, &run.setup.config);
         Self {
             run,
             connection: setup.connection(config.store_timeout),
+            changes,
+            is_allowed: None,
             routes: Vec::new(),
             watermarks: Watermarks::new(0, config.lease),
             limit: MOST,
             refused: Vec::new(),
             refused_at: Instant::now(),
-        }
-    }
-
-    async fn serve(&mut self, mut changes: watch::Receiver<Vec<&'static str>>) {
-        let run = self.run;
-        let mut backoff = Backoff::default();
-        let mut may = None;
-        loop {
-            if may.is_none() {
-                may = may_hand_out(run).await.ok();
-            }
-            if may == Some(false) {
-                return run.activity.idle(Task::HandingOut);
-            }
-            let result = self.all_due().await;
-            let wait = match &result {
-                Ok(()) => {
-                    backoff.reset();
-                    run.activity.idle(Task::HandingOut);
-                    run.setup.config.poll_interval
-                }
-                Err(_) => {
-                    run.activity.busy(Task::HandingOut);
-                    backoff.next()
-                }
-            };
-            let has_failed = result.is_err();
-            let refused = self.refused.first().map(|(_, error)| error);
-            let error = result.as_ref().err().or(refused);
-            let noted = error.map_or(Ok(()), Err);
-            run.setup.health_state.note(Operation::HandingOut, noted);
-            tokio::select! {
-                () = tokio::time::sleep(wait) => {}
-                _ = changes.changed() => {}
-                () = run.wake.published_anew(), if !has_failed => {}
-                () = committed(run, &mut self.connection), if !has_failed => {}
-            }
-            run.activity.busy(Task::HandingOut);
-            self.watermarks.request_reset();
         }
     }
 

@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use tokio::sync::watch;
@@ -14,7 +17,7 @@ use crate::{
     relay::served::Served,
     route::{Queue, Route},
     router::Entry,
-    store::{ServedTopic, Store, Subscribing},
+    store::{Recorded, ServedTopic, Store, Subscribing},
 };
 
 /// The subscriptions of a relay's handlers.
@@ -32,6 +35,8 @@ pub(crate) struct Subscribed {
     /// A relay of many outboxes records its unnamed handlers only once an outbox has work for them. Named handlers, which register
     /// at once, must therefore assume that another service has one.
     assumes_unnamed: bool,
+    /// The relay's topics that the database records as members of an order group.
+    grouped: OnceLock<Vec<&'static str>>,
 }
 
 /// A handler or sink with its subscriber name, which is empty if it is unnamed.
@@ -41,6 +46,11 @@ struct Handler {
     name: &'static str,
     all_have_names: bool,
     is_ordered: bool,
+    /// The order group of the message type, which is empty if it has none. `None` for a forward without a type, which follows the
+    /// database.
+    group: Option<&'static str>,
+    /// Whether the type is not ordered, but an earlier version is.
+    was_ordered: bool,
 }
 
 impl Subscribed {
@@ -64,6 +74,11 @@ impl Subscribed {
             name: entry.promise.subscriber.unwrap_or_default(),
             all_have_names: entry.promise.all_have_names,
             is_ordered: entry.promise.order != Order::None,
+            group: entry
+                .promise
+                .is_typed()
+                .then_some(entry.promise.lineage.group),
+            was_ordered: entry.promise.order == Order::None && entry.promise.lineage.has_order(),
         });
         let mut handlers: Vec<_> = handlers.collect();
         // Register named handlers first, because an unnamed one joins only topics that have subscribers.
@@ -129,20 +144,23 @@ impl Subscribed {
             name,
             is_ordered,
             all_have_names,
+            group,
+            ..
         } in &self.handlers
         {
             let served = topics.entry(topic).or_insert(ServedTopic {
                 topic,
                 is_ordered,
                 has_unnamed_handler: false,
+                group: None,
             });
+            served.group = served.group.or(group.filter(|group| !group.is_empty()));
             served.is_ordered |= is_ordered;
             served.has_unnamed_handler |=
                 name.is_empty() || (self.assumes_unnamed && !all_have_names);
         }
         let topics = Vec::from_iter(topics.into_values());
-        let recorded = store.admin().record_topics(&topics).await;
-        recorded.context("recording the relay's topics")?;
+        self.record(store, &topics).await?;
         if self.has_names() {
             for handler in &self.handlers {
                 handler.join(store).await?;
@@ -158,6 +176,60 @@ impl Subscribed {
         // The role may lack the privileges for this. The fan-out tries again, and reports that.
         let _ = self.join_others(store, &shared).await;
         Ok(())
+    }
+
+    /// Records the relay's topics, and fails if the database has one of them in another order group.
+    async fn record(&self, store: &dyn Store, topics: &[ServedTopic<'_>]) -> Result<(), Error> {
+        const RECORDING: &str = "recording the relay's topics";
+        let admin = store.admin();
+        let mut recorded = admin.topics().await.context(RECORDING)?;
+        self.check_groups(&recorded)?;
+        if admin
+            .record_topics(topics, &recorded)
+            .await
+            .context(RECORDING)?
+        {
+            // A relay that started at the same time may have recorded another group first.
+            recorded = admin.topics().await.context(RECORDING)?;
+            self.check_groups(&recorded)?;
+        }
+        let is_grouped = |topic: &&str| recorded.get(*topic).is_some_and(|row| row.group.is_some());
+        let topics = self.handlers.iter().map(|handler| handler.topic);
+        self.grouped
+            .get_or_init(|| topics.filter(is_grouped).collect());
+        Ok(())
+    }
+
+    fn check_groups(&self, recorded: &BTreeMap<String, Recorded>) -> Result<(), Error> {
+        for Handler { topic, group, .. } in &self.handlers {
+            let known = recorded.get(*topic).and_then(|row| row.group.as_deref());
+            let Some((known, own)) = known.zip(*group).filter(|(known, own)| known != own) else {
+                continue;
+            };
+            let own = match own {
+                "" => "no group".to_owned(),
+                own => format!("the group `{own}`"),
+            };
+            return Err(Error::config(format!(
+                "topic `{topic}` is in the order group `{}`, but this relay's message type has {own}; write \
+                 `ordered(group = \"{0}\")`, or take the topic out of the group with `outbox ungroup {topic}`",
+                known.escape_debug()
+            )));
+        }
+        Ok(())
+    }
+
+    /// Whether this topic is in an order group.
+    pub(crate) fn is_grouped(&self, topic: &str) -> bool {
+        self.grouped
+            .get()
+            .is_some_and(|topics| topics.contains(&topic))
+    }
+
+    /// Whether the relay's type for this topic has given up the order of an earlier version.
+    pub(crate) fn was_ordered(&self, topic: &str) -> bool {
+        let mut handlers = self.handlers.iter();
+        handlers.any(|handler| handler.topic == topic && handler.was_ordered)
     }
 
     /// Registers the unnamed handlers of these topics, which have other subscribers. Those may all be named, in which case no

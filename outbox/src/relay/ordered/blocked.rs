@@ -4,7 +4,7 @@
 use std::{collections::hash_map::Entry, time::Instant};
 
 use super::{
-    Holder, Lane, Round,
+    Holder, Lane, Step,
     fan_out::Readers,
     fetch::{Room, number_of},
 };
@@ -20,7 +20,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         &mut self,
         topic: usize,
         mut keys: Vec<LaneKey>,
-    ) -> Result<Round, Error> {
+    ) -> Result<Step, Error> {
         let known = &self.topics[topic];
         keys.retain(|key| known.lanes[key.lane()] == Lane::Held);
         keys.sort_unstable_by_key(|key| (Some(*key) <= known.last_key, *key));
@@ -34,10 +34,10 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 break;
             }
             if self.claim_keys(topic, keys).await? {
-                return Ok(Round::Again);
+                return Ok(Step::Again);
             }
         }
-        Ok(Round::Idle(None))
+        Ok(Step::Idle(None))
     }
 
     /// Claims from the queues of as many of these keys as there is room for. Returns whether that changed anything.

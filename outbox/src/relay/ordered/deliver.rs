@@ -14,7 +14,10 @@ use std::{
 
 use foldhash::fast::RandomState;
 
-use super::gather::{Gathered, joined};
+use super::{
+    gather::{Gathered, joined},
+    group::Cleared,
+};
 use crate::{
     lane::{LANES, LaneKey},
     relay::{
@@ -52,9 +55,6 @@ impl<S: 'static> InOrder<S> {
         self.leased.settle(release);
     }
 }
-
-/// A message is dead-lettered after this many of its claims have ended without an outcome, because it may be crashing the process.
-const CRASHES: u32 = 3;
 
 struct Keys<S: 'static> {
     /// For each key, the rows that are waiting for their predecessor. A key has an entry while its delivery is running or about to
@@ -295,6 +295,19 @@ impl<S: 'static> Hand<S> {
         next
     }
 
+    /// Counts up to `most` rows that wait for `row` in this relay. Also returns the latest due time among them and `row`.
+    pub(super) fn ahead(&self, key: LaneKey, row: &Claimed, most: usize) -> (usize, DbTime) {
+        let keys = self.keys();
+        let waiting = keys.waiting.get(&key).into_iter().flatten().take(most);
+        // Different keys can have the same hash.
+        let waiting = waiting
+            .map(|next| &next.leased.row)
+            .take_while(|next| next.key == row.key);
+        waiting.fold((0, row.due_at), |(rows, until), next| {
+            (rows + 1, until.max(next.due_at))
+        })
+    }
+
     /// Blocks a key, and returns its rows that are waiting in this relay.
     fn hold_up(&self, key: LaneKey, until: HeldUp) -> VecDeque<InOrder<S>> {
         let mut keys = self.keys();
@@ -373,21 +386,22 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
     let (ordered, hand) = (&run.setup.ordered[topic], &run.hands[topic]);
     let at_work = AtWork { hand, key };
     let mut first = Some(first);
+    let is_grouped = run.setup.subscribed.is_grouped(ordered.queue.topic);
+    let mut cleared = Cleared::default();
     while let Some(next) = hand.next(key, first.take()) {
         let InOrder {
             mut leased,
             claimed_at,
         } = next;
         let work = run.setup.served[leased.route].work;
-        let judged = match (leased.crashes, work) {
-            (crashes @ CRASHES.., _) => {
-                let text = format!(
-                    "gave up: {crashes} claims ended without an outcome, even when the message ran alone; it may crash the process"
-                );
-                Some((leased, Verdict::Dead { text: text.into() }))
-            }
-            (_, Work::Many(callee)) => joined(&run, topic, leased, callee, claimed_at).await,
-            (_, Work::One(start)) => match attempt(&mut leased, start, claimed_at).await {
+        let held_back = match is_grouped {
+            true => Box::pin(cleared.check(topic, key, &mut leased)).await,
+            false => None,
+        };
+        let judged = match (held_back, work) {
+            (Some(verdict), _) => Some((leased, verdict)),
+            (None, Work::Many(callee)) => joined(&run, topic, leased, callee, claimed_at).await,
+            (None, Work::One(start)) => match attempt(&mut leased, start, claimed_at).await {
                 End::Verdict(verdict) => Some((leased, verdict)),
                 End::LeaseLost => None,
                 End::Abandoned => {
@@ -439,7 +453,10 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
             continue;
         };
         if !leased.lease.is_in_tx() {
-            let behind = hand.hold_up(key, until);
+            let mut behind = hand.hold_up(key, until);
+            for row in &mut behind {
+                row.leased.waits_in_group = leased.waits_in_group;
+            }
             leased.settle(verdict);
             put_behind(key, behind);
             break;

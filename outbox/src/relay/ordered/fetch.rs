@@ -5,7 +5,7 @@ use std::{collections::HashSet, time::Instant};
 use uuid::Uuid;
 
 use super::{
-    CLAIM_BATCH, Holder, Lane, Round, Topic,
+    CLAIM_BATCH, Holder, Lane, Step, Topic,
     deliver::{self, InOrder},
     fan_out::{self, Readers},
 };
@@ -13,6 +13,7 @@ use crate::{
     Error,
     lane::{LANES, LaneKey},
     lease::Lease,
+    lifecycle::Reclaim,
     relay::{
         activity::Task,
         connection::{Connection, with_session},
@@ -62,14 +63,14 @@ pub(super) fn number_of(rows: usize) -> u32 {
 
 impl<S: Send + Sync + 'static> Holder<'_, S> {
     /// Claims from the lanes and key queues that have due rows.
-    pub(super) async fn claim_due(&mut self, topic: usize) -> Result<Round, Error> {
+    pub(super) async fn claim_due(&mut self, topic: usize) -> Result<Step, Error> {
         let hand = &self.run.hands[topic];
         let is_held = |known: &Topic, number: usize| known.lanes[number] == Lane::Held;
         let known = &self.topics[topic];
         if hand.ending().is_some() || !(0..LANES).any(|number| is_held(known, number)) {
-            return Ok(Round::Idle(None));
+            return Ok(Step::Idle(None));
         }
-        let mut round = Round::Idle(None);
+        let mut round = Step::Idle(None);
         let probes = known.due.is_empty() || known.probed_at.elapsed() >= self.poll;
         if probes {
             round = self.probe(topic).await?;
@@ -80,7 +81,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let lines = hand.due(&self.run.in_flight, Instant::now());
         self.waits |= lines.is_busy;
         if let Some(at) = lines.next {
-            round = round.and(Round::until(at));
+            round = round.and(Step::until(at));
         }
         if self.topics[topic].lanes_go_first {
             round = round.and(self.claim_lanes(topic).await?);
@@ -96,17 +97,17 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
         if !probes && self.topics[topic].due.is_empty() {
             // The claims may have stopped at rows without a lane, which only a probe finds.
-            return Ok(Round::Again);
+            return Ok(Step::Again);
         }
         let refilled = self.run.setup.served[self.run.setup.ordered[topic].first].refilled();
         Ok(match refilled {
-            Some(refilled) => round.and(Round::Idle(Some(refilled))),
+            Some(refilled) => round.and(Step::Idle(Some(refilled))),
             None => round,
         })
     }
 
     /// Claims from the lanes that have due rows. Lanes for which there is no room are tried before the others next time.
-    async fn claim_lanes(&mut self, topic: usize) -> Result<Round, Error> {
+    async fn claim_lanes(&mut self, topic: usize) -> Result<Step, Error> {
         let known = &mut self.topics[topic];
         // A locked row stalls the whole claim. After a failure, claim one lane at a time, so that the row does not keep stalling all
         // lanes.
@@ -119,7 +120,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let mut due = std::mem::take(&mut known.due);
         due.retain(|number| known.lanes[*number] == Lane::Held);
         known.lanes_go_first &= !due.is_empty();
-        let mut round = Round::Idle(None);
+        let mut round = Step::Idle(None);
         let (mut careful, mut next, mut last) = (Vec::new(), Vec::new(), Vec::new());
         for lanes in due.chunks(at_once) {
             let Some(room) = self.room_for(topic, lanes, false) else {
@@ -156,7 +157,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 }
             }
             if all > 0 {
-                round = Round::Again;
+                round = Step::Again;
             }
         }
         let known = &mut self.topics[topic];
@@ -211,7 +212,17 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             false => (limit + limit / 4).div_ceil(lanes.len()) + SPARE,
         };
         let limits = rooms.into_iter().map(|room| room.min(share).min(limit));
-        let limits: Vec<_> = limits.collect();
+        let mut limits: Vec<_> = limits.collect();
+        let is_awaited =
+            self.run.gate.is_stalled() && self.run.setup.subscribed.is_grouped(served.topic);
+        if is_awaited && !known.careful && !served.availability.is_unavailable() {
+            // Messages of the group's other topics may be using the room while they wait for these.
+            for (number, of_lane) in lanes.iter().zip(&mut limits) {
+                if *of_lane == 0 && hand.of_lane(*number).0 == 0 {
+                    (*of_lane, limit) = (SPARE, limit + SPARE);
+                }
+            }
+        }
         if limits.iter().all(|limit| *limit == 0) {
             // Claiming continues when rows are settled or the rate allows another start. A drain does not wait for an unavailable
             // handler.
@@ -267,7 +278,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             let lane = key.lane();
             let of_lane = &mut claimed.lanes[lane];
             of_lane.rows += 1;
-            of_lane.is_careful |= row.crashes() > 1;
+            of_lane.is_careful |= self.must_run_alone(topic, row);
             last[lane] = row.snapshot.map(|snapshot| (row.row.due_at, snapshot));
         }
         let watermarks = self.topics[topic].watermarks.iter_mut().zip(last);
@@ -278,6 +289,13 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
         self.start(topic, rows, &claim, from_line, room.filling, sent);
         Ok(claimed)
+    }
+
+    /// Whether the row may be a poison message, and needs an isolated run.
+    fn must_run_alone(&self, topic: usize, row: &OrderedRow) -> bool {
+        let setup = &self.run.setup;
+        let retry = &setup.served[setup.ordered[topic].route_of(row.version)].retry;
+        retry.reclaim(row.row.attempts.saturating_sub(1), row.crashes()) == Reclaim::Alone
     }
 
     /// Starts delivering the rows, grouped by key.
@@ -291,7 +309,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         sent: Instant,
     ) {
         let (ordered, hand) = (&self.run.setup.ordered[topic], &self.run.hands[topic]);
-        let is_careful = rows.iter().any(|row| row.crashes() > 1);
+        let is_careful = rows.iter().any(|row| self.must_run_alone(topic, row));
         // If a possible poison message is not alone, release all the rows, so that they can be claimed one at a time.
         let is_shared = is_careful && (rows.len() > 1 || !hand.is_empty());
         if is_shared {
@@ -311,7 +329,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 ..
             } = row;
             let key = LaneKey::of(row.key.as_deref());
-            let route = ordered.first + (version - ordered.versions.start()) as usize;
+            let route = ordered.route_of(version);
             let in_hand = Some(hand.take(key, &row));
             let mut leased = Leased::new(self.run, route, row, lease, token, filling, in_hand);
             (leased.crashes, leased.seq, leased.is_sealed) = (crashes, seq, sealed);

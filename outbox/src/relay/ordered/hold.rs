@@ -8,7 +8,7 @@ use std::{
 use uuid::Uuid;
 
 use super::{
-    Holder, Lane, Round,
+    Holder, Lane, Step,
     deliver::{Ending, HeldUp},
     watermark::LaneWatermark,
 };
@@ -184,14 +184,14 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     }
 
     /// Restores newly acquired lanes: rows that a previous holder left claimed become pending again, in their original order.
-    pub(super) async fn restore(&mut self, topic: usize) -> Result<Round, Error> {
-        let mut round = Round::Idle(None);
+    pub(super) async fn restore(&mut self, topic: usize) -> Result<Step, Error> {
+        let mut round = Step::Idle(None);
         for number in 0..LANES {
             let Lane::Taken(from) = self.topics[topic].lanes[number] else {
                 continue;
             };
             if from > Instant::now() {
-                round = round.and(Round::until(from));
+                round = round.and(Step::until(from));
                 continue;
             }
             let queue = self.run.setup.ordered[topic].queue;
@@ -208,9 +208,9 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 Restored::Rows(_) => Lane::Taken(Instant::now()),
                 Restored::Wait(wait) => Lane::Taken(Instant::now() + wait),
             };
-            round = Round::Again;
+            round = Step::Again;
         }
-        if round == Round::Again {
+        if round == Step::Again {
             // The restored rows may belong to keys that have become blocked.
             self.look(topic).await?;
         }

@@ -9,13 +9,16 @@ pub(super) mod deliver;
 mod fan_out;
 mod fetch;
 mod gather;
+pub(super) mod group;
 mod hold;
 mod prefetch;
 mod probe;
+pub(super) mod warnings;
 mod watermark;
 
 use std::{
     collections::HashMap,
+    ops::ControlFlow,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -38,10 +41,11 @@ use crate::{
     relay::{
         Mode, Run,
         activity::Task,
-        backoff::{Backoff, random},
-        connection::{Connection, with_session},
+        backoff::random,
+        connection::Connection,
         deliver::side_by_side::SideBySide,
         health::Operation,
+        polling::{Idled, Poller, Step},
         wake::poll::committed,
     },
     store::DbTime,
@@ -99,14 +103,13 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
         keys: SideBySide::new(&run.deliveries),
         kept_at: Instant::now(),
         cutoff: None,
-        backoff: Backoff::default(),
         are_lanes_left: false,
         waits: false,
         is_held_back: false,
         had_turn: true,
     };
     let result = tokio::select! {
-        result = holder.serve() => result,
+        result = run.poll(&mut holder, &run.stop) => result,
         () = done.cancelled() => Ok(()),
     };
     // The caller of a drain may have stopped waiting.
@@ -129,7 +132,6 @@ struct Holder<'r, S: 'static> {
     kept_at: Instant,
     /// A drain claims only rows that were due at this time, by the database's clock.
     cutoff: Option<DbTime>,
-    backoff: Backoff,
     /// Another relay has announced that it released lanes.
     are_lanes_left: bool,
     /// Some work can continue only after in-flight rows have been settled.
@@ -201,38 +203,40 @@ impl Lane {
     }
 }
 
-impl<S: Send + Sync + 'static> Holder<'_, S> {
-    async fn serve(&mut self) -> Result<(), Error> {
-        while !self.run.stop.is_cancelled() {
-            self.room().await;
-            match self.round().await {
-                Ok(Round::Again) => self.run.activity.busy(Task::HoldingLanes),
-                Ok(Round::Idle(_)) if self.is_drained() => return Ok(()),
-                Ok(Round::Idle(next)) => {
-                    self.note(Ok(()));
-                    self.backoff.reset();
-                    self.idle(next).await;
-                }
-                Err(error) if self.run.mode == Mode::Drain => return Err(error),
-                Err(error) => {
-                    self.note(Err(&error));
-                    self.run.activity.busy(Task::HoldingLanes);
-                    // The failed statement may have acquired a lane or claimed rows even though its reply was lost.
-                    for hand in &self.run.hands {
-                        hand.end(Ending::Lost);
-                    }
-                    let pause = tokio::time::sleep(self.backoff.next());
-                    let _ = self.run.stop.run_until_cancelled(pause).await;
-                }
-            }
-        }
-        Ok(())
+impl<S: Send + Sync + 'static> Poller for Holder<'_, S> {
+    const TASK: Task = Task::HoldingLanes;
+    const OPERATION: Operation = Operation::ClaimingInOrder;
+
+    async fn step(&mut self) -> Result<Step, Error> {
+        self.room().await;
+        self.round().await.map(Step::worked)
     }
 
+    async fn idle(&mut self, next: Option<Duration>) -> Idled {
+        if self.is_drained() {
+            return ControlFlow::Break(Ok(()));
+        }
+        self.wait_for_work(next).await;
+        ControlFlow::Continue(())
+    }
+
+    fn recover(&mut self, _: &Error) {
+        // The failed statement may have acquired a lane or claimed rows even though its reply was lost.
+        for hand in &self.run.hands {
+            hand.end(Ending::Lost);
+        }
+    }
+}
+
+impl<S: Send + Sync + 'static> Holder<'_, S> {
     /// Waits until there is enough room to make a claim worth its round trip, but not so long that the hold on a lane expires.
     async fn room(&self) {
         let run = self.run;
-        let is_full = || !run.in_flight.half_free() && !run.hands.iter().all(Hand::is_empty);
+        let is_full = || {
+            !run.in_flight.half_free()
+                && !run.hands.iter().all(Hand::is_empty)
+                && !run.gate.is_stalled()
+        };
         let left = run.stop.run_until_cancelled(run.in_flight.left(is_full));
         let hands_out = |known: &Topic| known.readers == Readers::Several;
         let longest = match self.topics.iter().any(hands_out) {
@@ -240,12 +244,10 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             true => BESIDE_OTHERS,
             false => self.hold / 3,
         };
-        let _ = tokio::time::timeout(longest, left).await;
-    }
-
-    fn note(&self, result: Result<(), &Error>) {
-        let health = &self.run.setup.health_state;
-        health.note(Operation::ClaimingInOrder, result);
+        tokio::select! {
+            _ = tokio::time::timeout(longest, left) => {}
+            () = run.gate.stalled.notified() => {}
+        }
     }
 
     /// Whether a drain is complete. It does not wait for lanes that other relays hold, or for messages in backoff.
@@ -273,19 +275,14 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     }
 
     /// Runs one round: maintains the lanes of every topic, and claims the rows that are due.
-    async fn round(&mut self) -> Result<Round, Error> {
-        self.run.setup.check_tables().await?;
-        if self.run.mode == Mode::Drain && self.cutoff.is_none() {
-            let now = with_session!(self.connection, "reading the database's clock", |session| {
-                session.now()
-            });
-            self.cutoff = Some(now?);
-        }
+    async fn round(&mut self) -> Result<Step, Error> {
+        let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
+        self.run.before_claims(connection, cutoff).await?;
         self.keep().await?;
         let _claiming = self.run.setup.claiming().await;
         self.had_turn = self.run.setup.has_turn();
         self.is_held_back = false;
-        let mut round = Round::Idle(None);
+        let mut round = Step::Idle(None);
         let are_lanes_left = std::mem::take(&mut self.are_lanes_left);
         for topic in 0..self.topics.len() {
             self.begin_anew(topic);
@@ -318,7 +315,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             let restored = self.restore(topic).await?;
             let claimed = match self.had_turn {
                 true => self.claim_due(topic).await?,
-                false => Round::Idle(None),
+                false => Step::Idle(None),
             };
             round = round.and(restored).and(claimed);
         }
@@ -326,7 +323,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     }
 
     /// Waits until there may be new work.
-    async fn idle(&mut self, next: Option<Duration>) {
+    async fn wait_for_work(&mut self, next: Option<Duration>) {
         // Only a pause lets these keys be listed again. If they expired between rounds, slow rounds would never end.
         for known in &mut self.topics {
             known.in_vain.retain(|_, at| at.elapsed() < self.poll);
@@ -352,32 +349,9 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             () = tokio::time::sleep(wait) => {}
             are_left = run.wake.lanes() => self.are_lanes_left = are_left,
             () = left => {}
+            () = run.gate.stalled.notified() => {}
             () = committed(run, &mut self.connection) => {}
         }
         run.activity.busy(Task::HoldingLanes);
-    }
-}
-
-/// The result of a round.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Round {
-    /// More rows may be ready to claim immediately.
-    Again,
-    /// There is nothing to do. Holds the time until more work is due.
-    Idle(Option<Duration>),
-}
-
-impl Round {
-    fn until(at: Instant) -> Self {
-        Self::Idle(Some(at.saturating_duration_since(Instant::now())))
-    }
-
-    fn and(self, other: Self) -> Self {
-        match (self, other) {
-            (Self::Idle(one), Self::Idle(other)) => {
-                Self::Idle([one, other].into_iter().flatten().min())
-            }
-            _ => Self::Again,
-        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Holder, Lane, Round, fan_out::Readers};
+use super::{Holder, Lane, Step, fan_out::Readers};
 use crate::{
     Error,
     lane::LANES,
@@ -21,7 +21,7 @@ const SPREAD_BY_OTHERS: Duration = Duration::from_millis(50);
 
 impl<S: Send + Sync + 'static> Holder<'_, S> {
     /// Updates the topic's list of lanes that have due rows.
-    pub(super) async fn probe(&mut self, topic: usize) -> Result<Round, Error> {
+    pub(super) async fn probe(&mut self, topic: usize) -> Result<Step, Error> {
         let ordered = &self.run.setup.ordered[topic];
         let (lanes, cutoff, asked_at) = (self.held_lanes(topic), self.cutoff, Instant::now());
         let probe = with_session!(self.connection, "looking for due messages", |session| {
@@ -41,7 +41,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         known.is_paused = !hands_out && (probe.is_paused || probe.has_subscribers);
         (known.due, known.probed_at) = (Vec::new(), Instant::now());
         if known.is_paused {
-            return Ok(Round::Idle(None));
+            return Ok(Step::Idle(None));
         }
 
         let is_due = |at: Option<DbTime>| at.is_some_and(|at| at <= probe.now);
@@ -76,14 +76,14 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             known.due.clear();
         }
         let later = times().chain(begins).filter(|at| *at > probe.now).min();
-        let round = Round::Idle(later.map(|at| at.since(probe.now)));
+        let round = Step::Idle(later.map(|at| at.since(probe.now)));
         Ok(round.and(self.spread(topic, &probe).await?))
     }
 
     /// Assigns lanes to due rows that have none. Any relay that holds a lane does this, because its claims stop at such a row.
-    async fn spread(&mut self, topic: usize, probe: &LaneProbe) -> Result<Round, Error> {
+    async fn spread(&mut self, topic: usize, probe: &LaneProbe) -> Result<Step, Error> {
         if probe.unsorted.is_none_or(|at| at > probe.now) {
-            return Ok(Round::Idle(probe.unsorted.map(|at| at.since(probe.now))));
+            return Ok(Step::Idle(probe.unsorted.map(|at| at.since(probe.now))));
         }
         let queue = self.run.setup.ordered[topic].queue;
         let moved = with_session!(self.connection, "moving messages into lanes", |session| {
@@ -91,8 +91,8 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         })?;
         self.is_held_back |= moved == 0;
         Ok(match moved {
-            0 => Round::Idle(Some(SPREAD_BY_OTHERS)),
-            _ => Round::Again,
+            0 => Step::Idle(Some(SPREAD_BY_OTHERS)),
+            _ => Step::Again,
         })
     }
 

@@ -1,8 +1,13 @@
-//! Finds rows that no relay would ever claim, so that they do not wait unnoticed.
+//! Finds rows that no relay would ever claim, so that they do not stay in the table unnoticed.
+
+use std::time::Duration;
+
+use uuid::Uuid;
 
 use crate::{
     Error,
     error::Context as _,
+    lane::LANES,
     relay::{
         Run,
         connection::{Connection, with_session, within},
@@ -11,22 +16,33 @@ use crate::{
     },
     route::Queue,
     router::forwards::kept,
-    store::{ALIVE, Wanted},
+    store::{ALIVE, Entry, Restored, Restorer, Signature, Wanted},
 };
 
 const DOING: &str = "looking for undeliverable messages";
 
-/// Dead-letters rows with an invalid topic, and reports ordered rows that this relay's handlers can't take.
-pub(crate) async fn check<S>(run: &Run<S>, connection: &mut Connection) {
+/// How long lanes stay held if the relay fails to release them.
+const HOLD: Duration = Duration::from_secs(10);
+
+/// Upper limit on the rows that one check changes in a statement. It runs between lease renewals, so it must be short.
+const CHUNK: u32 = 2_000;
+
+/// Dead-letters rows with an invalid topic, deals with ordered rows that this relay's handlers can't take, and deletes remembered
+/// messages whose dedup window has ended. Returns true if it should be repeated soon.
+pub(crate) async fn check<S>(run: &Run<S>, connection: &mut Connection) -> bool {
     let checked = async {
         run.setup.check_tables().await?;
         invalid_topics(run, connection).await?;
-        ordered_rows(run, connection).await
+        let forgotten = with_session!(*connection, "ending dedup windows", |session| session
+            .forget(CHUNK))?;
+        let has_moved_rows = ordered_rows(run, connection).await?;
+        Ok::<_, Error>(has_moved_rows || forgotten == u64::from(CHUNK))
     };
     // The claims fail for the same reasons, such as a damaged table or one of another environment, and report them.
-    if let Err(error) = checked.await {
-        tracing::debug!("{DOING} failed: {error}");
-    }
+    let checked = checked.await;
+    checked
+        .inspect_err(|error| tracing::debug!("{DOING} failed: {error}"))
+        .unwrap_or(false)
 }
 
 async fn invalid_topics<S>(run: &Run<S>, connection: &mut Connection) -> Result<(), Error> {
@@ -42,8 +58,8 @@ async fn invalid_topics<S>(run: &Run<S>, connection: &mut Connection) -> Result<
     Ok(())
 }
 
-/// Rows in lanes are only claimed by a relay whose type for the topic is `ordered`.
-async fn ordered_rows<S>(run: &Run<S>, connection: &mut Connection) -> Result<(), Error> {
+/// Rows in lanes are only claimed by a relay whose type for the topic is `ordered`. Returns whether any rows left their lanes.
+async fn ordered_rows<S>(run: &Run<S>, connection: &mut Connection) -> Result<bool, Error> {
     let setup = &run.setup;
     let routes = setup
         .routes()
@@ -55,7 +71,7 @@ async fn ordered_rows<S>(run: &Run<S>, connection: &mut Connection) -> Result<()
     queues.dedup();
     queues.retain(|queue| setup.ordered.iter().all(|ordered| ordered.queue != *queue));
     if queues.is_empty() {
-        return Ok(());
+        return Ok(false);
     }
     // There are rarely any. This first look uses the relay's own connection instead of one from the application's pool.
     let (table, wanted) = ([&setup.outbox.settings().table], Wanted::new(&[], &queues));
@@ -68,8 +84,16 @@ async fn ordered_rows<S>(run: &Run<S>, connection: &mut Connection) -> Result<()
         true => Vec::new(),
         false => within(setup.config.store_timeout, DOING, unserved(run, &queues)).await?,
     };
+    let mut has_moved_rows = false;
     for queue in queues {
-        let result = match stranded.contains(&queue) {
+        let mut is_stranded = stranded.contains(&queue);
+        if is_stranded && setup.subscribed.was_ordered(queue.topic) {
+            // If the role lacks a privilege for this, the rows are reported like any others.
+            let moved = unorder(queue, connection).await;
+            is_stranded = moved.is_err();
+            has_moved_rows |= moved.is_ok_and(|rows| rows > 0);
+        }
+        let result = match is_stranded {
             false => Ok(()),
             true => Err(format!(
                 "the messages were published as ordered, but this relay's type for the topic is not `ordered`, and no other relay \
@@ -81,7 +105,36 @@ async fn ordered_rows<S>(run: &Run<S>, connection: &mut Connection) -> Result<()
             setup.health_state.note(operation, result);
         }
     }
-    Ok(())
+    Ok(has_moved_rows)
+}
+
+/// Takes rows out of their lanes, for a message type that has given up the order of an earlier version. Returns their number.
+async fn unorder(queue: Queue, connection: &mut Connection) -> Result<u64, Error> {
+    let (holder, lanes) = (Uuid::now_v7(), Vec::from_iter(0..LANES));
+    let entry = Entry {
+        topic: Some(queue.to_string()),
+        reason: Some("the newest version of the message is not ordered".to_owned()),
+        ..Entry::new(&Signature::default(), "unorder")
+    };
+    with_session!(*connection, "making messages unordered", |session| async {
+        // Holding the lanes excludes a relay that is not in the register, such as one that drains.
+        let mut is_free = session.take_lanes(holder, queue, &lanes, HOLD).await?.len() == LANES;
+        for lane in 0..LANES {
+            is_free = is_free
+                && matches!(
+                    session
+                        .restore_lane(queue, lane, Restorer::passing())
+                        .await?,
+                    Restored::Rows(_)
+                );
+        }
+        let moved = match is_free {
+            true => session.gather(queue, CHUNK, &entry).await?,
+            false => 0,
+        };
+        session.leave_lanes(holder, queue, &lanes).await?;
+        Ok(moved)
+    })
 }
 
 /// Returns the queues that have rows in lanes, and that no live relay serves in order.

@@ -4,6 +4,7 @@
 //! the user sees.
 
 mod const_string;
+mod groups;
 mod table;
 
 #[cfg(feature = "schedule")]
@@ -130,6 +131,11 @@ impl HandlerInfo {
             #[cfg(feature = "schedule")]
             reads: None,
         }
+    }
+
+    /// Whether the entry has a message type, rather than only a topic.
+    pub(crate) const fn is_typed(&self) -> bool {
+        !self.lineage.path.is_empty() && !same(self.lineage.path, self.topic)
     }
 
     /// Whether this is a forward. `router!` names a forward `Message => Sink`, and a function's name has no `=`.

@@ -3,7 +3,7 @@
 //! The table uses open addressing and compares hashes before strings. Comparing a few hundred topics pairwise as strings would
 //! exceed the compiler's limit on const evaluation.
 
-use super::{ConstString, HandlerInfo, Required, same};
+use super::{ConstString, HandlerInfo, Required, groups, same};
 use crate::{Router, fnv::hash_64, topic::MAX_TOPIC};
 
 /// One entry of a router's list: a handler, or a joined router with all its handlers.
@@ -165,7 +165,28 @@ impl<const N: usize> Table<N> {
                     .and_advice(first.handler, second)
                     .panic();
             }
+            if !second.lineage.group.is_empty() {
+                self.check_group(second, at);
+            }
             number += 1;
+        }
+    }
+
+    /// Panics if another handler contradicts the order group of this one, which is in the part with the index `own`.
+    #[track_caller]
+    const fn check_group(&self, grouped: HandlerInfo, own: usize) {
+        let mut at = 0;
+        while at < self.parts.len() {
+            let handlers = self.parts[at].handlers();
+            let mut number = 0;
+            while number < handlers.len() {
+                // A later handler that has a group makes the same comparison, and one error is enough.
+                if at <= own || handlers[number].lineage.group.is_empty() {
+                    groups::check(grouped, &handlers[number]);
+                }
+                number += 1;
+            }
+            at += 1;
         }
     }
 
@@ -367,7 +388,7 @@ impl ConstString {
         }
     }
 
-    const fn and_handler(self, handler: HandlerInfo) -> Self {
+    pub(super) const fn and_handler(self, handler: HandlerInfo) -> Self {
         self.and("`").and(handler.name).and("` at ").and(handler.at)
     }
 }

@@ -10,6 +10,7 @@ pub(super) mod dead_letters;
 mod erase;
 mod executor;
 mod fan_out;
+pub(super) mod groups;
 pub(super) mod journal;
 pub(super) mod letters;
 pub(super) mod outages;

@@ -110,6 +110,25 @@ impl dyn Session + '_ {
         )
     }
 
+    /// Deletes at most `limit` remembered messages whose dedup window has ended, and returns their number.
+    pub(crate) async fn forget(&mut self, limit: u32) -> Result<u64, sqlx::Error> {
+        // Usually there are none, and a read takes no lock.
+        let db = self.executor(Access::Read).await?;
+        let ended = db.only(SQL.statement("forget_next").bind(limit)).await?;
+        let ids: Vec<_> = ended
+            .iter()
+            .map(|row| row.id(0))
+            .collect::<Result<_, _>>()?;
+        if ids.is_empty() {
+            return Ok(0);
+        }
+        let mut db = self.executor(Access::Write).await?;
+        let forgotten = db
+            .change(SQL.statement("forget").bind(limit).bind(&*ids))
+            .await;
+        db.end(forgotten).await
+    }
+
     async fn try_purge(
         &mut self,
         target: &PurgeTarget,
@@ -157,16 +176,24 @@ async fn delete(
     limit: u64,
 ) -> Result<u64, sqlx::Error> {
     let (_, purge, next) = target.kind.statements();
+    // A delivered row whose dedup window is still open only loses its contents. That also takes it out of the rows to purge.
+    let remember = (purge == "delivered_purge").then_some("delivered_remember");
+    let mut changed = 0;
     let Some(next) = next.filter(|_| tx.dialect == Dialect::Mysql) else {
-        return tx.change(target.bind(purge).bind(limit)).await;
+        for name in remember.into_iter().chain([purge]) {
+            changed += tx.change(target.bind(name).bind(limit - changed)).await?;
+        }
+        return Ok(changed);
     };
     let rows = tx.rows(target.bind(next).bind(limit)).await?;
     let ids: Vec<_> = rows.iter().map(|row| row.id(0)).collect::<Result<_, _>>()?;
-    if ids.is_empty() {
-        return Ok(0);
+    if !ids.is_empty() {
+        for name in remember.into_iter().chain([purge]) {
+            let statement = SQL.statement(name).bind(&*ids).bind(target.until);
+            changed += tx.change(statement).await?;
+        }
     }
-    tx.change(SQL.statement(purge).bind(&*ids).bind(target.until))
-        .await
+    Ok(changed)
 }
 
 /// The final states, which a row only leaves through a purge or an operator's action.

@@ -61,6 +61,13 @@ impl Admin {
         rows.iter().map(Discarded::read).collect()
     }
 
+    /// Reads the headers of a message. They are empty if the row does not exist.
+    pub(crate) async fn headers(&self, id: Uuid) -> Result<BTreeMap<String, String>, sqlx::Error> {
+        let row = self.read(SQL.statement("headers").bind(id)).await?.pop();
+        let json = row.map(|row| row.maybe_text(0)).transpose()?.flatten();
+        Ok(read_headers(json.as_deref()).0)
+    }
+
     /// Reads the payload and the headers of a message.
     pub(crate) async fn contents(&self, id: Uuid) -> Result<Option<Contents>, sqlx::Error> {
         let rows = self.read(SQL.statement("contents").bind(id)).await?;

@@ -56,6 +56,7 @@ pub(crate) struct Candidate {
     pub(crate) position: (DbTime, i64),
     /// The fan-out that made this row also made one for every subscriber that had joined by this time.
     pub(crate) subscribers_as_of: Option<DbTime>,
+    /// Whether the contents are gone, because the row is erased or only remembered.
     pub(crate) is_erased: bool,
     /// Whether the subscriber has a row of the same message that it has yet to handle.
     pub(crate) is_waiting_there: bool,

@@ -1,4 +1,4 @@
-//! What relays have recorded about topics: which are ordered, and which have had an unnamed handler.
+//! What relays have recorded about topics: which are ordered and in which group, and which have had an unnamed handler.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use super::{
     settings::UNNAMED_HANDLERS,
     statement::{File, sql_file},
 };
-use crate::store::row::Columns as _;
+use crate::store::{Entry, row::Columns as _};
 
-const SQL: &File = sql_file!("topics");
+pub(super) const SQL: &File = sql_file!("topics");
 
 /// A topic that a relay serves.
 #[derive(Debug, Clone, Copy)]
@@ -17,25 +17,36 @@ pub(crate) struct ServedTopic<'a> {
     pub(crate) topic: &'a str,
     pub(crate) is_ordered: bool,
     pub(crate) has_unnamed_handler: bool,
+    pub(crate) group: Option<&'a str>,
 }
 
 /// The columns `ordered` and `has_unnamed_handler`.
 type Flags = (bool, bool);
 
+/// The row of a topic.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Recorded {
+    is_ordered: bool,
+    has_unnamed_handler: bool,
+    pub(crate) group: Option<String>,
+}
+
 impl Admin {
-    /// Sets the flags of these topics. Never clears a flag, and writes nothing if all are already set.
+    /// Records what `recorded` lacks about these topics. Never clears a flag or changes a group. Returns false if nothing was missing.
     pub(crate) async fn record_topics(
         &self,
         topics: &[ServedTopic<'_>],
-    ) -> Result<(), sqlx::Error> {
-        let recorded = self.topics().await?;
+        recorded: &BTreeMap<String, Recorded>,
+    ) -> Result<bool, sqlx::Error> {
         let mut missing = Vec::from_iter(topics.iter().copied());
         missing.retain(|served| {
-            let (is_ordered, has_unnamed) = recorded.get(served.topic).copied().unwrap_or_default();
-            (served.is_ordered && !is_ordered) || (served.has_unnamed_handler && !has_unnamed)
+            let row = recorded.get(served.topic).cloned().unwrap_or_default();
+            (served.is_ordered && !row.is_ordered)
+                || (served.has_unnamed_handler && !row.has_unnamed_handler)
+                || (served.group.is_some() && row.group.is_none())
         });
         if missing.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         // Sorted, so that relays that start together lock the rows in the same order and cannot deadlock.
         missing.sort_by_key(|served| served.topic);
@@ -44,8 +55,12 @@ impl Admin {
             for served in &missing {
                 let flags = (served.is_ordered, served.has_unnamed_handler);
                 db.record_topic(served.topic, flags).await?;
+                if let Some(group) = served.group {
+                    let join = SQL.statement("join_group").bind(served.topic);
+                    db.change(join.bind(group)).await?;
+                }
             }
-            Ok(())
+            Ok(true)
         }
         .await;
         db.end(done).await
@@ -54,7 +69,7 @@ impl Admin {
     /// Lists the topics that a relay has recorded as ordered, sorted by name.
     pub(crate) async fn ordered_topics(&self) -> Result<Vec<String>, sqlx::Error> {
         let mut topics = self.topics().await?;
-        topics.retain(|_, (is_ordered, _)| *is_ordered);
+        topics.retain(|_, row| row.is_ordered);
         Ok(topics.into_keys().collect())
     }
 
@@ -65,11 +80,33 @@ impl Admin {
         db.only(forget).await.map(drop)
     }
 
-    async fn topics(&self) -> Result<BTreeMap<String, Flags>, sqlx::Error> {
+    /// Takes a topic out of its order group. Returns false if it was in none.
+    pub(crate) async fn leave_group(
+        &self,
+        topic: &str,
+        entry: &Entry,
+    ) -> Result<bool, sqlx::Error> {
+        let mut tx = self.executor(Access::Transaction).await?;
+        let left = async {
+            let left = tx.change(SQL.statement("leave_group").bind(topic)).await?;
+            tx.note_change(Some(entry), left).await
+        }
+        .await;
+        Ok(tx.end(left).await? > 0)
+    }
+
+    /// Reads the rows of all topics.
+    pub(crate) async fn topics(&self) -> Result<BTreeMap<String, Recorded>, sqlx::Error> {
         let rows = self.read(SQL.statement("list")).await?;
-        rows.iter()
-            .map(|row| Ok((row.text(0)?, (row.flag(1)?, row.flag(2)?))))
-            .collect()
+        let topics = rows.iter().map(|row| {
+            let recorded = Recorded {
+                is_ordered: row.flag(1)?,
+                has_unnamed_handler: row.flag(2)?,
+                group: row.maybe_text(3)?,
+            };
+            Ok((row.text(0)?, recorded))
+        });
+        topics.collect()
     }
 }
 

@@ -25,7 +25,13 @@ pub(crate) async fn amend(
         on,
         amendment,
     };
+    if dialect == Dialect::Postgres && matches!(amendment, Amendment::Cancel) {
+        amending.take_from_lane(target).await?;
+    }
     let (rows, is_whole) = amending.lock(target).await?;
+    if matches!(amendment, Amendment::Reschedule(_)) && rows.iter().any(|row| row.lane > 0) {
+        return Ok(Amended::Ordered);
+    }
     if let Some(refusal) = refusal(&rows, is_whole) {
         return Ok(refusal);
     }
@@ -66,7 +72,6 @@ fn refusal(rows: &[Locked], is_whole: bool) -> Option<Amended> {
     };
     let are_alike = states.iter().all(|state| *state == first);
     match first {
-        _ if rows.iter().any(|row| row.lane > 0) => Some(Amended::Ordered),
         Some(MessageState::Pending) if are_alike && is_whole => None,
         Some(MessageState::Dead | MessageState::Delivered) if are_alike => {
             Some(Amended::Not(first))
@@ -82,6 +87,20 @@ struct Amending<'a, 't> {
 }
 
 impl Amending<'_, '_> {
+    /// On Postgres, a claim from a lane neither locks nor changes the row. So the lane is locked here, and before the row, which is the
+    /// order in which relays take these locks.
+    async fn take_from_lane(&mut self, target: &Target) -> Result<(), Error> {
+        let statements = self.outbox.by_text();
+        let asked = match target {
+            Target::Id(id) => json!([id]),
+            Target::DedupKey { topic, key } => json!([null, topic, key]),
+        };
+        for id in self.ask(&statements.unwritten, &asked).await? {
+            self.ask(&statements.from_lanes, &json!([id])).await?;
+        }
+        Ok(())
+    }
+
     /// Locks the rows to change, and returns whether none of them is missing.
     ///
     /// The published row is looked up first. That statement waits for a running fan-out, so the next one sees the copies.

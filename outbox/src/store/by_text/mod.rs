@@ -91,14 +91,15 @@ impl Worded {
     }
 }
 
-/// Declares `Statements`, with a field for each block. The blocks after `mysql:` exist only in MySQL's file, the others in all files.
+/// Declares `Statements`, with a field for each block. The blocks after a database's name exist only in its file.
 macro_rules! statements {
-    ($($(#[$when:meta])* $name:ident),+; mysql: $($(#[$own_when:meta])* $own:ident),+ $(,)?) => {
+    ($($(#[$when:meta])* $name:ident),+; mysql: $($(#[$own_when:meta])* $own:ident),+; postgres: $($pg:ident),+ $(,)?) => {
         /// The statements for every driver, rendered with the names of one outbox's tables.
         #[derive(Debug)]
         pub(crate) struct Statements {
             $($(#[$when])* pub(crate) $name: Worded,)+
             $($(#[$own_when])* $own: Arc<str>,)+
+            $($pg: Arc<str>,)+
         }
 
         impl Statements {
@@ -112,6 +113,7 @@ macro_rules! statements {
                         block_of!(SQLITE, $name),
                     ),)+
                     $($(#[$own_when])* $own: table.render_in_backticks(block_of!(MYSQL, $own)).into(),)+
+                    $($pg: table.render(block_of!(POSTGRES, $pg), "public").into(),)+
                 }
                 .of(settings)
             }
@@ -121,9 +123,10 @@ macro_rules! statements {
 
 statements!(
     insert, existing, find_by_id, find_by_dedup_key, find_copies, find_copies_by_key, existing_copies, cancel, reschedule, settle, settle_and_keep,
-    predecessor, replace, free_dedup_key,
+    settle_and_remember, predecessor, replace, free_dedup_key,
     stored_spellings, receive, received, keep_result, advance, is_free, #[cfg(feature = "testing")] waiting;
-    mysql: written, untoken, existing_by_key, in_snapshot, find_new_copies, leased, packet, flavor,
+    mysql: written, untoken, existing_by_key, in_snapshot, find_new_copies, leased, packet, flavor;
+    postgres: unwritten, from_lanes,
 );
 
 impl Statements {

@@ -87,7 +87,8 @@ impl Inserts<'_, '_> {
                 row.variant.share,
                 expires_after,
                 on_expiry,
-                late_replacements
+                late_replacements,
+                row.dedup_window_ms
             ])
         });
         Value::from_iter(rows).to_string()

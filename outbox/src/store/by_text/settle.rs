@@ -2,15 +2,15 @@
 
 use serde_json::json;
 
-use super::super::{Dialect, LeaseId, On, Prepared};
+use super::super::{Dialect, LeaseId, On, Prepared, Verdict};
 use crate::Error;
 
-/// Returns whether the message was found under this lease. If `keep` is true, the row is marked as delivered instead of deleted.
+/// Returns whether the message was found under this lease. `success` is the verdict for a delivery of this message.
 pub(crate) async fn settle(
     outbox: &Prepared,
     on: &mut On<'_>,
     lease: LeaseId,
-    keep: bool,
+    success: &Verdict,
 ) -> Result<bool, Error> {
     const DOING: &str = "settling the message in its handler's transaction (call `settle_in` before any other statement)";
     let (statements, dialect) = (outbox.by_text(), on.dialect());
@@ -19,9 +19,10 @@ pub(crate) async fn settle(
     if is_mysql && on.ask(DOING, &statements.leased, &asked).await?.is_empty() {
         return Ok(false);
     }
-    let settle = match keep {
-        true => &statements.settle_and_keep,
-        false => &statements.settle,
+    let settle = match success {
+        Verdict::Kept => &statements.settle_and_keep,
+        Verdict::Remembered => &statements.settle_and_remember,
+        _ => &statements.settle,
     };
     let settled = on.ask(DOING, settle.of(dialect), &asked).await?;
     Ok(is_mysql || !settled.is_empty())

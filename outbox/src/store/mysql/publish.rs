@@ -243,6 +243,7 @@ impl Inserts<'_> {
                     .bind(at)
                     .bind(row.dedup_key.clone().map(String::into_bytes))
                     .bind(token)
+                    .bind(row.dedup_window_ms)
             }
             rows => {
                 let rows = rows.iter().map(|row| {
@@ -263,7 +264,8 @@ impl Inserts<'_> {
                         row.variant.share,
                         expires_after,
                         on_expiry,
-                        late_replacements
+                        late_replacements,
+                        row.dedup_window_ms
                     ])
                 });
                 super::query(many)

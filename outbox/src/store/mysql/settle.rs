@@ -25,7 +25,7 @@ use super::{
 use crate::lane::LaneKey;
 
 statements!("sql/settle.sql":
-    free, held, renew, lock, delete, keep, retry, dead, postpone, release, held_up, dead_in_line, behind,
+    free, held, renew, lock, delete, keep, remember, retry, dead, postpone, release, held_up, dead_in_line, behind,
 );
 
 #[async_trait]
@@ -121,6 +121,7 @@ async fn move_deadlines(
 struct Sorted {
     delivered: Vec<Value>,
     kept: Vec<Value>,
+    remembered: Vec<Value>,
     retry: Vec<Value>,
     dead: Vec<Value>,
     postpone: Vec<Value>,
@@ -137,6 +138,7 @@ impl Sorted {
         match &settlement.verdict {
             Verdict::Delivered => self.delivered.push(json!([id, token])),
             Verdict::Kept => self.kept.push(json!([id, token])),
+            Verdict::Remembered => self.remembered.push(json!([id, token])),
             Verdict::Retry { delay, text } => {
                 self.retry
                     .push(json!([id, token, text.stored(), micros(*delay)]));
@@ -188,6 +190,7 @@ impl Sorted {
         for (sql, settled) in [
             (&statements.delete, self.delivered),
             (&statements.keep, self.kept),
+            (&statements.remember, self.remembered),
             (&statements.retry, self.retry),
             (&statements.dead, self.dead),
             (&statements.postpone, self.postpone),

@@ -118,7 +118,7 @@ impl Connected {
         let (mut rows, mut snapshot) = (Vec::with_capacity(claim.limit as usize), None);
         self.run_for_each(query, |row| {
             if row.maybe_id(0)?.is_none() {
-                let (at, oldest, own) = (row.time(6)?, row.try_get(9)?, row.try_get(15)?);
+                let (at, oldest, own) = (row.time(6)?, row.try_get(9)?, row.try_get(16)?);
                 snapshot = Some(Snapshot { at, oldest, own });
                 return Ok(());
             }

@@ -169,9 +169,12 @@ impl Inserts<'_> {
 impl Writer for Inserts<'_> {
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
         let query = match chunk {
-            [row] => bind_one(self.query(|sql| &sql.one), row).bind(row.has_own_id),
+            [row] => bind_one(self.query(|sql| &sql.one), row)
+                .bind(row.has_own_id)
+                .bind(row.dedup_window_ms),
             rows => bind_many(self.query(|sql| &sql.many), rows)
-                .bind(column(rows, |row| row.has_own_id)),
+                .bind(column(rows, |row| row.has_own_id))
+                .bind(sparse(rows, |row| row.dedup_window_ms)),
         };
         let rows = query.fetch_all(&mut *self.connection).await;
         let ids = rows.and_then(|rows| rows.iter().map(|row| row.id(0)).collect());

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::lane::LaneKey;
 
-statements!("sql/settle.sql": renew, renew_lanes, delete, keep, retry, dead, postpone, release,
+statements!("sql/settle.sql": renew, renew_lanes, delete, keep, remember, retry, dead, postpone, release,
     held_up, dead_in_line, behind);
 
 #[async_trait]
@@ -93,6 +93,7 @@ struct Sorted<'a> {
     /// The `ctid`s of the delivered rows, where known.
     addresses: Vec<Address>,
     kept: (Vec<Uuid>, Vec<Uuid>),
+    remembered: (Vec<Uuid>, Vec<Uuid>),
     retry: (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>, Vec<i64>),
     dead: (Vec<Uuid>, Vec<Uuid>, Vec<&'a str>),
     postpone: (Vec<Uuid>, Vec<Uuid>, Vec<i64>),
@@ -117,6 +118,7 @@ impl<'a> Sorted<'a> {
                 self.addresses.extend(settlement.address);
             }
             Verdict::Kept => self.kept.extend([(message, token)]),
+            Verdict::Remembered => self.remembered.extend([(message, token)]),
             Verdict::Retry { delay, text } => {
                 let row = (message, token, text.stored(), micros(*delay));
                 self.retry.extend([row]);
@@ -170,11 +172,12 @@ impl<'a> Sorted<'a> {
             let delete = super::query(outbox, &sql.delete);
             statements.push(delete.bind(ids).bind(tokens).bind(self.addresses));
         }
-        let (ids, tokens) = self.kept;
-        if let Some(first) = tokens.first() {
-            let shared = tokens.iter().all(|token| token == first).then_some(*first);
-            let keep = super::query(outbox, &sql.keep);
-            statements.push(keep.bind(ids).bind(tokens).bind(shared));
+        for (sql, (ids, tokens)) in [(&sql.keep, self.kept), (&sql.remember, self.remembered)] {
+            if let Some(first) = tokens.first() {
+                let shared = tokens.iter().all(|token| token == first).then_some(*first);
+                let keep = super::query(outbox, sql);
+                statements.push(keep.bind(ids).bind(tokens).bind(shared));
+            }
         }
         let (ids, tokens, texts, delays) = self.retry;
         if !ids.is_empty() {

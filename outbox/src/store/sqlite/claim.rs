@@ -133,6 +133,7 @@ struct Packed<'a> {
     expires_after_ms: Option<i64>,
     #[serde(borrow)]
     on_expiry: Option<&'a str>,
+    dedup_window_ms: Option<i64>,
 }
 
 impl Packed<'_> {
@@ -146,6 +147,7 @@ impl Packed<'_> {
             id: self.id,
             message_id: self.message_id,
             expiry: (expiry != StoredExpiry::default()).then(|| Box::new(expiry)),
+            has_dedup_window: self.dedup_window_ms.is_some(),
             key: self.key,
             payload: self.payload,
             headers: self.headers,

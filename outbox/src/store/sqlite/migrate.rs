@@ -1,4 +1,9 @@
-//! Applies the numbered SQL scripts from `migrations/sqlite`, in one transaction.
+//! Applies the numbered SQL scripts from `migrations/sqlite`.
+//!
+//! New tables are created in one transaction. Existing tables are upgraded in steps, because every publisher waits while a step has
+//! the file's write lock. Each step reads the history again, so any migrator can continue the work of another.
+
+use std::time::{Duration, Instant};
 
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, SqliteConnection};
 
@@ -6,7 +11,7 @@ use super::{
     super::{
         Table,
         lent::Lent,
-        migrate::{LATEST, MigrationScript, Migrations, Version, compatible},
+        migrate::{DECODE, LATEST, MigrationScript, Migrations, SWITCH, Version, compatible},
     },
     DEFAULT_SCHEMA, Sqlite,
 };
@@ -72,27 +77,122 @@ pub(super) async fn migrate(store: &Sqlite) -> Result<(), Error> {
 
 const OPERATION: &str = "migrating the outbox's tables";
 
+/// The number of rows that one transaction of the decoding reads.
+const CHUNK: i64 = 2_000;
+
+/// A publisher that waits for the write lock tries again at intervals of up to 100 ms, so a longer pause lets it in.
+const PAUSE: Duration = Duration::from_millis(110);
+
+/// The migration pauses once its steps have held the write lock for this long.
+const BETWEEN_PAUSES: Duration = Duration::from_millis(100);
+
 async fn migrate_on(store: &Sqlite, connection: &mut SqliteConnection) -> Result<(), Error> {
-    let table = &store.outbox.settings().table;
-    // SQLite allows one writer, so a second migrator waits here for up to the pool's busy timeout.
-    let mut tx = connection
-        .begin_with("BEGIN IMMEDIATE")
-        .await
-        .context(OPERATION)?;
-    let known = history(store, &mut tx).await.context(OPERATION)?;
-    if known.iter().any(|step| step.version >= LATEST) {
-        // The tables are up to date or newer than this build, so there is nothing to apply.
-        return compatible(&known);
+    let known = history(store, connection).await.context(OPERATION)?;
+    let mut steps = Steps {
+        store,
+        connection,
+        paused_at: Instant::now(),
+    };
+    if (1..DECODE).contains(&newest(&known)) {
+        steps.apply(SWITCH - 1).await?;
+        for statement in statements(store, SWITCH) {
+            if statement.contains(" INDEX IF NOT EXISTS ") {
+                steps.prepare(SWITCH, statement).await?;
+            }
+        }
+        steps.apply(SWITCH).await?;
+        steps.decode().await?;
     }
-    let newest = known.iter().map(|step| step.version).max().unwrap_or(0);
-    for script in scripts(table, newest == 0) {
-        if script.version > newest.unsigned_abs() {
-            tx.execute(AssertSqlSafe(script.sql))
-                .await
-                .context(OPERATION)?;
+    steps.apply(LATEST).await
+}
+
+/// The format of tables with this history, or 0 if there are none.
+fn newest(history: &[Version]) -> i32 {
+    history.iter().map(|step| step.version).max().unwrap_or(0)
+}
+
+/// Splits a migration at the ends of its statements. The parts keep their comments, and a trigger is not one part.
+fn statements(store: &Sqlite, version: i32) -> Vec<String> {
+    let migrations = MIGRATIONS.scripts.migrations.iter();
+    let sql = migrations.filter(|migration| migration.version == version);
+    let table = &store.outbox.settings().table;
+    sql.flat_map(|migration| migration.sql.split(";\n"))
+        .map(|statement| table.render(statement, DEFAULT_SCHEMA))
+        .collect()
+}
+
+/// Runs the transactions of one migration.
+struct Steps<'a> {
+    store: &'a Sqlite,
+    connection: &'a mut SqliteConnection,
+    paused_at: Instant,
+}
+
+impl Steps<'_> {
+    /// Applies the missing scripts up to format `last`.
+    async fn apply(&mut self, last: i32) -> Result<(), Error> {
+        let table = &self.store.outbox.settings().table;
+        let missing = |found: i32| {
+            let mut scripts = scripts(table, found == 0);
+            scripts.retain(|script| (found + 1..=last).contains(&script.version.cast_signed()));
+            scripts.into_iter().map(|script| script.sql).collect()
+        };
+        let known = self.step(missing).await.context(OPERATION)?;
+        // The tables may be newer than this build.
+        match newest(&known) >= LATEST {
+            true => compatible(&known),
+            false => Ok(()),
         }
     }
-    tx.commit().await.context(OPERATION)
+
+    /// Runs a statement of migration `version` ahead of it, unless another migrator has applied that migration.
+    async fn prepare(&mut self, version: i32, statement: String) -> Result<(), Error> {
+        let needed = |found| Vec::from_iter((found == version - 1).then_some(statement));
+        self.step(needed).await.map(drop).context(OPERATION)
+    }
+
+    /// Runs the decoding script's UPDATE for one range of rows at a time. A decoded row no longer matches, so an interrupted run loses
+    /// only one chunk. Rows that are published meanwhile are decoded by the trigger.
+    async fn decode(&mut self) -> Result<(), Error> {
+        const NEXT: &str = r#"SELECT max(number), (SELECT max(rowid) FROM "main"."outbox")
+            FROM (SELECT rowid AS number FROM "main"."outbox" WHERE rowid > ?1 ORDER BY rowid LIMIT ?2)"#;
+        let table = &self.store.outbox.settings().table;
+        let update = statements(self.store, DECODE).swap_remove(0);
+        let (mut after, mut end) = (0, None);
+        loop {
+            let next = sqlx::query_as(AssertSqlSafe(table.render(NEXT, DEFAULT_SCHEMA)));
+            let next = next
+                .bind(after)
+                .bind(CHUNK)
+                .fetch_one(&mut *self.connection);
+            let (last, newest): (Option<i64>, Option<i64>) = next.await.context(OPERATION)?;
+            end = end.or(newest);
+            let Some(last) = last.filter(|_| Some(after) < end) else {
+                return Ok(());
+            };
+            let chunk = format!("{update} AND rowid > {after} AND rowid <= {last}");
+            self.prepare(DECODE, chunk).await?;
+            after = last;
+        }
+    }
+
+    /// Runs the SQL that `sql` returns for the tables' format, in one transaction. Returns the history from before that SQL.
+    async fn step(
+        &mut self,
+        sql: impl FnOnce(i32) -> Vec<String>,
+    ) -> Result<Vec<Version>, sqlx::Error> {
+        if self.paused_at.elapsed() >= BETWEEN_PAUSES {
+            tokio::time::sleep(PAUSE).await;
+            self.paused_at = Instant::now();
+        }
+        // SQLite allows one writer, so this waits for publishers and other migrators for up to the pool's busy timeout.
+        let mut tx = self.connection.begin_with("BEGIN IMMEDIATE").await?;
+        let known = history(self.store, &mut tx).await?;
+        for sql in sql(newest(&known)) {
+            tx.execute(AssertSqlSafe(sql)).await?;
+        }
+        tx.commit().await.map(|()| known)
+    }
 }
 
 pub(super) async fn versions(store: &Sqlite) -> Result<Vec<Version>, Error> {

@@ -116,11 +116,15 @@ impl Inserts<'_> {
                     .bind(expires_after)
                     .bind(on_expiry)
                     .bind(late_replacements)
+                    .bind(row.dedup_window_ms)
             }
             rows => {
                 let has_options = rows.iter().any(|row| {
                     let has_variant = row.variant.sealed || row.variant.share != 0;
-                    has_variant || row.expires.is_some() || row.replaces
+                    has_variant
+                        || row.expires.is_some()
+                        || row.replaces
+                        || row.dedup_window_ms.is_some()
                 });
                 let rows = rows.iter().map(|row| {
                     let (delay, at) = row.due.millis();
@@ -141,6 +145,7 @@ impl Inserts<'_> {
                         expires_after,
                         on_expiry,
                         late_replacements,
+                        row.dedup_window_ms,
                     )
                 });
                 // Strings and numbers always serialize.

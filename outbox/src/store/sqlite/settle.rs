@@ -22,7 +22,7 @@ use super::{
 use crate::{lane::LaneKey, route::lane_column};
 
 statements!("sql/settle.sql":
-    renew, kept, delete, delete_all, keep, retry, dead, postpone, release, held_up, dead_in_line, behind,
+    renew, kept, delete, delete_all, keep, remember, retry, dead, postpone, release, held_up, dead_in_line, behind,
 );
 
 #[async_trait]
@@ -139,6 +139,7 @@ impl Connected {
 struct OfClaim {
     delivered: Vec<Value>,
     kept: Vec<Value>,
+    remembered: Vec<Value>,
     retry: [Map<String, Value>; 2],
     dead: Map<String, Value>,
     postpone: Map<String, Value>,
@@ -153,6 +154,7 @@ impl OfClaim {
         match verdict {
             Verdict::Delivered => self.delivered.push(json!(id)),
             Verdict::Kept => self.kept.push(json!(id)),
+            Verdict::Remembered => self.remembered.push(json!(id)),
             Verdict::Retry { delay, text } => {
                 let [texts, delays] = &mut self.retry;
                 texts.insert(key(), json!(text.stored()));
@@ -191,6 +193,7 @@ impl OfClaim {
         for (sql, settled, more) in [
             (&statements.delete, Value::from(self.delivered), None),
             (&statements.keep, Value::from(self.kept), None),
+            (&statements.remember, Value::from(self.remembered), None),
             (&statements.retry, Value::from(texts), Some(delays)),
             (&statements.dead, Value::from(self.dead), None),
             (&statements.postpone, Value::from(self.postpone), None),

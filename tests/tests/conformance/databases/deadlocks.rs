@@ -10,19 +10,24 @@ use std::{
 
 use outbox::Fate;
 use outbox_tests::{
-    Db, Recorder, Server, each, eventually, on_every_database,
+    Db, Recorder, Server, Tx, each, eventually, on_every_database,
     recorder::{TASKS, Task},
     relay, scaled,
     wait::{LONG, millis, secs, within},
 };
+use uuid::Uuid;
 
-use crate::metrics_recorder::{Told, recorded};
+use crate::{
+    metrics_recorder::{Told, recorded},
+    support::{insert, row},
+};
 
 on_every_database! {
     mariadb: [
         no_deadlock_reaches_a_publisher_at_repeatable_read,
         no_deadlock_reaches_a_publisher_at_read_committed,
         a_relay_that_loses_a_deadlock_runs_its_settle_again,
+        a_redrive_that_loses_a_deadlock_runs_again,
     ]
 }
 
@@ -164,37 +169,66 @@ async fn no_deadlock_reaches_a_publisher_at_read_committed(_: Db) {
 }
 
 /// InnoDB rolls back the transaction that has changed fewer rows. Here that is the relay's, whose settle changes two rows.
+/// Makes each such statement on the outbox wait for the returned transaction, after it has locked its row. That transaction has written
+/// many rows, so InnoDB chooses the other one as the victim of a deadlock.
+async fn gate(db: &Db, statement: &str) -> Tx {
+    db.execute(
+        "CREATE TABLE gate (number integer PRIMARY KEY); CREATE TABLE ballast (number integer); INSERT INTO gate VALUES (1)",
+    )
+    .await;
+    db.execute(&format!(
+        "CREATE TRIGGER wait BEFORE {statement} ON outbox FOR EACH ROW UPDATE gate SET number = 1"
+    ))
+    .await;
+    let mut blocker = db.begin().await;
+    let numbers = db.numbers(1_000);
+    blocker
+        .execute(&format!(
+            "INSERT INTO ballast SELECT number FROM {numbers}; SELECT number FROM gate FOR UPDATE"
+        ))
+        .await;
+    blocker
+}
+
+fn lock(db: &Db, id: Uuid) -> String {
+    format!("SELECT 1 FROM outbox WHERE id = {} FOR UPDATE", db.uuid(id))
+}
+
+async fn a_redrive_that_loses_a_deadlock_runs_again(db: Db) {
+    let id = insert(&db, "crossed", &[("state", "'dead'")]).await;
+    let mut blocker = gate(&db, "UPDATE").await;
+    let redrive = async { each!(db, pool => db.outbox().dead_letters(pool).redrive_all().await) };
+    let deadlock = async {
+        eventually(LONG, || db.scalar(db.lock_waits()), |waiting| *waiting > 0).await;
+        within(LONG, blocker.execute(&lock(&db, id))).await;
+        blocker.commit().await;
+    };
+    let (redriven, ()) = tokio::join!(redrive, deadlock);
+    assert_eq!(redriven.expect("redrives"), 1);
+    assert_eq!(row(&db, id).await.state, "pending");
+}
+
 async fn a_relay_that_loses_a_deadlock_runs_its_settle_again(db: Db) {
     let told: Told = recorded(move || async move {
         let db = db.reopened().await;
-        db.execute(
-            "CREATE TABLE gate (number integer PRIMARY KEY); CREATE TABLE ballast (number integer); \
-             INSERT INTO gate VALUES (1)",
-        )
-        .await;
-        // Each DELETE waits for the gate after it has locked its row.
-        db.execute("CREATE TRIGGER wait BEFORE DELETE ON outbox FOR EACH ROW UPDATE gate SET number = 1")
-            .await;
-        let mut blocker = db.begin().await;
-        blocker
-            .execute(&format!(
-                "INSERT INTO ballast SELECT number FROM {}; SELECT number FROM gate FOR UPDATE",
-                db.numbers(1_000)
-            ))
-            .await;
+        let mut blocker = gate(&db, "DELETE").await;
         let recorder = Recorder::succeeding();
         let id = db.publish(&Task::named("crossed")).await.id;
         let relay = relay!(db, TASKS, recorder; lease(secs(30))).spawn();
         recorder.started(1).await;
         eventually(LONG, || db.scalar(db.lock_waits()), |waiting| *waiting > 0).await;
         // The relay is waiting for the gate, so waiting for the relay's row here causes a deadlock.
-        let row = format!("SELECT 1 FROM outbox WHERE id = {} FOR UPDATE", db.uuid(id));
-        within(LONG, blocker.execute(&row)).await;
+        within(LONG, blocker.execute(&lock(&db, id))).await;
         blocker.commit().await;
         eventually(LONG, || db.row(id), Option::is_none).await;
         let counts = relay.shutdown().await.expect("stops");
         assert_eq!(
-            (counts.delivered, counts.retried, counts.lease_lost, recorder.calls().len()),
+            (
+                counts.delivered,
+                counts.retried,
+                counts.lease_lost,
+                recorder.calls().len()
+            ),
             (1, 0, 0, 1),
             "{counts:?}"
         );

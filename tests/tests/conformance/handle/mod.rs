@@ -2,6 +2,7 @@
 
 mod batch_effects;
 mod batches;
+mod causes;
 mod duplicate_deliveries;
 mod effects;
 mod error_details;

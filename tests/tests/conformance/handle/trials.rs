@@ -30,6 +30,7 @@ on_every_database![
     a_blamed_message_stays_blamed_after_a_restart,
     a_missing_partition_costs_no_attempt_and_stops_no_other_key,
     throttling_half_of_the_requests_costs_no_attempt,
+    a_flapping_broker_costs_no_attempt,
     failing_keys_take_turns_with_each_other_and_with_good_keys,
 ];
 
@@ -300,6 +301,26 @@ async fn throttling_half_of_the_requests_costs_no_attempt(db: Db) {
     all_delivered(&db).await;
     let counts = relay.shutdown().await.expect("stops");
     assert_eq!((counts.retried, counts.dead), (0, 0), "{counts:?}");
+}
+
+async fn a_flapping_broker_costs_no_attempt(db: Db) {
+    let calls = AtomicUsize::new(0);
+    let broker = Broker::new(5, move |messages| {
+        let is_down = calls.fetch_add(1, Ordering::SeqCst) % 6 >= 4;
+        for message in messages {
+            match is_down {
+                true => message.unavailable("connection refused"),
+                false => message.ack(),
+            }
+        }
+        async {}
+    });
+    db.publish_all(&Task::numbered(60)).await;
+    let relay = relay!(db, FORWARDS, broker.state(); max_attempts(1)).spawn();
+    all_delivered(&db).await;
+    let counts = relay.shutdown().await.expect("stops");
+    assert_eq!((counts.delivered, counts.retried), (60, 0), "{counts:?}");
+    assert!(counts.given_back > 0, "{counts:?}");
 }
 
 async fn failing_keys_take_turns_with_each_other_and_with_good_keys(db: Db) {

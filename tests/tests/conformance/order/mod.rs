@@ -1,5 +1,7 @@
 //! Ordered topics.
 
+mod amendments;
+mod groups;
 mod in_hand;
 mod lanes;
 mod ordered;
@@ -8,3 +10,4 @@ mod ordered_replays;
 mod ordered_subscribers;
 mod plain_rows;
 mod unordered_types;
+mod versions;

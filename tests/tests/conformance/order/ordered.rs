@@ -485,11 +485,10 @@ async fn unsupported_options_on_an_ordered_message_are_rejected(db: Db) {
         number: 1,
     };
     let mut tx = db.begin().await;
-    for publication in [
-        change.publication().delay(millis(1)),
-        change.publication().dedup_key("a"),
-    ] {
-        let refused = publication.publish(&mut tx).await.expect_err("is refused");
+    let delayed = change.publication().delay(millis(1)).publish(&mut tx).await;
+    let replaced = change.publication().dedup_key("a").replace(&mut tx).await;
+    for refused in [delayed.map(drop), replaced.map(drop)] {
+        let refused = refused.expect_err("is refused");
         assert!(refused.to_string().contains("ordered"), "{refused}");
     }
     tx.commit().await;

@@ -23,11 +23,14 @@ use outbox_tests::{
 };
 use tokio::{runtime::Runtime, sync::Mutex};
 
+use crate::support::{in_state, rows_left};
+
 on_every_database! {
     all: [
         no_fault_breaks_the_order,
         no_fault_breaks_the_order_of_a_subscriber,
         prefetched_messages_of_killed_relays_keep_their_attempts,
+        a_poison_message_runs_alone_once_and_is_then_dead_lettered,
         unorder_is_rejected_while_a_killed_relay_has_messages_in_flight,
     ],
     servers: [a_message_whose_settle_is_lost_is_not_redelivered_after_its_successor],
@@ -163,24 +166,52 @@ async fn outlive_leases(db: &Db) {
     kit.advance(HARDLY_EVER * 2).await.expect("the clock moves");
 }
 
+/// Kills a relay as soon as the messages of the key `a` that it has in flight have these attempts.
+async fn kill_with(db: &Db, max_attempts: u32, expected: Vec<u32>) {
+    let other = db.reopened().await;
+    let killed = tokio::task::spawn_blocking(move || {
+        let runtime = Runtime::new().expect("a runtime");
+        runtime.block_on(async {
+            let judge = Judge::new(secs(60), |_, _, _| Ok(()));
+            let relay =
+                relay!(other, ACCOUNTS, judge; max_attempts(max_attempts), lease(HARDLY_EVER))
+                    .spawn();
+            let attempts = || attempts_in_hand(&other, "a");
+            eventually(LONG, attempts, |attempts| *attempts == expected).await;
+            std::mem::forget(relay);
+        });
+        runtime.shutdown_background();
+    });
+    killed.await.expect("ends");
+    outlive_leases(db).await;
+}
+
+async fn a_poison_message_runs_alone_once_and_is_then_dead_lettered(db: Db) {
+    let changes = [1, 2].map(|number| AccountChanged {
+        account: "a".to_owned(),
+        number,
+    });
+    let ids = db.publish_all(&changes).await;
+    for attempts in [vec![1, 1], vec![2, 2], vec![3]] {
+        kill_with(&db, 100, attempts).await;
+    }
+    let judge = Judge::content();
+    let relay = relay!(db, ACCOUNTS, judge; max_attempts(100), lease(SAFE_LEASE)).spawn();
+    change(&db, &["b"], 1..=1).await;
+    let dead = in_state(&db, ids[0], "dead").await;
+    assert!(
+        dead.last_text().contains("gave up after 3 attempts"),
+        "{dead:?}"
+    );
+    rows_left(&db, 2).await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(Vec::from_iter(judge.done().into_keys()), ["b"]);
+}
+
 async fn prefetched_messages_of_killed_relays_keep_their_attempts(db: Db) {
     change(&db, &["a"], 1..=3).await;
     for kill in 1..=2 {
-        let other = db.reopened().await;
-        let killed = tokio::task::spawn_blocking(move || {
-            let runtime = Runtime::new().expect("a runtime");
-            runtime.block_on(async {
-                let judge = Judge::new(secs(60), |_, _, _| Ok(()));
-                let relay =
-                    relay!(other, ACCOUNTS, judge; max_attempts(2), lease(HARDLY_EVER)).spawn();
-                let attempts = || attempts_in_hand(&other, "a");
-                eventually(LONG, attempts, |attempts| *attempts == [kill; 3]).await;
-                std::mem::forget(relay);
-            });
-            runtime.shutdown_background();
-        });
-        killed.await.expect("ends");
-        outlive_leases(&db).await;
+        kill_with(&db, 2, vec![kill; 3]).await;
     }
     let judge = Judge::content();
     let relay = relay!(db, ACCOUNTS, judge; max_attempts(2), lease(SAFE_LEASE)).spawn();

@@ -3,6 +3,7 @@
 mod cancels;
 mod capture;
 mod dedup_races;
+mod dedup_windows;
 mod due_times;
 mod events;
 mod found_rows;

@@ -146,11 +146,7 @@ async fn deliver_the_rest(db: &Db) -> Vec<String> {
 async fn released_programs_publish_during_and_after_the_upgrade(db: Db) {
     for release in RELEASES {
         let (mut old, db) = Service::with_tables(release, &db).await;
-        // SQLite's upgrade is one transaction, which has to end within the publisher's busy timeout.
-        let backlog = match db {
-            Db::Sqlite(_) => 2_000,
-            _ => scaled(2_000, 20_000),
-        };
+        let backlog = scaled(2_000, 20_000);
         db.insert_tasks("lab.backlog@mailer", backlog).await;
         old.expect("publish before", "New").await;
 

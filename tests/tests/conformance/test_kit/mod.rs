@@ -1,5 +1,6 @@
 //! The users' test kit.
 
+mod repeats;
 mod testing;
 pub(crate) mod testing_published;
 mod testing_settle;

@@ -1,10 +1,10 @@
 -- name: insert
 -- Binds `[[id, topic, version, key, payload, headers, delay, at, dedup_key, token, lane, sealed, share, expires_after_ms, on_expiry,
--- late_replacements], ...]`. The clock does not advance during a statement, so the rows are spaced one microsecond apart to keep
--- their order.
+-- late_replacements, dedup_window_ms], ...]`. The clock does not advance during a statement, so the rows are spaced one
+-- microsecond apart to keep their order.
 INSERT INTO `outbox`
     (id, topic, version, `key`, payload, headers, created_at, available_at, dedup_key, fencing_token, lane, sealed, share,
-        expires_from, expires_after_ms, on_expiry, late_replacements, state, settled_at)
+        expires_from, expires_after_ms, on_expiry, late_replacements, dedup_window_ms, state, settled_at)
 SELECT UNHEX(message.m_id), message.m_topic, message.m_version, message.m_key, message.m_payload,
     message.m_headers,
     (UTC_TIMESTAMP(6) + INTERVAL message.n - 1 MICROSECOND),
@@ -15,7 +15,7 @@ SELECT UNHEX(message.m_id), message.m_topic, message.m_version, message.m_key, m
     IF(message.m_after IS NULL, NULL, IFNULL((UTC_TIMESTAMP(6) + INTERVAL message.n - 1 MICROSECOND) + INTERVAL message.m_delay MICROSECOND,
         GREATEST((UTC_TIMESTAMP(6) + INTERVAL message.n - 1 MICROSECOND),
             TIMESTAMP'1970-01-01 00:00:00' + INTERVAL message.m_at MICROSECOND))),
-    message.m_after, message.m_on_expiry, message.m_late, 'pending', NULL
+    message.m_after, message.m_on_expiry, message.m_late, message.m_window, 'pending', NULL
 FROM JSON_TABLE(?, '$[*]' COLUMNS (
     n FOR ORDINALITY, m_id CHAR(32) PATH '$[0]', m_topic VARCHAR(255) PATH '$[1]', m_version INT PATH '$[2]',
     m_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[3]',
@@ -24,7 +24,7 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (
     m_delay BIGINT PATH '$[6]', m_at BIGINT PATH '$[7]',
     m_dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[8]', m_token CHAR(32) PATH '$[9]',
     m_lane SMALLINT PATH '$[10]', m_sealed INT PATH '$[11]', m_share SMALLINT PATH '$[12]', m_after BIGINT PATH '$[13]',
-    m_on_expiry VARCHAR(16) PATH '$[14]', m_late INT PATH '$[15]')) AS message
+    m_on_expiry VARCHAR(16) PATH '$[14]', m_late INT PATH '$[15]', m_window BIGINT PATH '$[16]')) AS message
 ORDER BY message.n
 ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 
@@ -211,6 +211,16 @@ UPDATE JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', fencing_token CHAR(32
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
 SET o.fencing_token = NULL, o.state = 'delivered', o.unsettled = 0, o.leased_until = NULL, o.blocked_key = 0,
     o.settled_at = UTC_TIMESTAMP(6)
+WHERE o.fencing_token = UNHEX(asked.fencing_token) AND o.state = 'processing';
+
+-- name: settle_and_remember
+-- Binds `[id, token]`. See `remember` in the database's `settle.sql`.
+UPDATE JSON_TABLE(?, '$' COLUMNS (id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]')) AS asked
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.id)
+SET o.fencing_token = NULL, o.state = 'delivered', o.unsettled = 0, o.leased_until = NULL, o.blocked_key = 0,
+    o.payload = 'null', o.headers = NULL, o.errors = '[]', o.sealed = FALSE,
+    o.remembered_until = UTC_TIMESTAMP(6) + INTERVAL LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * 1000 MICROSECOND,
+    o.settled_at = UTC_TIMESTAMP(6) + INTERVAL LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * 1000 MICROSECOND
 WHERE o.fencing_token = UNHEX(asked.fencing_token) AND o.state = 'processing';
 
 -- name: stored_spellings

@@ -1,15 +1,15 @@
 -- name: insert
 -- Binds `[[id, topic, version, key, payload, headers, delay, at, dedup_key, token, lane, sealed, share, expires_after_ms, on_expiry,
--- late_replacements], ...]`. A delay counts from this statement. A time in the past is replaced by the current time.
+-- late_replacements, dedup_window_ms], ...]`. A delay counts from this statement. A time in the past becomes the current time.
 --
 -- A row in a lane gets a fencing token, so that a claim does not have to update it. Relays rely on the transaction having its id
 -- before such a row's due time is read from the clock.
 INSERT INTO "public"."outbox"
     (id, topic, version, key, payload, headers, available_at, dedup_key, fencing_token, lane, sealed, share, expires_from,
-        expires_after_ms, on_expiry, late_replacements, state, settled_at)
+        expires_after_ms, on_expiry, late_replacements, dedup_window_ms, state, settled_at)
 SELECT (row->>0)::uuid, row->>1, (row->>2)::int, row->>3, (row->>4)::json, (row->>5)::json, due, row->>8,
     CASE WHEN row->>10 <> '0' THEN gen_random_uuid() END, (row->>10)::smallint, row->>11 = '1', (row->>12)::smallint,
-    CASE WHEN row->>13 IS NOT NULL THEN due END, (row->>13)::bigint, row->>14, (row->>15)::int, 'pending', NULL
+    CASE WHEN row->>13 IS NOT NULL THEN due END, (row->>13)::bigint, row->>14, (row->>15)::int, (row->>16)::bigint, 'pending', NULL
 FROM (
     SELECT row, n, COALESCE(
         CASE WHEN pg_current_xact_id() IS NOT NULL THEN clock_timestamp() END + (row->>6)::bigint * interval '1 microsecond',
@@ -40,16 +40,45 @@ FROM jsonb_array_elements($1::text::jsonb) AS message (row), LATERAL (
     SELECT message_id, topic, state FROM "public"."outbox" WHERE message_id = (row->>0)::uuid LIMIT 1
 ) AS o;
 
+-- name: unwritten
+-- Binds `[id, topic, dedup_key]`. Finds the published message if it has not been updated since it was published to a lane.
+SELECT id::text AS answer FROM "public"."outbox"
+WHERE id = ($1::text::json->>0)::uuid AND state || '' = 'pending' AND fencing_token IS NOT NULL
+UNION ALL
+SELECT id::text FROM "public"."outbox"
+WHERE topic = ($1::text::json->>1) COLLATE "C" AND dedup_key = ($1::text::json->>2) COLLATE "C" AND subscriber = ''
+    AND state || '' = 'pending' AND fencing_token IS NOT NULL;
+
+-- name: from_lanes
+-- Binds `[id]`. Turns such a row into an ordinary pending row, unless it is in flight. Locking its lane keeps more rows from being
+-- claimed. A claim that is already running detects the change through `held_until`. If no relay has held the lane yet, its row is
+-- inserted, so that the first relay waits too.
+WITH lanes AS (
+    INSERT INTO "public"."outbox_lanes" AS l (topic, subscriber, lane, holder, held_until)
+    SELECT o.topic, o.subscriber, o.lane, '00000000-0000-0000-0000-000000000000', timestamptz 'epoch'
+    FROM "public"."outbox" AS o WHERE o.id = ($1::text::json->>0)::uuid
+    ON CONFLICT (topic, subscriber, lane) DO UPDATE SET held_until = l.held_until + interval '1 microsecond'
+    RETURNING l.in_flight
+)
+UPDATE "public"."outbox" AS o SET fencing_token = NULL
+WHERE o.id = ($1::text::json->>0)::uuid AND o.state || '' = 'pending' AND o.fencing_token IS NOT NULL
+    AND o.id <> ALL(ARRAY(SELECT unnest(in_flight) FROM lanes))
+RETURNING o.id::text AS answer;
+
 -- name: find_by_id
 -- Binds `[id]`. Waits if the row is locked, and then holds the lock, so that the reported state stays true until the caller's
--- transaction ends.
-SELECT json_build_array(id, state, lane, message_id, copies, attempts)::text AS answer FROM "public"."outbox"
+-- transaction ends. A pending row that still has a token after `from_lanes` is in flight.
+SELECT json_build_array(id, CASE WHEN state = 'pending' AND fencing_token IS NOT NULL THEN 'processing' ELSE state END,
+    lane, message_id, copies, attempts)::text AS answer
+FROM "public"."outbox"
 WHERE id = ($1::text::json->>0)::uuid
 FOR UPDATE;
 
 -- name: find_by_dedup_key
 -- Binds `[topic, dedup_key, subscriber]`.
-SELECT json_build_array(id, state, lane, message_id, copies, attempts)::text AS answer FROM "public"."outbox"
+SELECT json_build_array(id, CASE WHEN state = 'pending' AND fencing_token IS NOT NULL THEN 'processing' ELSE state END,
+    lane, message_id, copies, attempts)::text AS answer
+FROM "public"."outbox"
 WHERE topic = ($1::text::json->>0) COLLATE "C" AND dedup_key = ($1::text::json->>1) COLLATE "C"
     AND subscriber = ($1::text::json->>2) COLLATE "C"
 FOR UPDATE;
@@ -132,6 +161,18 @@ RETURNING id::text AS answer;
 UPDATE "public"."outbox"
 SET state = 'delivered', attempts = LEAST(attempts + (state = 'pending')::int, 2000000000),
     unsettled = 0, fencing_token = NULL, leased_until = NULL, blocked_key = 0, settled_at = statement_timestamp()
+WHERE id = ($1::text::json->>0)::uuid AND fencing_token = ($1::text::json->>1)::uuid
+    AND state || '' IN ('pending', 'processing')
+RETURNING id::text AS answer;
+
+-- name: settle_and_remember
+-- Binds `[id, token]`. See `remember` in the database's `settle.sql`.
+UPDATE "public"."outbox"
+SET state = 'delivered', attempts = LEAST(attempts + (state = 'pending')::int, 2000000000),
+    unsettled = 0, fencing_token = NULL, leased_until = NULL, blocked_key = 0,
+    payload = 'null', headers = NULL, errors = '[]', sealed = false,
+    remembered_until = statement_timestamp() + LEAST(GREATEST(dedup_window_ms, 0), 3155760000000) * interval '1 millisecond',
+    settled_at = statement_timestamp() + LEAST(GREATEST(dedup_window_ms, 0), 3155760000000) * interval '1 millisecond'
 WHERE id = ($1::text::json->>0)::uuid AND fencing_token = ($1::text::json->>1)::uuid
     AND state || '' IN ('pending', 'processing')
 RETURNING id::text AS answer;

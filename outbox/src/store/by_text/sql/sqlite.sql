@@ -1,11 +1,11 @@
 -- name: insert
 -- Binds `[[id, topic, version, key, payload, headers, delay, at, dedup_key, token, lane, sealed, share, expires_after_ms, on_expiry,
--- late_replacements], ...]`.
+-- late_replacements, dedup_window_ms], ...]`.
 INSERT INTO "main"."outbox"
     (id, topic, version, key, payload, headers, available_at, dedup_key, lane, sealed, share, expires_from, expires_after_ms,
-        on_expiry, late_replacements, state, settled_at)
+        on_expiry, late_replacements, dedup_window_ms, state, settled_at)
 SELECT value->>0, value->>1, value->>2, value->>3, value->>4, value->>5, due, value->>8, value->>10, value->>11, value->>12,
-    iif(value->>13 IS NULL, NULL, due), value->>13, value->>14, value->>15, 'pending', NULL
+    iif(value->>13 IS NULL, NULL, due), value->>13, value->>14, value->>15, value->>16, 'pending', NULL
 FROM (SELECT key AS n, value, ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + (value->>6),
         max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), value->>7)) AS due
     FROM json_each(?1))
@@ -110,6 +110,16 @@ RETURNING id AS answer;
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET fencing_token = NULL, state = 'delivered', unsettled = 0, leased_until = NULL, blocked_key = 0,
     settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+WHERE id = ?1->>0 AND fencing_token = ?1->>1 AND state = 'processing'
+RETURNING id AS answer;
+
+-- name: settle_and_remember
+-- Binds `[id, token]`. See `remember` in the database's `settle.sql`.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+SET fencing_token = NULL, state = 'delivered', unsettled = 0, leased_until = NULL, blocked_key = 0,
+    payload = 'null', headers = NULL, errors = '[]', sealed = 0,
+    remembered_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + min(max(dedup_window_ms, 0), 3155760000000),
+    settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + min(max(dedup_window_ms, 0), 3155760000000)
 WHERE id = ?1->>0 AND fencing_token = ?1->>1 AND state = 'processing'
 RETURNING id AS answer;
 

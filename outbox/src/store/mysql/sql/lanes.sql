@@ -116,6 +116,7 @@ SELECT o.id, o.`key`, o.payload, o.headers, o.attempts,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at),
     o.message_id, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.expires_from), o.expires_after_ms, o.on_expiry,
+    o.dedup_window_ms,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)), o.version,
     CAST(IFNULL(JSON_EXTRACT(o.errors, CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].attempt')), 0) AS SIGNED),
     o.sealed, o.seq, o.retry_at > UTC_TIMESTAMP(6)

@@ -20,6 +20,7 @@ SELECT o.id, o.`key`, o.payload, o.headers, o.attempts,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at),
     o.message_id, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.expires_from), o.expires_after_ms, o.on_expiry,
+    o.dedup_window_ms,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
 FROM JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)

@@ -3,18 +3,18 @@
 -- unchanged. INSERT IGNORE would do that too, but it would also hide errors in the new row.
 INSERT INTO `outbox`
     (id, topic, lane, version, sealed, share, `key`, payload, headers, expires_after_ms, on_expiry, late_replacements,
-        available_at, expires_from, dedup_key, fencing_token, state, settled_at)
+        available_at, expires_from, dedup_key, fencing_token, dedup_window_ms, state, settled_at)
 VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?,
     IFNULL((UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND),
         GREATEST(UTC_TIMESTAMP(6), (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND))),
-    IF(expires_after_ms IS NULL, NULL, available_at), ?, ?, 'pending', NULL)
+    IF(expires_after_ms IS NULL, NULL, available_at), ?, ?, ?, 'pending', NULL)
 ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 
 -- name: many
 -- The clock does not advance within a statement, so the rows get times one microsecond apart to preserve their order.
 INSERT INTO `outbox`
     (id, topic, lane, version, sealed, share, `key`, payload, headers, expires_after_ms, on_expiry, late_replacements,
-        created_at, available_at, expires_from, dedup_key, fencing_token, state, settled_at)
+        created_at, available_at, expires_from, dedup_key, fencing_token, dedup_window_ms, state, settled_at)
 SELECT UNHEX(message.m_id), message.m_topic, message.m_lane, message.m_version, message.m_sealed, message.m_share, message.m_key,
     message.m_payload, message.m_headers, message.m_expires_after, message.m_on_expiry, message.m_late_replacements,
     (UTC_TIMESTAMP(6) + INTERVAL message.n - 1 MICROSECOND),
@@ -25,7 +25,7 @@ SELECT UNHEX(message.m_id), message.m_topic, message.m_lane, message.m_version, 
         IFNULL((UTC_TIMESTAMP(6) + INTERVAL message.n - 1 MICROSECOND) + INTERVAL message.m_delay MICROSECOND,
             GREATEST((UTC_TIMESTAMP(6) + INTERVAL message.n - 1 MICROSECOND),
                 TIMESTAMP'1970-01-01 00:00:00' + INTERVAL message.m_at MICROSECOND))),
-    CAST(message.m_dedup_key AS BINARY), ?, 'pending', NULL
+    CAST(message.m_dedup_key AS BINARY), ?, message.m_window, 'pending', NULL
 FROM JSON_TABLE(?, '$[*]' COLUMNS (
     n FOR ORDINALITY, m_id CHAR(32) PATH '$[0]', m_topic VARCHAR(255) PATH '$[1]', m_version INT PATH '$[2]',
     m_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[3]',
@@ -34,18 +34,18 @@ FROM JSON_TABLE(?, '$[*]' COLUMNS (
     m_delay BIGINT PATH '$[6]', m_at BIGINT PATH '$[7]',
     m_dedup_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[8]',
     m_lane INT PATH '$[9]', m_sealed INT PATH '$[10]', m_share INT PATH '$[11]', m_expires_after BIGINT PATH '$[12]',
-    m_on_expiry VARCHAR(16) PATH '$[13]', m_late_replacements INT PATH '$[14]')) AS message
+    m_on_expiry VARCHAR(16) PATH '$[13]', m_late_replacements INT PATH '$[14]', m_window BIGINT PATH '$[15]')) AS message
 ORDER BY message.n
 ON DUPLICATE KEY UPDATE `outbox`.attempts = `outbox`.attempts;
 
 -- name: one_fresh
 INSERT INTO `outbox`
     (id, topic, lane, version, sealed, share, `key`, payload, headers, expires_after_ms, on_expiry, late_replacements,
-        available_at, expires_from, dedup_key, fencing_token, state, settled_at)
+        available_at, expires_from, dedup_key, fencing_token, dedup_window_ms, state, settled_at)
 VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?,
     IFNULL((UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND),
         GREATEST(UTC_TIMESTAMP(6), (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ? MICROSECOND))),
-    IF(expires_after_ms IS NULL, NULL, available_at), ?, ?, 'pending', NULL);
+    IF(expires_after_ms IS NULL, NULL, available_at), ?, ?, ?, 'pending', NULL);
 
 -- name: one_in_transaction
 -- Inserts a fresh row (new id, no dedup key) that is due immediately, but only if a transaction is open. MySQL has no

@@ -21,6 +21,30 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
 WHERE o.state = 'delivered'
     AND COALESCE(o.settled_at, o.created_at) <= (TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND);
 
+-- name: delivered_remember
+-- Removes the contents of those of the listed rows whose dedup window is still open. See `remember` in `settle.sql`. The derived
+-- table computes the end of the window, because the order of assignments is undefined here.
+UPDATE (
+    SELECT o.id, COALESCE(o.settled_at, o.created_at)
+        + INTERVAL LEAST(o.dedup_window_ms, 3155760000000) * 1000 MICROSECOND AS ends_at
+    FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
+    STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
+    WHERE o.dedup_window_ms > 0 AND o.remembered_until IS NULL
+    LIMIT 1000000) AS windowed
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = windowed.id
+SET o.payload = 'null', o.headers = NULL, o.errors = '[]', o.sealed = FALSE,
+    o.remembered_until = windowed.ends_at, o.settled_at = windowed.ends_at
+WHERE o.state = 'delivered' AND windowed.ends_at > UTC_TIMESTAMP(6);
+
+-- name: forget_next
+-- Takes no locks, because a locking read could lock the gap into which settles insert.
+SELECT id FROM `outbox` FORCE INDEX (remembered) WHERE remembered_until <= UTC_TIMESTAMP(6) ORDER BY remembered_until LIMIT ?1;
+
+-- name: forget
+DELETE o FROM JSON_TABLE(?2, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
+WHERE o.state = 'delivered' AND o.remembered_until <= UTC_TIMESTAMP(6);
+
 -- name: dead_count
 SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` FORCE INDEX (route)
 WHERE topic = ?1 AND subscriber = ?2 AND lane = ?3 AND blocked_key = ?4 AND version = ?5 AND sealed = ?6 AND share = ?7

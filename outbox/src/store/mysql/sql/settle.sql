@@ -53,6 +53,20 @@ SET o.fencing_token = NULL, o.state = 'delivered', o.unsettled = 0, o.leased_unt
     o.settled_at = UTC_TIMESTAMP(6), o.blocked_key = 0
 WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';
 
+-- name: remember
+-- Like `keep`, but removes the contents. The row stays in the unique indexes. It ages from the end of its window, so that purges pass
+-- over no such rows. Plain SQL can write any window, so it is limited to 100 years.
+UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
+    id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]',
+    text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[2]', delay BIGINT PATH '$[3]',
+    attempts INT PATH '$[4]', unsettled INT PATH '$[5]')) AS lease
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(lease.id)
+SET o.fencing_token = NULL, o.state = 'delivered', o.unsettled = 0, o.leased_until = NULL,
+    o.blocked_key = 0, o.payload = 'null', o.headers = NULL, o.errors = '[]', o.sealed = FALSE,
+    o.remembered_until = UTC_TIMESTAMP(6) + INTERVAL LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * 1000 MICROSECOND,
+    o.settled_at = UTC_TIMESTAMP(6) + INTERVAL LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * 1000 MICROSECOND
+WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';
+
 -- name: retry
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]',

@@ -41,6 +41,9 @@ SELECT id, topic, subscriber, version, `key`, attempts, redrives, errors, TIMEST
 FROM `outbox_discarded`
 WHERE message_id = ?1;
 
+-- name: headers
+SELECT headers FROM `outbox` WHERE id = ?1;
+
 -- name: contents
 SELECT payload, headers FROM `outbox` WHERE id = ?1;
 

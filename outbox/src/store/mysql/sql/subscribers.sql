@@ -15,7 +15,7 @@ DELETE FROM `outbox_subscribers` WHERE topic = ?1 AND subscriber = ?2;
 -- name: candidates
 SELECT o.id, coalesce(o.message_id, o.id), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at), CAST(o.seq AS SIGNED),
-    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.subscribers_as_of), o.erased_at IS NOT NULL,
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.subscribers_as_of), coalesce(o.erased_at, o.remembered_until) IS NOT NULL,
     (SELECT there.id FROM `outbox` AS there FORCE INDEX (copies)
         WHERE there.message_id = coalesce(o.message_id, o.id) AND there.subscriber = ?2 AND there.state IN ('pending', 'processing')
         LIMIT 1) IS NOT NULL

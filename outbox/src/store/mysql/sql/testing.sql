@@ -16,6 +16,7 @@ SELECT o.id, o.`key`, o.payload, o.headers, o.attempts,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at),
     o.message_id, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.expires_from), o.expires_after_ms, o.on_expiry,
+    o.dedup_window_ms,
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) FROM `outbox` AS o
 WHERE o.id = ? AND o.state = 'pending' AND o.unsettled = 0 AND o.available_at <= UTC_TIMESTAMP(6)
     FOR UPDATE SKIP LOCKED;
@@ -33,6 +34,7 @@ WHERE id = ?1 AND unsettled > 0 AND state = 'processing';
 -- name: advance_messages
 UPDATE `outbox`
 SET retry_at = GREATEST(retry_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
+    remembered_until = GREATEST(remembered_until - INTERVAL ?1 MICROSECOND, '1970-01-01'),
     expires_from = GREATEST(expires_from - INTERVAL ?1 MICROSECOND, '1970-01-01'),
     available_at = GREATEST(available_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
     leased_until = GREATEST(leased_until - INTERVAL ?1 MICROSECOND, '1970-01-01'),

@@ -1,5 +1,5 @@
 -- name: list
-SELECT topic, ordered, has_unnamed_handler FROM `outbox_topics`;
+SELECT topic, ordered, has_unnamed_handler, order_group FROM `outbox_topics`;
 
 -- name: unnamed
 SELECT 1 FROM `outbox_topics` WHERE topic = ?1 AND has_unnamed_handler;
@@ -10,4 +10,16 @@ INSERT INTO `outbox_topics` (topic, ordered, has_unnamed_handler) VALUES (?1, ?2
 ON DUPLICATE KEY UPDATE ordered = (ordered OR ?2), has_unnamed_handler = (has_unnamed_handler OR ?3);
 
 -- name: forget_order
-UPDATE `outbox_topics` SET ordered = false WHERE topic = ?1 AND ordered;
+UPDATE `outbox_topics` SET ordered = false, order_group = NULL WHERE topic = ?1 AND ordered;
+
+-- name: join_group
+UPDATE `outbox_topics` SET order_group = ?2 WHERE topic = ?1 AND order_group IS NULL;
+
+-- name: leave_group
+UPDATE `outbox_topics` SET order_group = NULL WHERE topic = ?1 AND order_group IS NOT NULL;
+
+-- name: members
+-- Returns the other topics of a topic's group.
+SELECT other.topic FROM `outbox_topics` AS own
+JOIN `outbox_topics` AS other ON other.order_group = own.order_group AND other.topic <> own.topic
+WHERE own.topic = ?1;

@@ -67,7 +67,7 @@ WHERE o.ctid = ANY(ARRAY(
         FOR UPDATE SKIP LOCKED))
     AND o.state = 'pending' AND o.unsettled + 0 = 0
 RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
-    o.expires_after_ms, o.on_expiry, statement_timestamp(), o.ctid;
+    o.expires_after_ms, o.on_expiry, o.dedup_window_ms, statement_timestamp(), o.ctid;
 
 -- name: expired
 SELECT id, attempts, unsettled FROM "public"."outbox"
@@ -89,7 +89,7 @@ FROM unnest($1::uuid[], $2::int[]) AS taken (id, unsettled)
 WHERE o.id = ANY(ARRAY[taken.id]) AND o.unsettled + 0 > 0 AND o.state IN ('pending', 'processing')
     AND o.leased_until <= statement_timestamp()
 RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
-    o.expires_after_ms, o.on_expiry, statement_timestamp();
+    o.expires_after_ms, o.on_expiry, o.dedup_window_ms, statement_timestamp();
 
 -- name: dead_letter
 UPDATE "public"."outbox" AS o

@@ -24,17 +24,20 @@ WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.late_replacements IS NO
 
 -- name: copy
 -- Binds `copies` and `subscribers_as_of`, and then three parallel arrays: the original's id, the copy's id, and the subscriber.
--- A replay has no `copies`, and drops the dedup key. A copy is skipped if its subscriber still has its id or its dedup key.
+-- A replay has no `copies`, and drops the dedup key and its window.
+-- A copy is skipped if its subscriber still has its id or its dedup key.
 INSERT INTO "public"."outbox" (id, subscriber, topic, lane, version, sealed, share, seq, key, payload, headers, available_at,
-    created_at, expires_from, expires_after_ms, on_expiry, message_id, copies, subscribers_as_of, dedup_key, late_replacements)
+    created_at, expires_from, expires_after_ms, on_expiry, message_id, copies, subscribers_as_of, dedup_key, late_replacements,
+    dedup_window_ms)
 SELECT asked.copy, asked.subscriber, o.topic, o.lane, o.version, o.sealed, o.share, o.seq, o.key, o.payload,
     o.headers, o.available_at, o.created_at, o.expires_from, o.expires_after_ms, o.on_expiry, coalesce(o.message_id, o.id), $1,
     timestamptz 'epoch' + $2 * interval '1 microsecond',
-    CASE WHEN $1 IS NOT NULL THEN o.dedup_key END, CASE WHEN $1 IS NOT NULL THEN o.late_replacements END
+    CASE WHEN $1 IS NOT NULL THEN o.dedup_key END, CASE WHEN $1 IS NOT NULL THEN o.late_replacements END,
+    CASE WHEN $1 IS NOT NULL THEN o.dedup_window_ms END
 FROM unnest($3::uuid[], $4::uuid[], $5::text[]) AS asked (id, copy, subscriber), LATERAL (
     SELECT * FROM "public"."outbox" WHERE id = asked.id LIMIT 1
 ) AS o
-WHERE o.erased_at IS NULL
+WHERE o.erased_at IS NULL AND o.remembered_until IS NULL
 ON CONFLICT DO NOTHING;
 
 -- name: drop_repeated

@@ -97,7 +97,7 @@ ORDER BY scanned.n;
     SELECT places.lane, places.blocked_key, row.*
     FROM places, bound, LATERAL (
         SELECT o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
-            o.expires_after_ms, o.on_expiry, o.ctid AS row, o.version, o.sealed, o.seq, o.fencing_token,
+            o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.ctid AS row, o.version, o.sealed, o.seq, o.fencing_token,
             CASE WHEN o.attempts > 0 THEN coalesce((o.errors->-1->'attempt')::int, 0) ELSE 0 END AS failed,
             o.version NOT BETWEEN $10 AND $11 AS stops
         FROM "public"."outbox" AS o
@@ -184,11 +184,11 @@ ORDER BY scanned.n;
 -- name: read
 -- The snapshot is returned once, in an extra row with a NULL id.
 SELECT id, key, payload, headers, LEAST(attempts + 1, 2000000000), created_at, available_at, message_id, expires_from,
-    expires_after_ms, on_expiry, row, version, failed, sealed, seq, fencing_token
+    expires_after_ms, on_expiry, dedup_window_ms, row, version, failed, sealed, seq, fencing_token
 FROM taken
 UNION ALL
 SELECT NULL, NULL, NULL, NULL, NULL, NULL, statement_timestamp(), NULL, NULL,
-    pg_snapshot_xmin(pg_current_snapshot())::text::bigint, NULL, NULL, NULL, NULL, NULL, pg_current_xact_id()::text::bigint, NULL
+    pg_snapshot_xmin(pg_current_snapshot())::text::bigint, NULL, NULL, NULL, NULL, NULL, NULL, pg_current_xact_id()::text::bigint, NULL
 WHERE EXISTS (SELECT FROM taken);
 
 -- name: claim
@@ -201,14 +201,14 @@ WHERE EXISTS (SELECT FROM taken);
     WHERE o.id = ANY(ARRAY(SELECT id FROM taken WHERE is_written))
         AND o.state || '' = 'pending' AND o.unsettled + 0 = 0
     RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
-        o.expires_after_ms, o.on_expiry, statement_timestamp(), o.version, coalesce((o.errors->-1->'attempt')::int, 0), o.sealed,
-        o.seq, o.fencing_token
+        o.expires_after_ms, o.on_expiry, o.dedup_window_ms, statement_timestamp(), o.version,
+        coalesce((o.errors->-1->'attempt')::int, 0), o.sealed, o.seq, o.fencing_token
 )
 SELECT * FROM written
 UNION ALL
 SELECT o.id, o.key, o.payload, o.headers, LEAST(o.attempts + 1, 2000000000), o.created_at, o.available_at, o.message_id,
-    o.expires_from, o.expires_after_ms, o.on_expiry, statement_timestamp(), o.version, coalesce((o.errors->-1->'attempt')::int, 0),
-    o.sealed, o.seq, o.fencing_token
+    o.expires_from, o.expires_after_ms, o.on_expiry, o.dedup_window_ms, statement_timestamp(), o.version,
+    coalesce((o.errors->-1->'attempt')::int, 0), o.sealed, o.seq, o.fencing_token
 FROM "public"."outbox" AS o
 WHERE o.ctid = ANY(ARRAY(SELECT row FROM taken WHERE NOT is_written));
 

@@ -25,7 +25,7 @@ SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettle
 WHERE o.id = ANY(ARRAY(SELECT id FROM "public"."outbox" WHERE id = ANY($1::uuid[]) FOR UPDATE SKIP LOCKED))
     AND o.state = 'pending' AND o.unsettled + 0 = 0 AND o.lane = 0 AND o.available_at <= statement_timestamp()
 RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
-    o.expires_after_ms, o.on_expiry, statement_timestamp();
+    o.expires_after_ms, o.on_expiry, o.dedup_window_ms, statement_timestamp();
 
 -- name: reclaim
 SELECT id, attempts, unsettled FROM "public"."outbox"

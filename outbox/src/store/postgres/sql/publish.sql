@@ -8,9 +8,9 @@
 -- `seq` is 0, which skips the trigger that checks rows from plain SQL. These rows need no other value: a single row has a due time of
 -- its own, and generated ids ascend. Only `many` can have both equal times and unordered ids, so it keeps the default.
 INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key,
-    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, seq, state, settled_at)
+    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, seq, dedup_window_ms, state, settled_at)
 SELECT $1, $2, $3, $4, $5, $6, $7, $8::json, $9::json, $10, $11, $12, $13, due_at,
-    CASE WHEN $11 IS NOT NULL THEN due_at END, CASE WHEN $6 > 0 THEN gen_random_uuid() END, 0, 'pending', NULL
+    CASE WHEN $11 IS NOT NULL THEN due_at END, CASE WHEN $6 > 0 THEN gen_random_uuid() END, 0, $17, 'pending', NULL
 FROM (SELECT CASE WHEN $6 = 0 OR pg_current_xact_id() IS NOT NULL THEN COALESCE(clock_timestamp() + $14 * interval '1 microsecond',
     GREATEST(clock_timestamp(), timestamptz 'epoch' + $15 * interval '1 microsecond')) END) AS message (due_at)
 WHERE NOT ($16 AND "public"."outbox_has_copies"($1))
@@ -19,17 +19,18 @@ ON CONFLICT DO NOTHING RETURNING id;
 -- name: many
 -- Like `one`, for arrays. All rows in lanes share one token.
 INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key,
-    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, state, settled_at)
+    expires_after_ms, on_expiry, late_replacements, available_at, expires_from, fencing_token, dedup_window_ms, state, settled_at)
 SELECT id, topic, version, sealed, share, lane, key, payload, headers, dedup_key, after_ms, on_expiry, replacements, due_at,
-    CASE WHEN after_ms IS NOT NULL THEN due_at END, CASE WHEN lane > 0 THEN (SELECT gen_random_uuid()) END, 'pending', NULL
+    CASE WHEN after_ms IS NOT NULL THEN due_at END, CASE WHEN lane > 0 THEN (SELECT gen_random_uuid()) END, window_ms,
+    'pending', NULL
 FROM (
     SELECT *, CASE WHEN lane = 0 OR pg_current_xact_id() IS NOT NULL
         THEN COALESCE(clock_timestamp() + delay * interval '1 microsecond',
             GREATEST(clock_timestamp(), timestamptz 'epoch' + at * interval '1 microsecond')) END AS due_at
     FROM unnest($1::uuid[], $2::text[], $3::int[], $4::boolean[], $5::smallint[], $6::smallint[], $7::text[], $8::json[], $9::json[],
-        $10::text[], $11::bigint[], $12::text[], $13::int[], $14::bigint[], $15::bigint[], $16::boolean[])
+        $10::text[], $11::bigint[], $12::text[], $13::int[], $14::bigint[], $15::bigint[], $16::boolean[], $17::bigint[])
         WITH ORDINALITY AS row (id, topic, version, sealed, share, lane, key, payload, headers, dedup_key, after_ms, on_expiry,
-            replacements, delay, at, has_own_id, n)
+            replacements, delay, at, has_own_id, window_ms, n)
     ORDER BY n
 ) AS message
 WHERE NOT (has_own_id AND "public"."outbox_has_copies"(id))

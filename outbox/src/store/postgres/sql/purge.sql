@@ -33,7 +33,42 @@ WHERE o.id = ANY(ARRAY(
         FOR UPDATE SKIP LOCKED))
     AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
         AND o.state || '' = 'delivered'
-        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $8 * interval '1 microsecond';
+        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $8 * interval '1 microsecond'
+        AND (o.remembered_until IS NULL
+            AND coalesce(o.settled_at, o.created_at) + LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * interval '1 millisecond'
+                > statement_timestamp() AND o.dedup_window_ms > 0) IS NOT TRUE;
+
+-- name: delivered_remember
+-- Removes the contents of those of the next rows to purge whose dedup window is still open. See `remember` in `settle.sql`.
+UPDATE "public"."outbox" AS o
+SET payload = 'null', headers = NULL, errors = '[]', sealed = false,
+    remembered_until = coalesce(o.settled_at, o.created_at)
+        + LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * interval '1 millisecond',
+    settled_at = coalesce(o.settled_at, o.created_at)
+        + LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * interval '1 millisecond'
+WHERE o.id = ANY(ARRAY(
+        SELECT o.id FROM "public"."outbox" AS o
+        WHERE (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = ($1, $2, $3, $4, $5, $6, $7)
+        AND o.state = 'delivered'
+        AND coalesce(o.settled_at, o.created_at) <= timestamptz 'epoch' + $8 * interval '1 microsecond'
+        ORDER BY coalesce(o.settled_at, o.created_at), o.id
+        LIMIT $9
+        FOR UPDATE SKIP LOCKED))
+    AND o.state || '' = 'delivered' AND o.dedup_window_ms > 0 AND o.remembered_until IS NULL
+    AND coalesce(o.settled_at, o.created_at) + LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * interval '1 millisecond'
+        > statement_timestamp();
+
+-- name: forget_next
+SELECT id FROM "public"."outbox" WHERE remembered_until <= statement_timestamp() ORDER BY remembered_until LIMIT 1;
+
+-- name: forget
+DELETE FROM "public"."outbox" AS o
+WHERE o.id = ANY(ARRAY(
+        SELECT id FROM "public"."outbox" WHERE remembered_until <= statement_timestamp()
+        ORDER BY remembered_until
+        LIMIT $1
+        FOR UPDATE SKIP LOCKED))
+    AND o.state || '' = 'delivered' AND (o.remembered_until <= statement_timestamp()) IS TRUE;
 
 -- name: dead_routes
 WITH RECURSIVE route AS (

@@ -77,6 +77,20 @@ WHERE o.id = ANY($1::uuid[])
     AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
 RETURNING o.id;
 
+-- name: remember
+-- Like `keep`, but removes the contents. The row stays in the unique indexes. It ages from the end of its window, so that purges pass
+-- over no such rows. Plain SQL can write any window, so it is limited to 100 years.
+UPDATE "public"."outbox" AS o
+SET state = 'delivered', attempts = LEAST(o.attempts + (o.state = 'pending')::int, 2000000000),
+    unsettled = 0, fencing_token = NULL, leased_until = NULL, blocked_key = 0,
+    payload = 'null', headers = NULL, errors = '[]', sealed = false,
+    remembered_until = statement_timestamp() + LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * interval '1 millisecond',
+    settled_at = statement_timestamp() + LEAST(GREATEST(o.dedup_window_ms, 0), 3155760000000) * interval '1 millisecond'
+WHERE o.id = ANY($1::uuid[])
+    AND (o.fencing_token = $3 OR (o.id, o.fencing_token) IN (SELECT * FROM unnest($1::uuid[], $2::uuid[])))
+    AND (o.state = 'processing' OR o.state = 'pending' AND o.lane > 0)
+RETURNING o.id;
+
 -- name: retry
 -- Each row gets its own values, so this needs a join. Comparing with a one-element array prevents a hash join or merge join, either
 -- of which may start by reading the whole table.

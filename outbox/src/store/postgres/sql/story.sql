@@ -51,6 +51,9 @@ SELECT o.id, o.topic, o.subscriber, o.version, o.key, o.attempts, o.redrives, o.
 FROM "public"."outbox_discarded" AS o
 WHERE o.message_id = $1;
 
+-- name: headers
+SELECT o.headers::text FROM "public"."outbox" AS o WHERE o.id = $1;
+
 -- name: contents
 SELECT o.payload::text, o.headers::text FROM "public"."outbox" AS o WHERE o.id = $1;
 

@@ -13,7 +13,7 @@ VALUES ($1, $2, GREATEST(clock_timestamp(), timestamptz 'epoch' + ($3 + 1) * int
 DELETE FROM "public"."outbox_subscribers" WHERE topic = $1 AND subscriber = $2;
 
 -- name: candidates
-SELECT o.id, coalesce(o.message_id, o.id), o.created_at, o.available_at, o.seq, o.subscribers_as_of, o.erased_at IS NOT NULL,
+SELECT o.id, coalesce(o.message_id, o.id), o.created_at, o.available_at, o.seq, o.subscribers_as_of, coalesce(o.erased_at, o.remembered_until) IS NOT NULL,
     (SELECT there.id FROM "public"."outbox" AS there
         WHERE there.message_id = coalesce(o.message_id, o.id) AND there.subscriber || '' = $2
             AND there.state || '' IN ('pending', 'processing')

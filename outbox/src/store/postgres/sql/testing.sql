@@ -20,7 +20,7 @@ SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettle
 WHERE o.id = ANY(ARRAY(SELECT id FROM "public"."outbox" WHERE id = $1 FOR UPDATE SKIP LOCKED))
     AND o.state = 'pending' AND o.unsettled + 0 = 0 AND o.available_at <= statement_timestamp()
 RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at,
-    o.message_id, o.expires_from, o.expires_after_ms, o.on_expiry, statement_timestamp();
+    o.message_id, o.expires_from, o.expires_after_ms, o.on_expiry, o.dedup_window_ms, statement_timestamp();
 
 -- name: expired
 SELECT id, attempts, unsettled FROM "public"."outbox"
@@ -29,9 +29,11 @@ WHERE id = $1 AND unsettled + 0 > 0 AND state IN ('pending', 'processing')
 FOR UPDATE SKIP LOCKED;
 
 -- name: expire
+-- An unwritten row of a lane is still `pending`, so this also records its claim.
 UPDATE "public"."outbox"
-SET fencing_token = $2, leased_until = statement_timestamp() + interval '1 millisecond'
-WHERE id = $1 AND unsettled + 0 > 0 AND state = 'processing';
+SET fencing_token = $2, leased_until = statement_timestamp() + interval '1 millisecond',
+    state = 'processing', attempts = attempts + (state = 'pending')::int, unsettled = GREATEST(unsettled, 1)
+WHERE id = $1 AND state || '' IN ('pending', 'processing') AND fencing_token IS NOT NULL;
 
 -- name: advance_messages
 -- Locks the rows in the same order as a settle does.
@@ -39,6 +41,7 @@ WITH locked AS MATERIALIZED (SELECT id AS locked_id FROM "public"."outbox" ORDER
 UPDATE "public"."outbox"
 SET retry_at = CASE WHEN retry_at IS NOT NULL
         THEN GREATEST(retry_at - $1 * interval '1 microsecond', timestamptz 'epoch') END,
+    remembered_until = remembered_until - $1 * interval '1 microsecond',
     expires_from = CASE WHEN expires_from IS NOT NULL
         THEN GREATEST(expires_from - $1 * interval '1 microsecond', timestamptz 'epoch') END,
     available_at = CASE WHEN available_at IS NOT NULL

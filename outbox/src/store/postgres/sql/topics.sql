@@ -1,5 +1,5 @@
 -- name: list
-SELECT topic, ordered, has_unnamed_handler FROM "public"."outbox_topics";
+SELECT topic, ordered, has_unnamed_handler, order_group FROM "public"."outbox_topics";
 
 -- name: unnamed
 SELECT 1 FROM "public"."outbox_topics" WHERE topic = $1 AND has_unnamed_handler;
@@ -11,4 +11,16 @@ ON CONFLICT (topic) DO UPDATE
 SET ordered = t.ordered OR excluded.ordered, has_unnamed_handler = t.has_unnamed_handler OR excluded.has_unnamed_handler;
 
 -- name: forget_order
-UPDATE "public"."outbox_topics" SET ordered = false WHERE topic = $1 AND ordered;
+UPDATE "public"."outbox_topics" SET ordered = false, order_group = NULL WHERE topic = $1 AND ordered;
+
+-- name: join_group
+UPDATE "public"."outbox_topics" SET order_group = $2 WHERE topic = $1 AND order_group IS NULL;
+
+-- name: leave_group
+UPDATE "public"."outbox_topics" SET order_group = NULL WHERE topic = $1 AND order_group IS NOT NULL;
+
+-- name: members
+-- Returns the other topics of a topic's group.
+SELECT other.topic FROM "public"."outbox_topics" AS own
+JOIN "public"."outbox_topics" AS other ON other.order_group = own.order_group AND other.topic <> own.topic
+WHERE own.topic = $1;

@@ -38,7 +38,8 @@ WHERE id IN (
     AND state = 'pending' AND unsettled = 0;
 
 -- name: claimed
-SELECT id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry
+SELECT id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
+    dedup_window_ms
 FROM "main"."outbox" INDEXED BY "outbox_leases"
 WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
     AND unsettled > 0 AND fencing_token = ?6 AND leased_until = ?7;
@@ -47,7 +48,8 @@ WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 
 -- Returns the small claimed rows as one JSON text. Otherwise each value passes separately from SQLite's thread to the relay's, which
 -- costs as much as the claim itself.
 SELECT json_group_array(json_array(
-        id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry)),
+        id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
+        dedup_window_ms)),
     count(*)
 FROM "main"."outbox" INDEXED BY "outbox_leases"
 WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
@@ -71,7 +73,7 @@ SET state = 'processing', attempts = min(attempts + 1, 2000000000),
 WHERE id IN (SELECT key FROM json_each(?1)) AND unsettled > 0 AND state IN ('pending', 'processing')
     AND leased_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 RETURNING id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
-    CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
+    dedup_window_ms, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: dead_letter
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"

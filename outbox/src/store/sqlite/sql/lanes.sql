@@ -150,7 +150,7 @@ SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 
     retry_at = NULL, leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
 WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0
 RETURNING id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
-    CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), version,
+    dedup_window_ms, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), version,
     ifnull(json_extract(errors, '$[#-1].attempt'), 0), sealed, ifnull(seq, rowid);
 
 -- name: unsorted

@@ -23,7 +23,7 @@ SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 
 WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0 AND lane = 0
     AND available_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 RETURNING id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
-    CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
+    dedup_window_ms, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: reclaim
 SELECT id, attempts, unsettled FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"

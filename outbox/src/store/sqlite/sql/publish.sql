@@ -2,12 +2,12 @@
 -- A delay counts from this statement. A due time in the past becomes the current time. An expiry counts from the due time.
 INSERT INTO "main"."outbox"
     (id, topic, version, key, payload, headers, available_at, dedup_key, lane, sealed, share,
-        expires_from, expires_after_ms, on_expiry, late_replacements, state, settled_at)
+        expires_from, expires_after_ms, on_expiry, late_replacements, dedup_window_ms, state, settled_at)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6,
     ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?7,
         max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?8)), ?9, ?10, ?11, ?12,
     CASE WHEN ?13 IS NOT NULL THEN ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?7,
-        max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?8)) END, ?13, ?14, ?15, 'pending', NULL)
+        max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?8)) END, ?13, ?14, ?15, ?16, 'pending', NULL)
 ON CONFLICT DO NOTHING
 RETURNING id;
 
@@ -16,23 +16,23 @@ RETURNING id;
 -- temporary table, so other messages do without this check.
 INSERT INTO "main"."outbox"
     (id, topic, version, key, payload, headers, available_at, dedup_key, lane, sealed, share,
-        expires_from, expires_after_ms, on_expiry, late_replacements, state, settled_at)
+        expires_from, expires_after_ms, on_expiry, late_replacements, dedup_window_ms, state, settled_at)
 SELECT ?1, ?2, ?3, ?4, ?5, ?6,
     ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?7,
         max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?8)), ?9, ?10, ?11, ?12,
     CASE WHEN ?13 IS NOT NULL THEN ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?7,
-        max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?8)) END, ?13, ?14, ?15, 'pending', NULL
+        max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ?8)) END, ?13, ?14, ?15, ?16, 'pending', NULL
 WHERE NOT EXISTS (SELECT 1 FROM "main"."outbox" AS copy INDEXED BY "outbox_copies" WHERE copy.message_id = ?1)
 ON CONFLICT DO NOTHING
 RETURNING id;
 
 -- name: many
 -- Binds an array that holds the parameters of `one` for each row. Each `->>` takes time, so ?2 says whether any row sets one of the
--- last five. `WHERE true` keeps the parser from reading ON CONFLICT as a join's condition. If a publisher chose one of the ids, the
+-- last six. `WHERE true` keeps the parser from reading ON CONFLICT as a join's condition. If a publisher chose one of the ids, the
 -- condition of `one_with_own_id` takes its place.
 INSERT INTO "main"."outbox"
     (id, topic, version, key, payload, headers, available_at, dedup_key, lane, sealed, share,
-        expires_from, expires_after_ms, on_expiry, late_replacements, state, settled_at)
+        expires_from, expires_after_ms, on_expiry, late_replacements, dedup_window_ms, state, settled_at)
 SELECT value->>0, value->>1, value->>2, value->>3, value->>4, value->>5,
     ifnull(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + (value->>6),
         max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), value->>7)),
@@ -40,7 +40,7 @@ SELECT value->>0, value->>1, value->>2, value->>3, value->>4, value->>5,
     CASE WHEN ?2 AND value->>12 IS NOT NULL THEN ifnull(
         CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + (value->>6),
         max(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), value->>7)) END,
-    iif(?2, value->>12, NULL), iif(?2, value->>13, NULL), iif(?2, value->>14, NULL), 'pending', NULL
+    iif(?2, value->>12, NULL), iif(?2, value->>13, NULL), iif(?2, value->>14, NULL), iif(?2, value->>15, NULL), 'pending', NULL
 FROM json_each(?1)
 WHERE true
 ORDER BY key

@@ -32,6 +32,35 @@ WHERE id IN (
     AND (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, ?3, ?4, ?5, ?6, ?7)
         AND state = 'delivered' AND ifnull(settled_at, created_at) <= ?8;
 
+-- name: delivered_remember
+-- Removes the contents of those of the next rows to purge whose dedup window is still open. See `remember` in `settle.sql`.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+SET payload = 'null', headers = NULL, errors = '[]', sealed = 0,
+    remembered_until = ifnull(settled_at, created_at) + min(max(dedup_window_ms, 0), 3155760000000),
+    settled_at = ifnull(settled_at, created_at) + min(max(dedup_window_ms, 0), 3155760000000)
+WHERE id IN (
+        SELECT id FROM "main"."outbox" INDEXED BY "outbox_kept"
+        WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+        AND state = 'delivered' AND ifnull(settled_at, created_at) <= ?8
+        ORDER BY ifnull(settled_at, created_at), id
+        LIMIT ?9)
+    AND state = 'delivered' AND remembered_until IS NULL
+    AND ifnull(settled_at, created_at) + dedup_window_ms > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
+
+-- name: forget
+DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE id IN (
+        SELECT id FROM "main"."outbox" INDEXED BY "outbox_remembered"
+        WHERE remembered_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+        ORDER BY remembered_until
+        LIMIT ?1)
+    AND state = 'delivered';
+
+-- name: forget_next
+SELECT id FROM "main"."outbox" INDEXED BY "outbox_remembered"
+WHERE remembered_until <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+LIMIT 1;
+
 -- name: dead_routes
 WITH RECURSIVE step (at) AS (
     SELECT (SELECT id FROM "main"."outbox" INDEXED BY "outbox_dead_routes" WHERE state = 'dead'

@@ -27,6 +27,17 @@ SET fencing_token = NULL, state = 'delivered', unsettled = 0, leased_until = NUL
 WHERE id IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2 AND state = 'processing'
 RETURNING id;
 
+-- name: remember
+-- Like `keep`, but removes the contents. The row stays in the unique indexes. It ages from the end of its window, so that purges pass
+-- over no such rows. Plain SQL can write any window, so it is limited to 100 years.
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+SET fencing_token = NULL, state = 'delivered', unsettled = 0, leased_until = NULL, blocked_key = 0,
+    payload = 'null', headers = NULL, errors = '[]', sealed = 0,
+    remembered_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + min(max(dedup_window_ms, 0), 3155760000000),
+    settled_at = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + min(max(dedup_window_ms, 0), 3155760000000)
+WHERE id IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2 AND state = 'processing'
+RETURNING id;
+
 -- name: retry
 -- Binds two JSON objects keyed by id: the error texts and the delays.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"

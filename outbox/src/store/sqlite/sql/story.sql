@@ -32,6 +32,9 @@ SELECT id, topic, subscriber, version, key, attempts, redrives, errors, created_
 FROM "main"."outbox_discarded"
 WHERE message_id = ?1;
 
+-- name: headers
+SELECT headers FROM "main"."outbox" WHERE id = ?1;
+
 -- name: contents
 SELECT payload, headers FROM "main"."outbox" WHERE id = ?1;
 

@@ -14,7 +14,7 @@ DELETE FROM "main"."outbox_subscribers" WHERE topic = ?1 AND subscriber = ?2;
 
 -- name: candidates
 SELECT o.id, coalesce(o.message_id, o.id), o.created_at, o.available_at, ifnull(o.seq, o.rowid), o.subscribers_as_of,
-    o.erased_at IS NOT NULL,
+    coalesce(o.erased_at, o.remembered_until) IS NOT NULL,
     EXISTS (SELECT 1 FROM "main"."outbox" AS there INDEXED BY "outbox_copies"
         WHERE there.message_id = coalesce(o.message_id, o.id) AND there.subscriber = ?2 AND there.state IN ('pending', 'processing'))
 FROM "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"

@@ -19,7 +19,7 @@ SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 
 WHERE id = ?1 AND state = 'pending' AND unsettled = 0
     AND available_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 RETURNING id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
-    CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
+    dedup_window_ms, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: expired
 SELECT id, attempts, unsettled FROM "main"."outbox"
@@ -34,6 +34,7 @@ WHERE id = ?1 AND unsettled > 0 AND state = 'processing';
 -- name: advance_messages
 UPDATE "main"."outbox"
 SET retry_at = max(retry_at - ?1, 0),
+    remembered_until = max(remembered_until - ?1, 0),
     expires_from = max(expires_from - ?1, 0),
     available_at = max(available_at - ?1, 0), leased_until = max(leased_until - ?1, 0),
     created_at = max(created_at - ?1, 0), settled_at = max(settled_at - ?1, 0),

@@ -1,0 +1,49 @@
+//! Cause and correlation: the headers that link a message to the one whose handler published it.
+//!
+//! A handler publishes on a plain transaction of any driver, which cannot carry the link. So the link is kept with the handler's
+//! future instead, from the moment at which the handler settles its message in a transaction.
+
+use std::{cell::Cell, collections::BTreeMap};
+
+use uuid::Uuid;
+
+/// The header with the id of the message whose handler published this one.
+pub(crate) const CAUSATION_ID: &str = "outbox-causation-id";
+
+/// The header that all messages of a chain share.
+pub(crate) const CORRELATION_ID: &str = "outbox-correlation-id";
+
+/// The message that a handler is handling.
+#[derive(Debug)]
+pub(crate) struct Cause {
+    pub(crate) id: Uuid,
+    pub(crate) correlation_id: String,
+}
+
+tokio::task_local! {
+    static CURRENT: Cell<Option<Box<Cause>>>;
+}
+
+/// Runs a handler's future, in which [`set`] can then be called.
+pub(crate) fn scope<F: Future>(handler: F) -> impl Future<Output = F::Output> {
+    CURRENT.scope(Cell::new(None), handler)
+}
+
+/// Makes this the cause of all messages that the running handler publishes from now on. Does nothing outside a [`scope`].
+pub(crate) fn set(cause: Cause) {
+    let _ = CURRENT.try_with(|current| current.set(Some(Box::new(cause))));
+}
+
+/// Adds the headers of the current cause, if there is one.
+pub(crate) fn inject(headers: &mut BTreeMap<String, String>) {
+    let _ = CURRENT.try_with(|current| {
+        let cause = current.take();
+        if let Some(cause) = &cause {
+            // A handler that passes on its own headers also passes on the cause of the message that it received.
+            headers.insert(CAUSATION_ID.to_owned(), cause.id.to_string());
+            let correlation_id = headers.entry(CORRELATION_ID.to_owned());
+            correlation_id.or_insert_with(|| cause.correlation_id.clone());
+        }
+        current.set(cause);
+    });
+}

@@ -1,0 +1,315 @@
+//! Order groups: one order for each key across several topics.
+//!
+//! The topics of a group keep their own lanes, and any relay may hold those. Before a message is delivered, this task asks the table
+//! whether the other topics have an earlier message of its key. The question comes after the claim, so it sees every message that was
+//! committed before this one or with it.
+//!
+//! If the earlier message is about to be delivered, the later one waits in memory. Otherwise it blocks its key for a while, so that it
+//! takes no room from other keys.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use tokio::sync::{Notify, oneshot};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use crate::{
+    Error,
+    lane::LaneKey,
+    relay::{
+        Mode, Run,
+        connection::{Connection, with_session},
+        deliver::{in_flight::locked, leased::Leased},
+        health::Operation,
+    },
+    route::Queue,
+    store::{DbTime, Earlier, Position, Verdict},
+};
+
+/// How long a message waits in memory for an earlier one that is due, but that this relay does not have in flight.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The same, if the message has already waited in vain for that earlier one.
+const LESS_PATIENCE: Duration = Duration::from_millis(100);
+
+/// The shortest and the longest time for which a message blocks its key before it is checked again.
+const FIRST_BLOCK: Duration = Duration::from_secs(1);
+const LONGEST_BLOCK: Duration = Duration::from_secs(5);
+
+/// The shortest and the longest time between two checks for a message that waits in memory.
+const FIRST_PAUSE: Duration = Duration::from_millis(1);
+const LONGEST_PAUSE: Duration = Duration::from_millis(64);
+
+/// How long the list of a group's queues is used before it is read again.
+const FRESH: Duration = Duration::from_secs(1);
+
+/// Upper limit on the keys of one statement.
+const KEYS: usize = 500;
+
+/// Upper limit on the earlier messages that are remembered as stuck.
+const STUCK: usize = 100_000;
+
+/// The messages that wait for their check.
+#[derive(Default)]
+pub(crate) struct Gate {
+    asked: Mutex<Vec<Question>>,
+    has_questions: Notify,
+    is_stalled: AtomicBool,
+    /// Signals that the gate has become stalled.
+    pub(super) stalled: Notify,
+}
+
+struct Question {
+    /// The index in `Setup::ordered`.
+    topic: usize,
+    key: String,
+    position: Position,
+    /// The answer must cover the key's messages up to this due time.
+    until: DbTime,
+    answer: oneshot::Sender<Answer>,
+    /// The earlier message that the last check found, and since when it has been waiting.
+    waits_for: Option<(Uuid, Instant)>,
+    is_stalled: bool,
+    pause: Duration,
+    check_at: Instant,
+}
+
+/// The result of a check.
+#[derive(Debug, Clone, Copy)]
+enum Answer {
+    /// The message may be delivered. So may the key's other messages that were claimed before the question, up to this position.
+    Before(Option<Position>),
+    /// The message must block its key for this long.
+    Block(Duration),
+}
+
+impl Gate {
+    /// Waits until the other topics of the group have no earlier message of this key, or until waiting is not worth it.
+    async fn ask(&self, topic: usize, key: String, position: Position, until: DbTime) -> Answer {
+        let (answer, answered) = oneshot::channel();
+        locked(&self.asked).push(Question {
+            topic,
+            key,
+            position,
+            until,
+            answer,
+            waits_for: None,
+            is_stalled: false,
+            pause: FIRST_PAUSE,
+            check_at: Instant::now(),
+        });
+        self.has_questions.notify_one();
+        answered.await.unwrap_or(Answer::Block(FIRST_BLOCK))
+    }
+
+    /// Whether a message waits in memory for one that this relay has not claimed. The waiting messages may be using all of the room
+    /// that the claim needs.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.is_stalled.load(Ordering::Relaxed)
+    }
+}
+
+/// What the last check of the order group has shown about the key's next rows.
+#[derive(Default)]
+pub(super) struct Cleared {
+    /// How many of them were claimed before that check.
+    rows: usize,
+    /// The position of the key's first message in the other topics.
+    before: Option<Position>,
+}
+
+impl Cleared {
+    /// How many rows after the next one a check covers.
+    const AHEAD: usize = 32;
+
+    /// Waits for the earlier messages that the key has in the group's other topics. Returns a verdict if the row cannot be delivered.
+    pub(super) async fn check<S>(
+        &mut self,
+        topic: usize,
+        key: LaneKey,
+        leased: &mut Leased<S>,
+    ) -> Option<Verdict> {
+        let (run, row) = (Arc::clone(&leased.run), &leased.row);
+        let position = (row.due_at, leased.seq, row.id);
+        if self.rows > 0 && self.before.is_none_or(|before| position < before) {
+            self.rows -= 1;
+            return None;
+        }
+        let (rows, until) = run.hands[topic].ahead(key, row, Self::AHEAD);
+        let text = row.key.clone().unwrap_or_default();
+        let answer = tokio::select! {
+            answer = run.gate.ask(topic, text, position, until) => answer,
+            () = run.stop.cancelled() => return Some(leased.release()),
+            () = leased.lease.over() => return Some(leased.release()),
+        };
+        match answer {
+            Answer::Before(before) => {
+                *self = Self { rows, before };
+                None
+            }
+            Answer::Block(delay) => {
+                leased.waits_in_group = true;
+                let why = String::new();
+                Some(Verdict::Postpone { delay, why })
+            }
+        }
+    }
+}
+
+/// Answers the gate's questions until `done` is cancelled. It opens no connection unless a topic is in a group.
+pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
+    run: Arc<Run<S>>,
+    done: CancellationToken,
+) {
+    let mut checker = Checker {
+        run: &run,
+        connection: run.setup.connection(run.setup.config.store_timeout),
+        queues: HashMap::new(),
+        stuck: HashMap::new(),
+    };
+    done.run_until_cancelled(checker.serve()).await;
+    checker.connection.close().await;
+}
+
+struct Checker<'r, S: 'static> {
+    run: &'r Run<S>,
+    connection: Connection,
+    /// For each topic, the queues of the group's other topics, and when they were read.
+    queues: HashMap<usize, (Vec<Queue<String>>, Instant)>,
+    /// The earlier messages that were waited for in vain, each with the time for which the key was then blocked.
+    stuck: HashMap<Uuid, Duration>,
+}
+
+impl<S: Send + Sync + 'static> Checker<'_, S> {
+    async fn serve(&mut self) {
+        let (gate, mut open) = (&self.run.gate, Vec::<Question>::new());
+        loop {
+            match open.iter().map(|question| question.check_at).min() {
+                Some(at) => {
+                    drop(tokio::time::timeout_at(at.into(), gate.has_questions.notified()).await)
+                }
+                None => gate.has_questions.notified().await,
+            }
+            // The keys of one claim arrive in quick succession.
+            tokio::task::yield_now().await;
+            open.append(&mut locked(&gate.asked));
+            open.retain(|question| !question.answer.is_closed());
+            let now = Instant::now();
+            let mut due = Vec::from_iter(open.extract_if(.., |question| question.check_at <= now));
+            while let Some(topic) = due.first().map(|question| question.topic) {
+                let of_topic = due.extract_if(.., |question| question.topic == topic);
+                let of_topic = of_topic.take(KEYS).collect();
+                open.extend(self.check(topic, of_topic).await);
+            }
+            let is_stalled = open.iter().any(|question| question.is_stalled);
+            gate.is_stalled.store(is_stalled, Ordering::Relaxed);
+            if is_stalled {
+                gate.stalled.notify_one();
+            }
+        }
+    }
+
+    /// Answers these questions of one topic, and returns those that have to wait.
+    async fn check(&mut self, topic: usize, questions: Vec<Question>) -> Vec<Question> {
+        // Read first, because a message that is settled during the query is still in its result.
+        let in_flight = self.run.in_flight.ids();
+        let found = self.earlier(topic, &questions).await;
+        let health = &self.run.setup.health_state;
+        health.note(Operation::CheckingGroups, found.as_ref().map(drop));
+        // Without a result, the questions are dropped, which blocks their keys for a while.
+        let Ok(found) = found else {
+            return Vec::new();
+        };
+        let found: HashMap<_, _> = found
+            .iter()
+            .map(|earlier| (&*earlier.key, earlier))
+            .collect();
+        let mut open = Vec::new();
+        for mut question in questions {
+            let answer = match found.get(&*question.key) {
+                Some(earlier) if earlier.position < question.position => self
+                    .wait(&mut question, earlier, &in_flight)
+                    .map(Answer::Block),
+                later => Some(Answer::Before(later.map(|later| later.position))),
+            };
+            match answer {
+                Some(answer) => drop(question.answer.send(answer)),
+                None => open.push(question),
+            }
+        }
+        open
+    }
+
+    async fn earlier(
+        &mut self,
+        topic: usize,
+        questions: &[Question],
+    ) -> Result<Vec<Earlier>, Error> {
+        if self
+            .queues
+            .get(&topic)
+            .is_none_or(|(_, at)| at.elapsed() >= FRESH)
+        {
+            let queue = self.run.setup.ordered[topic].queue;
+            let queues = with_session!(
+                self.connection,
+                "listing the topics of a group",
+                |session| session.group_queues(queue)
+            )?;
+            self.queues.insert(topic, (queues, Instant::now()));
+        }
+        let queues = &self.queues[&topic].0;
+        let keys = Vec::from_iter(questions.iter().map(|question| &*question.key));
+        let until = questions.iter().map(|question| question.until).max();
+        with_session!(
+            self.connection,
+            "checking the order of a group",
+            |session| session.earlier(queues, &keys, until.unwrap_or_default())
+        )
+    }
+
+    /// Returns for how long the message must block its key, or `None` if it keeps waiting in memory.
+    fn wait(
+        &mut self,
+        question: &mut Question,
+        earlier: &Earlier,
+        in_flight: &HashSet<Uuid>,
+    ) -> Option<Duration> {
+        if earlier.is_dead || earlier.is_paused {
+            return Some(LONGEST_BLOCK);
+        }
+        // Both messages become due together, and then follow each other without another delay.
+        if earlier.retry_in > LESS_PATIENCE {
+            return Some(earlier.retry_in.min(LONGEST_BLOCK));
+        }
+        let (id, now) = (earlier.id(), Instant::now());
+        question.is_stalled = !in_flight.contains(&id);
+        // A drain would end without a blocked key's messages, so it waits as long as its handlers are working.
+        let concurrency = self.run.setup.config.concurrency;
+        let is_working =
+            self.run.mode == Mode::Drain && self.run.slots.available_permits() < concurrency;
+        let since = match question.waits_for {
+            Some((known, since)) if known == id && question.is_stalled && !is_working => since,
+            _ => now,
+        };
+        let blocked = self.stuck.get(&id).copied();
+        if now - since >= blocked.map_or(PATIENCE, |_| LESS_PATIENCE) {
+            if self.stuck.len() >= STUCK {
+                self.stuck.clear();
+            }
+            let block = blocked.map_or(FIRST_BLOCK, |last| (last * 2).min(LONGEST_BLOCK));
+            self.stuck.insert(id, block);
+            return Some(block);
+        }
+        (question.waits_for, question.check_at) = (Some((id, since)), now + question.pause);
+        question.pause = (question.pause * 2).min(LONGEST_PAUSE);
+        None
+    }
+}

@@ -1,0 +1,6 @@
+//! Features in combination.
+
+mod exclusions;
+mod messages;
+mod model;
+mod random;
