@@ -116,6 +116,14 @@ impl Broker {
         config(format!("127.0.0.1:{}", self.port))
     }
 
+    /// The configuration for a broker that will be frozen or killed. Tansu advances a producer's sequence number before it stores the
+    /// records, so it can answer the retry of an interrupted write as a duplicate, which an idempotent producer takes for a success.
+    fn config_for_faults(&self) -> ClientConfig {
+        let mut config = self.config();
+        config.set("enable.idempotence", "false");
+        config
+    }
+
     /// Returns all records of a topic, after waiting for `expected` distinct ones.
     fn received(&self, topic: &str, expected: usize) -> Vec<Record> {
         let mut config = ClientConfig::new();
@@ -259,7 +267,7 @@ async fn an_oversized_record_is_dead_lettered_and_the_others_are_delivered() {
 async fn a_frozen_broker_costs_no_attempt_and_loses_no_message() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
     db.publish_all(&Task::numbered(MANY)).await;
-    let kafka = Kafka::new(broker.config()).expect("a sink");
+    let kafka = Kafka::new(broker.config_for_faults()).expect("a sink");
     let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
     delivers(&relay, 1_000).await;
     broker.process.freeze();
@@ -278,7 +286,7 @@ async fn key_order_is_preserved_when_the_broker_freezes() {
     let (db, broker) = (Db::sqlite().await, Broker::start().await);
     let accounts = ["a", "b", "c", "d", "e", "f", "g", "h"];
     change(&db, &accounts, 1..=500).await;
-    let kafka = Kafka::new(broker.config()).expect("a sink");
+    let kafka = Kafka::new(broker.config_for_faults()).expect("a sink");
     let relay = relay!(db, IN_ORDER, kafka).spawn();
     delivers(&relay, 500).await;
     broker.process.freeze();
@@ -566,7 +574,7 @@ async fn a_killed_broker_loses_nothing() {
     let port = free_port();
     let mut broker = Broker::with(port, port, Some(storage)).await;
     db.publish_all(&Task::numbered(MANY)).await;
-    let kafka = Kafka::new(broker.config()).expect("a sink");
+    let kafka = Kafka::new(broker.config_for_faults()).expect("a sink");
     let relay = relay!(db, ROUTER, kafka; max_attempts(1)).spawn();
     delivers(&relay, 1_000).await;
     broker.process.kill();

@@ -279,7 +279,13 @@ async fn a_payload_of_ten_megabytes_arrives(db: Db) {
 async fn many_messages_keep_their_order(db: Db) {
     // This count exceeds every database's limit on bind parameters, whatever the number of columns.
     let n = scaled(35_000, 100_000);
-    let ids = db.publish_all(&Task::numbered(n)).await;
+    // On a busy machine, a build without optimizations can need longer than the default timeout.
+    let patient = db.outbox_builder().publish_timeout(LONG * 10);
+    let (outbox, mut tx) = (patient.build().expect("an outbox"), db.begin().await);
+    let tasks = Task::numbered(n);
+    let published = outbox.publish_all(&tasks, &mut tx).await;
+    tx.commit().await;
+    let ids = Vec::from_iter(published.expect("publishes").iter().map(|one| one.id));
     assert_eq!(ids.len(), n);
     let rows = db.rows("1 = 1").await;
     assert_eq!(rows.len(), n, "one row per message");
