@@ -69,8 +69,8 @@ impl Publication<'_> {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`], before anything is sent, if the publication has no dedup key, has an [id](Self::id) or a dedup window, is for an ordered
-    /// topic, or is for an outbox with `captured(true)`. Also, without changing anything, if the existing message is
+    /// [`Error::is_config`], before anything is sent, if the publication has no dedup key, has an [id](Self::id) or a dedup window, is
+    /// for an ordered topic, or is for an outbox with `captured(true)`. Also, without changing anything, if the existing message is
     /// [sealed](crate::docs::sealing) and this one is not. See [`Outbox::publish`] for other errors.
     pub fn replace<'t, Via, T: Enlist<Via> + ?Sized>(
         self,

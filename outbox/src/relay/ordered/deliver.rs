@@ -21,7 +21,7 @@ use super::{
 use crate::{
     lane::{LANES, LaneKey},
     relay::{
-        Run,
+        Mode, Run,
         deliver::{
             handle::{End, attempt},
             in_flight::{InFlight, locked},
@@ -62,6 +62,9 @@ struct Keys<S: 'static> {
     waiting: HashMap<LaneKey, VecDeque<InOrder<S>>, RandomState>,
     /// The blocked keys, each of which has a queue in the table.
     held_up: HashMap<LaneKey, HeldUp>,
+    /// The keys that a drain has blocked because of their order group. It does not claim them again: waiting counts no attempt, so
+    /// keys that become due in turn could keep the drain running forever.
+    left_blocked: HashSet<LaneKey>,
     /// While this is set, waiting rows are released, and nothing is claimed until the topic has no rows in flight.
     ending: Option<Ending>,
 }
@@ -129,6 +132,7 @@ impl<S: 'static> Default for Hand<S> {
             keys: Mutex::new(Keys {
                 waiting: HashMap::default(),
                 held_up: HashMap::new(),
+                left_blocked: HashSet::new(),
                 ending: None,
             }),
             is_ending: AtomicBool::new(false),
@@ -257,6 +261,7 @@ impl<S: 'static> Hand<S> {
         let busy = self.busy(in_flight);
         for (key, held_up) in &keys.held_up {
             match held_up {
+                _ if keys.left_blocked.contains(key) => {}
                 HeldUp::Until(at) if *at > now => {
                     due.next = Some(due.next.map_or(*at, |next| next.min(*at)));
                 }
@@ -453,6 +458,9 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
             continue;
         };
         if !leased.lease.is_in_tx() {
+            if leased.waits_in_group && run.mode == Mode::Drain {
+                hand.keys().left_blocked.insert(key);
+            }
             let mut behind = hand.hold_up(key, until);
             for row in &mut behind {
                 row.leased.waits_in_group = leased.waits_in_group;

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use outbox::{
     Delivery, HandlerError, Router, Standing, State,
     sink::{Outgoing, Sink},
+    testing::Kit,
 };
 use outbox_tests::{
     Call, Db, Gate, Recorder, each, eventually, on_every_database, relay, scaled,
     trace::listened,
     try_relay,
-    wait::{LONG, millis},
+    wait::{LONG, millis, within},
 };
 use uuid::Uuid;
 
@@ -246,13 +247,18 @@ static UNGROUPED: Router<Recorder> = outbox::router![cancel_alone];
 
 async fn the_test_kit_settles_while_several_messages_wait_for_a_paused_topic(db: Db) {
     let recorder = Recorder::succeeding();
-    let kit = outbox::testing::Kit::new(relay!(db, BOTH, recorder));
-    db.publish_all(&[1, 2, 4].map(|n| step("a", n))).await;
+    let kit = Kit::new(relay!(db, BOTH, recorder));
+    // With this many keys, one of them is always due again before the others have been checked.
+    let orders = (0..200).map(|n| format!("order-{n}"));
+    let all = orders.flat_map(|order| [1, 2, 4].map(|n| step(&order, n)));
+    db.publish_all(&Vec::from_iter(all)).await;
     each!(db, pool => db.outbox().pause(pool, "lab.placed", None).await).expect("pauses");
-    assert_eq!(kit.settle().await.expect("settles").delivered, 0);
+    let counts = within(LONG * 3, kit.settle()).await;
+    assert_eq!(counts.expect("settles").delivered, 0);
     each!(db, pool => db.outbox().resume(pool, "lab.placed").await).expect("resumes");
     kit.settle().await.expect("settles");
-    assert_eq!(steps(&recorder)["a"], [1, 2, 4]);
+    let steps = Vec::from_iter(steps(&recorder).into_values());
+    assert_eq!(steps, [[1, 2, 4]; 200]);
 }
 
 async fn a_relay_that_disagrees_about_the_group_is_refused(db: Db) {
