@@ -187,6 +187,8 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     pub(super) async fn restore(&mut self, topic: usize) -> Result<Step, Error> {
         let mut round = Step::Idle(None);
         for number in 0..LANES {
+            // With many topics or a distant database, a round can take longer than a hold lasts.
+            self.keep().await?;
             let Lane::Taken(from) = self.topics[topic].lanes[number] else {
                 continue;
             };

@@ -27,7 +27,7 @@ use crate::{
 };
 
 statements!("sql/lanes.sql":
-    holders, take, keep, leave, survey, heads, lines, next_key, live, restore, due, lock, unsorted, spread,
+    holders, take, keep, survey, heads, lines, next_key, live, restore, due, lock, unsorted, spread,
     waiting, first, pass_over, gather,
 );
 
@@ -40,23 +40,21 @@ impl Lanes for Connected {
         lanes: &[usize],
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
-        let mut taken = Vec::new();
-        for &lane in lanes {
-            // Read first, because a write to a lane that another relay holds would wait for that relay's claims.
-            let mut holder = self.holder(queue, lane).await?;
-            if holder.is_none() {
-                let take = super::query(&self.outbox.mysql().lanes.take)
-                    .bind(relay)
-                    .bind(micros(hold))
-                    .bind_lane(queue, Some(lane));
-                take.execute(self.connection()).await?;
-                holder = self.holder(queue, lane).await?;
-            }
-            if holder == Some(relay) {
-                taken.push(lane);
-            }
+        let listed = |lanes: &[usize]| list(lanes.iter().map(|lane| (queue, *lane)));
+        // Read first, because a write to a lane that another relay holds would wait for that relay's claims.
+        let mut holders = self.holders(&listed(lanes)).await?;
+        let free = lanes.iter().zip(&holders);
+        let free =
+            Vec::from_iter(free.filter_map(|(lane, holder)| holder.is_none().then_some(*lane)));
+        if !free.is_empty() {
+            let free = listed(&free);
+            retry!(self.patience, "claim", self.try_take(relay, &free, hold))?;
+            holders = self.holders(&listed(lanes)).await?;
         }
-        Ok(taken)
+        let taken = lanes.iter().zip(holders);
+        Ok(Vec::from_iter(taken.filter_map(|(lane, holder)| {
+            (holder == Some(relay)).then_some(*lane)
+        })))
     }
 
     async fn keep_lanes(
@@ -65,18 +63,12 @@ impl Lanes for Connected {
         lanes: &[KeptLane],
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
-        let mut kept = Vec::new();
-        for (n, &KeptLane { queue, lane, .. }) in lanes.iter().enumerate() {
-            let keep = super::query(&self.outbox.mysql().lanes.keep)
-                .bind(micros(hold))
-                .bind_lane(queue, Some(lane))
-                .bind(relay);
-            keep.execute(self.connection()).await?;
-            if self.holder(queue, lane).await? == Some(relay) {
-                kept.push(n);
-            }
-        }
-        Ok(kept)
+        let listed = list(lanes.iter().map(|kept| (kept.queue, kept.lane)));
+        retry!(self.patience, "claim", self.try_keep(relay, &listed, hold))?;
+        let holders = self.holders(&listed).await?.into_iter().enumerate();
+        Ok(Vec::from_iter(holders.filter_map(|(n, holder)| {
+            (holder == Some(relay)).then_some(n)
+        })))
     }
 
     async fn leave_lanes(
@@ -85,13 +77,12 @@ impl Lanes for Connected {
         queue: Queue<&str>,
         lanes: &[usize],
     ) -> Result<(), sqlx::Error> {
-        for &lane in lanes {
-            let leave = super::query(&self.outbox.mysql().lanes.leave)
-                .bind_lane(queue, Some(lane))
-                .bind(relay);
-            leave.execute(self.connection()).await?;
-        }
-        Ok(())
+        let listed = list(lanes.iter().map(|lane| (queue, *lane)));
+        retry!(
+            self.patience,
+            "claim",
+            self.try_keep(relay, &listed, Duration::ZERO)
+        )
     }
 
     async fn restore_lane(
@@ -253,14 +244,32 @@ impl Connected {
             .await
     }
 
-    async fn holder(
+    async fn holders(&mut self, lanes: &str) -> Result<Vec<Option<Uuid>>, sqlx::Error> {
+        let holders = super::query(&self.outbox.mysql().lanes.holders).bind(lanes);
+        let holders = holders.fetch_all(self.connection()).await?;
+        holders.iter().map(|row| row.maybe_id(0)).collect()
+    }
+
+    async fn try_take(
         &mut self,
-        queue: Queue<&str>,
-        lane: usize,
-    ) -> Result<Option<Uuid>, sqlx::Error> {
-        let holder = super::query(&self.outbox.mysql().lanes.holders).bind_lane(queue, Some(lane));
-        let holder = holder.fetch_optional(self.connection()).await?;
-        holder.map(|row| row.id(0)).transpose()
+        relay: Uuid,
+        lanes: &str,
+        hold: Duration,
+    ) -> Result<(), sqlx::Error> {
+        let take = super::query(&self.outbox.mysql().lanes.take);
+        let take = take.bind(relay).bind(micros(hold)).bind(lanes);
+        take.execute(self.connection()).await.map(drop)
+    }
+
+    async fn try_keep(
+        &mut self,
+        relay: Uuid,
+        lanes: &str,
+        hold: Duration,
+    ) -> Result<(), sqlx::Error> {
+        let keep = super::query(&self.outbox.mysql().lanes.keep);
+        let keep = keep.bind(lanes).bind(micros(hold)).bind(relay);
+        keep.execute(self.connection()).await.map(drop)
     }
 
     async fn try_claim_in_order(
@@ -306,6 +315,13 @@ impl Connected {
         let moved = spread(&outbox, &mut tx, queue, limit).await;
         ended(tx, moved).await
     }
+}
+
+/// Lists lanes in the form that the statements `holders`, `take` and `keep` bind.
+fn list<'q>(lanes: impl Iterator<Item = (Queue<&'q str>, usize)>) -> String {
+    let lanes =
+        lanes.map(|(queue, lane)| json!([queue.topic, queue.subscriber, lane_column(Some(lane))]));
+    Value::from_iter(lanes).to_string()
 }
 
 async fn restore(

@@ -22,6 +22,7 @@ on_every_database! {
     servers: [
         a_new_lane_holder_waits_for_the_previous_holders_leases,
         a_lane_in_which_a_lease_is_renewed_is_not_restored,
+        lanes_are_kept_while_many_topics_are_restored,
     ],
     postgres: [lanes_of_a_relay_that_stops_are_taken_at_once, a_message_committed_late_keeps_its_order],
     direct: [a_message_of_the_newest_open_transaction_keeps_its_order],
@@ -51,6 +52,52 @@ async fn two_relays_share_the_lanes(db: Db) {
         assert_eq!(done, all, "{account}");
     }
     assert_eq!(judge.violations(), Vec::<String>::new());
+}
+
+macro_rules! ordered_topics {
+    ($($name:ident $handler:ident $topic:literal;)*) => {
+        $(
+            #[outbox::message(topic = $topic, ordered)]
+            struct $name {
+                #[outbox(key)]
+                key: u32,
+            }
+
+            #[outbox::handler]
+            async fn $handler(_: $name) {}
+        )*
+        static MANY_TOPICS: outbox::Router = outbox::router![$($handler),*];
+    };
+}
+
+ordered_topics! {
+    First first "far.first";
+    Second second "far.second";
+    Third third "far.third";
+    Fourth fourth "far.fourth";
+    Fifth fifth "far.fifth";
+    Sixth sixth "far.sixth";
+    Seventh seventh "far.seventh";
+    Eighth eighth "far.eighth";
+}
+
+/// Restoring 128 lanes across this distance takes more than twice as long as a hold lasts.
+async fn lanes_are_kept_while_many_topics_are_restored(db: Db) {
+    let (distant, proxy) = db.behind_a_proxy().await;
+    let relay = relay!(distant, MANY_TOPICS, (); lease(secs(4)));
+    proxy.delay(millis(30));
+    let relay = relay.spawn();
+    let held = format!(
+        "SELECT count(*) FROM outbox_lanes WHERE held_until > {}",
+        db.now()
+    );
+    eventually(LONG * 2, || db.scalar(&held), |held| *held == 128).await;
+    proxy.delay(millis(0));
+    db.publish(&First { key: 1 }).await;
+    db.publish(&Eighth { key: 1 }).await;
+    eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
+    assert_eq!(relay.shutdown().await.expect("stops").delivered, 2);
+    assert_eq!(db.scalar(&held).await, 0);
 }
 
 async fn lanes_and_blocked_keys_are_checked_between_infrequent_polls(db: Db) {

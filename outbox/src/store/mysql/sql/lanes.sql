@@ -1,21 +1,33 @@
 -- name: holders
--- Returns the lane's current holder, or no row if the hold has expired.
-SELECT holder FROM `outbox_lanes` WHERE topic = ? AND subscriber = ? AND lane = ? AND held_until > UTC_TIMESTAMP(6);
+-- Binds a JSON array of `[topic, subscriber, lane]`, like the next two statements. For each lane, returns its current holder, or
+-- NULL if the hold has expired.
+SELECT (SELECT l.holder FROM `outbox_lanes` AS l
+    WHERE (l.topic, l.subscriber, l.lane) = (asked.topic, asked.subscriber, asked.lane) AND l.held_until > UTC_TIMESTAMP(6))
+FROM (SELECT listed.n, CONVERT(CONVERT(listed.topic USING utf8mb4) USING ascii) COLLATE ascii_bin AS topic,
+        CONVERT(CONVERT(listed.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin AS subscriber, listed.lane
+    FROM JSON_TABLE(?, '$[*]' COLUMNS (n FOR ORDINALITY, topic VARCHAR(255) PATH '$[0]', subscriber VARCHAR(255) PATH '$[1]',
+        lane INT PATH '$[2]')) AS listed) AS asked
+ORDER BY asked.n;
 
 -- name: take
 -- The second assignment sees the result of the first.
 INSERT INTO `outbox_lanes` (holder, held_until, topic, subscriber, lane)
-VALUES (?, (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND), ?, ?, ?)
+SELECT ?, UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND, asked.m_topic, asked.m_subscriber, asked.m_lane
+FROM JSON_TABLE(?, '$[*]' COLUMNS (m_topic VARCHAR(255) PATH '$[0]', m_subscriber VARCHAR(255) PATH '$[1]',
+    m_lane INT PATH '$[2]')) AS asked
 ON DUPLICATE KEY UPDATE
     holder = IF(held_until <= UTC_TIMESTAMP(6), VALUES(holder), holder),
     held_until = IF(holder = VALUES(holder), VALUES(held_until), held_until);
 
 -- name: keep
-UPDATE `outbox_lanes` SET held_until = (UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)
-WHERE topic = ? AND subscriber = ? AND lane = ? AND holder = ? AND held_until > UTC_TIMESTAMP(6);
-
--- name: leave
-UPDATE `outbox_lanes` SET held_until = UTC_TIMESTAMP(6) WHERE topic = ? AND subscriber = ? AND lane = ? AND holder = ?;
+-- A hold of zero releases the lanes.
+UPDATE (SELECT listed.n, CONVERT(CONVERT(listed.topic USING utf8mb4) USING ascii) COLLATE ascii_bin AS topic,
+        CONVERT(CONVERT(listed.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin AS subscriber, listed.lane
+    FROM JSON_TABLE(?, '$[*]' COLUMNS (n FOR ORDINALITY, topic VARCHAR(255) PATH '$[0]', subscriber VARCHAR(255) PATH '$[1]',
+        lane INT PATH '$[2]')) AS listed) AS asked
+STRAIGHT_JOIN `outbox_lanes` AS l FORCE INDEX (PRIMARY) ON l.topic = asked.topic AND l.subscriber = asked.subscriber AND l.lane = asked.lane
+SET l.held_until = UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND
+WHERE l.holder = ? AND l.held_until > UTC_TIMESTAMP(6);
 
 -- name: survey
 -- Binds the cutoff, and a JSON array of `[topic, subscriber, lane, blocked_key]`. For each, returns the current time, the lowest and
