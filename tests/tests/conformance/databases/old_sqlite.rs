@@ -267,14 +267,14 @@ async fn a_file_is_migrated_while_other_connections_use_it(db: Db) {
         }
     };
     work(true).await;
-    let pages = "SELECT page_count FROM pragma_page_count";
+    let pages = "SELECT page_count - freelist_count FROM pragma_page_count, pragma_freelist_count";
     let rows = "SELECT sum(rowid * length(payload)) FROM outbox";
     let root = "SELECT rootpage FROM sqlite_schema WHERE name = 'outbox'";
     let pages_before = db.scalar(pages).await;
     let before = (db.scalar(root).await, db.scalar(rows).await);
     let other = db.another_pool(1).await;
     each!(other, pool => outbox::migrate(pool).await).expect("migrates");
-    // The table is not copied. The file only grows by the new tables, the transition's triggers and a wider index.
+    // The table is not copied. Only the new tables, the transition's triggers and a wider index take more pages.
     assert_eq!((db.scalar(root).await, db.scalar(rows).await), before);
     let added = db.scalar(pages).await - pages_before;
     assert!(added <= 36, "{added} pages were added to {pages_before}");

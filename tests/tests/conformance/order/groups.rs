@@ -28,7 +28,7 @@ on_every_database! {
     direct: [
         a_subscriber_does_not_wait_for_a_topic_that_it_does_not_read,
         a_drain_waits_for_a_slow_earlier_message,
-    the_test_kit_settles_while_several_messages_wait_for_a_paused_topic,
+        the_test_kit_settles_while_several_messages_wait_for_a_paused_topic,
         forwards_to_several_destinations_cause_a_warning,
     ],
 }
