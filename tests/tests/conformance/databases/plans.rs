@@ -99,9 +99,13 @@ async fn no_query_plan_depends_on_table_statistics(_: Db) {
                 || cost.seen >= cost.calls * f64::max(ROWS as f64, 1.5 * least.seen / least.calls);
             let more_rows = cost.rows() > 3.0 * least.rows() + 5.0 && !small;
             let more_blocks = cost.blocks() > 3.0 * least.blocks() + 20.0;
-            let is_dear = match statement.contains("SET leased_until = ") {
-                // A renewal looks up all ten rows in flight a few times, although it may return none, because lanes have their own
-                // leases.
+            // These look up ten rows a few times, although they may change none: a renewal, because lanes have their own leases, and
+            // a purge's search of its chunk for open dedup windows.
+            let may_change_none = [
+                "SET leased_until = ",
+                "remembered_until = coalesce(o.settled_at",
+            ];
+            let is_dear = match may_change_none.iter().any(|it| statement.contains(it)) {
                 true => cost.seen > 100.0 * cost.calls,
                 false => all && (more_rows || more_blocks) || changes && cost.rows() > 15.0,
             };
