@@ -125,20 +125,12 @@ impl Broker {
     }
 
     /// Returns all records of a topic, after waiting for `expected` distinct ones.
-    ///
-    /// If a consumer resumes in the middle of a batch, tansu leaves out the rest of that batch. An incomplete result is therefore read
-    /// again from the beginning. A record that the broker does not have is missing both times.
     fn received(&self, topic: &str, expected: usize) -> Vec<Record> {
-        self.read(topic, expected)
-            .or_else(|_| self.read(topic, expected))
-            .unwrap_or_else(|incomplete| incomplete)
-    }
-
-    /// Reads a topic once. Returns the records as an error if there are fewer than `expected` distinct ones.
-    fn read(&self, topic: &str, expected: usize) -> Result<Vec<Record>, Vec<Record>> {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", format!("127.0.0.1:{}", self.port));
         config.set("group.id", "test");
+        // `poll` returns `None` for the result of an automatic commit, as it does after a timeout.
+        config.set("enable.auto.commit", "false");
         let consumer: BaseConsumer = config.create().expect("a consumer");
         let metadata = consumer
             .fetch_metadata(Some(topic), LONG)
@@ -151,14 +143,8 @@ impl Broker {
         }
         consumer.assign(&from_the_start).expect("assigns");
         let (mut records, mut ids) = (Vec::new(), HashSet::new());
-        let mut next = HashMap::new();
         while let Some(record) = consumer.poll(if ids.len() < expected { LONG } else { secs(1) }) {
             let record = record.expect("a record");
-            let (partition, offset) = (record.partition(), record.offset());
-            let awaited = next.insert(partition, offset + 1).unwrap_or(0);
-            if offset != awaited {
-                eprintln!("partition {partition} skipped the offsets {awaited}..{offset}");
-            }
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("a text");
             let headers = record.headers().expect("headers").iter();
             let count = record.headers().expect("headers").count();
@@ -180,9 +166,8 @@ impl Broker {
                 let stored = consumer.fetch_watermarks(topic, partition.id(), LONG);
                 eprintln!("partition {} has the offsets {stored:?}", partition.id());
             }
-            return Err(records);
         }
-        Ok(records)
+        records
     }
 }
 

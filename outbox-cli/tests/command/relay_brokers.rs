@@ -187,6 +187,8 @@ fn record(port: u16, topic: &str) -> (String, String) {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", format!("127.0.0.1:{port}"));
     config.set("group.id", "test");
+    // `poll` returns `None` for the result of an automatic commit, as it does after a timeout.
+    config.set("enable.auto.commit", "false");
     let consumer: BaseConsumer = config.create().expect("a consumer");
     let metadata = consumer
         .fetch_metadata(Some(topic), LONG)
