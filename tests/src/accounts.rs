@@ -125,6 +125,12 @@ impl Judge {
         self.seen().calls.clone()
     }
 
+    /// Whether a change of this account is being handled.
+    #[must_use]
+    pub fn is_running(&self, account: &str) -> bool {
+        self.seen().running.contains_key(account)
+    }
+
     pub(crate) async fn call(
         &self,
         account: &str,

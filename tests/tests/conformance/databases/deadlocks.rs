@@ -28,6 +28,7 @@ on_every_database! {
         no_deadlock_reaches_a_publisher_at_read_committed,
         a_relay_that_loses_a_deadlock_runs_its_settle_again,
         a_redrive_that_loses_a_deadlock_runs_again,
+        a_bulk_redrive_that_loses_a_deadlock_runs_again,
     ]
 }
 
@@ -195,17 +196,27 @@ fn lock(db: &Db, id: Uuid) -> String {
 }
 
 async fn a_redrive_that_loses_a_deadlock_runs_again(db: Db) {
-    let id = insert(&db, "crossed", &[("state", "'dead'")]).await;
-    let mut blocker = gate(&db, "UPDATE").await;
-    let redrive = async { each!(db, pool => db.outbox().dead_letters(pool).redrive_all().await) };
+    let redrive = async |id| each!(db, pool => db.outbox().dead_letters(pool).redrive(id).await);
+    assert!(losing_a_deadlock(&db, redrive).await.expect("redrives"));
+}
+
+async fn a_bulk_redrive_that_loses_a_deadlock_runs_again(db: Db) {
+    let redrive = async |_| each!(db, pool => db.outbox().dead_letters(pool).redrive_all().await);
+    assert_eq!(losing_a_deadlock(&db, redrive).await.expect("redrives"), 1);
+}
+
+/// Makes the redrive of a dead letter the victim of a deadlock, and checks that the message is pending afterwards.
+async fn losing_a_deadlock<T>(db: &Db, redrive: impl AsyncFnOnce(Uuid) -> T) -> T {
+    let id = insert(db, "crossed", &[("state", "'dead'")]).await;
+    let mut blocker = gate(db, "UPDATE").await;
     let deadlock = async {
         eventually(LONG, || db.scalar(db.lock_waits()), |waiting| *waiting > 0).await;
-        within(LONG, blocker.execute(&lock(&db, id))).await;
+        within(LONG, blocker.execute(&lock(db, id))).await;
         blocker.commit().await;
     };
-    let (redriven, ()) = tokio::join!(redrive, deadlock);
-    assert_eq!(redriven.expect("redrives"), 1);
-    assert_eq!(row(&db, id).await.state, "pending");
+    let (redriven, ()) = tokio::join!(redrive(id), deadlock);
+    assert_eq!(row(db, id).await.state, "pending");
+    redriven
 }
 
 async fn a_relay_that_loses_a_deadlock_runs_its_settle_again(db: Db) {

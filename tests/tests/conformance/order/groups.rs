@@ -1,6 +1,9 @@
 //! Order groups: the topics of a group share one order for each key.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use outbox::{
     Delivery, HandlerError, Router, Standing, State,
@@ -28,6 +31,7 @@ on_every_database! {
     direct: [
         a_subscriber_does_not_wait_for_a_topic_that_it_does_not_read,
         a_drain_waits_for_a_slow_earlier_message,
+        a_drain_does_not_claim_a_waiting_key_again,
         the_test_kit_settles_while_several_messages_wait_for_a_paused_topic,
         forwards_to_several_destinations_cause_a_warning,
     ],
@@ -223,13 +227,33 @@ async fn a_subscriber_does_not_wait_for_a_topic_that_it_does_not_read(db: Db) {
     assert_eq!(steps(&auditor)["a"], [2]);
 }
 
+async fn a_drain_does_not_claim_a_waiting_key_again(db: Db) {
+    // This handler keeps the drain running for longer than a key is blocked at a time.
+    let recorder = Recorder::new(|_| async {
+        tokio::time::sleep(millis(7_000)).await;
+        Ok(())
+    });
+    db.publish_all(&[step("waits", 1), step("waits", 2), step("slow", 2)])
+        .await;
+    each!(db, pool => db.outbox().pause(pool, "lab.placed", None).await).expect("pauses");
+    let counts = drained(&relay!(db, BOTH, recorder)).await;
+    assert_eq!((counts.claimed, counts.delivered), (2, 1));
+}
+
 async fn a_drain_waits_for_a_slow_earlier_message(db: Db) {
+    static FIRST_IS_DONE: AtomicBool = AtomicBool::new(false);
     let recorder = Recorder::new(|call| async move {
         if call.number == 1 {
             // Longer than a message waits for one that is not in flight.
             tokio::time::sleep(millis(2_500)).await;
+            FIRST_IS_DONE.store(true, Relaxed);
         }
-        Ok(())
+        match FIRST_IS_DONE.load(Relaxed) {
+            true => Ok(()),
+            false => Err(HandlerError::dead_letter(
+                "started before the first step was done",
+            )),
+        }
     });
     let expected = publish(&db, 1, 3).await;
     assert_eq!(drained(&relay!(db, BOTH, recorder)).await.delivered, 3);

@@ -176,6 +176,8 @@ async fn kill_with(db: &Db, max_attempts: u32, expected: Vec<u32>) {
             let relay =
                 relay!(other, ACCOUNTS, judge; max_attempts(max_attempts), lease(HARDLY_EVER))
                     .spawn();
+            // Before an isolated run, the relay claims rows that it releases again one by one.
+            eventually(LONG, async || judge.is_running("a"), |runs| *runs).await;
             let attempts = || attempts_in_hand(&other, "a");
             eventually(LONG, attempts, |attempts| *attempts == expected).await;
             std::mem::forget(relay);
