@@ -37,6 +37,8 @@ pub enum Work {
     Serve(u64),
     /// The same, for messages that never come.
     Idle(u64),
+    /// Publish through this URL on the schedules from standard input, and deliver; see [`paced`](crate::paced).
+    Rates(String),
 }
 
 impl Job {
@@ -61,6 +63,7 @@ impl Job {
             "latency" => Work::Latency(number()?),
             "serve" => Work::Serve(number()?),
             "idle" => Work::Idle(number()?),
+            "rates" => Work::Rates(words.next().ok_or("which URL for the publishers?")?),
             job => return Err(format!("there is no job `{job}`").into()),
         };
         Ok(Self { url, work })

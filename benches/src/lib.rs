@@ -1,10 +1,20 @@
 //! What the benchmarks share: rounds, medians and spreads.
 
 pub mod contest;
+pub mod paced;
 pub mod processors;
 pub mod table;
 
 use std::{fmt, time::Duration};
+
+/// A number that looks random and depends only on `n`: the output function of SplitMix64.
+#[must_use]
+pub fn mix(n: u64) -> u64 {
+    let n = n.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let n = (n ^ (n >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let n = (n ^ (n >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    n ^ (n >> 31)
+}
 
 /// The durations of one side, one per round.
 #[derive(Debug, Default, Clone)]

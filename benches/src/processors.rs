@@ -1,6 +1,6 @@
 //! What the machine's processors do, and for whom.
 
-use std::{error::Error, fs, time::Duration};
+use std::{error::Error, fs, ops::Range, time::Duration};
 
 use sqlx::PgConnection;
 
@@ -64,13 +64,18 @@ impl Processors {
 /// `process` is a number, or `self`.
 #[must_use]
 pub fn cpu_time(process: &str) -> Duration {
+    ticks(process, 11..15)
+}
+
+/// The sum of these fields of a process's `stat`, counted from its state.
+fn ticks(process: &str, range: Range<usize>) -> Duration {
     // Ticks are hundredths of a second; see proc(5).
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
     let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
     let ticks: u64 = fields
         .split_whitespace()
-        .skip(11)
-        .take(4)
+        .skip(range.start)
+        .take(range.len())
         .filter_map(|ticks| ticks.parse::<u64>().ok())
         .sum();
     Duration::from_millis(ticks * 10)
@@ -79,7 +84,13 @@ pub fn cpu_time(process: &str) -> Duration {
 /// The same for the threads that this process has now, to the nanosecond: a short drain takes only a few ticks.
 #[must_use]
 pub fn own_cpu_time() -> Duration {
-    let threads = fs::read_dir("/proc/self/task")
+    precise_cpu_time("self")
+}
+
+/// The time of the threads that a process has now, to the nanosecond.
+#[must_use]
+pub fn precise_cpu_time(process: &str) -> Duration {
+    let threads = fs::read_dir(format!("/proc/{process}/task"))
         .into_iter()
         .flatten()
         .flatten();
@@ -93,10 +104,22 @@ pub fn own_cpu_time() -> Duration {
 /// That of a process with its children that still run, such as the sessions of a Postgres.
 #[must_use]
 pub fn cpu_time_of_all(process: &str) -> Duration {
-    let children = format!("/proc/{process}/task/{process}/children");
-    let children = fs::read_to_string(children).unwrap_or_default();
+    let children = children(process);
     let children = children.split_whitespace().map(cpu_time);
     cpu_time(process) + children.sum::<Duration>()
+}
+
+/// The time of a process and of its children except one, to the nanosecond. Children that have ended are known only to 10 ms.
+#[must_use]
+pub fn precise_cpu_time_of_all(process: &str, except: &str) -> Duration {
+    let children = children(process);
+    let running = children.split_whitespace().filter(|child| *child != except);
+    let running: Duration = running.map(precise_cpu_time).sum();
+    precise_cpu_time(process) + running + ticks(process, 13..15)
+}
+
+fn children(process: &str) -> String {
+    fs::read_to_string(format!("/proc/{process}/task/{process}/children")).unwrap_or_default()
 }
 
 /// The process of this session's server, of which all sessions are children.

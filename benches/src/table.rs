@@ -15,9 +15,19 @@ impl Figures {
     /// How often each of the other's, in the rounds that have both: what slows down a whole round is not in it.
     #[must_use]
     pub fn over(&self, other: &Self) -> Self {
+        self.paired(other, |figure, other| figure / other)
+    }
+
+    /// The difference from the other's figure, in the rounds that have both.
+    #[must_use]
+    pub fn less(&self, other: &Self) -> Self {
+        self.paired(other, |figure, other| figure - other)
+    }
+
+    fn paired(&self, other: &Self, combine: fn(f64, f64) -> f64) -> Self {
         let pairs = self.0.iter().filter_map(|(round, figure)| {
             let other = other.0.get(round)?;
-            Some((*round, figure / other))
+            Some((*round, combine(*figure, *other)))
         });
         Self(pairs.collect())
     }
@@ -73,7 +83,7 @@ pub fn number(figure: f64, decimals: usize) -> String {
     let (whole, rest) = text.find('.').map_or((&*text, ""), |at| text.split_at(at));
     let mut grouped = String::new();
     for (n, digit) in whole.chars().enumerate() {
-        if n > 0 && (whole.len() - n) % 3 == 0 {
+        if n > usize::from(whole.starts_with('-')) && (whole.len() - n) % 3 == 0 {
             grouped.push(',');
         }
         grouped.push(digit);

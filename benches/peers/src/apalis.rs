@@ -84,7 +84,7 @@ impl peer::Worker for ApalisWorker {
         let config = Config::default().queue(QUEUE).batch_size(2000);
         let polling = match self.aim {
             Aim::Throughput => Strategy::new().interval(Duration::from_millis(10)),
-            Aim::Latency => Strategy::new()
+            Aim::Latency | Aim::Steady => Strategy::new()
                 .stream(Pubsub::new(self.pool.clone(), QUEUE.into()))
                 .interval(Duration::from_secs(1)),
         };

@@ -85,6 +85,7 @@ impl<const KEYS: i64> Peer for Graphile<KEYS> {
                 )
                 .complete_job_batch_delay(Duration::from_millis(1)),
             Aim::Latency => options.concurrency(1),
+            Aim::Steady => options,
         };
         Ok(GraphileWorker {
             worker: Arc::new(options.init().await?),

@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use crate::paced;
 use crate::payload::Payload;
 
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -21,6 +22,7 @@ static REACHED: Notify = Notify::const_new();
 /// Called by every handler as the first thing it does.
 pub fn record(payload: &Payload) {
     black_box(payload);
+    paced::handled(payload.order_id);
     if COUNT.fetch_add(1, SeqCst) + 1 == GOAL.load(SeqCst) {
         *REACHED_AT.lock().expect("not poisoned") = Some(Instant::now());
         REACHED.notify_one();

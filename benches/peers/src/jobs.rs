@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::handled;
+use crate::paced;
 use crate::payload::Payload;
 use crate::peer::{Aim, Peer, Producer, Worker};
 
@@ -24,9 +25,10 @@ pub async fn run<P: Peer>(job: &[String]) -> Result<Value> {
             publish::<P>(url, number(seconds)?, number(producers)?).await
         }
         ["latency", url, count] => latency::<P>(url, number(count)?).await,
+        ["rates", url, publishers] => rates::<P>(url, publishers).await,
         _ => bail!(
             "jobs: setup URL | fill URL N | drain URL N | publish URL SECONDS PRODUCERS | \
-             latency URL N"
+             latency URL N | rates URL PUBLISHERS_URL"
         ),
     }
 }
@@ -129,6 +131,22 @@ async fn latency<P: Peer>(url: &str, count: usize) -> Result<Value> {
     let waiting = P::waiting(url).await?;
     ensure!(waiting == 0, "{waiting} messages are left");
     Ok(json!({ "from_commit_ms": from_commit, "from_answer_ms": from_answer }))
+}
+
+async fn rates<P: Peer>(url: &str, publishers_url: &str) -> Result<Value> {
+    let mut worker = P::worker(url, Aim::Steady).await?;
+    worker.start().await?;
+    let mut publishers = Vec::new();
+    for _ in 0..paced::PUBLISHERS {
+        let mut producer = P::steady_producer(publishers_url).await?;
+        publishers.push(async move |message| {
+            let commit = producer.publish(&Payload::new(message)).await?;
+            anyhow::Ok(commit.sent)
+        });
+    }
+    paced::run(publishers, true).await?;
+    worker.stop().await?;
+    Ok(json!({}))
 }
 
 /// Adds what was allocated since the start.

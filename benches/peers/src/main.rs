@@ -6,6 +6,8 @@ mod fang;
 mod graphile;
 mod handled;
 mod jobs;
+#[path = "../../src/paced.rs"]
+mod paced;
 mod payload;
 mod peer;
 mod pgmq;

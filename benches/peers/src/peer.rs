@@ -12,6 +12,8 @@ use crate::payload::Payload;
 pub enum Aim {
     Throughput,
     Latency,
+    /// A steady rate, with the settings that a user starts from.
+    Steady,
 }
 
 pub trait Peer {
@@ -34,6 +36,11 @@ pub trait Peer {
 
     /// A producer with one connection of its own.
     async fn producer(url: &str) -> Result<Self::Producer>;
+
+    /// A producer for a worker with [`Aim::Steady`].
+    async fn steady_producer(url: &str) -> Result<Self::Producer> {
+        Self::producer(url).await
+    }
 }
 
 /// Its handlers call [`crate::handled::record`] with each payload.

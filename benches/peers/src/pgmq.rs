@@ -47,7 +47,7 @@ impl Peer for Pgmq {
 
     async fn worker(url: &str, aim: Aim) -> Result<PgmqWorker> {
         let pool = database::pool(url, 2).await?;
-        if aim == Aim::Latency {
+        if aim != Aim::Throughput {
             sqlx_0_8::query("SELECT pgmq.enable_notify_insert($1, 0)")
                 .bind(QUEUE)
                 .execute(&pool)
@@ -103,7 +103,7 @@ impl Worker for PgmqWorker {
     async fn stop(self) -> Result<()> {
         self.stop.notify_one();
         self.running.context("not started")?.await??;
-        if self.aim == Aim::Latency {
+        if self.aim != Aim::Throughput {
             sqlx_0_8::query("SELECT pgmq.disable_notify_insert($1)")
                 .bind(QUEUE)
                 .execute(&self.pool)

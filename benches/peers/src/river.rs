@@ -9,6 +9,7 @@ use riverqueue::{
 };
 use serde::{Deserialize, Serialize};
 use sqlx::{Connection, PgConnection};
+use tokio::sync::OnceCell;
 
 use crate::database::v0_9 as database;
 use crate::handled;
@@ -59,14 +60,17 @@ impl Peer for River {
 
     async fn worker(url: &str, aim: Aim) -> Result<RiverWorker> {
         let workers = match aim {
-            Aim::Throughput => 2_000,
+            Aim::Throughput | Aim::Steady => 2_000,
             Aim::Latency => 1,
         };
         let mut handlers = Workers::new();
         handlers.add_fn(handle)?;
-        let client = Client::builder(database::pool(url, 4).await?)
+        let mut client = Client::builder(database::pool(url, 4).await?);
+        if aim != Aim::Steady {
+            client = client.fetch_cooldown(COOLDOWN);
+        }
+        let client = client
             .workers(handlers)
-            .fetch_cooldown(COOLDOWN)
             .queue("default", QueueConfig::new(workers))
             .build()?;
         Ok(RiverWorker {
@@ -82,6 +86,18 @@ impl Peer for River {
             client: Client::builder(database::pool(url, 1).await?)
                 .fetch_cooldown(COOLDOWN)
                 .build()?,
+        })
+    }
+
+    async fn steady_producer(url: &str) -> Result<RiverProducer> {
+        // The publishers of one service share a client, and with it the limit on notifications.
+        static CLIENT: OnceCell<Client> = OnceCell::const_new();
+        let client = CLIENT.get_or_try_init(async || {
+            anyhow::Ok(Client::builder(database::pool(url, 1).await?).build()?)
+        });
+        Ok(RiverProducer {
+            connection: database::connect(url).await?,
+            client: client.await?.clone(),
         })
     }
 }

@@ -60,7 +60,7 @@ impl Peer for Underway {
         // Each poll starts one more of the concurrent loops while there are messages.
         let (concurrency, poll) = match aim {
             Aim::Throughput => (8, 10.milliseconds()),
-            Aim::Latency => (1, 1.second()),
+            Aim::Latency | Aim::Steady => (1, 1.second()),
         };
         let queue = queue(database::pool(url, CONNECTIONS).await?).await?;
         let mut worker = ::underway::Worker::new(Arc::new(queue), OrderPlaced);

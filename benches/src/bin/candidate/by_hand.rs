@@ -46,7 +46,7 @@ const SETTLE: &str =
 /// Rows of one claim.
 const CLAIMED: i64 = 500;
 
-const TOPIC: &str = "orders.placed";
+pub(crate) const TOPIC: &str = "orders.placed";
 
 /// What a transaction carries beside its order.
 #[derive(Debug, Clone, Copy)]
@@ -90,18 +90,18 @@ pub(crate) async fn run(job: &Job, message: Message) -> Result<Value, Box<dyn Er
             })
             .await
         }
-        Work::Bulk(transactions) => {
-            let pool = orders::one_connection(&job.url).await?;
-            let watch = Stopwatch::start();
-            bulk(&pool, "outbox", transactions * BATCH).await?;
-            Ok(watch.stop(transactions * BATCH))
+        Work::Rates(ref publishers) if matches!(message, Message::None) => {
+            orders::paced(publishers, false, async |_, _| Ok(())).await
+        }
+        Work::Bulk(_) | Work::Rates(_) => {
+            Err("the minimal table is the baseline for this job".into())
         }
         Work::Latency(messages) => latency(job, messages).await,
         Work::Serve(_) | Work::Idle(_) => Ok(json!({"unsupported": "nobody serves by hand"})),
     }
 }
 
-pub(crate) async fn insert(tx: &mut PgConnection, order: i64) -> Result<(), sqlx::Error> {
+async fn insert(tx: &mut PgConnection, order: i64) -> Result<(), sqlx::Error> {
     sqlx::query("INSERT INTO outbox (id, topic, payload) VALUES ($1, $2, $3::json)")
         .bind(Uuid::now_v7())
         .bind(TOPIC)
@@ -190,7 +190,7 @@ async fn latency(job: &Job, messages: u64) -> Result<Value, Box<dyn Error>> {
     Ok(done)
 }
 
-async fn connect(job: &Job) -> Result<PgConnection, sqlx::Error> {
+pub(crate) async fn connect(job: &Job) -> Result<PgConnection, sqlx::Error> {
     let options: PgConnectOptions = job.url.parse()?;
     let options = options.options([("plan_cache_mode", "force_generic_plan")]);
     let mut connection = options.connect().await?;

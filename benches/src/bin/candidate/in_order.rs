@@ -9,13 +9,16 @@ use std::{
 };
 
 use outbox::{HandlerError, Relay, State};
-use outbox_benches::contest::{Job, Work};
+use outbox_benches::{
+    contest::{Job, Work},
+    mix, paced,
+};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use crate::{
     orders,
-    outbox::{Settings, bulk, drain},
+    outbox::{Settings, bulk, drain, rates},
 };
 
 #[outbox::message(topic = "orders.changed", ordered)]
@@ -42,6 +45,12 @@ impl OrderChanged {
 
 static COUNTED: outbox::Router<Arc<AtomicU64>> = outbox::router![count];
 static REFUSED: outbox::Router<()> = outbox::router![refuse];
+static TIMED: outbox::Router<()> = outbox::router![time];
+
+#[outbox::handler]
+async fn time(order: OrderChanged) {
+    paced::handled(order.order_id);
+}
 
 #[outbox::handler]
 async fn count(_order: OrderChanged, State(handled): State<Arc<AtomicU64>>) {
@@ -70,6 +79,7 @@ pub(crate) async fn run(job: &Job, accounts: Accounts) -> Result<Value, Box<dyn 
     match job.work {
         Work::Setup => {
             let pool = PgPool::connect(&job.url).await?;
+            orders::create(&pool).await?;
             outbox::migrate(&pool).await?;
             if accounts == Accounts::ManyAndAStuckOne {
                 bulk(&pool, 1 + BEHIND_IT, |order| {
@@ -98,6 +108,13 @@ pub(crate) async fn run(job: &Job, accounts: Accounts) -> Result<Value, Box<dyn 
             Ok(json!({}))
         }
         Work::Drain(messages) => drain(job, Settings::BEST, messages, &COUNTED).await,
+        Work::Rates(ref publishers) => {
+            let new = |order: i64| {
+                let account = mix(order.cast_unsigned()).cast_signed().rem_euclid(MANY);
+                OrderChanged::new(account, order)
+            };
+            rates(job, publishers, Settings::DEFAULT, &TIMED, new).await
+        }
         ref work => Err(format!("{work:?} makes no difference to an order").into()),
     }
 }

@@ -1,5 +1,5 @@
-//! Publishing by hand and by the outbox in turn, on the same connections. The speed of a shared machine changes within a second by
-//! more than these two differ: so a turn takes milliseconds.
+//! Publishing to the minimal table and to the outbox in turn, on the same connections. The speed of a shared machine changes within a
+//! second by more than these two differ: so a turn takes milliseconds.
 
 use std::{
     cell::{Cell, OnceCell},
@@ -12,7 +12,7 @@ use outbox_benches::contest::{Job, Work};
 use serde_json::{Value, json};
 
 use crate::{
-    by_hand,
+    minimal::{self, Wake},
     orders::{self, BATCH},
     outbox::{OrderPlaced, Settings, bulk},
 };
@@ -23,13 +23,16 @@ const TURN: Duration = Duration::from_millis(13);
 /// Answers how many seconds each of the two takes for a message.
 pub(crate) async fn run(job: &Job) -> Result<Value, Box<dyn Error>> {
     let began = Instant::now();
-    let [by_hand, outbox] = match job.work {
-        Work::Setup => return crate::outbox::run(job, Settings::DEFAULT).await,
+    let [minimal, outbox] = match job.work {
+        Work::Setup => {
+            minimal::create(&orders::one_connection(&job.url).await?).await?;
+            return crate::outbox::run(job, Settings::DEFAULT).await;
+        }
         Work::Publish(seconds, producers) => singly(job, seconds, producers).await?,
         Work::Bulk(transactions) => in_bulk(job, transactions).await?,
         ref work => return Err(format!("{work:?} is not done in turn").into()),
     };
-    Ok(json!({"by_hand": by_hand, "outbox": outbox, "seconds": began.elapsed().as_secs_f64()}))
+    Ok(json!({"minimal": minimal, "outbox": outbox, "seconds": began.elapsed().as_secs_f64()}))
 }
 
 async fn singly(job: &Job, seconds: u64, producers: usize) -> Result<[f64; 2], Box<dyn Error>> {
@@ -46,7 +49,7 @@ async fn singly(job: &Job, seconds: u64, producers: usize) -> Result<[f64; 2], B
         let is_ours = turn % 2 == 1;
         match is_ours {
             true => _ = outbox.publish(&OrderPlaced::new(order), tx).await?,
-            false => by_hand::insert(tx, order).await?,
+            false => minimal::insert(tx, order, Wake::Polling).await?,
         }
         if counted.contains(&turn) {
             done[usize::from(is_ours)].update(|done| done + 1.0);
@@ -67,7 +70,7 @@ async fn in_bulk(job: &Job, transactions: u64) -> Result<[f64; 2], Box<dyn Error
             let began = Instant::now();
             match is_ours {
                 true => bulk(&pool, BATCH, OrderPlaced::new).await?,
-                false => by_hand::bulk(&pool, "outbox", BATCH).await?,
+                false => minimal::bulk(&pool, BATCH).await?,
             }
             if turn > 0 {
                 took[usize::from(is_ours)] += began.elapsed();

@@ -2,8 +2,10 @@
 //! `candidate NAME JOB URL [ARGUMENTS]`. Prints its result as one line of JSON.
 
 mod by_hand;
+mod floor;
 mod in_order;
 mod in_turn;
+mod minimal;
 mod orders;
 mod outbox;
 mod tenant;
@@ -12,7 +14,7 @@ use std::error::Error;
 
 use outbox_benches::contest::Job;
 
-use crate::{by_hand::Message, in_order::Accounts};
+use crate::{by_hand::Message, in_order::Accounts, minimal::Wake};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -23,6 +25,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         "orders-only" => by_hand::run(&job, Message::None).await?,
         "by-hand" => by_hand::run(&job, Message::Silent).await?,
         "by-hand-notifying" => by_hand::run(&job, Message::Notifying).await?,
+        "minimal-notifying" => minimal::run(&job, Wake::Notifying).await?,
+        "minimal" | "minimal-polling" => minimal::run(&job, Wake::Polling).await?,
+        "floor" => floor::run(&job).await?,
         "in-turn" => in_turn::run(&job).await?,
         "outbox" => outbox::run(&job, outbox::Settings::BEST).await?,
         "outbox-ordered" => in_order::run(&job, Accounts::Many).await?,
@@ -30,6 +35,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         "outbox-ordered-stuck-key" => in_order::run(&job, Accounts::ManyAndAStuckOne).await?,
         "outbox-one-tenant" => tenant::run(&job).await?,
         "outbox-default" => outbox::run(&job, outbox::Settings::DEFAULT).await?,
+        "outbox-max-delay" => outbox::run(&job, outbox::Settings::DELAYED).await?,
         "outbox-silent" => outbox::run(&job, outbox::Settings::SILENT).await?,
         name => return Err(format!("there is no candidate `{name}`").into()),
     };

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use outbox_benches::paced;
 use serde_json::{Value, json};
 use sqlx::{Connection as _, PgConnection, PgPool, PgTransaction, postgres::PgPoolOptions};
 use tokio::sync::mpsc;
@@ -74,6 +75,40 @@ where
         .iter()
         .sum();
     Ok(json!({"transactions": transactions, "seconds": began.elapsed().as_secs_f64()}))
+}
+
+/// Commits orders on the schedules from standard input, each with what `message` adds to its transaction.
+pub(crate) async fn paced<M>(url: &str, delivers: bool, message: M) -> Result<Value, Box<dyn Error>>
+where
+    M: AsyncFn(&mut PgTransaction<'_>, i64) -> Result<(), Box<dyn Error>> + Copy + 'static,
+{
+    let mut publishers = Vec::new();
+    for _ in 0..paced::PUBLISHERS {
+        let mut connection = PgConnection::connect(url).await?;
+        publishers.push(async move |order| {
+            let mut tx = connection.begin().await?;
+            // The peers use the same statement, because its cost is subtracted from theirs too.
+            sqlx::query("INSERT INTO orders (item, quantity) VALUES ($1, $2)")
+                .bind(ITEM)
+                .bind(QUANTITY)
+                .execute(&mut *tx)
+                .await?;
+            message(&mut tx, order).await?;
+            let sent = Instant::now();
+            tx.commit().await?;
+            Ok::<_, Box<dyn Error>>(sent)
+        });
+    }
+    paced::run(publishers, delivers).await?;
+    Ok(json!({}))
+}
+
+/// The handler of the hand-written loops.
+pub(crate) fn handle(payload: &str) -> Result<(), sqlx::Error> {
+    let payload: Value = serde_json::from_str(payload).unwrap_or_default();
+    let order = payload["order_id"].as_i64();
+    paced::handled(order.ok_or_else(|| sqlx::Error::Decode("the payload has no order".into()))?);
+    Ok(())
 }
 
 /// Commits orders one by one, with a pause before each, and takes the times from just before each COMMIT, and from its

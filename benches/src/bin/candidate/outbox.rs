@@ -11,7 +11,10 @@ use std::{
 };
 
 use outbox::{Outbox, Publish, Relay, Router, State};
-use outbox_benches::contest::{Job, Stopwatch, Work};
+use outbox_benches::{
+    contest::{Job, Stopwatch, Work},
+    paced,
+};
 use serde_json::{Value, json};
 use sqlx::{PgPool, PgTransaction, postgres::PgPoolOptions};
 use tokio::sync::mpsc;
@@ -44,6 +47,7 @@ impl OrderPlaced {
 
 static COUNTED: Router<Arc<AtomicU64>> = outbox::router![count];
 static TOLD: Router<mpsc::UnboundedSender<Instant>> = outbox::router![tell];
+static TIMED: Router<()> = outbox::router![time];
 
 #[outbox::message(topic = "orders.never")]
 #[derive(Debug, Clone)]
@@ -64,11 +68,17 @@ async fn tell(_order: OrderPlaced, State(starts): State<mpsc::UnboundedSender<In
     let _ = starts.send(Instant::now());
 }
 
+#[outbox::handler]
+async fn time(order: OrderPlaced) {
+    paced::handled(order.order_id);
+}
+
 /// How the relay and the outbox are built.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Settings {
     window: Option<usize>,
     wake: bool,
+    max_delay: Option<Duration>,
 }
 
 impl Settings {
@@ -76,10 +86,16 @@ impl Settings {
     pub(crate) const DEFAULT: Self = Self {
         window: None,
         wake: true,
+        max_delay: None,
     };
     /// What a drain is done best with.
     pub(crate) const BEST: Self = Self {
         window: Some(4_000),
+        ..Self::DEFAULT
+    };
+    /// A message may wait as long as it does for the minimal loop that polls.
+    pub(crate) const DELAYED: Self = Self {
+        max_delay: Some(Duration::from_millis(100)),
         ..Self::DEFAULT
     };
     /// Nobody is woken.
@@ -122,6 +138,9 @@ pub(crate) async fn run(job: &Job, settings: Settings) -> Result<Value, Box<dyn 
             Ok(watch.stop(transactions * BATCH))
         }
         Work::Latency(messages) => latency(job, messages).await,
+        Work::Rates(ref publishers) => {
+            rates(job, publishers, settings, &TIMED, OrderPlaced::new).await
+        }
         Work::Serve(seconds) => {
             let pool = orders::one_connection(&job.url).await?;
             let relay = Relay::builder(&pool, &COUNTED).state(Arc::default());
@@ -173,6 +192,32 @@ pub(crate) async fn drain(
     if (handled, counts.delivered) != (messages, messages) {
         return Err(format!("{handled} of {messages} messages were handled: {counts:?}").into());
     }
+    Ok(done)
+}
+
+/// Publishes on a schedule, while a relay with a listener delivers.
+pub(crate) async fn rates<M: Publish + 'static>(
+    job: &Job,
+    publishers: &str,
+    settings: Settings,
+    router: &'static Router<()>,
+    new: fn(i64) -> M,
+) -> Result<Value, Box<dyn Error>> {
+    let pool = PgPool::connect(&job.url).await?;
+    let mut relay = Relay::builder(&pool, router).listener(&*job.url);
+    if let Some(window) = settings.window {
+        relay = relay.window(window);
+    }
+    if let Some(delay) = settings.max_delay {
+        relay = relay.max_delay(delay);
+    }
+    let relay = relay.build().await?.spawn();
+    let done = orders::paced(publishers, true, async move |tx, order| {
+        new(order).publish(tx).await?;
+        Ok(())
+    })
+    .await?;
+    relay.shutdown().await?;
     Ok(done)
 }
 

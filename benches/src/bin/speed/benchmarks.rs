@@ -11,6 +11,7 @@ use crate::{
 /// One comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Benchmark {
+    Rates,
     Drain,
     Backlog,
     Order,
@@ -27,7 +28,8 @@ pub(crate) enum Benchmark {
 }
 
 impl Benchmark {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
+        Self::Rates,
         Self::Drain,
         Self::Backlog,
         Self::Order,
@@ -45,6 +47,7 @@ impl Benchmark {
 
     fn name(self) -> &'static str {
         match self {
+            Self::Rates => "rates",
             Self::Drain => "drain",
             Self::Backlog => "backlog",
             Self::Order => "order",
@@ -81,6 +84,7 @@ impl Benchmark {
             turns: Turns::default(),
         };
         match self {
+            Self::Rates => play.rates().await,
             Self::Drain => play.drain().await,
             Self::Backlog => play.backlog().await,
             Self::Order => play.order().await,

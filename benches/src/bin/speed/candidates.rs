@@ -20,13 +20,18 @@ pub(crate) struct Candidates {
 const EARLIER: &str = "earlier ";
 
 /// Ours and the hand-written ones.
-const OURS: [&str; 11] = [
+const OURS: [&str; 16] = [
     "by-hand",
     "by-hand-notifying",
+    "floor",
     "in-turn",
+    "minimal",
+    "minimal-notifying",
+    "minimal-polling",
     "orders-only",
     "outbox",
     "outbox-default",
+    "outbox-max-delay",
     "outbox-one-tenant",
     "outbox-ordered",
     "outbox-ordered-one-key",
@@ -85,6 +90,15 @@ impl Candidates {
     /// Starts one; `JOB URL [ARGUMENTS]`.
     pub(crate) fn start(&self, name: &str, words: &[&str]) -> Result<Child, Box<dyn Error>> {
         Ok(self.command(name, words).spawn()?)
+    }
+
+    /// Starts one whose job reads from standard input.
+    pub(crate) fn start_with_input(
+        &self,
+        name: &str,
+        words: &[&str],
+    ) -> Result<Child, Box<dyn Error>> {
+        Ok(self.command(name, words).stdin(Stdio::piped()).spawn()?)
     }
 
     /// Lets one do a job, and reads its answer.

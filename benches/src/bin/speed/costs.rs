@@ -1,4 +1,5 @@
-//! What the worker burns and what a publisher waits for, beside the same by hand.
+//! What the worker burns and what a publisher waits for, beside the same by hand. The worker is compared with the leased claim of
+//! `by-hand`, and the publishers with an INSERT into the minimal table.
 
 use std::error::Error;
 
@@ -27,7 +28,7 @@ impl Play<'_> {
             let mut micros: [Figures; 2] = Default::default();
             for round in 0..self.rounds {
                 let done = self.job("in-turn", words).await?;
-                for (micros, side) in micros.iter_mut().zip(["by_hand", "outbox"]) {
+                for (micros, side) in micros.iter_mut().zip(["minimal", "outbox"]) {
                     micros.insert(
                         round,
                         done[side].as_f64().ok_or("one of them did nothing")? * 1e6,

@@ -11,6 +11,7 @@ mod order;
 mod pairs;
 mod pressure;
 mod publish;
+mod rates;
 mod stage;
 mod turns;
 mod wake;

@@ -11,7 +11,7 @@ use crate::{
 
 const PUBLISHERS: [&str; 11] = [
     "orders-only",
-    "by-hand",
+    "minimal",
     "outbox-silent",
     "outbox",
     "pgmq",
@@ -29,14 +29,14 @@ impl Play<'_> {
         let names = self.present(PUBLISHERS);
         for producers in ["1", "8"] {
             let rates = self
-                .rates(&names, "transactions", &["publish", SECONDS, producers])
+                .throughputs(&names, "transactions", &["publish", SECONDS, producers])
                 .await?;
-            let by_hand = rates.get("by-hand").cloned().unwrap_or_default();
+            let minimal = rates.get("minimal").cloned().unwrap_or_default();
             let rows: Vec<_> = names
                 .iter()
                 .filter_map(|name| Some((name, rates.get(name)?)))
                 .map(|(name, rate)| {
-                    let times = by_hand.over(rate);
+                    let times = minimal.over(rate);
                     vec![(*name).to_owned(), rate.spread(0), times.spread(2)]
                 })
                 .collect();
@@ -44,7 +44,7 @@ impl Play<'_> {
                 &format!(
                     "Publish: an order and a message in each transaction, {producers} at once"
                 ),
-                &["", "transactions/s", "time, × by hand"],
+                &["", "transactions/s", "time, × minimal"],
                 &rows,
             );
         }
@@ -52,31 +52,33 @@ impl Play<'_> {
     }
 
     pub(crate) async fn bulk(&mut self) -> Result<(), Box<dyn Error>> {
-        const NAMES: [&str; 2] = ["by-hand", "outbox"];
+        const NAMES: [&str; 2] = ["minimal", "outbox"];
         // Two take short turns.
         self.rounds *= 3;
-        let rates = self.rates(&NAMES, "messages", &["bulk", "100"]).await?;
-        let by_hand = rates.get("by-hand").cloned().unwrap_or_default();
+        let rates = self
+            .throughputs(&NAMES, "messages", &["bulk", "100"])
+            .await?;
+        let minimal = rates.get("minimal").cloned().unwrap_or_default();
         let rows: Vec<_> = rates
             .iter()
             .map(|(name, rate)| {
                 vec![
                     (*name).to_owned(),
                     rate.spread(0),
-                    by_hand.over(rate).spread(2),
+                    minimal.over(rate).spread(2),
                 ]
             })
             .collect();
         print(
             "Bulk: 1,000 messages in each transaction",
-            &["", "messages/s", "time, × by hand"],
+            &["", "messages/s", "time, × minimal"],
             &rows,
         );
         Ok(())
     }
 
     /// How many of these each does a second when it is told to do that.
-    async fn rates(
+    async fn throughputs(
         &mut self,
         names: &[&'static str],
         what: &str,

@@ -75,6 +75,28 @@ impl Stage {
         Ok(Scene { url, session })
     }
 
+    pub(crate) fn postmaster(&self) -> &str {
+        &self.postmaster
+    }
+
+    pub(crate) async fn autovacuum(&mut self, is_on: bool) -> Result<(), sqlx::Error> {
+        let change = match is_on {
+            true => "ALTER SYSTEM RESET autovacuum",
+            false => "ALTER SYSTEM SET autovacuum = off",
+        };
+        for statement in [change, "SELECT pg_reload_conf()"] {
+            sqlx::query(statement).execute(&mut self.admin).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn checkpoint(&mut self) -> Result<(), sqlx::Error> {
+        sqlx::query("CHECKPOINT")
+            .execute(&mut self.admin)
+            .await
+            .map(drop)
+    }
+
     /// Lets nothing that was done before weigh on what follows.
     pub(crate) async fn settle(&mut self, scene: &mut Scene) -> Result<(), Box<dyn Error>> {
         // A session reports what it has done within a second, unless it is told to do it at once.

@@ -11,9 +11,10 @@ use serde_json::Value;
 use crate::benchmarks::Play;
 
 /// Between these the ratios are close: they play in each round.
-const LEADERS: [&str; 7] = [
+const LEADERS: [&str; 8] = [
     "by-hand",
     "by-hand-notifying",
+    "minimal",
     "outbox",
     "outbox-default",
     "outbox-silent",
