@@ -234,6 +234,9 @@ impl<'c> Server<'c> {
         if let Some(Time(interval)) = settings.poll_interval {
             builder = builder.poll_interval(interval);
         }
+        if let Some(Time(delay)) = settings.max_delay {
+            builder = builder.max_delay(delay);
+        }
         if let Some(Time(timeout)) = settings.sink_check_timeout {
             builder = builder.sink_check_timeout(timeout);
         }

@@ -190,6 +190,29 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
+    /// Lets a message wait for up to `delay`, from 1 ms to 30 days, so that it is claimed together with later ones. Default: a few
+    /// milliseconds, and only under load.
+    ///
+    /// After a claim that took all due messages, the relay waits for `delay` before it claims again. That saves the database work,
+    /// and gives sinks and batch handlers larger batches. A backlog is drained at full speed, and a listening relay that was idle
+    /// delivers the first message immediately.
+    ///
+    /// A relay that cannot detect commits polls at this interval. The wait is never longer than
+    /// [`poll_interval`](Self::poll_interval).
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
+    /// let relay = outbox::Relay::builder(pool, router).max_delay(Duration::from_millis(100)).build().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn max_delay(mut self, delay: Duration) -> Self {
+        self.config.max_delay = Some(delay);
+        self
+    }
+
     /// Sets how long a claim lasts without renewal, from 100 ms to 30 days. Default: 30 s.
     ///
     /// The relay renews a lease when half of it has passed. If the process dies, its messages wait until their leases expire.

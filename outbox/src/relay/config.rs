@@ -10,6 +10,7 @@ use crate::{Error, Retention, lifecycle::Retry};
 pub(super) struct Config {
     pub(super) concurrency: usize,
     pub(super) poll_interval: Duration,
+    pub(super) max_delay: Option<Duration>,
     pub(super) lease: Duration,
     pub(super) handler_timeout: Duration,
     pub(super) retry: Retry,
@@ -32,6 +33,7 @@ impl Default for Config {
         Self {
             concurrency: 64,
             poll_interval: Duration::from_secs(1),
+            max_delay: None,
             lease: Duration::from_secs(30),
             handler_timeout: Duration::from_secs(300),
             retry: Retry {
@@ -108,10 +110,14 @@ impl Config {
                 Duration::from_millis(10),
             ),
         ];
-        let of_sinks = self
-            .sink_check_timeout
-            .map(|timeout| ("sink_check_timeout", timeout, Duration::from_millis(1)));
-        for (name, duration, least) in durations.into_iter().chain(of_sinks) {
+        let optional = [
+            ("sink_check_timeout", self.sink_check_timeout),
+            ("max_delay", self.max_delay),
+        ];
+        let optional = optional
+            .into_iter()
+            .filter_map(|(name, duration)| Some((name, duration?, Duration::from_millis(1))));
+        for (name, duration, least) in durations.into_iter().chain(optional) {
             if duration < least || duration > LONGEST {
                 return Err(Error::config(format!(
                     "the relay's {name} is {duration:?}; use a value between {least:?} and 30 days"

@@ -13,6 +13,7 @@ mod builder;
 mod claim;
 mod config;
 mod connection;
+mod cooldown;
 mod counts;
 mod dead_letter_hook;
 mod deliver;

@@ -63,6 +63,12 @@ pub(crate) struct Claim {
     pub(crate) cutoff: Option<DbTime>,
     /// Whether the claim may return nothing while several other relays are claiming from the route.
     pub(crate) gives_way: bool,
+    /// No probe came before this claim, so it must return nothing if the route is [`Withheld`] or its handlers are unavailable.
+    #[cfg_attr(
+        not(feature = "postgres"),
+        expect(dead_code, reason = "only Postgres has claims without a probe")
+    )]
+    pub(crate) is_unprobed: bool,
 }
 
 /// Where the index scans of a route start. `None` means the start of the index.

@@ -267,6 +267,12 @@ pub(crate) struct OrderedClaim {
     pub(crate) lease: Duration,
     /// Replaces the clock as the time up to which rows are due.
     pub(crate) cutoff: Option<DbTime>,
+    /// No probe came before this claim, so it must return nothing if the queue is paused, has subscribers, or has an outage.
+    #[cfg_attr(
+        not(feature = "postgres"),
+        expect(dead_code, reason = "only Postgres has claims without a probe")
+    )]
+    pub(crate) is_unprobed: bool,
 }
 
 /// The rows that a relay has in flight in the lanes that it claims from.

@@ -21,6 +21,7 @@
 
 mod admin;
 mod amend;
+mod announcement;
 mod by_text;
 mod claim;
 mod depth;
@@ -82,6 +83,7 @@ pub(crate) use self::{
         topics::{Recorded, ServedTopic},
     },
     amend::{Amended, Amendment, Target, amend},
+    announcement::Announcement,
     by_text::{
         ASKING_THE_INBOX, Handled, Predecessor, advance, free_dedup_key, handled, is_free,
         keep_result, predecessor, receive, replace, settle, stored_spellings,
@@ -194,6 +196,11 @@ pub(crate) trait Store: Send + Sync {
 
     /// How often an idle relay may call [`Session::changed`], on databases where that is cheaper than a probe.
     fn watch_interval(&self) -> Option<Duration>;
+
+    /// Whether claims honour [`Claim::is_unprobed`] and [`OrderedClaim::is_unprobed`].
+    fn has_unprobed_claims(&self) -> bool {
+        false
+    }
 
     /// The number of lanes from which one claim takes rows. The default is all lanes, because rows that were published consecutively
     /// are stored next to each other, regardless of their lanes.

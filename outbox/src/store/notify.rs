@@ -5,6 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use uuid::Uuid;
 
+use super::Announcement;
 use crate::Error;
 
 /// Opens listeners, and the gate by which publishers learn whether to notify.
@@ -30,8 +31,8 @@ pub(crate) trait Listener: Send {
     async fn ping(&mut self) -> Result<bool, Error>;
 }
 
-/// Turns publishers' notifications on only while a relay is waiting for one, because a NOTIFY in every transaction would serialize all
-/// commits in the database. The gate must not be used after an error.
+/// Turns publishers' notifications off under heavy load, because a NOTIFY in every transaction would serialize all commits in the
+/// database. The gate must not be used after an error.
 #[async_trait]
 pub(crate) trait NotifyGate: Send {
     /// Turns notifications on. Returns false if a transaction that published without notifying is still open.
@@ -42,6 +43,9 @@ pub(crate) trait NotifyGate: Send {
 
     /// Makes all relays check for messages that were published without a notification.
     async fn notify_all(&mut self) -> Result<(), Error>;
+
+    /// Whether a commit is waiting for another commit because both notify.
+    async fn has_queue(&mut self) -> Result<bool, Error>;
 
     /// Turns notifications off.
     async fn disable(&mut self) -> Result<(), Error>;
@@ -57,9 +61,11 @@ pub(crate) trait NotifyGate: Send {
 )]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Notification {
-    /// A message was published.
-    Published,
+    /// A message was published, or became claimable in another way. A publisher may say where it is.
+    Published(Option<Announcement>),
     /// Messages may have been published without a notification.
+    Poll,
+    /// Like `Poll`, and lanes may have been released.
     Look,
     /// A relay tests its listener.
     Test(Uuid),

@@ -55,9 +55,14 @@ impl Signals {
 
     /// An expression that sends a notification when the transaction commits, if a relay is waiting.
     pub(crate) fn notify(self) -> String {
+        self.notify_with("''")
+    }
+
+    /// Like `notify`, with the payload that the expression `payload` returns.
+    pub(crate) fn notify_with(self, payload: &str) -> String {
         let (channel, enabled) = (self.channel(), self.enabled());
         format!(
-            "CASE WHEN pg_try_advisory_xact_lock_shared({enabled}) THEN NULL ELSE pg_notify('{channel}', '') END"
+            "CASE WHEN pg_try_advisory_xact_lock_shared({enabled}) THEN NULL ELSE pg_notify('{channel}', {payload}) END"
         )
     }
 

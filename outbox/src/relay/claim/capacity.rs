@@ -71,7 +71,11 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
     fn filling(&mut self, route: usize) -> usize {
         let limiter = &self.run.setup.served[route].limiter;
         match self.prefetch.get_mut(route) {
-            Some(prefetch) => limiter.filling(prefetch.rows(limiter.done(), Instant::now())),
+            Some(prefetch) => {
+                let rows = prefetch.rows(limiter.done(), Instant::now());
+                limiter.follow(prefetch.pace());
+                limiter.filling(rows)
+            }
             None => self.run.in_flight.size(),
         }
     }

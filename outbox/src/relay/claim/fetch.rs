@@ -24,6 +24,8 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
     /// Finds the routes that have rows to claim, and starts a round with them.
     pub(super) async fn probe(&mut self) -> Result<Step, Error> {
         let (routes, cutoff) = (self.run.setup.routes(), self.cutoff);
+        self.round_begins();
+        (self.unprobed.is_current, self.unprobed.needs_probe) = (false, true);
         if self.full_scan_in().is_zero() {
             self.watermarks.rewind();
         }
@@ -77,6 +79,12 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             .into_iter()
             .flatten()
             .min();
+        self.unprobed.next = next.and_then(|next| began.checked_add(next));
+        self.unprobed.needs_probe = self.round.has_expired();
+        self.unprobed.knows_next = self.round.is_over();
+        if self.round.has_expired() {
+            self.cooldown.left_behind();
+        }
         Ok(if self.round.is_over() {
             Step::Idle(next)
         } else {
@@ -98,6 +106,10 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         let rows = with_session!(self.connection, "claiming messages", |session| session
             .claim(&claim))?;
         let full = rows.len() >= claim.limit as usize;
+        if claim.is_unprobed && rows.is_empty() && !claim.gives_way {
+            self.watermarks.request_reset();
+        }
+        self.unprobed.needs_probe |= full || rows.is_empty();
         self.watermarks.claimed(route, &rows, full);
         if self.run.mode == Mode::Serve {
             // A drain never gives way, because it ends at the first claim that returns no rows.
@@ -109,14 +121,18 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             // A single route competes with no other, so the relay claims again without a probe. It then needs probes only to find
             // expired leases.
             self.round.again(Found::Due(route));
+            self.unprobed.is_current =
+                self.run.mode == Mode::Serve && self.run.setup.store.has_unprobed_claims();
         }
         let claimed = self.start(route, rows, filling, &claim, sent);
         if claimed < super::capacity::MIN_SHARE {
             // An immediate second claim would take the CPU from these handlers, and a caller may be waiting for them.
             tokio::task::yield_now().await;
         }
-        if !full && self.run.mode == Mode::Serve {
-            self.cooldown.emptied(Instant::now());
+        if full {
+            self.cooldown.left_behind();
+        } else if claimed > 0 && self.run.mode == Mode::Serve {
+            self.cooldown.emptied(sent, Instant::now());
         }
         Ok(claimed)
     }
@@ -150,6 +166,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             gives_way: self
                 .backlogs
                 .gives_way(route, limit, self.run.setup.config.lease),
+            is_unprobed: self.unprobed.is_current,
         }
     }
 
@@ -196,7 +213,8 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         if claimed > 0 {
             self.run.activity.claimed(Task::Claiming);
             add(&self.run.counters.claimed, claimed);
-            self.cooldown.claimed(Instant::now());
+            let is_notified = self.unprobed.is_notified || self.run.wake.claims.is_notified();
+            self.cooldown.claimed(Instant::now(), is_notified);
             let before = &self.handlings[route];
             dispatch::spawn(self.run, route, before, rows, filling, claim.token, sent);
         }

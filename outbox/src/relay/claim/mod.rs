@@ -2,13 +2,13 @@
 
 mod backlogs;
 mod capacity;
-mod cooldown;
 mod fetch;
 mod isolation;
 mod one_by_one;
 mod paused;
 mod prefetch;
 mod round_robin;
+mod unprobed;
 pub(super) mod watermarks;
 
 use std::{
@@ -19,12 +19,12 @@ use std::{
 
 use self::{
     backlogs::Backlogs,
-    cooldown::Cooldown,
     isolation::Isolation,
     one_by_one::Refused,
     paused::PausedRoutes,
     prefetch::AdaptivePrefetch,
     round_robin::{Found, Round},
+    unprobed::Unprobed,
     watermarks::Watermarks,
 };
 use super::{
@@ -32,10 +32,11 @@ use super::{
     activity::Task,
     backoff::random,
     connection::{Connection, with_session},
+    cooldown::Cooldown,
     deliver::{dispatch::Handling, side_by_side::SideBySide},
     health::Operation,
     polling::{Idled, Poller, Step},
-    wake::{Woken, poll::idle},
+    wake::poll::idle,
 };
 use crate::{
     Error,
@@ -83,9 +84,9 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(
             .collect(),
         cutoff: None,
         isolation: Isolation::new(config.lease),
-        cooldown: Cooldown::default(),
+        cooldown: Cooldown::of(&run.setup),
         backlogs: Backlogs::default(),
-        unprobed: false,
+        unprobed: Unprobed::default(),
         paused: PausedRoutes::default(),
         held_back: Vec::new(),
         refused: Refused::default(),
@@ -113,8 +114,7 @@ struct Claimer<'a, S: 'static> {
     isolation: Isolation,
     cooldown: Cooldown,
     backlogs: Backlogs,
-    /// The round began without a probe. If it claims nothing, a probe must find out when the next row is due.
-    unprobed: bool,
+    unprobed: Unprobed,
     paused: PausedRoutes,
     /// Routes whose rows this relay could not claim because of their handlers' limits.
     held_back: Vec<usize>,
@@ -135,11 +135,8 @@ impl<S: Send + Sync + 'static> Poller for Claimer<'_, S> {
 
     async fn step(&mut self) -> Result<Step, Error> {
         let run = self.run;
-        if self.round.is_over()
-            && let Some(until) = self.cooldown.take()
-        {
-            let over = tokio::time::sleep_until(until.into());
-            let _ = run.stop.run_until_cancelled(over).await;
+        if self.round.is_over() {
+            self.cool_down().await;
         }
         if !run.setup.has_turn() {
             run.stop.run_until_cancelled(run.setup.next_turn()).await;
@@ -166,6 +163,7 @@ impl<S: Send + Sync + 'static> Poller for Claimer<'_, S> {
 
     fn recover(&mut self, error: &Error) {
         self.round.clear();
+        self.unprobed.needs_probe = true;
         self.watermarks.reset();
         if error.is_timeout() {
             // The claim may have been too large. If it committed despite the timeout, its rows are reclaimed when their leases expire.
@@ -206,7 +204,6 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             self.round.clear();
         }
         let Some(found) = self.round.next() else {
-            self.unprobed = false;
             return self.probe().await;
         };
         let allowance = self.allowance(found.route());
@@ -217,6 +214,9 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
             if self.run.mode == Mode::Serve || !is_unavailable {
                 // A drain does not wait for an unavailable handler.
                 self.held_back.push(found.route());
+            }
+            if !is_unavailable {
+                self.cooldown.left_behind();
             }
             return Ok(self.turn_ends());
         }
@@ -247,6 +247,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
     /// Handles a failed claim. The other routes continue, unless the failure affects the whole database.
     async fn claim_refused(&mut self, found: Found, error: Error) -> Result<Step, Error> {
         let fault = self.connection.fault(&error);
+        self.unprobed.needs_probe = true;
         let is_refused = matches!(fault, Fault::Refused | Fault::Storage);
         if is_refused && self.refused.begin(found) {
             // Postgres reports an error before it releases the row locks, so the next session would skip those rows. The reply to a
@@ -273,8 +274,11 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         if !self.round.has_expired() {
             self.isolation.round_ends();
         }
-        // A probe may find rows that no claim can get, because another transaction has locked them. That must not become a busy loop.
-        if self.round.is_empty_round() && !std::mem::take(&mut self.unprobed) {
+        if self.unprobed.is_current && self.round.is_over() {
+            self.unprobed_round_ends()
+        } else if self.round.is_empty_round() {
+            // A probe may find rows that no claim can get, because another transaction has locked them. That must not become a busy
+            // loop.
             Step::Idle(self.round.back_off_ends())
         } else {
             Step::Again
@@ -285,36 +289,16 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
     async fn wait_for_rows(&mut self, next: Option<Duration>) {
         let run = self.run;
         let poll_interval = self.full_scan_in().min(run.setup.config.poll_interval);
-        let mut wait = next.map_or(poll_interval, |next| next.min(poll_interval));
-        if run.setup.listeners.is_some() {
-            wait = self.cooldown.idle_wait(wait, Instant::now());
-        }
-        let until = Instant::now() + wait;
+        let wait = next.map_or(poll_interval, |next| next.min(poll_interval));
+        let until = Instant::now() + self.cooldown.idle_wait(wait, Instant::now());
         match self.held_back.is_empty() {
             true => run.activity.idle(Task::Claiming),
             false => run.activity.busy(Task::Claiming),
         }
         let woken = idle(run, &mut self.connection, &self.held_back, until).await;
         run.activity.busy(Task::Claiming);
-        let Some(woken) = woken else {
-            return;
-        };
-        self.watermarks.request_reset();
-        if woken == Woken::Published {
-            self.notified();
-        }
-    }
-
-    /// Handles a notification. Every relay receives it, but only one gets the row. A relay that lost the previous race probes first,
-    /// which avoids empty claims. The winner claims immediately if it has a single route.
-    fn notified(&mut self) {
-        let lost_race = self.cooldown.lost_race(self.run.counters.read().claimed);
-        if !lost_race
-            && self.run.claims_unasked()
-            && self.paused.is_empty()
-            && !self.isolation.holds()
-        {
-            self.unprobed = self.round.begin_with(0);
+        if let Some(reasons) = woken {
+            self.woken(reasons);
         }
     }
 }

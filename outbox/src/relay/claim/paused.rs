@@ -14,13 +14,13 @@ use crate::{
 pub(super) struct PausedRoutes {
     /// The names of the queues that an operator has paused.
     paused: BTreeSet<&'static str>,
-    /// Whether any route was withheld, for whatever reason.
-    any_withheld: bool,
+    /// The routes that were withheld, for whatever reason.
+    withheld: BTreeSet<usize>,
 }
 
 impl PausedRoutes {
-    pub(super) fn is_empty(&self) -> bool {
-        !self.any_withheld
+    pub(super) fn withholds(&self, route: usize) -> bool {
+        self.withheld.contains(&route)
     }
 
     /// Logs the topics that an operator has paused or resumed since the last probe.
@@ -49,7 +49,7 @@ impl<S: Send + Sync + 'static> Claimer<'_, S> {
         };
         let paused = served(|route| route.is_paused).map(|served| served.told_as);
         self.paused.update(paused.collect());
-        self.paused.any_withheld = !withheld.is_empty();
+        self.paused.withheld = withheld.iter().map(|it| it.route).collect();
         let shared = served(|route| route.has_subscribers).map(|served| served.topic);
         if !setup.subscribed.shares(shared.collect()) {
             return Ok(false);

@@ -23,6 +23,8 @@ pub(super) struct AdaptivePrefetch {
     done: u64,
     at: Instant,
     rows: usize,
+    /// Like `rows`, but not limited by `least`.
+    pace: usize,
 }
 
 impl AdaptivePrefetch {
@@ -33,7 +35,13 @@ impl AdaptivePrefetch {
             done,
             at: now,
             rows: least,
+            pace: 0,
         }
+    }
+
+    /// How many rows the handler finishes in a short time, as of the last call of [`rows`](Self::rows).
+    pub(super) fn pace(&self) -> usize {
+        self.pace
     }
 
     /// Returns how many rows to prefetch, given that `done` rows have been finished by `now`.
@@ -49,6 +57,9 @@ impl AdaptivePrefetch {
                 false => in_a_moment,
             };
             self.rows = rows.clamp(self.least, MAX_ROWS.max(self.least));
+            self.pace = in_a_moment
+                .clamp(self.pace / 2, self.pace * 2 + 1)
+                .min(self.rows);
             (self.done, self.at) = (done, now);
         }
         self.rows

@@ -84,11 +84,11 @@ impl Round {
         self.claimed = 0;
     }
 
-    /// Starts a round with a single route, without a probe. Returns false if that route is backed off.
-    pub(super) fn begin_with(&mut self, route: usize) -> bool {
-        let is_eligible = !self.backed_off.contains_key(&route);
+    /// Starts a round with these routes, without a probe. Returns false if any route is backed off.
+    pub(super) fn begin_with(&mut self, routes: &[usize]) -> bool {
+        let is_eligible = self.backed_off.is_empty() && !routes.is_empty();
         if is_eligible {
-            self.found = VecDeque::from([Found::Due(route)]);
+            self.found = routes.iter().copied().map(Found::Due).collect();
             self.claimed = 0;
         }
         is_eligible

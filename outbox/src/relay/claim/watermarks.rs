@@ -95,6 +95,11 @@ impl Watermarks {
         }
     }
 
+    /// Requests a rewind within about a second.
+    pub(super) fn request_reset_soon(&mut self) {
+        self.reset_requested = true;
+    }
+
     /// The time until the next full scan, given that one is needed every `interval`.
     pub(in crate::relay) fn full_scan_in(&self, interval: Duration) -> Duration {
         let interval = match self.reset_requested {

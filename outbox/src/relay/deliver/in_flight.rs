@@ -9,7 +9,7 @@ use std::{
 };
 
 use slab::Slab;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use super::limits::Place;
@@ -30,6 +30,9 @@ pub(crate) struct InFlight {
     leases: Mutex<Leases>,
     /// Notified whenever a row is removed.
     left: Notify,
+    /// Has one receiver for each task that is waiting for a row to be removed.
+    waiting: watch::Sender<()>,
+    began_to_wait: Notify,
 }
 
 /// A handle to an in-flight row. The index is reused after the row is removed, so lookups also compare the lease id.
@@ -77,6 +80,8 @@ impl InFlight {
             filled: AtomicU64::new(0),
             leases: Mutex::default(),
             left: Notify::new(),
+            waiting: watch::Sender::default(),
+            began_to_wait: Notify::new(),
         }
     }
 
@@ -188,7 +193,18 @@ impl InFlight {
         tokio::pin!(left);
         left.as_mut().enable();
         if wait() {
+            let _waiting = self.waiting.subscribe();
+            self.began_to_wait.notify_waiters();
             left.await;
+        }
+    }
+
+    /// Completes as soon as a task is waiting for a row to be removed.
+    pub(crate) async fn awaited(&self) {
+        // It receives `notify_waiters` from the moment it is created.
+        let began = self.began_to_wait.notified();
+        if self.waiting.receiver_count() == 0 {
+            began.await;
         }
     }
 

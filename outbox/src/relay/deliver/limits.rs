@@ -31,6 +31,9 @@ pub(crate) struct Limiter {
     /// For a sink, the maximum number of rows in flight that leaves room for other topics, since all of its calls may hang at once.
     /// The value follows the relay's current prefetch.
     share: Option<AtomicUsize>,
+    /// For a sink, how many rows it finishes in a short time. It may hold that many even if `most_held` is lower. Otherwise a fast sink
+    /// that takes one message per call would spend its time waiting for small claims.
+    pace: AtomicUsize,
     slots: Arc<Semaphore>,
     tokens: Option<Arc<Mutex<Tokens>>>,
     /// The number of the handler's rows in flight. `done` counts its finished rows.
@@ -93,6 +96,7 @@ impl Limiter {
             most_held,
             least_claimed: 1,
             share,
+            pace: AtomicUsize::new(0),
             slots: Semaphore::new(most.unwrap_or(0).min(Semaphore::MAX_PERMITS)).into(),
             tokens: rate.map(|rate| Mutex::new(Tokens::new(rate, Instant::now())).into()),
             held: AtomicUsize::new(0),
@@ -129,6 +133,13 @@ impl Limiter {
         }
     }
 
+    /// Records how many rows the handler finishes in a short time.
+    pub(crate) fn follow(&self, pace: usize) {
+        if self.share.is_some() {
+            self.pace.store(pace, Ordering::Relaxed);
+        }
+    }
+
     /// How many rows a claim may take now.
     pub(crate) fn allowance(&self) -> usize {
         let share = self
@@ -137,6 +148,7 @@ impl Limiter {
             .map(|share| share.load(Ordering::Relaxed));
         let by_concurrency = self
             .most_held
+            .max(self.pace.load(Ordering::Relaxed))
             .min(share.unwrap_or(usize::MAX))
             .saturating_sub(self.held.load(Ordering::Relaxed));
         if by_concurrency < self.least_claimed {
@@ -310,6 +322,16 @@ mod tests {
         assert_eq!(most_held(1, 400), 200, "one batch is prefetched");
         assert_eq!(most_held(1, usize::MAX), 200);
         assert_eq!(most_held(3, 256), 300, "three batches may run");
+    }
+
+    #[test]
+    fn a_fast_sink_holds_more_rows_than_its_calls_need_up_to_its_share() {
+        let sink = Limiter::of_sink(None, None, [64, 4_000], 1);
+        let allowances = [0, 500, 9_000].map(|pace| {
+            sink.follow(pace);
+            sink.allowance()
+        });
+        assert_eq!(allowances, [32, 500, 1_000]);
     }
 
     fn tokens(starts: u32, per: Duration) -> (Tokens, Instant) {

@@ -11,6 +11,7 @@ pub(super) mod handle;
 pub(super) mod in_flight;
 pub(super) mod leased;
 pub(super) mod limits;
+mod pace;
 pub(super) mod renew;
 pub(super) mod rows;
 pub(super) mod settle;

@@ -12,7 +12,7 @@ use tokio::{sync::mpsc, task::coop::unconstrained};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::in_flight::Ticket;
+use super::{in_flight::Ticket, pace::Pace};
 use crate::{
     Error,
     lane::LaneKey,
@@ -28,14 +28,7 @@ use crate::{
 };
 
 /// The most outcomes in one settle. It matches the most rows in one claim.
-const SETTLE_BATCH: usize = 1_000;
-
-/// If at least this many more rows are in flight, the settler waits briefly to include their outcomes in the batch.
-const WORTH_A_WAIT: usize = SETTLE_BATCH / 4;
-
-/// The minimum time between the starts of two settles, since each costs the database a transaction. It does not apply if a batch is
-/// full or claims are waiting for room.
-const SETTLE_INTERVAL: Duration = Duration::from_millis(2);
+pub(super) const SETTLE_BATCH: usize = 1_000;
 
 /// The longest wait for a row lock. One locked row must not stall a whole batch.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
@@ -81,7 +74,7 @@ pub(crate) async fn run<S: Send + Sync + 'static>(
         stuck: Vec::new(),
         backoff: Backoff::default(),
         refusals: LogLimiter::default(),
-        next_at: Instant::now(),
+        pace: Pace::default(),
     };
     // After `done`, no task waits for a settle, so a running settle is dropped along with its connection.
     let _ = done.run_until_cancelled(settler.settle()).await;
@@ -108,8 +101,7 @@ struct Settler<'a, S: 'static> {
     stuck: Vec<(Instant, Settlement)>,
     backoff: Backoff,
     refusals: LogLimiter,
-    /// When the next batch may begin.
-    next_at: Instant,
+    pace: Pace,
 }
 
 impl<S: Send + Sync + 'static> Settler<'_, S> {
@@ -125,6 +117,7 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
             }
             self.gather();
             let batch = self.batch();
+            self.pace.begins(batch.len());
             let batch = self.still_held(batch, now);
             self.settle_batch(batch).await;
         }
@@ -148,15 +141,12 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
         }
     }
 
+    /// Waits until the next batch may begin.
     async fn rest(&mut self) {
         self.gather();
-        if self.queue.len() < SETTLE_BATCH && self.run.in_flight.half_free() {
-            if self.run.in_flight.len() >= self.queue.len() + WORTH_A_WAIT {
-                self.next_at = Instant::now() + SETTLE_INTERVAL;
-            }
-            tokio::time::sleep_until(self.next_at.into()).await;
-        }
-        self.next_at = Instant::now() + SETTLE_INTERVAL;
+        self.pace
+            .rest(self.run, &mut self.queue, &mut self.outcomes)
+            .await;
     }
 
     fn gather(&mut self) {
@@ -423,6 +413,8 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
             }
             Verdict::HeldUp { delay, text, .. } => {
                 self.run.failed_once(attempt(), *delay, text.logged());
+                // The lanes' task may be idle, and has to learn when the key is due.
+                self.run.wake.lanes.look();
                 &counters.failed
             }
             Verdict::DeadInLine { text, .. } => {
@@ -430,6 +422,10 @@ impl<S: Send + Sync + 'static> Settler<'_, S> {
                 &counters.dead
             }
             Verdict::Behind { .. } if settlement.waits_in_group => return,
+            Verdict::Behind { delay: Some(_), .. } => {
+                self.run.wake.lanes.look();
+                &counters.given_back
+            }
             Verdict::Release { .. } | Verdict::Behind { .. } => &counters.given_back,
         };
         add(counter, 1);

@@ -6,7 +6,7 @@ use std::{collections::hash_map::Entry, time::Instant};
 use super::{
     Holder, Lane, Step,
     fan_out::Readers,
-    fetch::{Room, number_of},
+    fetch::{Room, Source, number_of},
 };
 use crate::{
     Error,
@@ -53,7 +53,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let known = &mut self.topics[topic];
         known.last_key = asked.last().copied();
         let was_refused = std::mem::replace(&mut known.is_refused, true);
-        let claimed = self.claim(topic, places, &room, true).await?;
+        let claimed = self.claim(topic, places, &room, Source::Lines).await?;
         let known = &mut self.topics[topic];
         known.is_refused = was_refused;
         let mut has_changed = false;

@@ -135,6 +135,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             token: Uuid::nil(),
             lease: Duration::ZERO,
             cutoff: self.cutoff,
+            is_unprobed: false,
         };
         let hand_out = HandOutInOrder { next, held_up };
         let handed_out = with_session!(self.connection, "fanning out messages", |session| {

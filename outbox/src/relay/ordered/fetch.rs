@@ -15,6 +15,7 @@ use crate::{
     lease::Lease,
     lifecycle::Reclaim,
     relay::{
+        Mode,
         activity::Task,
         connection::{Connection, with_session},
         counts::add,
@@ -41,6 +42,17 @@ pub(super) struct Room {
     filling: usize,
 }
 
+/// What a claim reads from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// Lanes in which a probe found rows.
+    Lanes,
+    /// Lanes for which publishers announced rows, or in which an earlier claim left some.
+    UnprobedLanes,
+    /// The queues of blocked keys.
+    Lines,
+}
+
 /// What a claim returned.
 #[derive(Debug, Default)]
 pub(super) struct Claimed {
@@ -55,6 +67,14 @@ pub(super) struct OfLane {
     pub(super) rows: usize,
     /// One of the rows may be a poison message.
     is_careful: bool,
+}
+
+/// The result of a turn of a topic's due lanes.
+#[derive(Debug)]
+pub(super) struct Turn {
+    step: Step,
+    /// One of the lanes returned no rows.
+    pub(super) has_empty_lane: bool,
 }
 
 pub(super) fn number_of(rows: usize) -> u32 {
@@ -78,13 +98,17 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         if self.topics[topic].is_paused || hand.ending().is_some() {
             return Ok(round);
         }
+        let source = match probes {
+            true => Source::Lanes,
+            false => Source::UnprobedLanes,
+        };
         let lines = hand.due(&self.run.in_flight, Instant::now());
         self.waits |= lines.is_busy;
         if let Some(at) = lines.next {
             round = round.and(Step::until(at));
         }
         if self.topics[topic].lanes_go_first {
-            round = round.and(self.claim_lanes(topic).await?);
+            round = round.and(self.claim_lanes(topic, source).await?.step);
             // If the lanes found no room, keep the next room for them, unless rows of their own are using it.
             let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
             let is_scarce = lines.is_busy || served.availability.is_unavailable();
@@ -93,7 +117,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             }
         } else {
             round = round.and(self.claim_blocked(topic, lines.keys).await?);
-            round = round.and(self.claim_lanes(topic).await?);
+            round = round.and(self.claim_lanes(topic, source).await?.step);
         }
         if !probes && self.topics[topic].due.is_empty() {
             // The claims may have stopped at rows without a lane, which only a probe finds.
@@ -107,7 +131,11 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
     }
 
     /// Claims from the lanes that have due rows. Lanes for which there is no room are tried before the others next time.
-    async fn claim_lanes(&mut self, topic: usize) -> Result<Step, Error> {
+    pub(super) async fn claim_lanes(
+        &mut self,
+        topic: usize,
+        source: Source,
+    ) -> Result<Turn, Error> {
         let known = &mut self.topics[topic];
         // A locked row stalls the whole claim. After a failure, claim one lane at a time, so that the row does not keep stalling all
         // lanes.
@@ -120,7 +148,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         let mut due = std::mem::take(&mut known.due);
         due.retain(|number| known.lanes[*number] == Lane::Held);
         known.lanes_go_first &= !due.is_empty();
-        let mut round = Step::Idle(None);
+        let (mut round, mut has_empty_lane, sent) = (Step::Idle(None), false, Instant::now());
         let (mut careful, mut next, mut last) = (Vec::new(), Vec::new(), Vec::new());
         for lanes in due.chunks(at_once) {
             let Some(room) = self.room_for(topic, lanes, false) else {
@@ -137,7 +165,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                 limit: number_of(*limit),
             });
             let claimed = self
-                .claim(topic, places.collect(), &room, false)
+                .claim(topic, places.collect(), &room, source)
                 .await?
                 .lanes;
             self.topics[topic].lanes_go_first = false;
@@ -153,7 +181,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
                     }
                     // The lane may have more rows.
                     lane if lane.rows >= limit || all >= room.limit => last.push(*number),
-                    _ => {}
+                    lane => has_empty_lane |= lane.rows == 0,
                 }
             }
             if all > 0 {
@@ -162,7 +190,19 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         }
         let known = &mut self.topics[topic];
         (known.due, known.is_refused) = ([careful, next, last].concat(), false);
-        Ok(round)
+        if !known.due.is_empty() {
+            self.cooldown.left_behind();
+        }
+        // A fan-out does not cool down, because its copies would then wait twice.
+        if round == Step::Again && self.run.mode == Mode::Serve && known.readers == Readers::One {
+            let is_notified = self.is_notified || self.run.wake.lanes.is_notified();
+            self.cooldown.claimed(Instant::now(), is_notified);
+            self.cooldown.emptied(sent, Instant::now());
+        }
+        Ok(Turn {
+            step: round,
+            has_empty_lane,
+        })
     }
 
     /// Returns how many rows to claim from each of these lanes, or from keys' queues in them. Returns `None` if there is no room.
@@ -243,8 +283,9 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         topic: usize,
         places: Vec<Place>,
         room: &Room,
-        from_line: bool,
+        source: Source,
     ) -> Result<Claimed, Error> {
+        let from_line = source == Source::Lines;
         if self.topics[topic].readers == Readers::Several {
             return self.hand_out(topic, places, from_line).await;
         }
@@ -262,6 +303,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             token: Uuid::new_v4(),
             lease: self.run.setup.config.lease,
             cutoff: self.cutoff,
+            is_unprobed: source == Source::UnprobedLanes,
         };
         let sent = Instant::now();
         let rows = with_session!(self.connection, "claiming messages", |session| session
@@ -269,6 +311,10 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         add(&self.run.counters.claimed, rows.len());
         if !rows.is_empty() {
             self.run.activity.claimed(Task::HoldingLanes);
+            if from_line {
+                // The keys' queues may have more rows.
+                self.cooldown.left_behind();
+            }
         }
         let mut claimed = Claimed::default();
         let mut last = [None; LANES];

@@ -4,6 +4,7 @@
 //! holder's leases have expired, and makes the rows that were left claimed pending again. Whenever the relay cannot be sure of a
 //! topic's state, for example after it lost a lease or a lane, it *restarts* the topic by restoring all of its lanes in the same way.
 
+mod announced;
 mod blocked;
 pub(super) mod deliver;
 mod fan_out;
@@ -17,7 +18,7 @@ pub(super) mod warnings;
 mod watermark;
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     ops::ControlFlow,
     sync::Arc,
     time::{Duration, Instant},
@@ -43,6 +44,7 @@ use crate::{
         activity::Task,
         backoff::random,
         connection::Connection,
+        cooldown::Cooldown,
         deliver::side_by_side::SideBySide,
         health::Operation,
         polling::{Idled, Poller, Step},
@@ -103,7 +105,9 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
         keys: SideBySide::new(&run.deliveries),
         kept_at: Instant::now(),
         cutoff: None,
-        are_lanes_left: false,
+        cooldown: Cooldown::of(&run.setup),
+        is_notified: false,
+        announced: None,
         waits: false,
         is_held_back: false,
         had_turn: true,
@@ -132,8 +136,11 @@ struct Holder<'r, S: 'static> {
     kept_at: Instant,
     /// A drain claims only rows that were due at this time, by the database's clock.
     cutoff: Option<DbTime>,
-    /// Another relay has announced that it released lanes.
-    are_lanes_left: bool,
+    cooldown: Cooldown,
+    /// A publisher sent a notification before this round.
+    is_notified: bool,
+    /// The lanes from which the next step claims instead of running a full round, and the time at which a full round is due.
+    announced: Option<(BTreeSet<(usize, usize)>, Instant)>,
     /// Some work can continue only after in-flight rows have been settled.
     waits: bool,
     /// A handler's limits currently prevent more rows from starting.
@@ -208,8 +215,26 @@ impl<S: Send + Sync + 'static> Poller for Holder<'_, S> {
     const OPERATION: Operation = Operation::ClaimingInOrder;
 
     async fn step(&mut self) -> Result<Step, Error> {
+        if let Some(until) = self.cooldown.take() {
+            // The lanes have to be renewed in time, however long `max_delay` is.
+            let until = until.min(self.kept_at + self.hold / 3);
+            let over = tokio::time::sleep_until(until.into());
+            if self.run.stop.run_until_cancelled(over).await.is_none() {
+                return Ok(Step::Again);
+            }
+        }
         self.room().await;
-        self.round().await.map(Step::worked)
+        let step = match self.announced.take() {
+            Some((lanes, full_round_at)) if Instant::now() < full_round_at => {
+                self.claim_announced(lanes, full_round_at).await
+            }
+            _ => self.round().await,
+        };
+        self.is_notified = false;
+        if self.waits || self.is_held_back {
+            self.cooldown.left_behind();
+        }
+        step.map(Step::worked)
     }
 
     async fn idle(&mut self, next: Option<Duration>) -> Idled {
@@ -283,7 +308,8 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         self.had_turn = self.run.setup.has_turn();
         self.is_held_back = false;
         let mut round = Step::Idle(None);
-        let are_lanes_left = std::mem::take(&mut self.are_lanes_left);
+        let are_lanes_left = self.run.wake.take_lanes_left();
+        self.is_notified |= self.run.wake.lanes.take_notified();
         for topic in 0..self.topics.len() {
             self.begin_anew(topic);
             let is_due = |at: &Instant| at.elapsed() >= self.poll;
@@ -329,6 +355,7 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
             known.in_vain.retain(|_, at| at.elapsed() < self.poll);
         }
         let wait = next.map_or(self.poll, |next| next.min(self.poll));
+        let until = Instant::now() + self.cooldown.idle_wait(wait, Instant::now());
         let run = self.run;
         let waits = std::mem::take(&mut self.waits)
             || (run.mode == Mode::Drain && !self.is_held_back)
@@ -346,8 +373,12 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         tokio::select! {
             () = run.stop.cancelled() => {}
             () = run.setup.next_turn(), if !self.had_turn => {}
-            () = tokio::time::sleep(wait) => {}
-            are_left = run.wake.lanes() => self.are_lanes_left = are_left,
+            () = tokio::time::sleep_until(until.into()) => {}
+            reasons = run.wake.lanes.next() => {
+                self.is_notified = reasons.is_notified;
+                let is_enough = !(reasons.look || waits || self.is_held_back);
+                self.announced = is_enough.then_some((reasons.announced, until));
+            }
             () = left => {}
             () = run.gate.stalled.notified() => {}
             () = committed(run, &mut self.connection) => {}

@@ -21,7 +21,10 @@ use crate::{
         backoff::Backoff,
         connection::{Connection, with_session, within},
         health::Operation,
-        wake::notify_gate::{self, WakeCounter},
+        wake::{
+            audience::Audience,
+            notify_gate::{self, WakeCounter},
+        },
     },
     store::{Listener, ListenerFactory, Notification},
 };
@@ -40,6 +43,7 @@ pub(crate) async fn run<S: Send + Sync + 'static>(
         listeners: &*listeners,
         heartbeat: config.heartbeat(),
         timeout: config.store_timeout,
+        audience: Audience::of(&run.setup),
         run: &run,
     };
     let _ = done.run_until_cancelled(listening.serve()).await;
@@ -49,6 +53,7 @@ struct ListenerTask<'a, S: 'static> {
     listeners: &'a dyn ListenerFactory,
     heartbeat: Duration,
     timeout: Duration,
+    audience: Audience,
     run: &'a Arc<Run<S>>,
 }
 
@@ -125,7 +130,10 @@ impl<S: Send + Sync + 'static> ListenerTask<'_, S> {
                 match listener.next().await? {
                     Notification::Test(heard) if heard == test => return Ok(true),
                     Notification::Lost => return Ok(false),
-                    Notification::Test(_) | Notification::Published | Notification::Look => {}
+                    Notification::Test(_)
+                    | Notification::Published(_)
+                    | Notification::Poll
+                    | Notification::Look => {}
                 }
             }
         };
@@ -179,10 +187,14 @@ impl<S: Send + Sync + 'static> ListenerTask<'_, S> {
                 beat_at = Instant::now() + self.heartbeat;
             }
             match tokio::time::timeout_at(beat_at.into(), listener.next()).await {
-                Ok(Ok(Notification::Published)) => {
+                Ok(Ok(Notification::Published(announced))) => {
                     received.add();
-                    self.run.wake.published();
+                    match announced {
+                        Some(announced) => self.audience.tell(&self.run.wake, announced),
+                        None => self.run.wake.published(),
+                    }
                 }
+                Ok(Ok(Notification::Poll)) => self.run.wake.look(),
                 Ok(Ok(Notification::Look)) => self.run.wake.asked(),
                 Ok(Ok(Notification::Test(_))) | Err(_) => {}
                 Ok(Ok(Notification::Lost)) => return Ended::Lost(None),

@@ -1,9 +1,11 @@
-//! Signals to the claiming task that there may be messages. Correctness relies on polling; signals only reduce latency.
+//! Signals to the tasks of a relay that there may be messages. Correctness relies on polling; signals only reduce latency.
 
+mod audience;
 pub(super) mod in_process;
 pub(super) mod listener;
 mod notify_gate;
 pub(super) mod poll;
+mod signal;
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -12,44 +14,41 @@ use std::{
 
 use tokio::sync::{Notify, watch};
 
+pub(super) use self::signal::Reasons;
+use self::signal::Signal;
+
 #[derive(Debug, Default)]
 pub(super) struct Wake {
-    told: Notify,
-    /// Like `told`, but wakes the task that claims from lanes.
-    lanes: Notify,
-    /// Like `told`, but wakes the fan-out task.
+    /// Wakes the claiming task. Rows are announced by the index of their route.
+    pub(super) claims: Signal<usize>,
+    /// Wakes the task that claims from lanes. Rows are announced by the indexes of their ordered topic and their lane.
+    pub(super) lanes: Signal<(usize, usize)>,
+    /// Wakes the fan-out task.
     subscribers: Notify,
     /// Whether another relay may have released lanes.
     lanes_left: AtomicBool,
-    published: AtomicBool,
     /// When the earliest retry that this relay scheduled is due.
     retry: watch::Sender<Option<Instant>>,
 }
 
-/// Why the claiming task was woken.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Woken {
-    /// A message was published, and all listening relays were notified.
-    Published,
-    /// Messages may have been published without a notification.
-    Look,
-}
-
 impl Wake {
+    /// Signals a notification that does not say where its rows are.
     pub(super) fn published(&self) {
-        self.published.store(true, Ordering::Release);
-        self.look();
+        self.claims.published();
+        self.lanes.published();
+        self.subscribers.notify_one();
     }
 
+    /// Signals that messages may have been published without a notification.
     pub(super) fn look(&self) {
-        self.told.notify_one();
-        self.lanes.notify_one();
+        self.claims.look();
+        self.lanes.look();
         self.subscribers.notify_one();
     }
 
     /// Signals that a fan-out has created copies for subscribers.
     pub(super) fn handed_out(&self) {
-        self.told.notify_one();
+        self.claims.look();
     }
 
     /// Waits until there may be messages to fan out. Safe to cancel.
@@ -63,19 +62,9 @@ impl Wake {
         self.look();
     }
 
-    /// Waits until there may be messages in lanes. Returns whether another relay may have released lanes. Safe to cancel.
-    pub(super) async fn lanes(&self) -> bool {
-        self.lanes.notified().await;
+    /// Returns whether another relay may have released lanes since the last call.
+    pub(super) fn take_lanes_left(&self) -> bool {
         self.lanes_left.swap(false, Ordering::AcqRel)
-    }
-
-    /// Waits for a signal to the claiming task, and returns its reason. Safe to cancel.
-    pub(super) async fn woken(&self) -> Woken {
-        self.told.notified().await;
-        match self.published.swap(false, Ordering::AcqRel) {
-            true => Woken::Published,
-            false => Woken::Look,
-        }
     }
 
     /// Notes that a retry which this relay has just recorded is due after `delay`.

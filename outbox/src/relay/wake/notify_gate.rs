@@ -1,9 +1,9 @@
-//! Turns NOTIFY on only while a relay is idle.
+//! Keeps NOTIFY on while it is cheap, and rations it under heavy load.
 //!
 //! Postgres serializes the commits of all transactions that contain a NOTIFY. To limit that cost, one of the listening relays
-//! acts as the notify leader. It asks publishers for one notification, turns notifications off for a cooldown, and then makes all
-//! relays poll for the messages that were published in the meantime. Under heavy load, few transactions contain a NOTIFY, but a
-//! single message on a quiet system is still noticed immediately.
+//! acts as the notify leader. It leaves notifications on until they become too frequent, or until commits begin to wait for each
+//! other. From then on it asks publishers for one notification, turns notifications off for a cooldown, and makes all relays poll for
+//! the messages that were published in the meantime. It repeats that until the load has dropped.
 
 use std::{
     convert::Infallible,
@@ -12,7 +12,7 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use crate::{
     Error,
@@ -30,9 +30,16 @@ const LONGEST_COOLDOWN: Duration = Duration::from_millis(100);
 /// skips it under heavy load.
 const PUBLISHERS_TIMEOUT: Duration = Duration::from_millis(10);
 
-/// The delay before turning notifications off after a single message, so that its claim runs first. Turning them off is not
-/// urgent then, and would compete with the claim for a database CPU.
-const AFTER_CLAIM: Duration = Duration::from_millis(1);
+/// The shortest average time between notifications at which they stay on. At higher rates, a relay that polls every few milliseconds
+/// sends fewer claims than there are messages.
+const LEAST_SPACING: Duration = Duration::from_millis(4);
+
+/// How many notifications may come closer together than `LEAST_SPACING`. Random arrivals at half of that rate rarely exceed it.
+const BURST: u32 = 16;
+
+/// The leader checks for waiting commits when both this time has passed and this many notifications have arrived. With slow commits,
+/// the queue itself keeps the rate of notifications low.
+const QUEUE_CHECK: (Duration, u32) = (Duration::from_millis(250), 8);
 
 /// A notification that arrives within this time counts as immediate.
 const AT_ONCE: Duration = Duration::from_millis(5);
@@ -45,11 +52,12 @@ pub(super) async fn run(
     wake: &Wake,
     received: &WakeCounter,
 ) -> Error {
-    let leader = NotifyLeader {
+    let mut leader = NotifyLeader {
         heartbeat,
         timeout,
         wake,
         received,
+        checked_at: None,
     };
     match leader.lead(listeners).await {
         Ok(never) => match never {},
@@ -62,15 +70,17 @@ struct NotifyLeader<'a> {
     timeout: Duration,
     wake: &'a Wake,
     received: &'a WakeCounter,
+    /// When the leader last checked for waiting commits.
+    checked_at: Option<Instant>,
 }
 
 impl NotifyLeader<'_> {
-    async fn lead(&self, listeners: &dyn ListenerFactory) -> Result<Infallible, Error> {
+    async fn lead(&mut self, listeners: &dyn ListenerFactory) -> Result<Infallible, Error> {
         let open = listeners.notify_gate(3 * self.heartbeat);
         let mut gate = self.answered(open).await?;
         let mut cooldown = NOTIFY_COOLDOWN;
         loop {
-            let least = match self.ask_for_one(&mut *gate, cooldown).await? {
+            let least = match self.turn_on(&mut *gate, cooldown).await? {
                 true => NOTIFY_COOLDOWN,
                 false => cooldown * 2,
             };
@@ -81,38 +91,81 @@ impl NotifyLeader<'_> {
         }
     }
 
-    /// Turns notifications on, waits for one, and turns them off again. `cooldown` is the cooldown that has just ended. Returns
-    /// false, without waiting, if a publisher that did not notify still has an open transaction.
-    async fn ask_for_one(
-        &self,
+    /// Turns notifications on, and off again when they cost too much. `cooldown` is the cooldown that has just ended. Returns false,
+    /// without waiting, if a publisher that did not notify still has an open transaction.
+    async fn turn_on(
+        &mut self,
         gate: &mut dyn NotifyGate,
         cooldown: Duration,
     ) -> Result<bool, Error> {
-        let enabled = match cooldown < LONGEST_COOLDOWN {
-            true => gate.enable_within(PUBLISHERS_TIMEOUT),
-            false => gate.enable(),
+        let was_crowded = cooldown >= LONGEST_COOLDOWN;
+        let enabled = match was_crowded {
+            false => gate.enable_within(PUBLISHERS_TIMEOUT),
+            true => gate.enable(),
         };
         if !self.answered(enabled).await? {
             self.answered(gate.notify_all()).await?;
             return Ok(false);
         }
         self.received.forget_last();
-        // The publishers that did not notify have committed, so this relay polls. If the next notification arrives immediately,
-        // it makes the other relays poll too.
+        // The publishers that did not notify have committed, so all relays have to poll.
         self.wake.look();
         let next = tokio::time::timeout(AT_ONCE, self.received.next());
-        if next.await.is_err() {
+        if next.await.is_ok() {
+            // In this order, because `notify_all` has to wait for the commits that notify.
+            self.answered(gate.disable()).await?;
             self.answered(gate.notify_all()).await?;
-            while tokio::time::timeout(self.heartbeat, self.received.next())
-                .await
-                .is_err()
-            {
-                self.answered(gate.ping()).await?;
-            }
-            tokio::time::sleep(AFTER_CLAIM).await;
+            return Ok(true);
+        }
+        self.answered(gate.notify_all()).await?;
+        let mut pinged_at = Instant::now();
+        match was_crowded {
+            // Slow commits may have delayed the next notification, so the load has not necessarily dropped.
+            true => self.next(gate, &mut pinged_at).await?,
+            false => self.stay_on(gate, &mut pinged_at).await?,
         }
         self.answered(gate.disable()).await?;
         Ok(true)
+    }
+
+    /// Returns when notifications have become too frequent, or when commits wait for each other.
+    async fn stay_on(
+        &mut self,
+        gate: &mut dyn NotifyGate,
+        pinged_at: &mut Instant,
+    ) -> Result<(), Error> {
+        let (interval, notifications) = QUEUE_CHECK;
+        // When the notifications so far would have ended if they had kept to `LEAST_SPACING`.
+        let (mut spaced_until, mut unchecked) = (Instant::now(), 0);
+        loop {
+            self.next(gate, pinged_at).await?;
+            let (now, received) = (Instant::now(), self.received.take());
+            spaced_until = spaced_until.max(now) + LEAST_SPACING * received;
+            if spaced_until > now + LEAST_SPACING * BURST {
+                return Ok(());
+            }
+            unchecked += received;
+            if unchecked >= notifications && self.checked_at.is_none_or(|at| now >= at + interval) {
+                if self.answered(gate.has_queue()).await? {
+                    return Ok(());
+                }
+                (unchecked, self.checked_at, *pinged_at) = (0, Some(now), now);
+            }
+        }
+    }
+
+    /// Waits for a notification. Meanwhile pings the gate, because the server ends a session that sends nothing.
+    async fn next(&self, gate: &mut dyn NotifyGate, pinged_at: &mut Instant) -> Result<(), Error> {
+        loop {
+            if pinged_at.elapsed() >= self.heartbeat {
+                self.answered(gate.ping()).await?;
+                *pinged_at = Instant::now();
+            }
+            let next = tokio::time::timeout_at(*pinged_at + self.heartbeat, self.received.next());
+            if next.await.is_ok() {
+                return Ok(());
+            }
+        }
     }
 
     async fn answered<T>(
@@ -162,7 +215,7 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use async_trait::async_trait;
-    use tokio::time::{Instant, sleep, timeout};
+    use tokio::time::{sleep, timeout};
 
     use super::*;
     use crate::store::Listener;
@@ -172,6 +225,8 @@ mod tests {
     struct Recording {
         enabled: Arc<Mutex<Vec<Instant>>>,
         is_enabled: Arc<Notify>,
+        is_disabled: Arc<Notify>,
+        has_queue: bool,
     }
 
     #[async_trait]
@@ -204,7 +259,12 @@ mod tests {
             Ok(())
         }
 
+        async fn has_queue(&mut self) -> Result<bool, Error> {
+            Ok(self.has_queue)
+        }
+
         async fn disable(&mut self) -> Result<(), Error> {
+            self.is_disabled.notify_one();
             Ok(())
         }
 
@@ -213,10 +273,41 @@ mod tests {
         }
     }
 
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    /// Returns how many notifications arrive, `spacing` milliseconds apart, until they are turned off. Stops at 1,000.
+    async fn allowed(spacing: u64, has_queue: bool) -> u32 {
+        let gate = Recording {
+            has_queue,
+            ..Recording::default()
+        };
+        let (wake, received, mut sent) = (Wake::default(), WakeCounter::default(), 0);
+        let publishers = async {
+            sleep(2 * AT_ONCE).await;
+            while sent < 1_000 {
+                received.add();
+                sent += 1;
+                sleep(Duration::from_millis(spacing)).await;
+            }
+        };
+        tokio::select! {
+            error = run(&gate, MINUTE, MINUTE, &wake, &received) => panic!("{error}"),
+            () = gate.is_disabled.notified() => {}
+            () = publishers => {}
+        }
+        sent
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn notifications_stay_on_until_they_are_frequent_or_commits_queue() {
+        assert_eq!(allowed(5, false).await, 1_000);
+        assert_eq!(allowed(1, false).await, 22);
+        assert_eq!(allowed(5, true).await, 8);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn each_notification_adds_ten_milliseconds_of_cooldown_up_to_a_hundred() {
         const ANSWER: Duration = Duration::from_millis(1);
-        const MINUTE: Duration = Duration::from_secs(60);
         let (gate, wake, received) = (
             Recording::default(),
             Wake::default(),

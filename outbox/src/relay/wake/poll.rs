@@ -5,7 +5,7 @@ use std::time::Instant;
 use crate::relay::{
     Run,
     connection::{Connection, with_session},
-    wake::Woken,
+    wake::Reasons,
 };
 
 /// Waits until the time `until`, or until the store detects a commit, a handler's limits let one of the `held_back` routes start
@@ -15,10 +15,10 @@ pub(crate) async fn idle<S: Send + Sync + 'static>(
     connection: &mut Connection,
     held_back: &[usize],
     until: Instant,
-) -> Option<Woken> {
+) -> Option<Reasons<usize>> {
     tokio::select! {
         () = run.stop.cancelled() => None,
-        () = freed(run, held_back) => None,
+        () = freed(run, held_back), if !held_back.is_empty() => None,
         () = run.wake.retry() => None,
         woken = noticed(run, connection, until) => woken,
     }
@@ -65,9 +65,9 @@ async fn noticed<S: Send + Sync + 'static>(
     run: &Run<S>,
     connection: &mut Connection,
     until: Instant,
-) -> Option<Woken> {
+) -> Option<Reasons<usize>> {
     let Some(interval) = run.setup.store.watch_interval() else {
-        let woken = tokio::time::timeout_at(until.into(), run.wake.woken());
+        let woken = tokio::time::timeout_at(until.into(), run.wake.claims.next());
         return woken.await.ok();
     };
     while Instant::now() < until {
@@ -82,7 +82,7 @@ async fn noticed<S: Send + Sync + 'static>(
         tokio::select! {
             () = tokio::time::sleep_until(wait.into()) => {}
             // The store does not detect a commit that another task made on the same connection.
-            woken = run.wake.woken(), if run.setup.one_of_many.is_some() => return Some(woken),
+            woken = run.wake.claims.next(), if run.setup.one_of_many.is_some() => return Some(woken),
         }
     }
     None

@@ -75,7 +75,8 @@ impl Claims for Connected {
             .bind(claim.token)
             .bind(claim.relay)
             .bind(micros(claim.lease))
-            .bind(claim.gives_way.then(locks));
+            .bind(claim.gives_way.then(locks))
+            .bind(claim.is_unprobed);
         let mut rows = Vec::<Claimed>::with_capacity(claim.limit as usize);
         self.run_for_each(query, |row| {
             let claimed_at = rows

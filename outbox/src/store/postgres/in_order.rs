@@ -64,7 +64,7 @@ impl Statements {
     }
 }
 
-/// Binds the first sixteen parameters of a statement that takes the next rows from lanes.
+/// Binds the first seventeen parameters of a statement that takes the next rows from lanes.
 pub(super) fn next(outbox: &Prepared, sql: &Arc<str>, claim: &OrderedClaim) -> Query {
     let places = &claim.places;
     let Hand {
@@ -91,6 +91,7 @@ pub(super) fn next(outbox: &Prepared, sql: &Arc<str>, claim: &OrderedClaim) -> Q
         .bind(column(of_places, |rows| number(rows.start + 1)))
         .bind(column(of_places, |rows| number(rows.end)))
         .bind(micros(claim.lease))
+        .bind(claim.is_unprobed)
 }
 
 /// The index of the column with a claimed row's fencing token.

@@ -211,6 +211,10 @@ impl Store for Postgres {
         Ok(Box::new(session))
     }
 
+    fn has_unprobed_claims(&self) -> bool {
+        true
+    }
+
     fn watch_interval(&self) -> Option<Duration> {
         None
     }

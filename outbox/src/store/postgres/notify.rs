@@ -10,7 +10,7 @@ use sqlx::{
 use uuid::Uuid;
 
 use super::{
-    super::{Listener, ListenerFactory, Notification, NotifyGate, is_retryable},
+    super::{Announcement, Listener, ListenerFactory, Notification, NotifyGate, is_retryable},
     servers::Servers,
     signals::{LOOK, Signals},
 };
@@ -18,6 +18,9 @@ use crate::{Error, error::Context as _};
 
 const LISTENING: &str = "listening for messages";
 const GATING: &str = "telling publishers whether to notify";
+
+/// The payload with which the notify leader makes all relays poll.
+const POLL: &str = "poll";
 
 /// Opens the listener and notify gate connections of one outbox.
 pub(super) struct Listeners {
@@ -122,8 +125,9 @@ impl Listener for SessionListener {
             match self.listener.try_recv().await.context(LISTENING)? {
                 None => return Ok(Notification::Lost),
                 Some(note) if note.payload() == LOOK => return Ok(Notification::Look),
+                Some(note) if note.payload() == POLL => return Ok(Notification::Poll),
                 Some(note) => match note.payload().strip_prefix("test ") {
-                    None => return Ok(Notification::Published),
+                    None => return Ok(Notification::Published(Announcement::read(note.payload()))),
                     Some(test) => {
                         // Ignore a test payload that is not a UUID: no relay sent it.
                         if let Ok(test) = test.parse() {
@@ -156,7 +160,7 @@ struct SessionGate {
 
 impl SessionGate {
     async fn run(&mut self, sql: String) -> Result<(), sqlx::Error> {
-        let query = sqlx::query(AssertSqlSafe(sql)).persistent(false);
+        let query = sqlx::query(AssertSqlSafe(sql));
         query.execute(&mut self.connection).await.map(drop)
     }
 }
@@ -192,8 +196,19 @@ impl NotifyGate for SessionGate {
     }
 
     async fn notify_all(&mut self) -> Result<(), Error> {
-        let notify = format!("SELECT pg_notify('{}', '{LOOK}')", self.signals.channel());
+        let notify = format!("SELECT pg_notify('{}', '{POLL}')", self.signals.channel());
         self.run(notify).await.context(GATING)
+    }
+
+    async fn has_queue(&mut self) -> Result<bool, Error> {
+        // Notifying commits take a lock on "database 0". Every role may read `pg_locks`.
+        sqlx::query_scalar(
+            "SELECT EXISTS (SELECT FROM pg_locks \
+             WHERE locktype = 'object' AND classid = 'pg_database'::regclass AND objid = 0 AND NOT granted)",
+        )
+        .fetch_one(&mut self.connection)
+        .await
+        .context(GATING)
     }
 
     async fn disable(&mut self) -> Result<(), Error> {

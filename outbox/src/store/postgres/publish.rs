@@ -114,11 +114,16 @@ struct Inserts<'a> {
 }
 
 impl Inserts<'_> {
-    fn query(&self, statement: impl Fn(&Statements) -> &Notifying) -> Query {
-        super::query(
-            self.outbox,
-            statement(&self.outbox.postgres().publish).of(self.outbox),
-        )
+    /// Returns the query that inserts `rows` with this statement. `bind` binds the rows' values.
+    fn query(
+        &self,
+        statement: impl Fn(&Statements) -> &Notifying,
+        rows: &[&Envelope],
+        bind: impl FnOnce(Query) -> Query,
+    ) -> Query {
+        let statement = statement(&self.outbox.postgres().publish);
+        let query = bind(super::query(self.outbox, statement.of(self.outbox)));
+        statement.announce(self.outbox, query, rows)
     }
 
     /// Returns a cheaper statement for fresh rows, if all are due immediately and differ only in id, key, payload and lane.
@@ -143,25 +148,26 @@ impl Inserts<'_> {
         };
         let headers = first.headers.as_deref().map(Json);
         if let [row] = rows {
-            return (row.lane == 0 && row.expires.is_none()).then(|| {
-                shared(self.query(|sql| &sql.one_now).bind(row.id))
+            let bind = |query: Query| {
+                shared(query.bind(row.id))
                     .bind(row.key.as_deref())
                     .bind(Json(&row.payload))
                     .bind(headers)
-            });
+            };
+            return (row.lane == 0 && row.expires.is_none())
+                .then(|| self.query(|sql| &sql.one_now, rows, bind));
         }
         let (after_ms, on_expiry, _) = first.options();
-        let query = shared(
-            self.query(|sql| &sql.many_alike)
-                .bind(column(rows, |row| row.id)),
-        )
-        .bind(sparse(rows, |row| row.key.as_deref()))
-        .bind(column(rows, |row| Json(&row.payload)))
-        .bind(headers)
-        .bind(sparse(rows, |row| (row.lane != 0).then_some(row.lane)))
-        .bind(after_ms)
-        .bind(on_expiry);
-        Some(query)
+        let bind = |query: Query| {
+            shared(query.bind(column(rows, |row| row.id)))
+                .bind(sparse(rows, |row| row.key.as_deref()))
+                .bind(column(rows, |row| Json(&row.payload)))
+                .bind(headers)
+                .bind(sparse(rows, |row| (row.lane != 0).then_some(row.lane)))
+                .bind(after_ms)
+                .bind(on_expiry)
+        };
+        Some(self.query(|sql| &sql.many_alike, rows, bind))
     }
 }
 
@@ -169,12 +175,24 @@ impl Inserts<'_> {
 impl Writer for Inserts<'_> {
     async fn insert(&mut self, chunk: &[&Envelope]) -> Result<HashSet<Uuid>, Error> {
         let query = match chunk {
-            [row] => bind_one(self.query(|sql| &sql.one), row)
-                .bind(row.has_own_id)
-                .bind(row.dedup_window_ms),
-            rows => bind_many(self.query(|sql| &sql.many), rows)
-                .bind(column(rows, |row| row.has_own_id))
-                .bind(sparse(rows, |row| row.dedup_window_ms)),
+            [row] => self.query(
+                |sql| &sql.one,
+                chunk,
+                |query| {
+                    bind_one(query, row)
+                        .bind(row.has_own_id)
+                        .bind(row.dedup_window_ms)
+                },
+            ),
+            rows => self.query(
+                |sql| &sql.many,
+                rows,
+                |query| {
+                    bind_many(query, rows)
+                        .bind(column(rows, |row| row.has_own_id))
+                        .bind(sparse(rows, |row| row.dedup_window_ms))
+                },
+            ),
         };
         let rows = query.fetch_all(&mut *self.connection).await;
         let ids = rows.and_then(|rows| rows.iter().map(|row| row.id(0)).collect());
@@ -183,8 +201,8 @@ impl Writer for Inserts<'_> {
 
     async fn insert_fresh(&mut self, chunk: &[&Envelope]) -> Result<usize, Error> {
         let query = self.alike(chunk).unwrap_or_else(|| match chunk {
-            [row] => bind_one(self.query(|sql| &sql.one_fresh), row),
-            rows => bind_many(self.query(|sql| &sql.many_fresh), rows),
+            [row] => self.query(|sql| &sql.one_fresh, chunk, |query| bind_one(query, row)),
+            rows => self.query(|sql| &sql.many_fresh, rows, |query| bind_many(query, rows)),
         });
         let done = query.execute(&mut *self.connection).await;
         let rows = done.context("publishing")?.rows_affected();

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 pub(super) use super::super::wake::Signals;
-use super::{super::Prepared, Query};
+use super::{
+    super::{Announcement, Envelope, Prepared},
+    Query,
+};
 
 /// A statement that makes rows claimable, in a silent and a notifying variant. The notifying variant sends at most one NOTIFY, and
 /// none if it changed no rows. It also sends none if it gets the shared advisory lock, which means that no relay is waiting, and
@@ -14,6 +17,8 @@ use super::{super::Prepared, Query};
 pub(super) struct Notifying {
     silent: Arc<str>,
     notifying: Arc<str>,
+    /// Whether `notifying` takes the notification's payload as one more parameter.
+    has_payload: bool,
 }
 
 impl Notifying {
@@ -22,15 +27,17 @@ impl Notifying {
         Self {
             notifying: signals.notifying("id", &silent).into(),
             silent,
+            has_payload: false,
         }
     }
 
     /// For a statement that writes at most one row and ends with RETURNING. The notification is added to the RETURNING list, which
     /// is evaluated only if a row was written. This is cheaper for the publisher than a join.
     pub(super) fn one_row(silent: Arc<str>, signals: Signals) -> Self {
-        let notifying = format!("{silent}, {}", signals.notify());
+        let notifying = format!("{silent}, {}", with_payload(&silent, signals));
         Self {
             silent,
+            has_payload: true,
             notifying: notifying.into(),
         }
     }
@@ -43,6 +50,7 @@ impl Notifying {
             signals.notify()
         );
         Self {
+            has_payload: false,
             notifying: notifying.into(),
             silent,
         }
@@ -55,9 +63,10 @@ impl Notifying {
         let once = if is_many { "SELECT " } else { "" };
         let version = format!(
             ", $2, ({once}CASE WHEN {} IS NULL THEN $3 ELSE $3 END),",
-            signals.notify()
+            with_payload(&silent, signals)
         );
         Self {
+            has_payload: true,
             notifying: silent.replace(", $2, $3,", &version).into(),
             silent,
         }
@@ -69,6 +78,28 @@ impl Notifying {
             false => &self.silent,
         }
     }
+
+    /// Binds the last parameter of a statement that inserts these rows, if the statement has one for their announcement.
+    pub(super) fn announce(&self, outbox: &Prepared, query: Query, rows: &[&Envelope]) -> Query {
+        match self.has_payload && outbox.settings().wake {
+            true => query.bind(Announcement::payload(rows)),
+            false => query,
+        }
+    }
+}
+
+/// Returns the expression that notifies. Its payload is the parameter after the last one of `silent`.
+fn with_payload(silent: &str, signals: Signals) -> String {
+    // A table's name may contain a `$`, so quoted names are left out.
+    let unquoted = silent.split('"').step_by(2);
+    let numbers = unquoted
+        .flat_map(|text| text.split('$').skip(1))
+        .map(|text| {
+            let mut digits = text.split(|c: char| !c.is_ascii_digit());
+            digits.next().and_then(|it| it.parse::<u32>().ok())
+        });
+    let last = numbers.flatten().max().unwrap_or(0);
+    signals.notify_with(&format!("${}", last + 1))
 }
 
 /// Builds a statement that notifies all listeners of this outbox when its transaction commits.

@@ -21,4 +21,5 @@ mod settings;
 mod shutdown;
 mod stops;
 mod tenants;
+mod trickles;
 mod wakes;

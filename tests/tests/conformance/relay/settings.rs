@@ -43,6 +43,8 @@ async fn zero_and_absurd_values_are_refused(db: Db) {
         lease(Duration::MAX),
         poll_interval(Duration::ZERO),
         poll_interval(Duration::MAX),
+        max_delay(Duration::ZERO),
+        max_delay(Duration::MAX),
         handler_timeout(Duration::ZERO),
         handler_timeout(Duration::MAX),
         store_timeout(Duration::ZERO),

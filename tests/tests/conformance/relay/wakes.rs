@@ -1,8 +1,9 @@
-//! Publishers send notifications only while a relay is waiting, because a NOTIFY in every transaction would serialize all commits in
-//! the database. The relays here poll so rarely that a timely delivery cannot be the result of a poll.
+//! Publishers send notifications only while a relay is listening and the load is light, because a NOTIFY in every transaction
+//! serializes all commits in the database. The relays here poll so rarely that a timely delivery cannot be the result of a poll.
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use outbox::Outbox;
 use outbox_tests::{
     Db, Recorder, Server, eventually, on_every_database,
@@ -32,6 +33,7 @@ on_every_database! {
     direct: [
         a_lock_granted_too_late_asks_for_no_wakes,
         commits_that_take_long_carry_few_wakes,
+        notifications_stop_when_slow_commits_queue,
         a_listener_outlives_a_commit_that_others_wait_for,
         a_transaction_can_be_prepared_when_notifications_are_disabled,
     ]
@@ -42,7 +44,7 @@ const ARMED: &str = "SELECT count(*) FROM pg_locks \
     WHERE locktype = 'advisory' AND mode = 'ExclusiveLock' AND granted AND classid = x'6f757462'::int \
         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
 
-async fn armed(db: &Db) {
+pub(super) async fn armed(db: &Db) {
     eventually(LONG, || db.scalar(ARMED), |armed| *armed == 1).await;
 }
 
@@ -70,7 +72,7 @@ impl Overheard {
             .await
             .expect("answers");
         while let Some(heard) = self.0.next_buffered() {
-            wakes += usize::from(heard.payload().is_empty());
+            wakes += usize::from(heard.payload().is_empty() || heard.payload().starts_with("due "));
         }
         wakes
     }
@@ -110,12 +112,17 @@ async fn few_wakes_of_a_burst(db: &Db, overheard: &mut Overheard) {
     let mut bursts = Vec::new();
     for _ in 0..5 {
         let began = Instant::now();
-        for n in 0..COMMITS {
-            db.publish(&Task::named(&format!("one of many {n}"))).await;
-        }
+        // Several publishers, so that the rate is high enough on a slow machine.
+        let publisher = async |_| {
+            for n in 0..COMMITS / 3 {
+                db.publish(&Task::named(&format!("one of many {n}"))).await;
+            }
+        };
+        join_all((0..3).map(publisher)).await;
         let wakes = overheard.wakes().await;
-        // Notifications are off for 10 ms after each one, but a few more may be sent before publishers see that.
-        let most = began.elapsed().as_millis() as usize / 10 * 3 + 3;
+        // The first 20 or so show the load. From then on, notifications are off for 10 ms after each one, but a few more may be sent
+        // before publishers see that.
+        let most = began.elapsed().as_millis() as usize / 10 * 3 + 23;
         // On a busy machine, that bound can exceed the number of commits.
         if wakes <= most && wakes < COMMITS {
             return;
@@ -159,8 +166,22 @@ async fn a_lock_granted_too_late_asks_for_no_wakes(_: Db) {
 }
 
 async fn commits_that_take_long_carry_few_wakes(_: Db) {
-    // Simulates a disk that takes 4 ms to flush a write.
-    let server = Server::started_with(&["fsync=on", "commit_delay=4000", "commit_siblings=0"]);
+    let wakes = wakes_of_slow_commits("commit_delay=4000", 160).await;
+    assert!(
+        wakes <= 400,
+        "{wakes} of 1,920 commits waited for each other"
+    );
+}
+
+/// These commits are so slow that the rate of their notifications stays low.
+async fn notifications_stop_when_slow_commits_queue(_: Db) {
+    let wakes = wakes_of_slow_commits("commit_delay=20000", 40).await;
+    assert!(wakes <= 160, "{wakes} of 480 commits waited for each other");
+}
+
+/// Counts the notifications of twelve publishers that each commit `commits` times. `delay` simulates a disk that is slow to flush.
+async fn wakes_of_slow_commits(delay: &str, commits: u32) -> usize {
+    let server = Server::started_with(&["fsync=on", delay, "commit_siblings=0"]);
     let db = Db::on(&server).await;
     let relay =
         relay!(db, TASKS, Recorder::succeeding(); poll_interval(HARDLY_EVER), listener(db.url()));
@@ -175,7 +196,7 @@ async fn commits_that_take_long_carry_few_wakes(_: Db) {
     let publishers = (0..12).map(|publisher| {
         let pool = pool.clone();
         tokio::spawn(async move {
-            for n in 0..160 {
+            for n in 0..commits {
                 let mut tx = pool.begin().await.expect("begins");
                 let task = Task::named(&format!("{publisher} of twelve, {n}"));
                 task.publish(&mut tx).await.expect("publishes");
@@ -187,12 +208,9 @@ async fn commits_that_take_long_carry_few_wakes(_: Db) {
         publisher.await.expect("publishes");
     }
     let wakes = overheard.wakes().await;
-    assert!(
-        wakes <= 400,
-        "{wakes} of 1,920 commits waited for each other"
-    );
     crate::support::all_delivered(&db).await;
     relay.shutdown().await.expect("stops");
+    wakes
 }
 
 async fn a_listener_outlives_a_commit_that_others_wait_for(_: Db) {

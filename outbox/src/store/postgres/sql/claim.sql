@@ -49,6 +49,8 @@ ORDER BY route.n;
 --
 -- Concurrent claims have to scan past each other's locked rows. To limit their number, a claim with `gives_way` must get one of its
 -- route's four advisory locks. $12 is the second half of the lock keys, and the first halves spell "outd" to "outg".
+--
+-- $13 is true if no probe came before the claim. The claim then makes the probe's checks itself.
 UPDATE "public"."outbox" AS o
 SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $9, claimed_by = $10,
     leased_until = statement_timestamp() + $11 * interval '1 microsecond'
@@ -59,6 +61,13 @@ WHERE o.ctid = ANY(ARRAY(
             AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL
             AND available_at <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
             AND available_at >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + $8 * interval '1 microsecond')
+            AND (SELECT NOT $13 OR NOT (
+                EXISTS (SELECT FROM "public"."outbox_pauses" AS pause WHERE pause.topic IN ($1, '*') AND pause.subscriber IN ('', $2))
+                OR EXISTS (SELECT FROM "public"."outbox_outages" AS outage WHERE outage.until > statement_timestamp()
+                    AND outage.topic = $1 AND outage.subscriber = CASE $2 WHEN '(unnamed)' THEN '' ELSE $2 END)
+                OR $2 = '' AND EXISTS (SELECT FROM "public"."outbox_subscribers" AS s WHERE s.topic = $1)
+                OR EXISTS (SELECT FROM "public"."outbox_lanes" AS l
+                    WHERE (l.topic, l.subscriber) = ($1, $2) AND l.held_until > statement_timestamp())))
             AND (SELECT $12::int IS NULL
                 OR pg_try_advisory_xact_lock(1869968484, $12) OR pg_try_advisory_xact_lock(1869968485, $12)
                 OR pg_try_advisory_xact_lock(1869968486, $12) OR pg_try_advisory_xact_lock(1869968487, $12))

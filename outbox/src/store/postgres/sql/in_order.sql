@@ -59,6 +59,8 @@ ORDER BY scanned.n;
 -- A transaction that changes a lane's rows without holding the lane also changes `held_until`. These statements may still see the
 -- old rows in their snapshot. In that case `seen` and the locked row differ, and they return nothing.
 --
+-- $17 is true if no probe came before the statement. It then makes the probe's checks itself.
+--
 -- `bound` is the position before which rows may be taken. It is the current time, or the position of the earliest row that is in no
 -- lane yet, because that row may have the same key as any later row.
 , held AS MATERIALIZED (
@@ -69,6 +71,11 @@ ORDER BY scanned.n;
             AND l.held_until = (SELECT seen.held_until FROM "public"."outbox_lanes" AS seen
                 WHERE (seen.topic, seen.subscriber, seen.lane) = ($1, $2, l.lane))
         FOR NO KEY UPDATE) AS locked
+    WHERE NOT $17 OR NOT (
+        EXISTS (SELECT FROM "public"."outbox_pauses" WHERE topic IN ($1, '*') AND subscriber IN ('', $2))
+        OR EXISTS (SELECT FROM "public"."outbox_outages" WHERE until > statement_timestamp()
+            AND topic = $1 AND subscriber = CASE $2 WHEN '(unnamed)' THEN '' ELSE $2 END)
+        OR $2 = '' AND EXISTS (SELECT FROM "public"."outbox_subscribers" WHERE topic = $1))
 ), places AS MATERIALIZED (
     SELECT lane, blocked_key, most, timestamptz 'epoch' + watermark * interval '1 microsecond' AS watermark
     FROM unnest($3::smallint[], $4::bigint[], $5::bigint[], $6::bigint[]) AS asked (lane, blocked_key, most, watermark)
@@ -92,7 +99,7 @@ ORDER BY scanned.n;
 
 -- name: unwritten
 -- The fast path, which is enough for most claims: selects unwritten rows, from lanes only. A lane that has written rows to claim is
--- left to `merged`. $10 and $11 are the versions that the relay reads, and $17 lists the in-flight rows at or after the watermarks.
+-- left to `merged`. $10 and $11 are the versions that the relay reads, and $18 lists the in-flight rows at or after the watermarks.
 , found AS MATERIALIZED (
     SELECT places.lane, places.blocked_key, row.*
     FROM places, bound, LATERAL (
@@ -104,7 +111,7 @@ ORDER BY scanned.n;
         WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, places.lane)
             AND o.state = 'pending' AND o.fencing_token IS NOT NULL
             AND o.available_at >= places.watermark AND (o.available_at, o.seq, o.id) < (bound.available_at, bound.seq, bound.id)
-            AND o.id NOT IN (SELECT unnest($17::uuid[]))
+            AND o.id NOT IN (SELECT unnest($18::uuid[]))
         ORDER BY o.available_at, o.seq, o.id
         LIMIT places.most) AS row
     WHERE places.lane <> ALL(ARRAY(
@@ -192,11 +199,11 @@ SELECT NULL, NULL, NULL, NULL, NULL, NULL, statement_timestamp(), NULL, NULL,
 WHERE EXISTS (SELECT FROM taken);
 
 -- name: claim
--- Written rows are claimed with an UPDATE, which gives them the token $17. It waits for a locked row, because skipping the row would
+-- Written rows are claimed with an UPDATE, which gives them the token $18. It waits for a locked row, because skipping the row would
 -- let the next message of its key overtake it.
 , written AS (
     UPDATE "public"."outbox" AS o
-    SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $17, claimed_by = $7,
+    SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $18, claimed_by = $7,
         leased_until = statement_timestamp() + $16 * interval '1 microsecond', retry_at = NULL
     WHERE o.id = ANY(ARRAY(SELECT id FROM taken WHERE is_written))
         AND o.state || '' = 'pending' AND o.unsettled + 0 = 0

@@ -1,0 +1,110 @@
+//! Rounds that begin without a probe, because the relay knows which routes have rows.
+//!
+//! On Postgres, the claim of such a round checks pauses, outages, subscribers and lanes itself, and returns nothing if one of them
+//! applies. A probe follows every empty claim, so it finds the reason. Probes also continue at the poll interval, because only they find
+//! expired leases and delayed rows.
+
+use std::time::Instant;
+
+use super::{Claimer, Found, Step};
+use crate::relay::{Mode, wake::Reasons};
+
+/// What the claiming task needs to know in order to skip probes.
+#[derive(Debug, Default)]
+pub(super) struct Unprobed {
+    /// The current round began without a probe.
+    pub(super) is_current: bool,
+    /// Something calls for a probe: a claim was empty or full, or a notification was no announcement.
+    pub(super) needs_probe: bool,
+    /// When the next row is due or the next lease expires, according to the last probe.
+    pub(super) next: Option<Instant>,
+    /// Whether `next` covers all routes. A probe reports only the first row of each, so it does not if any row was due.
+    pub(super) knows_next: bool,
+    /// A publisher sent a notification before this round.
+    pub(super) is_notified: bool,
+    /// The task was woken for this round, and has taken the signal's reasons.
+    is_woken: bool,
+    /// How many rows the relay had claimed at the last notification.
+    claimed_when_notified: Option<u64>,
+}
+
+impl<S: Send + Sync + 'static> Claimer<'_, S> {
+    /// Prepares the round that follows a signal.
+    pub(super) fn woken(&mut self, reasons: Reasons<usize>) {
+        self.unprobed.is_woken = true;
+        self.unprobed.is_notified = reasons.is_notified;
+        // Every relay receives a notification, but only one gets the row. A relay that lost the previous race probes first, which is
+        // cheaper than an empty claim and a probe.
+        let claimed = self.run.counters.read().claimed;
+        let may_win = reasons.is_notified
+            && self.unprobed.claimed_when_notified.replace(claimed) != Some(claimed);
+        let routes = Vec::from_iter(reasons.announced);
+        if may_win && !reasons.look && self.begin_unprobed(&routes) {
+            // If an announced row is behind its watermark and another row is not, the claim is not empty.
+            return self.watermarks.request_reset_soon();
+        }
+        self.watermarks.request_reset();
+        if may_win && self.run.claims_unasked() && self.begin_unprobed(&[0]) {
+            // The notification may have been for a delayed row.
+            self.unprobed.needs_probe = true;
+        }
+    }
+
+    /// Waits for the cooldown after a round. A relay with a single route then claims from it without a probe.
+    pub(super) async fn cool_down(&mut self) {
+        let Some(until) = self.cooldown.take() else {
+            return;
+        };
+        let over = tokio::time::sleep_until(until.into());
+        let _ = self.run.stop.run_until_cancelled(over).await;
+        if self.run.claims_unasked() && self.begin_unprobed(&[0]) {
+            self.watermarks.request_reset_soon();
+        }
+    }
+
+    /// Records whether the round that begins now comes with a notification. Call it before the round's first statement.
+    pub(super) fn round_begins(&mut self) {
+        if !std::mem::take(&mut self.unprobed.is_woken) {
+            self.unprobed.is_notified = self.run.wake.claims.take_notified();
+        }
+    }
+
+    /// Starts a round with these routes. Returns false if the relay has to probe instead.
+    fn begin_unprobed(&mut self, routes: &[usize]) -> bool {
+        let (setup, now) = (&self.run.setup, Instant::now());
+        let is_plain = |route: &usize| {
+            let served = &setup.served[*route];
+            served.linger.is_zero()
+                && !served.availability.is_unavailable()
+                && !self.paused.withholds(*route)
+                && !self.refused.has(Found::Due(*route))
+        };
+        let may_skip = self.run.mode == Mode::Serve
+            && setup.store.has_unprobed_claims()
+            && setup.one_of_many.is_none()
+            && !self.unprobed.needs_probe
+            && self.unprobed.next.is_none_or(|next| now < next)
+            && self.probed_at.elapsed() < setup.config.poll_interval
+            && !self.full_scan_in().is_zero()
+            && self.held_back.is_empty()
+            && !self.isolation.waits()
+            && !self.isolation.holds()
+            && routes.iter().all(is_plain);
+        self.unprobed.is_current = may_skip && self.round.begin_with(routes);
+        if self.unprobed.is_current {
+            self.round_begins();
+        }
+        self.unprobed.is_current
+    }
+
+    /// Returns the step after the last turn of a round that began without a probe.
+    pub(super) fn unprobed_round_ends(&mut self) -> Step {
+        self.unprobed.is_current = false;
+        self.unprobed.needs_probe |= !self.held_back.is_empty();
+        if self.unprobed.needs_probe || !self.unprobed.knows_next || self.cooldown.is_pending() {
+            return Step::Again;
+        }
+        let poll = self.probed_at + self.run.setup.config.poll_interval;
+        Step::until(self.unprobed.next.map_or(poll, |next| next.min(poll)))
+    }
+}

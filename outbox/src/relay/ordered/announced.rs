@@ -1,0 +1,60 @@
+//! Claims from the lanes for which publishers have announced rows, without a probe.
+//!
+//! Such a claim checks pauses, outages and subscribers itself. Anything unusual, including an empty claim, is left to a full round.
+
+use std::{collections::BTreeSet, time::Instant};
+
+use super::{Holder, Lane, Step, fan_out::Readers, fetch::Source};
+use crate::Error;
+
+impl<S: Send + Sync + 'static> Holder<'_, S> {
+    /// Claims from these lanes, each given with its topic. `full_round_at` is when the last full round expected more work.
+    pub(super) async fn claim_announced(
+        &mut self,
+        lanes: BTreeSet<(usize, usize)>,
+        full_round_at: Instant,
+    ) -> Result<Step, Error> {
+        let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
+        self.run.before_claims(connection, cutoff).await?;
+        let lanes = Vec::from_iter(lanes);
+        for of_topic in lanes.chunk_by(|one, other| one.0 == other.0) {
+            let topic = of_topic[0].0;
+            let known = &self.topics[topic];
+            // The holders of the other lanes have received the same announcement.
+            let held = of_topic.iter().map(|(_, lane)| *lane);
+            let held: Vec<_> = held.filter(|it| known.lanes[*it] == Lane::Held).collect();
+            if held.is_empty() {
+                continue;
+            }
+            if !self.is_plain(topic) {
+                return Ok(Step::Again);
+            }
+            self.topics[topic].due = held;
+            let turn = self.claim_lanes(topic, Source::UnprobedLanes).await?;
+            if turn.has_empty_lane {
+                // The probe decides anew which lanes are due.
+                self.topics[topic].due.clear();
+            }
+            if turn.has_empty_lane || !self.topics[topic].due.is_empty() {
+                return Ok(Step::Again);
+            }
+        }
+        Ok(match self.cooldown.is_pending() {
+            true => Step::Again,
+            false => Step::until(full_round_at),
+        })
+    }
+
+    /// Whether the last probe found nothing that needs another one before the topic's next claim.
+    fn is_plain(&self, topic: usize) -> bool {
+        let known = &self.topics[topic];
+        let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
+        self.is_served(topic)
+            && known.readers == Readers::One
+            && known.due.is_empty()
+            && !(known.is_paused || known.careful || known.is_refused)
+            && self.run.hands[topic].ending().is_none()
+            && served.linger.is_zero()
+            && !served.availability.is_unavailable()
+    }
+}

@@ -1,0 +1,73 @@
+//! The signal that wakes one task, and the reasons that have accumulated for it.
+
+use std::{collections::BTreeSet, mem, sync::Mutex};
+
+use tokio::sync::Notify;
+
+use crate::relay::deliver::in_flight::locked;
+
+/// Wakes a task. `T` identifies a place for which rows can be announced.
+#[derive(Debug, Default)]
+pub(in crate::relay) struct Signal<T> {
+    notify: Notify,
+    reasons: Mutex<Reasons<T>>,
+}
+
+/// Why a task was woken.
+#[derive(Debug, Default)]
+pub(in crate::relay) struct Reasons<T> {
+    /// The places for which publishers have announced due rows.
+    pub(in crate::relay) announced: BTreeSet<T>,
+    /// There may be rows anywhere, so the task has to probe.
+    pub(in crate::relay) look: bool,
+    /// A publisher sent a notification, with or without an announcement.
+    pub(in crate::relay) is_notified: bool,
+}
+
+impl<T: Ord + Default> Signal<T> {
+    pub(super) fn announce(&self, place: T) {
+        self.add(|reasons| {
+            reasons.announced.insert(place);
+            reasons.is_notified = true;
+        });
+    }
+
+    /// Signals a notification that does not say where its rows are.
+    pub(super) fn published(&self) {
+        self.add(|reasons| (reasons.look, reasons.is_notified) = (true, true));
+    }
+
+    pub(in crate::relay) fn look(&self) {
+        self.add(|reasons| reasons.look = true);
+    }
+
+    fn add(&self, reason: impl FnOnce(&mut Reasons<T>)) {
+        reason(&mut locked(&self.reasons));
+        self.notify.notify_one();
+    }
+
+    /// Waits until there is a reason, and takes all reasons. Safe to cancel.
+    pub(in crate::relay) async fn next(&self) -> Reasons<T> {
+        loop {
+            self.notify.notified().await;
+            let reasons = mem::take(&mut *locked(&self.reasons));
+            if reasons.look || reasons.is_notified {
+                return reasons;
+            }
+        }
+    }
+
+    /// Returns whether a publisher has sent a notification since the last call, for a task that found work without waiting.
+    ///
+    /// The task has probably claimed the announced rows already. It still probes when it next becomes idle, because they may have been
+    /// behind its watermarks.
+    pub(in crate::relay) fn take_notified(&self) -> bool {
+        let mut reasons = locked(&self.reasons);
+        reasons.look |= !mem::take(&mut reasons.announced).is_empty();
+        mem::take(&mut reasons.is_notified)
+    }
+
+    pub(in crate::relay) fn is_notified(&self) -> bool {
+        locked(&self.reasons).is_notified
+    }
+}
