@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use sqlx::{Row as _, SqliteConnection};
 use uuid::Uuid;
@@ -16,13 +15,10 @@ use super::{
         sql::statements,
     },
     Connected, Query,
+    packed::{Packed, unpacked},
     values::{millis, of_route},
 };
-use crate::{
-    expiry::{OnExpiry, StoredExpiry},
-    lifecycle::Retry,
-    route::Route,
-};
+use crate::{lifecycle::Retry, route::Route};
 
 statements!("sql/claim.sql": now, probe, claim, claimed, claimed_at_once, expired, reclaim, dead_letter);
 
@@ -90,7 +86,8 @@ impl Claims for Connected {
         };
         tx.commit().await?;
         drop(held);
-        let mut rows = unpacked(text, now)?;
+        let packed: Vec<Packed<'_>> = unpacked(text)?;
+        let mut rows = Vec::from_iter(packed.into_iter().map(|row| row.claimed(now)));
         for row in &found {
             rows.push(Claimed::of(row, now)?);
         }
@@ -116,60 +113,6 @@ impl Claims for Connected {
         tx.commit().await?;
         Ok(reclaimed)
     }
-}
-
-/// A row in the JSON text that `claimed_at_once` returns. The fields are in the order of its columns.
-#[derive(Deserialize)]
-struct Packed<'a> {
-    id: Uuid,
-    key: Option<String>,
-    payload: String,
-    headers: Option<String>,
-    attempts: u32,
-    created_at: i64,
-    due_at: i64,
-    message_id: Option<Uuid>,
-    expires_from: Option<i64>,
-    expires_after_ms: Option<i64>,
-    #[serde(borrow)]
-    on_expiry: Option<&'a str>,
-    dedup_window_ms: Option<i64>,
-}
-
-impl Packed<'_> {
-    fn claimed(self, claimed_at: DbTime) -> Claimed {
-        let expiry = StoredExpiry {
-            from: self.expires_from.map(DbTime::from_millis),
-            after: self.expires_after_ms.map(StoredExpiry::duration),
-            then: self.on_expiry.map(OnExpiry::of_column),
-        };
-        Claimed {
-            id: self.id,
-            message_id: self.message_id,
-            expiry: (expiry != StoredExpiry::default()).then(|| Box::new(expiry)),
-            has_dedup_window: self.dedup_window_ms.is_some(),
-            key: self.key,
-            payload: self.payload,
-            headers: self.headers,
-            attempts: self.attempts,
-            unsettled_before: 0,
-            created_at: DbTime::from_millis(self.created_at),
-            unreadable: false,
-            due_at: DbTime::from_millis(self.due_at),
-            claimed_at,
-            address: None,
-        }
-    }
-}
-
-/// Parses the JSON text that `claimed_at_once` returns.
-fn unpacked(text: &str, claimed_at: DbTime) -> Result<Vec<Claimed>, sqlx::Error> {
-    // Discard serde's error message, because it would quote the value.
-    let damaged =
-        |_| sqlx::Error::Decode("a claimed row has a value that is invalid for its column".into());
-    let rows: Vec<Packed<'_>> = serde_json::from_str(text).map_err(damaged)?;
-    let rows = rows.into_iter().map(|row| row.claimed(claimed_at));
-    Ok(rows.collect())
 }
 
 /// Expired rows, found by a query.

@@ -8,17 +8,17 @@ use std::{
 
 use async_trait::async_trait;
 use serde_json::json;
-use sqlx::{SqliteConnection, sqlite::SqliteRow};
+use sqlx::sqlite::SqliteRow;
 use uuid::Uuid;
 
 use super::{
     super::{
         COUNTED, DbTime, Entry, Executor, FirstInLane, FirstInLine, KeptLane, LaneProbe, Lanes,
-        Line, On, OrderedClaim, OrderedRow, Prepared, Restored, Restorer, row::Columns as _,
-        sql::statements, subscribers::FreshInOrder,
+        Line, On, OrderedClaim, OrderedRow, Restored, Restorer, row::Columns as _, sql::statements,
     },
     Connected, Query,
     claim::data_version,
+    in_order,
     values::{millis, of_queue},
 };
 use crate::{
@@ -27,7 +27,8 @@ use crate::{
 };
 
 statements!("sql/lanes.sql":
-    take, keep, leave, live, restore, lines, probe, held, due, claim, unsorted, spread, first, pass_over, gather,
+    take, keep, leave, live, restore, lines, probe, held, due, claim, claimed, claimed_at_once,
+    unsorted, spread, first, pass_over, gather,
 );
 
 #[async_trait]
@@ -156,16 +157,8 @@ impl Lanes for Connected {
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;
         let mut tx = self.begin().await?;
-        let first = next(&outbox, &mut tx, claim).await?;
-        let ids: Vec<_> = first.iter().map(|found| found.position.id).collect();
-        let query = super::query(&outbox.sqlite().lanes.claim)
-            .bind(json!(ids).to_string())
-            .bind(claim.token.to_string())
-            .bind(millis(claim.lease))
-            .bind(claim.relay.to_string());
-        let rows = query.fetch_all(&mut *tx).await?;
-        tx.commit().await?;
-        OrderedRow::read(&rows, |_| Ok(claim.token))
+        let rows = in_order::claim(&outbox, &mut tx, claim).await?;
+        tx.commit().await.map(|()| rows)
     }
 
     async fn spread(&mut self, queue: Queue<&str>, limit: u32) -> Result<u64, sqlx::Error> {
@@ -258,76 +251,7 @@ fn lanes_json(lanes: impl Iterator<Item = usize>) -> String {
 }
 
 /// Reads the `lane` column of each row.
-fn read_lanes(rows: &[SqliteRow]) -> Result<Vec<usize>, sqlx::Error> {
+pub(super) fn read_lanes(rows: &[SqliteRow]) -> Result<Vec<usize>, sqlx::Error> {
     let lanes = rows.iter().map(|row| row.small(0).map(lane_of_column));
     lanes.filter_map(Result::transpose).collect()
-}
-
-/// The position of a row in the order of its queue.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Position {
-    due_at: DbTime,
-    seq: i64,
-    id: Uuid,
-}
-
-impl Position {
-    /// Reads the first three columns of `due` and `unsorted`.
-    fn read(row: &SqliteRow) -> Result<Self, sqlx::Error> {
-        Ok(Self {
-            id: row.id(0)?,
-            due_at: row.time(1)?,
-            seq: row.maybe_big(2)?.unwrap_or_default(),
-        })
-    }
-}
-
-/// A row of the statement `due`.
-pub(super) struct Next {
-    position: Position,
-    row: SqliteRow,
-}
-
-impl Next {
-    pub(super) fn fresh(&self) -> Result<FreshInOrder, sqlx::Error> {
-        let message = (self.position.id, self.row.flag(4)?);
-        Ok((message, self.row.maybe_text(3)?))
-    }
-}
-
-/// Returns the next rows across all places of the claim.
-pub(super) async fn next(
-    outbox: &Prepared,
-    tx: &mut SqliteConnection,
-    claim: &OrderedClaim,
-) -> Result<Vec<Next>, sqlx::Error> {
-    let statements = &outbox.sqlite().lanes;
-    let held = of_queue(&statements.held, claim.queue).bind(claim.relay.to_string());
-    let held = read_lanes(&held.fetch_all(&mut *tx).await?)?;
-    // A row that is in no lane yet may have the same key as any later row.
-    let unsorted = of_queue(&statements.unsorted, claim.queue).bind(1);
-    let unsorted = unsorted.fetch_optional(&mut *tx).await?;
-    let unsorted = unsorted.as_ref().map(Position::read).transpose()?;
-    let mut rows = Vec::new();
-    for place in &claim.places {
-        if !held.contains(&place.number) {
-            continue;
-        }
-        let due = of_queue(&statements.due, claim.queue)
-            .bind(lane_column(Some(place.number)))
-            .bind(place.blocked_key.map_or(0, LaneKey::column))
-            .bind(claim.cutoff.map(DbTime::floor_millis))
-            .bind(place.limit);
-        for row in due.fetch_all(&mut *tx).await? {
-            let position = Position::read(&row)?;
-            let (is_readable, awaits_retry) = (claim.versions.contains(&row.int(5)?), row.flag(6)?);
-            if !is_readable || awaits_retry || unsorted.is_some_and(|first| first < position) {
-                break;
-            }
-            rows.push(Next { position, row });
-        }
-    }
-    rows.sort_unstable_by_key(|next| next.position);
-    rows.truncate(claim.limit as usize);
-    Ok(rows)
 }

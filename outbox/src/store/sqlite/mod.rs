@@ -8,9 +8,11 @@
 //!   likely to have been collected while the outbox was empty, as it usually is.
 
 mod claim;
+mod in_order;
 mod lanes;
 mod listed;
 mod migrate;
+mod packed;
 #[cfg(test)]
 mod plans;
 mod publish;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use super::{
-    super::{Executor, HandOut, HandOutInOrder, HandsOut, On, sql::statements},
-    Connected, lanes,
+    super::{Executor, HandOut, HandOutInOrder, HandsOut, On, row::Columns as _, sql::statements},
+    Connected, in_order,
     values::{of_queue, of_route},
 };
 use crate::route::lane_column;
 
-statements!("sql/fan_out.sql": fresh);
+statements!("sql/fan_out.sql": fresh, fresh_in_order);
 
 #[async_trait]
 impl HandsOut for Connected {
@@ -42,8 +42,12 @@ impl HandsOut for Connected {
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;
         let mut tx = self.begin().await?;
-        let rows = lanes::next(&outbox, &mut tx, &hand_out.next).await?;
-        let rows = rows.iter().map(lanes::Next::fresh);
+        let rowids = in_order::next(&outbox, &mut tx, &hand_out.next).await?;
+        let fresh = super::query(&outbox.sqlite().subscribers.fresh_in_order).bind(rowids);
+        let rows = fresh.fetch_all(&mut *tx).await?;
+        let rows = rows
+            .iter()
+            .map(|row| Ok(((row.id(0)?, row.flag(1)?), row.maybe_text(2)?)));
         let rows: Vec<_> = rows.collect::<Result<_, sqlx::Error>>()?;
         let messages = Executor::borrowing(&outbox, On::Sqlite(&mut tx))
             .fan_out_in_order(hand_out, rows)

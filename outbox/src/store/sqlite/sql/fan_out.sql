@@ -5,3 +5,9 @@ WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 
     AND available_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
 ORDER BY available_at, id
 LIMIT ?6;
+
+-- name: fresh_in_order
+-- Returns the rows with the rowids ?1, in that order.
+SELECT o.id, o.dedup_key IS NOT NULL, o.key
+FROM json_each(?1) AS next CROSS JOIN "main"."outbox" AS o NOT INDEXED ON o.rowid = next.value
+ORDER BY next.key;

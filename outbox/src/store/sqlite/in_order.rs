@@ -1,0 +1,122 @@
+//! Selects and claims the next rows of lanes and keys' queues.
+//!
+//! Rows are read as one JSON text where possible. Otherwise each value passes separately from SQLite's thread to the relay's, which
+//! costs as much as the claim itself.
+
+use serde::Deserialize;
+use serde_json::json;
+use sqlx::{Row as _, SqliteConnection, sqlite::SqliteRow};
+use uuid::Uuid;
+
+use super::{
+    super::{DbTime, OrderedClaim, OrderedRow, Prepared, row::Columns as _},
+    lanes::read_lanes,
+    packed::{Packed, unpacked},
+    values::{millis, of_queue},
+};
+use crate::{lane::LaneKey, route::lane_column};
+
+/// The position of a row in the order of its queue: its due time in milliseconds, its `seq`, and its id.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+struct Position(i64, i64, Uuid);
+
+impl Position {
+    /// Reads a row of the statement `unsorted`.
+    fn read(row: &SqliteRow) -> Result<Self, sqlx::Error> {
+        let seq = row.maybe_big(2)?.unwrap_or_default();
+        Ok(Self(row.time(1)?.floor_millis(), seq, row.id(0)?))
+    }
+}
+
+/// An element of the JSON text that the statement `due` returns.
+#[derive(Deserialize)]
+struct Next {
+    position: Position,
+    /// Valid until the transaction ends.
+    rowid: i64,
+    version: i32,
+    awaits_retry: u8,
+}
+
+/// Returns the rowids of the next rows across all places of the claim, in order, as a JSON array.
+pub(super) async fn next(
+    outbox: &Prepared,
+    tx: &mut SqliteConnection,
+    claim: &OrderedClaim,
+) -> Result<String, sqlx::Error> {
+    let statements = &outbox.sqlite().lanes;
+    let held = of_queue(&statements.held, claim.queue).bind(claim.relay.to_string());
+    let held = read_lanes(&held.fetch_all(&mut *tx).await?)?;
+    // A row that is in no lane yet may have the same key as any later row.
+    let unsorted = of_queue(&statements.unsorted, claim.queue).bind(1);
+    let unsorted = unsorted.fetch_optional(&mut *tx).await?;
+    let unsorted = unsorted.as_ref().map(Position::read).transpose()?;
+    let mut rows = Vec::new();
+    for place in &claim.places {
+        if !held.contains(&place.number) {
+            continue;
+        }
+        let due = of_queue(&statements.due, claim.queue)
+            .bind(lane_column(Some(place.number)))
+            .bind(place.blocked_key.map_or(0, LaneKey::column))
+            .bind(claim.cutoff.map(DbTime::floor_millis))
+            .bind(place.limit);
+        let mut due: Vec<Next> = unpacked(due.fetch_one(&mut *tx).await?.try_get(0)?)?;
+        due.sort_unstable_by_key(|next| next.position);
+        for next in due {
+            let (is_readable, position) = (claim.versions.contains(&next.version), next.position);
+            let is_ready = is_readable && next.awaits_retry == 0;
+            if !is_ready || unsorted.is_some_and(|first| first < position) {
+                break;
+            }
+            rows.push((position, next.rowid));
+        }
+    }
+    rows.sort_unstable();
+    rows.truncate(claim.limit as usize);
+    Ok(json!(Vec::from_iter(rows.iter().map(|(_, rowid)| rowid))).to_string())
+}
+
+/// Claims the next rows. The caller holds the write lock.
+pub(super) async fn claim(
+    outbox: &Prepared,
+    tx: &mut SqliteConnection,
+    claim: &OrderedClaim,
+) -> Result<Vec<OrderedRow>, sqlx::Error> {
+    let statements = &outbox.sqlite().lanes;
+    let rowids = next(outbox, tx, claim).await?;
+    let of_claim = |sql| {
+        super::query(sql)
+            .bind(rowids.clone())
+            .bind(claim.token.to_string())
+    };
+    let update = of_claim(&statements.claim)
+        .bind(millis(claim.lease))
+        .bind(claim.relay.to_string());
+    let claimed = update.execute(&mut *tx).await?.rows_affected();
+    let all = of_claim(&statements.claimed_at_once);
+    let all = all.fetch_one(&mut *tx).await?;
+    let rows: Vec<(Packed<'_>, u32, u32, u8, i64)> = match all.try_get_unchecked(0) {
+        Ok(text) if all.rows(1)? == claimed => unpacked(text)?,
+        // At least one row is too large for the combined text, or is not valid UTF-8.
+        _ => {
+            let rows = of_claim(&statements.claimed).fetch_all(&mut *tx).await?;
+            return OrderedRow::read(&rows, |_| Ok(claim.token));
+        }
+    };
+    let now = all.time(2)?;
+    let rows = rows
+        .into_iter()
+        .map(|(row, version, failed, sealed, seq)| OrderedRow {
+            version,
+            failed,
+            sealed: sealed != 0,
+            seq,
+            token: claim.token,
+            snapshot: None,
+            row: row.claimed(now),
+        });
+    let mut rows = Vec::from_iter(rows);
+    rows.sort_unstable_by_key(OrderedRow::position);
+    Ok(rows)
+}
