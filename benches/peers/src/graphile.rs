@@ -85,7 +85,10 @@ impl<const KEYS: i64> Peer for Graphile<KEYS> {
                 )
                 .complete_job_batch_delay(Duration::from_millis(1)),
             Aim::Latency => options.concurrency(1),
-            Aim::Steady => options,
+            Aim::Steady => options
+                .concurrency(64)
+                .local_queue(LocalQueueConfig::default().with_size(1000))
+                .complete_job_batch_delay(Duration::from_millis(50)),
         };
         Ok(GraphileWorker {
             worker: Arc::new(options.init().await?),

@@ -204,13 +204,15 @@ pub(crate) async fn rates<M: Publish + 'static>(
     new: fn(i64) -> M,
 ) -> Result<Value, Box<dyn Error>> {
     let pool = PgPool::connect(&job.url).await?;
-    let mut relay = Relay::builder(&pool, router).listener(&*job.url);
+    let mut relay = Relay::builder(&pool, router);
     if let Some(window) = settings.window {
         relay = relay.window(window);
     }
-    if let Some(delay) = settings.max_delay {
-        relay = relay.max_delay(delay);
-    }
+    relay = match settings.max_delay {
+        // Like the loop that polls, it needs no notifications.
+        Some(delay) => relay.max_delay(delay),
+        None => relay.listener(&*job.url),
+    };
     let relay = relay.build().await?.spawn();
     let done = orders::paced(publishers, true, async move |tx, order| {
         new(order).publish(tx).await?;
