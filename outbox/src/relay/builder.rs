@@ -190,8 +190,8 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Lets a message wait for up to `delay`, from 1 ms to 30 days, so that it is claimed together with later ones. Default: a few
-    /// milliseconds, and only under load.
+    /// Lets a message wait for up to `delay`, from 1 ms to 30 days, so that it is claimed together with later ones. Default: none at
+    /// low rates, and under load 4 ms, or 10 ms for ordered topics.
     ///
     /// After a claim that took all due messages, the relay waits for `delay` before it claims again. That saves the database work,
     /// and gives sinks and batch handlers larger batches. A backlog is drained at full speed, and a listening relay that was idle

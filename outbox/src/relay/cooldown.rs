@@ -4,12 +4,16 @@ use std::time::{Duration, Instant};
 
 use super::Setup;
 
-/// A task counts as busy if its claims are less than this far apart. Without `max_delay`, only a busy task cools down.
-const BUSY_INTERVAL: Duration = Duration::from_millis(15);
+/// A task counts as busy if the time between its claims exceeds its cooldown by less than this. Without `max_delay`, only a busy task
+/// cools down.
+const BUSY_MARGIN: Duration = Duration::from_millis(11);
 
 /// How long a busy task waits after a claim that took all due rows. Each claim costs the database a transaction, and a few extra rows
 /// add little to that cost. Publishers also don't need to notify the relay during the wait.
-const CLAIM_COOLDOWN: Duration = Duration::from_millis(4);
+pub(super) const CLAIM_COOLDOWN: Duration = Duration::from_millis(4);
+
+/// The same for ordered topics, where each round costs about three times as much: a probe of all lanes, and a claim from several.
+pub(super) const LANE_COOLDOWN: Duration = Duration::from_millis(10);
 
 /// After this many consecutive claims that came with notifications, a task relies on the notifications instead of polling. Under heavy
 /// load, notifications are turned on too briefly for such a series.
@@ -18,6 +22,8 @@ const TRUSTED_AFTER: u32 = 3;
 /// Decides when a task claims again after it has claimed all due rows.
 #[derive(Debug, Default)]
 pub(super) struct Cooldown {
+    /// The cooldown of a busy task.
+    length: Duration,
     /// The cooldown that the application chose. It follows every claim that takes all due rows.
     max_delay: Option<Duration>,
     /// The longest idle wait. Without notifications, only polling can keep to `max_delay`.
@@ -34,12 +40,13 @@ pub(super) struct Cooldown {
 }
 
 impl Cooldown {
-    pub(super) fn of<S>(setup: &Setup<S>) -> Self {
+    pub(super) fn of<S>(setup: &Setup<S>, length: Duration) -> Self {
         let config = &setup.config;
         let max_delay = config.max_delay.map(|it| it.min(config.poll_interval));
         let has_listener = setup.listeners.is_some();
         let is_woken = has_listener || setup.store.watch_interval().is_some();
         Self {
+            length,
             max_delay,
             longest_wait: max_delay.filter(|_| !is_woken),
             has_listener,
@@ -61,7 +68,7 @@ impl Cooldown {
     pub(super) fn emptied(&mut self, sent: Instant, now: Instant) {
         match self.max_delay {
             Some(delay) => self.until = Some(sent + delay),
-            None if self.busy => self.until = Some(now + CLAIM_COOLDOWN),
+            None if self.busy => self.until = Some(now + self.length),
             None => {}
         }
     }
@@ -74,7 +81,7 @@ impl Cooldown {
 
     /// Records that a probe found rows that are waiting for their batch to fill (`linger`).
     pub(super) fn lingers(&mut self, now: Instant) {
-        self.until = Some(now + CLAIM_COOLDOWN);
+        self.until = Some(now + self.length);
     }
 
     pub(super) fn is_pending(&self) -> bool {
@@ -91,14 +98,14 @@ impl Cooldown {
     pub(super) fn idle_wait(&self, wait: Duration, now: Instant) -> Duration {
         let polls = self.has_listener && self.max_delay.is_none();
         match polls && self.busy && self.just_claimed(now) {
-            true => wait.min(CLAIM_COOLDOWN),
+            true => wait.min(self.length),
             false => wait.min(self.longest_wait.unwrap_or(wait)),
         }
     }
 
     fn just_claimed(&self, now: Instant) -> bool {
         self.claimed_at
-            .is_some_and(|at| now.duration_since(at) < BUSY_INTERVAL)
+            .is_some_and(|at| now.duration_since(at) < self.length + BUSY_MARGIN)
     }
 }
 
@@ -107,6 +114,13 @@ mod tests {
     use super::*;
 
     const SOON: Duration = Duration::from_millis(1);
+
+    fn usual() -> Cooldown {
+        Cooldown {
+            length: CLAIM_COOLDOWN,
+            ..Cooldown::default()
+        }
+    }
 
     /// Records a claim that took all due rows, and returns the cooldown that follows it.
     fn after_claim(cooldown: &mut Cooldown, at: Instant, is_notified: bool) -> Option<Duration> {
@@ -117,8 +131,8 @@ mod tests {
 
     #[test]
     fn only_a_busy_task_cools_down() {
-        let (mut cooldown, now) = (Cooldown::default(), Instant::now());
-        let claims = [now, now + SOON, now + SOON + BUSY_INTERVAL];
+        let (mut cooldown, now) = (usual(), Instant::now());
+        let claims = [now, now + SOON, now + SOON + CLAIM_COOLDOWN + BUSY_MARGIN];
         assert_eq!(
             claims.map(|at| after_claim(&mut cooldown, at, false)),
             [None, Some(CLAIM_COOLDOWN), None]
@@ -127,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_task_is_not_busy_while_all_its_claims_come_with_notifications() {
-        let (mut cooldown, now) = (Cooldown::default(), Instant::now());
+        let (mut cooldown, now) = (usual(), Instant::now());
         let notified = [true, true, false, true, true, true];
         assert_eq!(
             notified.map(|it| after_claim(&mut cooldown, now, it).is_some()),
@@ -140,7 +154,7 @@ mod tests {
         let (delay, now) = (Duration::from_millis(100), Instant::now());
         let mut cooldown = Cooldown {
             max_delay: Some(delay),
-            ..Cooldown::default()
+            ..usual()
         };
         cooldown.left_behind();
         assert_eq!(after_claim(&mut cooldown, now, true), None);
@@ -153,14 +167,14 @@ mod tests {
         let (poll, now) = (Duration::from_secs(1), Instant::now());
         let mut cooldown = Cooldown {
             has_listener: true,
-            ..Cooldown::default()
+            ..usual()
         };
         cooldown.claimed(now, false);
         assert_eq!(cooldown.idle_wait(poll, now), poll);
         cooldown.claimed(now + SOON, false);
         assert_eq!(cooldown.idle_wait(poll, now + SOON), CLAIM_COOLDOWN);
         assert_eq!(cooldown.idle_wait(SOON, now + SOON), SOON);
-        let later = now + SOON + BUSY_INTERVAL;
+        let later = now + SOON + CLAIM_COOLDOWN + BUSY_MARGIN;
         assert_eq!(cooldown.idle_wait(poll, later), poll);
     }
 }

@@ -32,7 +32,7 @@ use super::{
     activity::Task,
     backoff::random,
     connection::{Connection, with_session},
-    cooldown::Cooldown,
+    cooldown::{CLAIM_COOLDOWN, Cooldown},
     deliver::{dispatch::Handling, side_by_side::SideBySide},
     health::Operation,
     polling::{Idled, Poller, Step},
@@ -40,6 +40,7 @@ use super::{
 };
 use crate::{
     Error,
+    router::{Callee, Work},
     store::{DbTime, Fault},
 };
 
@@ -72,7 +73,12 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(
                 .iter()
                 .map(|served| {
                     let least = served.least_prefetch(config.prefetch());
-                    AdaptivePrefetch::new(least, served.limiter.done(), Instant::now())
+                    let prefetch =
+                        AdaptivePrefetch::new(least, served.limiter.done(), Instant::now());
+                    match served.work {
+                        Work::Many(Callee::Sink(_)) => prefetch.for_sink(),
+                        _ => prefetch,
+                    }
                 })
                 .collect(),
         },
@@ -84,7 +90,7 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(
             .collect(),
         cutoff: None,
         isolation: Isolation::new(config.lease),
-        cooldown: Cooldown::of(&run.setup),
+        cooldown: Cooldown::of(&run.setup, CLAIM_COOLDOWN),
         backlogs: Backlogs::default(),
         unprobed: Unprobed::default(),
         paused: PausedRoutes::default(),

@@ -9,6 +9,9 @@ use std::time::{Duration, Instant};
 /// How long the prefetched rows should keep a handler busy.
 const TARGET_BUFFER: Duration = Duration::from_millis(50);
 
+/// A sink's rows also wait for the broker's acknowledgement. With `TARGET_BUFFER`, claims from a backlog would keep waiting for room.
+const SINK_BUFFER: Duration = Duration::from_millis(100);
+
 /// Shorter samples are too noisy.
 const MIN_SAMPLE: Duration = Duration::from_millis(1);
 
@@ -19,6 +22,7 @@ const MAX_ROWS: usize = 4_000;
 #[derive(Debug)]
 pub(super) struct AdaptivePrefetch {
     least: usize,
+    buffer: Duration,
     /// How many rows had been finished at the time `at`.
     done: u64,
     at: Instant,
@@ -32,10 +36,18 @@ impl AdaptivePrefetch {
     pub(super) fn new(least: usize, done: u64, now: Instant) -> Self {
         Self {
             least,
+            buffer: TARGET_BUFFER,
             done,
             at: now,
             rows: least,
             pace: 0,
+        }
+    }
+
+    pub(super) fn for_sink(self) -> Self {
+        Self {
+            buffer: SINK_BUFFER,
+            ..self
         }
     }
 
@@ -49,9 +61,9 @@ impl AdaptivePrefetch {
         let took = now.duration_since(self.at);
         if took >= MIN_SAMPLE {
             let in_a_moment =
-                u128::from(done - self.done) * TARGET_BUFFER.as_micros() / took.as_micros();
+                u128::from(done - self.done) * self.buffer.as_micros() / took.as_micros();
             let in_a_moment = usize::try_from(in_a_moment).unwrap_or(usize::MAX);
-            let rows = match took < TARGET_BUFFER {
+            let rows = match took < self.buffer {
                 // A short sample is unreliable, so change the prefetch by at most a factor of two.
                 true => in_a_moment.clamp(self.rows / 2, self.rows * 2),
                 false => in_a_moment,

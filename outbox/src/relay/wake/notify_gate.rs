@@ -65,6 +65,16 @@ pub(super) async fn run(
     }
 }
 
+/// Why notifications are off again.
+enum Load {
+    /// They were on for a while, and messages have begun to arrive.
+    Risen,
+    /// A message arrived as soon as they were on. Busy relays poll by themselves, so turning them on often would only cost statements.
+    Lasting,
+    /// They could not be turned on, because a publisher that did not notify still has an open transaction.
+    Open,
+}
+
 struct NotifyLeader<'a> {
     heartbeat: Duration,
     timeout: Duration,
@@ -81,8 +91,9 @@ impl NotifyLeader<'_> {
         let mut cooldown = NOTIFY_COOLDOWN;
         loop {
             let least = match self.turn_on(&mut *gate, cooldown).await? {
-                true => NOTIFY_COOLDOWN,
-                false => cooldown * 2,
+                Load::Risen => NOTIFY_COOLDOWN,
+                Load::Lasting => cooldown + NOTIFY_COOLDOWN,
+                Load::Open => cooldown * 2,
             };
             cooldown = (NOTIFY_COOLDOWN * self.received.take())
                 .max(least)
@@ -91,13 +102,12 @@ impl NotifyLeader<'_> {
         }
     }
 
-    /// Turns notifications on, and off again when they cost too much. `cooldown` is the cooldown that has just ended. Returns false,
-    /// without waiting, if a publisher that did not notify still has an open transaction.
+    /// Turns notifications on, and off again when they cost too much. `cooldown` is the cooldown that has just ended.
     async fn turn_on(
         &mut self,
         gate: &mut dyn NotifyGate,
         cooldown: Duration,
-    ) -> Result<bool, Error> {
+    ) -> Result<Load, Error> {
         let was_crowded = cooldown >= LONGEST_COOLDOWN;
         let enabled = match was_crowded {
             false => gate.enable_within(PUBLISHERS_TIMEOUT),
@@ -105,7 +115,7 @@ impl NotifyLeader<'_> {
         };
         if !self.answered(enabled).await? {
             self.answered(gate.notify_all()).await?;
-            return Ok(false);
+            return Ok(Load::Open);
         }
         self.received.forget_last();
         // The publishers that did not notify have committed, so all relays have to poll.
@@ -115,7 +125,7 @@ impl NotifyLeader<'_> {
             // In this order, because `notify_all` has to wait for the commits that notify.
             self.answered(gate.disable()).await?;
             self.answered(gate.notify_all()).await?;
-            return Ok(true);
+            return Ok(Load::Lasting);
         }
         self.answered(gate.notify_all()).await?;
         let mut pinged_at = Instant::now();
@@ -125,7 +135,7 @@ impl NotifyLeader<'_> {
             false => self.stay_on(gate, &mut pinged_at).await?,
         }
         self.answered(gate.disable()).await?;
-        Ok(true)
+        Ok(Load::Risen)
     }
 
     /// Returns when notifications have become too frequent, or when commits wait for each other.
@@ -306,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn each_notification_adds_ten_milliseconds_of_cooldown_up_to_a_hundred() {
+    async fn the_cooldown_grows_with_the_load_up_to_a_hundred_milliseconds() {
         const ANSWER: Duration = Duration::from_millis(1);
         let (gate, wake, received) = (
             Recording::default(),
@@ -314,7 +324,7 @@ mod tests {
             WakeCounter::default(),
         );
         let publishers = async {
-            for notifications in [1, 3, 50, 1, 0] {
+            for notifications in [1, 1, 6, 50, 1, 0] {
                 gate.is_enabled.notified().await;
                 sleep(ANSWER).await;
                 (0..notifications).for_each(|_| received.add());
@@ -328,6 +338,6 @@ mod tests {
         let cooldowns = enabled
             .windows(2)
             .map(|at| (at[1] - at[0] - ANSWER).as_millis());
-        assert_eq!(Vec::from_iter(cooldowns), [10, 30, 100, 10]);
+        assert_eq!(Vec::from_iter(cooldowns), [20, 30, 60, 100, 100]);
     }
 }

@@ -30,6 +30,7 @@ pub(super) struct Statements {
     one_fresh: Notifying,
     many_fresh: Notifying,
     one_now: Notifying,
+    one_in_lane: Notifying,
     many_alike: Notifying,
     existing: Arc<str>,
     verify_transaction: Arc<str>,
@@ -54,6 +55,11 @@ impl Statements {
             many_fresh: Notifying::all_rows(insert(block!("sql/publish.sql", many_fresh)), signals),
             one_now: Notifying::in_version(
                 insert(block!("sql/publish.sql", one_now)),
+                signals,
+                false,
+            ),
+            one_in_lane: Notifying::in_version(
+                insert(block!("sql/publish.sql", one_in_lane)),
                 signals,
                 false,
             ),
@@ -154,8 +160,10 @@ impl Inserts<'_> {
                     .bind(Json(&row.payload))
                     .bind(headers)
             };
-            return (row.lane == 0 && row.expires.is_none())
-                .then(|| self.query(|sql| &sql.one_now, rows, bind));
+            return row.expires.is_none().then(|| match row.lane {
+                0 => self.query(|sql| &sql.one_now, rows, bind),
+                lane => self.query(|sql| &sql.one_in_lane, rows, |query| bind(query).bind(lane)),
+            });
         }
         let (after_ms, on_expiry, _) = first.options();
         let bind = |query: Query| {

@@ -103,8 +103,18 @@ async fn all_steps_work(db: &Db) {
         ("leased_until", "now()"),
     ];
     let expired = insert(db, "expired", &columns).await;
-    let running =
-        relay!(fresh, TASKS, recorder; lease(SAFE_LEASE), store_timeout(secs(20))).spawn();
+    // The startup checks run on the pool, where a short default timeout does apply. On a busy machine they can exceed it.
+    let build =
+        async || try_relay!(fresh, TASKS, recorder; lease(SAFE_LEASE), store_timeout(secs(20)));
+    let running = within(LONG, async {
+        loop {
+            match build().await {
+                Err(error) if error.to_string().contains("canceling statement") => {}
+                built => break built.expect("starts").spawn(),
+            }
+        }
+    })
+    .await;
     in_state(db, ids[2], "dead").await;
     for id in [ids[0], ids[1], ids[3], expired] {
         delivered(db, id).await;

@@ -68,6 +68,13 @@ FROM (
 INSERT INTO "public"."outbox" (id, topic, version, sealed, share, key, payload, headers, available_at, seq, state, settled_at)
 VALUES ($1, $2, $3, $4, $5, $6, $7::json, $8::json, clock_timestamp(), 0, 'pending', NULL);
 
+-- name: one_in_lane
+-- Like `one_now`, for a row in the lane $9.
+INSERT INTO "public"."outbox" (id, topic, version, sealed, share, key, payload, headers, lane, fencing_token, available_at,
+    seq, state, settled_at)
+VALUES ($1, $2, $3, $4, $5, $6, $7::json, $8::json, $9, gen_random_uuid(),
+    CASE WHEN pg_current_xact_id() IS NOT NULL THEN clock_timestamp() END, 0, 'pending', NULL);
+
 -- name: many_alike
 -- Inserts fresh rows that are due immediately, and differ only in id, key, payload and lane, which takes four arrays instead of
 -- fifteen. $9 is empty if the topic is not ordered. `available_at` is set explicitly, because its default would be evaluated after a
