@@ -7,7 +7,7 @@
 
 use std::{error::Error, time::Instant};
 
-use outbox::{HandlerError, State};
+use outbox::{FromRef, HandlerError, Outgoing, Sink, State};
 use outbox_benches::table::{Figures, print};
 use outbox_tests::{Db, relay};
 use sqlx::PgPool;
@@ -43,18 +43,40 @@ async fn empty(_: Changed) {}
 #[outbox::handler(batch = 100)]
 async fn empty_batch(_: Vec<Changed>) {}
 
-static ROUTERS: [outbox::Router<PgPool>; 4] = [
+/// A sink that takes one message per call.
+#[derive(Debug, Clone)]
+struct Nowhere;
+
+impl FromRef<PgPool> for Nowhere {
+    fn from_ref(_: &PgPool) -> Self {
+        Self
+    }
+}
+
+impl Sink for Nowhere {
+    fn batch(&self) -> usize {
+        1
+    }
+
+    async fn deliver(&self, messages: Vec<Outgoing>) {
+        messages.into_iter().for_each(Outgoing::ack);
+    }
+}
+
+static ROUTERS: [outbox::Router<PgPool>; 5] = [
     outbox::router![one],
     outbox::router![many],
     outbox::router![empty],
     outbox::router![empty_batch],
+    outbox::router![Changed => Nowhere],
 ];
 
-const NAMES: [&str; 4] = [
+const NAMES: [&str; 5] = [
     "a round trip for each message",
     "a round trip for a hundred",
     "nothing to do, one at a time",
     "nothing to do, a hundred at a time",
+    "a sink with nothing to do, one at a time",
 ];
 
 #[tokio::main]
@@ -73,10 +95,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
         vec![
             NAMES[side].to_owned(),
             figures[side].spread(0),
-            figures[side].over(&figures[side & 2]).spread(2),
+            figures[side]
+                .over(&figures[if side < 2 { 0 } else { 2 }])
+                .spread(2),
         ]
     };
-    let rows = [row(0), row(1), row(2), row(3)];
+    let rows = [row(0), row(1), row(2), row(3), row(4)];
     let title = format!("postgres: a drain of {MESSAGES}, messages a second");
     print(&title, &["", "speed", "× one at a time"], &rows);
     Ok(())
