@@ -32,13 +32,11 @@ impl Position {
 #[derive(Deserialize)]
 struct Next {
     position: Position,
-    /// Valid until the transaction ends.
-    rowid: i64,
     version: i32,
     awaits_retry: u8,
 }
 
-/// Returns the rowids of the next rows across all places of the claim, in order, as a JSON array.
+/// Returns the ids of the next rows across all places of the claim, in order, as a JSON array.
 pub(super) async fn next(
     outbox: &Prepared,
     tx: &mut SqliteConnection,
@@ -69,12 +67,12 @@ pub(super) async fn next(
             if !is_ready || unsorted.is_some_and(|first| first < position) {
                 break;
             }
-            rows.push((position, next.rowid));
+            rows.push(position);
         }
     }
     rows.sort_unstable();
     rows.truncate(claim.limit as usize);
-    Ok(json!(Vec::from_iter(rows.iter().map(|(_, rowid)| rowid))).to_string())
+    Ok(json!(Vec::from_iter(rows.iter().map(|Position(.., id)| id))).to_string())
 }
 
 /// Claims the next rows. The caller holds the write lock.
@@ -84,10 +82,10 @@ pub(super) async fn claim(
     claim: &OrderedClaim,
 ) -> Result<Vec<OrderedRow>, sqlx::Error> {
     let statements = &outbox.sqlite().lanes;
-    let rowids = next(outbox, tx, claim).await?;
+    let ids = next(outbox, tx, claim).await?;
     let of_claim = |sql| {
         super::query(sql)
-            .bind(rowids.clone())
+            .bind(ids.clone())
             .bind(claim.token.to_string())
     };
     let update = of_claim(&statements.claim)

@@ -42,8 +42,8 @@ impl HandsOut for Connected {
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;
         let mut tx = self.begin().await?;
-        let rowids = in_order::next(&outbox, &mut tx, &hand_out.next).await?;
-        let fresh = super::query(&outbox.sqlite().subscribers.fresh_in_order).bind(rowids);
+        let ids = in_order::next(&outbox, &mut tx, &hand_out.next).await?;
+        let fresh = super::query(&outbox.sqlite().subscribers.fresh_in_order).bind(ids);
         let rows = fresh.fetch_all(&mut *tx).await?;
         let rows = rows
             .iter()

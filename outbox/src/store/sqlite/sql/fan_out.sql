@@ -7,7 +7,7 @@ ORDER BY available_at, id
 LIMIT ?6;
 
 -- name: fresh_in_order
--- Returns the rows with the rowids ?1, in that order.
+-- Returns the rows with the ids ?1, in that order.
 SELECT o.id, o.dedup_key IS NOT NULL, o.key
-FROM json_each(?1) AS next CROSS JOIN "main"."outbox" AS o NOT INDEXED ON o.rowid = next.value
+FROM json_each(?1) AS next CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = next.value
 ORDER BY next.key;

@@ -128,12 +128,12 @@ WITH RECURSIVE versions (number) AS (
         ORDER BY o.version LIMIT 1)
     FROM versions WHERE number IS NOT NULL
 )
-SELECT json_group_array(json_array(json_array(available_at, seq, id), address, version, awaits_retry)) FROM (
-    SELECT next.available_at, ifnull(next.seq, next.rowid) AS seq, next.id, next.rowid AS address, next.version,
+SELECT json_group_array(json_array(json_array(available_at, seq, id), version, awaits_retry)) FROM (
+    SELECT next.available_at, ifnull(next.seq, next.rowid) AS seq, next.id, next.version,
         ifnull(next.retry_at > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), 0) AS awaits_retry
     FROM versions CROSS JOIN (SELECT 0 AS seal UNION ALL SELECT 1)
-    CROSS JOIN "main"."outbox" AS next NOT INDEXED ON next.rowid IN (
-        SELECT o.rowid FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+    CROSS JOIN "main"."outbox" AS next INDEXED BY "sqlite_autoindex_outbox_1" ON next.id IN (
+        SELECT o.id FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
         WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?1, ?2, ?3, ?4, number, seal, 0)
             AND o.state = 'pending' AND o.unsettled = 0
             AND o.available_at <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ifnull(?5, 253402300799999))
@@ -146,17 +146,17 @@ SELECT json_group_array(json_array(json_array(available_at, seq, id), address, v
     LIMIT ?6);
 
 -- name: claim
-UPDATE "main"."outbox" NOT INDEXED
+UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?2, claimed_by = ?4,
     retry_at = NULL, leased_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
-WHERE rowid IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0;
+WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettled = 0;
 
 -- name: claimed
 SELECT id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
     dedup_window_ms, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), version,
     ifnull(json_extract(errors, '$[#-1].attempt'), 0), sealed, ifnull(seq, rowid)
-FROM "main"."outbox" NOT INDEXED
-WHERE rowid IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2;
+FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE id IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2;
 
 -- name: claimed_at_once
 -- Like `claimed`, for small rows, as one JSON text.
@@ -166,8 +166,8 @@ SELECT json_group_array(json_array(
         version, min(max(CAST(ifnull(json_extract(errors, '$[#-1].attempt'), 0) AS INTEGER), 0), 2000000000), sealed,
         ifnull(seq, rowid))),
     count(*), CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
-FROM "main"."outbox" NOT INDEXED
-WHERE rowid IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2
+FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE id IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2
     AND length(payload) + ifnull(length(headers), 0) + ifnull(length(key), 0) <= 2000;
 
 -- name: unsorted
