@@ -64,10 +64,6 @@ pub(crate) struct Claim {
     /// Whether the claim may return nothing while several other relays are claiming from the route.
     pub(crate) gives_way: bool,
     /// No probe came before this claim, so it must return nothing if the route is [`Withheld`] or its handlers are unavailable.
-    #[cfg_attr(
-        not(feature = "postgres"),
-        expect(dead_code, reason = "only Postgres has claims without a probe")
-    )]
     pub(crate) is_unprobed: bool,
 }
 
