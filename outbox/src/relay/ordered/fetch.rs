@@ -246,8 +246,10 @@ impl<S: Send + Sync + 'static> Holder<'_, S> {
         if known.careful {
             limit = limit.min(usize::from(hand.is_empty()));
         }
-        // The oldest rows are spread about evenly across the lanes.
-        let share = match limit >= SPARE * lanes.len() {
+        // The oldest rows are spread about evenly across the lanes. With equal shares, the lanes still drift apart over a backlog, and
+        // each claim then touches more table pages. That is cheap only if the claim does not update its rows.
+        let updates = !of_line && lanes.iter().any(|number| known.written[*number]);
+        let share = match limit >= SPARE * lanes.len() && !updates {
             true => limit / lanes.len(),
             false => (limit + limit / 4).div_ceil(lanes.len()) + SPARE,
         };
