@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use super::settle::SETTLE_BATCH;
 use crate::{
     relay::{Mode, Run},
+    route::Queue,
     store::{Settlement, Verdict},
 };
 
@@ -75,7 +76,7 @@ impl Pace {
 
 /// Whether the outcome can be recorded later without delaying another message. In an order group, other relays may be waiting for it.
 fn may_wait<S>(run: &Run<S>, outcome: &Settlement) -> bool {
-    let topic = outcome.topic.split('@').next().unwrap_or_default();
+    let topic = Queue::parse(outcome.topic).topic;
     matches!(
         outcome.verdict,
         Verdict::Delivered | Verdict::Kept | Verdict::Remembered

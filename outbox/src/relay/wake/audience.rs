@@ -3,7 +3,12 @@
 use std::collections::HashMap;
 
 use super::Wake;
-use crate::{lane::LANES, relay::Setup, route::Variant, store::Announcement};
+use crate::{
+    lane::LANES,
+    relay::Setup,
+    route::{Variant, lane_of_column},
+    store::Announcement,
+};
 
 /// What a relay does with the published messages of each of its topics, by the topic's hash.
 pub(super) struct Audience(HashMap<u32, Vec<Reader>>);
@@ -41,9 +46,7 @@ impl Audience {
 
     /// Wakes the tasks that can use the announced rows. A relay that does not serve their topic sends no statement.
     pub(super) fn tell(&self, wake: &Wake, announced: Announcement) {
-        let lane = usize::try_from(announced.lane).ok();
-        let lane = lane.and_then(|column| column.checked_sub(1));
-        let lane = lane.filter(|lane| *lane < LANES);
+        let lane = lane_of_column(announced.lane).filter(|lane| *lane < LANES);
         for reader in self.0.get(&announced.topic).into_iter().flatten() {
             match (*reader, lane) {
                 (Reader::Route(variant, route), None) if variant == announced.variant => {
