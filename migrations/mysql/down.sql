@@ -1,6 +1,6 @@
 -- Returns the tables to format 6. First stop every relay and publisher of the newer release.
 --
--- If this script is cut off, run migration 7 and then this script again. The script that the library prints includes migration 7.
+-- If this script is cut off, run migrations 7 and 10 and then this script again. The script that the library prints includes both.
 
 -- A script cannot raise an error, but sql_mode rejects these texts, and the server's error quotes them up to their first comma.
 SET @outbox_refusal = IF(EXISTS (SELECT 1 FROM `outbox_history` WHERE `version` >= 9), COALESCE(
@@ -13,6 +13,7 @@ SET @outbox_refusal = IF(EXISTS (SELECT 1 FROM `outbox_history` WHERE `version` 
     (SELECT CONCAT('format 6 cannot hold an ordered topic whose name with its subscriber exceeds 235 bytes: topic ', MIN(`topic`))
         FROM `outbox` WHERE `lane` > 0 AND LENGTH(`topic`) + IF(`subscriber` = '', 0, 1 + LENGTH(`subscriber`)) > 235),
     (SELECT CONCAT('format 6 cannot hold a dedup window: topic ', MIN(`topic`)) FROM `outbox` WHERE `dedup_window_ms` IS NOT NULL),
+    (SELECT CONCAT('format 6 cannot hold a received message: topic ', MIN(`topic`)) FROM `outbox` WHERE `source` IS NOT NULL),
     (SELECT CONCAT('format 6 cannot hold the order of waiting messages with the same key and due time: topic ', MIN(tied.`topic`))
         FROM (SELECT `topic`, `id`,
                 LAG(`id`) OVER (PARTITION BY `topic`, `subscriber`, `key`, `available_at` ORDER BY `seq`, `id`) AS earlier
@@ -197,7 +198,7 @@ EXECUTE outbox_step;
 ALTER TABLE `outbox`
     DROP COLUMN `subscriber`, DROP COLUMN `lane`, DROP COLUMN `blocked_key`, DROP COLUMN `sealed`, DROP COLUMN `share`,
     DROP COLUMN `seq`, DROP COLUMN `fencing_token`, DROP COLUMN `claimed_by`, DROP COLUMN `retry_at`, DROP COLUMN `message_id`,
-    DROP COLUMN `copies`, DROP COLUMN `subscribers_as_of`,
+    DROP COLUMN `copies`, DROP COLUMN `subscribers_as_of`, DROP COLUMN `source`, DROP COLUMN `source_id`,
     DROP COLUMN `expires_from`, DROP COLUMN `expires_after_ms`, DROP COLUMN `on_expiry`,
     DROP COLUMN `late_replacements`, DROP COLUMN `dedup_window_ms`, DROP COLUMN `remembered_until`, DROP COLUMN `erased_at`;
 ALTER TABLE `outbox_relays` DROP COLUMN `name`, DROP COLUMN `unavailable`, DROP COLUMN `knows`;
@@ -205,6 +206,7 @@ ALTER TABLE `outbox_discarded` DROP COLUMN `subscriber`, DROP COLUMN `message_id
 ALTER TABLE `outbox_journal` DROP COLUMN `subscriber`;
 
 DROP TABLE `outbox_pauses`, `outbox_outages`, `outbox_settings`, `outbox_topics`, `outbox_lanes`, `outbox_schedules`, `outbox_locks`;
+DROP TABLE `outbox_sources`, `outbox_received`;
 
 DELETE FROM `outbox_history` WHERE `version` >= 7;
 COMMIT;

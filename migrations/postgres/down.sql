@@ -1,13 +1,13 @@
--- Takes the tables from format 9 back to format 6. Stop all programs that use format 9 first, and run this in one transaction. It
+-- Takes the tables from format 10 back to format 6. Stop all programs that use format 10 first, and run this in one transaction. It
 -- rewrites the rows and builds the old indexes, and publishers wait for it.
 --
 -- Format 6 has no columns for `claimed_by`, `copies`, `subscribers_as_of` and `erased_at`, or for which topics are ordered or grouped.
--- Those facts are lost.
+-- Those facts are lost, and so are the ids that sources have received.
 
 DO $$
 BEGIN
-    IF (SELECT max("version") FROM "public"."outbox_history") <> 9 THEN
-        RAISE 'this script needs tables of format 9; finish the upgrade with `outbox migrate` first';
+    IF (SELECT max("version") FROM "public"."outbox_history") <> 10 THEN
+        RAISE 'this script needs tables of format 10; finish the upgrade with `outbox migrate` first';
     END IF;
 END
 $$;
@@ -28,6 +28,7 @@ BEGIN
                 WHEN "version" BETWEEN 2140010000 AND 2141169999 THEN 'a version that format 6 would read as a seal or a tenant'
                 WHEN "topic" ~ '[@/]' THEN 'a topic that format 6 would read as a lane or a subscriber'
                 WHEN "dedup_window_ms" IS NOT NULL THEN 'a dedup window'
+                WHEN "source" IS NOT NULL THEN 'a source'
             END AS problem
             FROM "public"."outbox"
             UNION ALL
@@ -49,6 +50,7 @@ END
 $$;
 
 DROP VIEW "public"."outbox_status";
+DROP TABLE "public"."outbox_sources", "public"."outbox_received";
 DROP FUNCTION "public"."outbox_publish"(text, json, text, integer, uuid, json, text, interval, interval, text, boolean, interval),
     "public"."outbox_has_copies"(uuid);
 DROP FUNCTION IF EXISTS "public"."outbox_decode", "public"."outbox_gate" CASCADE;
@@ -102,7 +104,7 @@ ALTER TABLE "public"."outbox"
     DROP COLUMN "seq", DROP COLUMN "fencing_token", DROP COLUMN "claimed_by", DROP COLUMN "retry_at", DROP COLUMN "message_id",
     DROP COLUMN "copies", DROP COLUMN "expires_from", DROP COLUMN "expires_after_ms", DROP COLUMN "on_expiry",
     DROP COLUMN "late_replacements", DROP COLUMN "erased_at", DROP COLUMN "subscribers_as_of",
-    DROP COLUMN "dedup_window_ms", DROP COLUMN "remembered_until",
+    DROP COLUMN "dedup_window_ms", DROP COLUMN "remembered_until", DROP COLUMN "source", DROP COLUMN "source_id",
     ADD CHECK ("version" >= 1),
     ADD CHECK (json_typeof("headers") = 'object'),
     ADD CHECK ("state" IN ('pending', 'processing', 'delivered', 'dead')),

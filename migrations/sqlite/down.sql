@@ -6,8 +6,8 @@
 DROP TABLE IF EXISTS temp."outbox_refused";
 
 CREATE TEMP TABLE "outbox_refused" AS
-SELECT 'this script needs tables of format 9; finish the upgrade with `outbox migrate` first' AS reason
-WHERE (SELECT max(version) FROM "main"."outbox_history") <> 9
+SELECT 'this script needs tables of format 10; finish the upgrade with `outbox migrate` first' AS reason
+WHERE (SELECT max(version) FROM "main"."outbox_history") <> 10
 UNION
 SELECT 'format 6 cannot hold a sealed message or a tenant with a version above 9999: topic ' || topic
 FROM "main"."outbox" WHERE version > 9999 AND lane = 0 AND (sealed OR share > 0)
@@ -20,6 +20,9 @@ FROM "main"."outbox" WHERE topic GLOB '*[@/]*'
 UNION
 SELECT 'format 6 cannot hold a dedup window: topic ' || topic
 FROM "main"."outbox" WHERE dedup_window_ms IS NOT NULL
+UNION
+SELECT 'format 6 cannot hold a received message: topic ' || topic
+FROM "main"."outbox" WHERE source IS NOT NULL
 UNION
 SELECT 'format 6 cannot hold the order of waiting messages with the same key and due time: topic ' || topic
 FROM (
@@ -145,6 +148,11 @@ ALTER TABLE "main"."outbox_relays" DROP COLUMN "knows";
 ALTER TABLE "main"."outbox_discarded" DROP COLUMN "subscriber";
 ALTER TABLE "main"."outbox_discarded" DROP COLUMN "message_id";
 ALTER TABLE "main"."outbox_journal" DROP COLUMN "subscriber";
+
+DROP TABLE "main"."outbox_sources";
+DROP TABLE "main"."outbox_received";
+ALTER TABLE "main"."outbox" DROP COLUMN "source_id";
+ALTER TABLE "main"."outbox" DROP COLUMN "source";
 
 -- This column goes first, because it carries the constraints of the others.
 ALTER TABLE "main"."outbox" DROP COLUMN "erased_at";

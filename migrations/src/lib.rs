@@ -5,7 +5,7 @@
 //! history table.
 
 /// The current table format.
-pub const LATEST: i32 = 9;
+pub const LATEST: i32 = 10;
 
 /// One numbered migration.
 #[derive(Debug, Clone, Copy)]
@@ -51,6 +51,7 @@ pub const POSTGRES: Scripts = Scripts {
         migration(7, 1, include_str!("../postgres/0007_columns.sql")),
         migration(8, 8, include_str!("../postgres/0008_switch.sql")),
         migration(9, 8, include_str!("../postgres/0009_decode.sql")),
+        migration(10, 8, include_str!("../postgres/0010_sources.sql")),
     ],
     transition_start: include_str!("../postgres/transition_start.sql"),
     transition_end: include_str!("../postgres/transition_end.sql"),
@@ -72,6 +73,7 @@ pub const MYSQL: Scripts = Scripts {
         migration(7, 1, include_str!("../mysql/0007_columns.sql")),
         migration(8, 8, include_str!("../mysql/0008_switch.sql")),
         migration(9, 8, include_str!("../mysql/0009_decode.sql")),
+        migration(10, 8, include_str!("../mysql/0010_sources.sql")),
     ],
     transition_start: include_str!("../mysql/transition_start.sql"),
     transition_end: include_str!("../mysql/transition_end.sql"),
@@ -93,6 +95,7 @@ pub const SQLITE: Scripts = Scripts {
         migration(7, 1, include_str!("../sqlite/0007_columns.sql")),
         migration(8, 8, include_str!("../sqlite/0008_switch.sql")),
         migration(9, 8, include_str!("../sqlite/0009_decode.sql")),
+        migration(10, 8, include_str!("../sqlite/0010_sources.sql")),
     ],
     transition_start: include_str!("../sqlite/transition_start.sql"),
     transition_end: include_str!("../sqlite/transition_end.sql"),

@@ -33,6 +33,7 @@ impl Undecodable {
 /// Validation runs again here, because the row may come from an older publisher or from plain SQL. A payload of an earlier version is
 /// also validated by that version's rules before it is converted.
 pub(crate) fn decode<M: Message>(version: u32, payload: &str) -> Result<M, Undecodable> {
+    refuse_record(payload)?;
     let message: M = if version == M::VERSION {
         // Tracking the path of each field costs more than the decoding itself, so it is done only after a failure.
         serde_json::from_str(payload).or_else(|_| decode_with_path(payload))?
@@ -54,10 +55,31 @@ pub(crate) fn decode<M: Message>(version: u32, payload: &str) -> Result<M, Undec
 
 /// Checks that the payload of an untyped message is JSON.
 pub(crate) fn is_json(row: Raw<'_>) -> Result<(), Undecodable> {
+    refuse_record(row.payload)?;
     let checked = serde_json::from_str::<serde::de::IgnoredAny>(row.payload);
     checked
         .map(drop)
         .map_err(|error| Undecodable(format!("payload can't be decoded: {}", reason(&error))))
+}
+
+/// Whether the payload holds a broker's record that could not become a message. `source/record.rs` writes such payloads.
+pub(crate) fn is_record(payload: &str) -> bool {
+    let members = payload.trim_start().strip_prefix('{');
+    members.is_some_and(|members| members.trim_start().starts_with("\"outbox-record\""))
+}
+
+/// A type whose fields are all optional would decode a stored record, and an untyped forward would send it.
+fn refuse_record(payload: &str) -> Result<(), Undecodable> {
+    if !is_record(payload) {
+        return Ok(());
+    }
+    let stored: serde_json::Value = serde_json::from_str(payload).unwrap_or_default();
+    match stored["outbox-record"]["reason"].as_str() {
+        Some(reason) => Err(Undecodable(format!(
+            "the received record can't be read: {reason}"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// The deepest nesting of arrays and objects that serde_json reads. It fails at level 128.

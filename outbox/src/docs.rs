@@ -39,6 +39,8 @@ page!(glossary, "reference/glossary.md", needs [], api "the [crate root](crate)"
 page!(upgrading, "upgrade/upgrading.md", needs [], api "[`migrate`](crate::migrate()), [`check`](crate::check())");
 page!(brokers, "brokers/brokers.md", needs [], api
     "[`Sink`](crate::Sink), [`Outgoing`](crate::Outgoing), [`HandlerError`](crate::HandlerError)");
+page!(receiving, "brokers/receiving.md", needs ["sqlite", "testing"], api
+    "[`source`](crate::source), [`router!`](crate::router!), [`Relay::sources`](crate::Relay::sources)");
 page!(ready_made_relay, "brokers/ready-made-relay.md", needs [], api
     "[`Forwards`](crate::Forwards), [`Relay::forwarding`](crate::Relay::forwarding), for a program of your own");
 page!(publishing, "publish/publishing.md", needs ["postgres", "garde"], api

@@ -44,8 +44,10 @@ pub mod inbox;
 mod route;
 mod router;
 pub mod sink;
+pub mod source;
 
 mod decode;
+mod encode;
 pub mod relay;
 #[cfg(feature = "schedule")]
 mod schedule;

@@ -129,6 +129,10 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     #[doc(hidden)]
     const IS_PUBLISHED: bool = true;
 
+    /// False for a type with `role = publisher`, which may be unable to read what other programs publish.
+    #[doc(hidden)]
+    const IS_READ: bool = true;
+
     /// Generates the JSON Schema of the message.
     #[cfg(feature = "schema")]
     #[doc(hidden)]

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::Stats;
+use crate::{Stats, relay::SourceStatus};
 
 pub(crate) fn published(topic: &'static str) {
     #[cfg(feature = "metrics")]
@@ -79,6 +79,33 @@ pub(crate) fn repeated(operation: &'static str) {
 pub(crate) fn listener_reconnected() {
     #[cfg(feature = "metrics")]
     metrics::counter!("outbox_listener_reconnects_total").increment(1);
+}
+
+/// Counts the records of a source that had this outcome.
+pub(crate) fn received(source: &str, outcome: &'static str, records: usize) {
+    #[cfg(feature = "metrics")]
+    metrics::counter!("outbox_received_total", "source" => source.to_owned(), "outcome" => outcome)
+        .increment(records as u64);
+}
+
+pub(crate) fn source_failed(source: &'static str) {
+    #[cfg(feature = "metrics")]
+    metrics::counter!("outbox_source_errors_total", "source" => source).increment(1);
+}
+
+/// Sets the gauges of a source. `states` names each state, and says whether the source is in it.
+pub(crate) fn source(status: &SourceStatus, states: &[(&'static str, bool)]) {
+    #[cfg(feature = "metrics")]
+    {
+        let labels = [("source", status.name.clone())];
+        metrics::gauge!("outbox_source_lag", &labels)
+            .set(status.lag.map_or(f64::NAN, |lag| lag as f64));
+        metrics::gauge!("outbox_source_backlog", &labels).set(status.backlog as f64);
+        metrics::gauge!("outbox_source_stuck", &labels).set(status.stuck as f64);
+        for (state, is_in) in states {
+            metrics::gauge!("outbox_source_state", "source" => status.name.clone(), "state" => *state).set(u8::from(*is_in));
+        }
+    }
 }
 
 /// Measures a running handler, from the creation of this guard until it is dropped.
@@ -155,6 +182,21 @@ pub(crate) fn describe() {
         describe_counter!(
             "outbox_listener_reconnects_total",
             "reconnections of notification listeners"
+        );
+        describe_counter!("outbox_received_total", "records read from a source");
+        describe_counter!(
+            "outbox_source_errors_total",
+            "failed attempts to read or store a source's records"
+        );
+        describe_gauge!("outbox_source_state", "1 for the state that a source is in");
+        describe_gauge!("outbox_source_lag", "records that wait in the broker");
+        describe_gauge!(
+            "outbox_source_backlog",
+            "received messages that wait or are in flight"
+        );
+        describe_gauge!(
+            "outbox_source_stuck",
+            "received messages that are unrouted, dead or blocked"
         );
         describe_gauge!("outbox_in_flight", "handlers currently running");
         describe_gauge!("outbox_messages", "rows at the last `Outbox::stats`");

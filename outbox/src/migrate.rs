@@ -138,8 +138,8 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::is_config`] if a topic has subscribers and a publication has no such filter. That is harmless if the publication's
-    /// reader skips the copies itself, or replicates the whole table.
+    /// [`Error::is_config`] if a topic has subscribers or is received from a source, and a publication does not filter those rows
+    /// out. That is harmless if the publication's reader skips them itself, or replicates the whole table.
     pub async fn check_capture(&self, pool: &impl DatabasePool) -> Result<(), Error> {
         store::reach(self.prepared(), pool)?.check_capture().await
     }

@@ -15,6 +15,7 @@ pub use serde;
 pub use crate::__leaves as leaves;
 pub use crate::{
     decode::Undecodable,
+    encode::{Encoder, encode_with},
     expiry::Expires,
     handler::{
         Answering, Answers, Batched, Decided, Delivery, FromState, Handed, IntoOutcome,
@@ -28,8 +29,9 @@ pub use crate::{
             HandlerInfo, Part, Payload, PayloadOfMany, Required, Table, assert_declared_topic,
             assert_previous_version, assert_valid_topic, count, flatten, slots,
         },
+        leaves::{Leaves, LeavesBy, Topic, Variant, VariantBy, Way, forwards},
     },
-    sink::{Leaves, LeavesBy, Topic, Variant, VariantBy, Way, forwards},
+    source::entry::{decode_with, reception},
     version::{Lineage, Successor, lift},
 };
 

@@ -1,20 +1,17 @@
 //! Forwarding: a sink sends messages to a broker and reports the outcome of each.
 
-use std::{collections::BTreeMap, fmt, future::Future, marker::PhantomData, time::SystemTime};
+use std::{collections::BTreeMap, fmt, future::Future, time::SystemTime};
 
 use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
-pub use crate::router::forwards::Forwards;
 use crate::{
-    FromRef, HandlerError, Message, Router,
-    decode::{Undecodable, decode, is_json},
-    handler::{Answering, Handed, IntoOutcome as _, Outcome, Policy, Raw, Said},
-    router::{
-        Entry,
-        check::{HandlerInfo, Payload},
-    },
+    FromRef, HandlerError,
+    decode::Undecodable,
+    encode::{Encoded, Encoder},
+    handler::{Answering, Handed, IntoOutcome as _, Outcome, Raw, Said},
 };
+pub use crate::{encode::SendsBytes, router::forwards::Forwards};
 
 /// Sends messages to a destination outside the process, such as a broker or another service.
 ///
@@ -61,6 +58,9 @@ use crate::{
     note = "implement `outbox::sink::Sink` for it, or use a sink from a crate such as `outbox-http`"
 )]
 pub trait Sink: Clone + Send + Sync + 'static {
+    /// The kind of broker, such as `"Kafka"`. See [`Source::BROKER`](crate::source::Source::BROKER). Default: empty.
+    const BROKER: &'static str = "";
+
     /// The maximum number of messages in one call to `deliver`. The relay reads it once, when it is built. Default: 1.
     fn batch(&self) -> usize {
         1
@@ -104,7 +104,7 @@ pub trait Sink: Clone + Send + Sync + 'static {
 
 /// A message that a [`Sink`] has to send. Report its outcome with `ack`, `fail`, `unavailable`, `ambiguous` or `unanswered`.
 #[must_use = "dropping a message without reporting its outcome counts as a failed attempt"]
-pub struct Outgoing(Handed);
+pub struct Outgoing(Handed, Option<Box<Encoded>>);
 
 impl Outgoing {
     /// The message's id. It is the same on every attempt, so a broker or a receiver can use it to detect duplicates.
@@ -130,9 +130,11 @@ impl Outgoing {
         self.0.delivery.topic()
     }
 
-    /// The version of the payload.
+    /// The version of the [body](Self::body).
     pub fn version(&self) -> u32 {
-        self.0.version
+        self.1
+            .as_ref()
+            .map_or(self.0.version, |encoded| encoded.version)
     }
 
     /// The outbox that the message comes from, if the relay serves [many outboxes](crate::docs::many_outboxes).
@@ -140,7 +142,7 @@ impl Outgoing {
         self.0.delivery.origin()
     }
 
-    /// The message's key. See [`Message::key`].
+    /// The message's key. See [`Message::key`](crate::Message::key).
     pub fn key(&self) -> Option<&str> {
         self.0.delivery.key()
     }
@@ -148,6 +150,18 @@ impl Outgoing {
     /// The JSON payload, as it was published.
     pub fn payload(&self) -> &str {
         &self.0.payload
+    }
+
+    /// The bytes to send: the result of the forward's `encode` function, or else the [payload](Self::payload).
+    pub fn body(&self) -> &[u8] {
+        self.1
+            .as_ref()
+            .map_or(self.payload().as_bytes(), |encoded| &encoded.body)
+    }
+
+    /// The media type of an encoded [body](Self::body). `None` if the body is the JSON payload.
+    pub fn content_type(&self) -> Option<&'static str> {
+        self.1.as_ref().map(|encoded| encoded.content_type)
     }
 
     /// All headers that the publisher attached, including the trace context.
@@ -276,162 +290,11 @@ impl fmt::Debug for Outgoing {
     }
 }
 
-/// The options of a router entry `Message => Sink(..)`. The macro generates a type for each entry and implements this for it.
-#[doc(hidden)]
-pub trait Way: 'static {
-    /// The entry's source text.
-    const NAME: &'static str;
-    /// The entry's source location, as `file:line`.
-    const AT: &'static str;
-    /// The topic, if the entry names a topic instead of a message type.
-    const TOPIC: &'static str;
-    /// The entry's settings.
-    const POLICY: Policy;
-    /// The subscriber name under which the entry receives its own copy of each message.
-    const SUBSCRIBER: Option<&'static str> = None;
-}
-
-/// A type that a router can forward: a message, an event, or a [`Topic`].
-#[diagnostic::on_unimplemented(
-    message = "`{Self}` can't be forwarded",
-    label = "neither a message nor an event of messages",
-    note = "annotate the type with `#[outbox::message(topic = \"...\")]`, or, if it is an enum of messages, with `#[derive(outbox::Event)]`"
-)]
-#[doc(hidden)]
-pub trait Leaves<W> {
-    /// The descriptions that the router's compile-time checks need.
-    const INFOS: &'static [HandlerInfo];
-}
-
-/// Like `Leaves`, for the sink `K` and the router state `S`.
-#[diagnostic::on_unimplemented(
-    message = "`{Self}` can't be forwarded to `{K}`",
-    label = "`{K}` is not a sink in this router's state",
-    note = "implement `outbox::sink::Sink` for `{K}`, and make it a field of a state with `#[derive(outbox::FromRef)]`"
-)]
-#[doc(hidden)]
-pub trait LeavesBy<K, S: 'static, W> {
-    /// An entry for each topic.
-    const ENTRIES: &'static [Entry<S>];
-}
-
-/// A message, as a variant of an event.
-#[diagnostic::on_unimplemented(
-    message = "`{Self}` can't be forwarded as part of an event",
-    label = "not a message; every variant of a forwarded event must wrap a message"
-)]
-#[doc(hidden)]
-pub trait Variant<W> {
-    /// See [`Leaves::INFOS`].
-    const INFO: HandlerInfo;
-}
-
-/// Like `Variant`, for the sink `K` and the router state `S`.
-#[doc(hidden)]
-pub trait VariantBy<K, S: 'static, W> {
-    /// See [`LeavesBy::ENTRIES`].
-    const ENTRY: Entry<S>;
-}
-
-/// The untyped messages of the topic that `W` names. They are published with plain SQL and have version 1.
-#[derive(Debug)]
-#[doc(hidden)]
-pub struct Topic<W>(PhantomData<fn() -> W>);
-
-/// A marker for the message type of an entry.
-struct Leaving<M>(PhantomData<fn() -> M>);
-
-impl<M: Message> Payload for Leaving<M> {
-    type Message = M;
-}
-
-#[diagnostic::do_not_recommend]
-impl<M: Message, W: Way> Variant<W> for M {
-    const INFO: HandlerInfo =
-        HandlerInfo::of::<Leaving<M>>(W::NAME, W::AT).subscribed(W::SUBSCRIBER);
-}
-
-#[diagnostic::do_not_recommend]
-impl<M: Message, W: Way> Leaves<W> for M {
-    const INFOS: &'static [HandlerInfo] = &[<M as Variant<W>>::INFO];
-}
-
-#[diagnostic::do_not_recommend]
-impl<M: Message, K: Sink + FromRef<S>, S: 'static, W: Way> VariantBy<K, S, W> for M {
-    const ENTRY: Entry<S> = Entry::forward(
-        <M as Variant<W>>::INFO,
-        W::POLICY,
-        // An invalid message must not be forwarded.
-        Exit::of::<K>(|row| decode::<M>(row.version, row.payload).map(drop)),
-    );
-}
-
-#[diagnostic::do_not_recommend]
-impl<M: Message, K: Sink + FromRef<S>, S: 'static, W: Way> LeavesBy<K, S, W> for M {
-    const ENTRIES: &'static [Entry<S>] = &[<M as VariantBy<K, S, W>>::ENTRY];
-}
-
-impl<W: Way> Leaves<W> for Topic<W> {
-    const INFOS: &'static [HandlerInfo] =
-        &[HandlerInfo::of_topic(W::TOPIC, 1, W::NAME, W::AT).subscribed(W::SUBSCRIBER)];
-}
-
-impl<K: Sink + FromRef<S>, S: 'static, W: Way> LeavesBy<K, S, W> for Topic<W> {
-    const ENTRIES: &'static [Entry<S>] = &[Entry::forward(
-        HandlerInfo::of_topic(W::TOPIC, 1, W::NAME, W::AT).subscribed(W::SUBSCRIBER),
-        W::POLICY,
-        Exit::of::<K>(is_json),
-    )];
-}
-
-/// Makes an event forwardable by a router. The input is `[attributes] [parameters] [type] [bounds] messages`.
-///
-/// Each bound names a type parameter that the event does not have, so the compiler checks the bounds only where a router forwards the
-/// event. An event can therefore wrap anything that can be published.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __leaves {
-    ([$($allow:tt)*] [$($params:tt)*] [$($event:tt)*] [$($given:tt)*] $($message:ty,)*) => {
-        $($allow)*
-        impl<$($params)* OutboxWay> $crate::__private::Leaves<OutboxWay> for $($event)*
-        where
-            OutboxWay: $crate::__private::Way,
-            $($message: $crate::__private::Variant<OutboxWay>,)*
-            $($given)*
-        {
-            const INFOS: &'static [$crate::__private::HandlerInfo] =
-                &[$(<$message as $crate::__private::Variant<OutboxWay>>::INFO),*];
-        }
-
-        $($allow)*
-        impl<$($params)* OutboxSink, OutboxState, OutboxWay>
-            $crate::__private::LeavesBy<OutboxSink, OutboxState, OutboxWay> for $($event)*
-        where
-            OutboxState: 'static,
-            OutboxWay: $crate::__private::Way,
-            $($message: $crate::__private::VariantBy<OutboxSink, OutboxState, OutboxWay>,)*
-            $($given)*
-        {
-            const ENTRIES: &'static [$crate::__private::Entry<OutboxState>] = &[$(
-                <$message as $crate::__private::VariantBy<OutboxSink, OutboxState, OutboxWay>>::ENTRY
-            ),*];
-        }
-    };
-}
-
-/// Returns the router entries for `X => K`.
-#[must_use]
-#[doc(hidden)]
-pub const fn forwards<X, K, S: 'static, W>() -> Router<S>
-where
-    X: Leaves<W> + LeavesBy<K, S, W>,
-{
-    Router::new(X::ENTRIES, &[], X::INFOS)
-}
-
 /// The functions through which a relay calls a sink in its state.
 #[derive(Debug)]
 pub(crate) struct Exit<S> {
+    pub(crate) broker: &'static str,
+    pub(crate) encoder: Option<Encoder>,
     /// Returns the batch size for a topic.
     pub(crate) batch: fn(&S, &'static str) -> usize,
     pub(crate) check: fn(&S, &'static str) -> BoxFuture<'static, Result<(), HandlerError>>,
@@ -452,12 +315,29 @@ impl<S> Copy for Exit<S> {}
 impl<S> Exit<S> {
     /// Calls the sink.
     pub(crate) fn start(&self, messages: Vec<Handed>, state: &S) -> Answering {
-        let messages = messages.into_iter().map(Outgoing);
-        (self.deliver)(state, messages.collect())
+        let mut outgoing = Vec::with_capacity(messages.len());
+        for message in messages {
+            let encoded = self
+                .encoder
+                .map(|encoder| encoder.encode(message.version, &message.payload));
+            match encoded.transpose() {
+                Ok(encoded) => outgoing.push(Outgoing(message, encoded.map(Box::new))),
+                Err(why) => message.answer(Said::Undecodable(why)),
+            }
+        }
+        if outgoing.is_empty() {
+            return Box::pin(async {});
+        }
+        (self.deliver)(state, outgoing)
     }
 
-    const fn of<K: Sink + FromRef<S>>(examine: fn(Raw<'_>) -> Result<(), Undecodable>) -> Self {
+    pub(crate) const fn of<K: Sink + FromRef<S>>(
+        examine: fn(Raw<'_>) -> Result<(), Undecodable>,
+        encoder: Option<Encoder>,
+    ) -> Self {
         Self {
+            broker: K::BROKER,
+            encoder,
             batch: |state, _| K::from_ref(state).batch(),
             check: |state, topic| {
                 let sink = K::from_ref(state);

@@ -155,6 +155,8 @@ fn for_people(story: &Story) -> String {
     if let Some(key) = &story.dedup_key {
         facts.push(("dedup key", key.clone()));
     }
+    facts.extend(story.source.clone().map(|name| ("source", name)));
+    facts.extend(story.source_id.clone().map(|id| ("source id", id)));
     facts.extend(story.causation_id.map(|id| ("caused by", id.to_string())));
     facts.extend(story.correlation_id.clone().map(|id| ("correlation", id)));
     facts.extend([
@@ -336,6 +338,8 @@ fn as_json(story: &Story) -> Value {
         "dedup_key": story.dedup_key,
         "causation_id": story.causation_id,
         "correlation_id": story.correlation_id,
+        "source": story.source,
+        "source_id": story.source_id,
         "created_at": time(story.created_at),
         "due_at": time(story.due_at),
         "attempts": story.attempts,

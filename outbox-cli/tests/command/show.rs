@@ -15,6 +15,7 @@ on_every_database![
     a_dead_letter_is_printed_as_json,
     a_redrive_shows_between_two_errors,
     cause_and_correlation_are_shown,
+    the_origin_of_a_received_message_is_shown,
 ];
 
 async fn a_dead_letter_is_shown(db: Db) {
@@ -66,6 +67,22 @@ async fn cause_and_correlation_are_shown(db: Db) {
     let json: serde_json::Value = serde_json::from_str(json.ok()).expect("JSON");
     assert_eq!(json["causation_id"], cause);
     assert_eq!(json["correlation_id"], "request-7\u{1b}[2J");
+}
+
+async fn the_origin_of_a_received_message_is_shown(db: Db) {
+    let id = db.publish(&Task::named("received")).await.id.to_string();
+    db.execute("UPDATE outbox SET source = 'orders-queue', source_id = 'evt_7\u{1b}[2J'")
+        .await;
+    let shown = outbox(&db, &["show", &id]).await;
+    let text = shown.ok();
+    assert!(
+        text.contains("orders-queue") && text.contains("evt_7") && !text.contains('\u{1b}'),
+        "{text}"
+    );
+    let json = outbox(&db, &["show", &id, "--json"]).await;
+    let json: serde_json::Value = serde_json::from_str(json.ok()).expect("JSON");
+    assert_eq!(json["source"], "orders-queue");
+    assert_eq!(json["source_id"], "evt_7\u{1b}[2J");
 }
 
 async fn a_redrive_shows_between_two_errors(db: Db) {

@@ -145,6 +145,11 @@ pub(super) fn items(message: &Message) -> Option<TokenStream> {
         Schema::Contract(contract) if !contract.role.publishes() => Some(quote_spanned! {span=>
             const IS_PUBLISHED: #private::bool = false;
         }),
+        Schema::Contract(contract) if matches!(contract.role, Role::Publisher) => {
+            Some(quote_spanned! {span=>
+                const IS_READ: #private::bool = false;
+            })
+        }
         _ => None,
     };
     Some(quote_spanned! {span=>

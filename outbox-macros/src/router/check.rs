@@ -1,8 +1,10 @@
-//! Checks that no entry is listed twice.
+//! Checks the entries' arguments, and that no entry is listed twice.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
-use super::parse::{Entry, Parsed};
+use syn::ExprPath;
+
+use super::parse::{Entry, Parsed, Received};
 use crate::{
     args::Args,
     errors::Errors,
@@ -17,8 +19,24 @@ pub(super) struct Router {
     pub(super) krate: Krate,
     pub(super) entries: Vec<Entry>,
     /// The settings of each entry that forwards.
-    pub(super) policies: Vec<Policy>,
+    pub(super) settings: Vec<Settings>,
     pub(super) required: Vec<Entry>,
+    pub(super) receptions: Vec<Reception>,
+}
+
+/// The arguments of a forward.
+pub(super) struct Settings {
+    pub(super) policy: Policy,
+    /// The `encode` function and the content type.
+    pub(super) encode: Option<(ExprPath, String)>,
+}
+
+/// A received message with its arguments.
+pub(super) struct Reception {
+    pub(super) entry: Received,
+    pub(super) name: String,
+    pub(super) decode: Option<ExprPath>,
+    pub(super) forward_back: bool,
 }
 
 pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Router {
@@ -26,32 +44,109 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Router {
         krate,
         entries,
         required,
+        received,
     } = parsed;
     for topic in entries.iter().filter_map(|entry| entry.topic.as_ref()) {
         errors.ok(topic_arg::checked(topic));
     }
-    for entry in entries.iter().chain(&required) {
-        for attr in entry
-            .attrs
-            .iter()
-            .filter(|attr| !attr.path().is_ident("cfg"))
-        {
-            errors.at(attr, "only `#[cfg(..)]` is allowed on a router entry");
-        }
+    let attrs = entries
+        .iter()
+        .chain(&required)
+        .flat_map(|entry| &entry.attrs);
+    let attrs = attrs.chain(received.iter().flat_map(|entry| &entry.attrs));
+    for attr in attrs.filter(|attr| !attr.path().is_ident("cfg")) {
+        errors.at(attr, "only `#[cfg(..)]` is allowed on a router entry");
     }
     let entries = once(entries, errors);
-    let policies = entries.iter().map(|entry| {
-        let args = entry.sink.as_ref().map(|sink| sink.args.clone());
-        let args = args.unwrap_or_default();
-        let mut args = Args::parse(args, "a forward", &policy::ARGUMENTS, errors);
-        Policy::take(&mut args, errors)
-    });
     Router {
         krate,
-        policies: policies.collect(),
+        settings: entries
+            .iter()
+            .map(|entry| settings(entry, errors))
+            .collect(),
         entries,
         required: once(required, errors),
+        receptions: receptions(received, errors),
     }
+}
+
+fn settings(entry: &Entry, errors: &mut Errors) -> Settings {
+    const CONTENT_TYPE: &str = "content_type = \"application/x-protobuf\"";
+    let args = entry.sink.as_ref().map(|sink| sink.args.clone());
+    let valid = [&policy::ARGUMENTS[..], &["encode", "content_type"]].concat();
+    let mut args = Args::parse(args.unwrap_or_default(), "a forward", &valid, errors);
+    let encode = args.take("encode");
+    let mut content_type = "application/octet-stream".to_owned();
+    if let Some(arg) = args.take("content_type")
+        && let Some(text) = errors.ok(arg.text(CONTENT_TYPE))
+    {
+        content_type = text.value();
+        if encode.is_none() {
+            errors.at(
+                &arg.name,
+                "`content_type` describes the result of `encode`; add `encode = path::to_fn`",
+            );
+        } else if !content_type.contains('/')
+            || content_type.len() > 255
+            || content_type.contains(|c| !matches!(c, ' '..='~'))
+        {
+            errors.at(
+                text,
+                format!("`content_type` takes a media type: `{CONTENT_TYPE}`"),
+            );
+        }
+    }
+    let encode = encode.and_then(|arg| {
+        if entry.topic.is_some() {
+            errors.at(
+                &arg.name,
+                "`encode` needs a message type; forward the type instead of its topic",
+            );
+            return None;
+        }
+        Some((
+            errors.ok(arg.path("encode = path::to_fn"))?.clone(),
+            content_type,
+        ))
+    });
+    Settings {
+        policy: Policy::take(&mut args, errors),
+        encode,
+    }
+}
+
+fn receptions(received: Vec<Received>, errors: &mut Errors) -> Vec<Reception> {
+    let (mut receptions, mut names) = (Vec::new(), HashSet::new());
+    for entry in received {
+        let name = format!("{} from {}", text(&entry.message), text(&entry.source.path));
+        if entry.attrs.is_empty() && !names.insert(name.clone()) {
+            errors.at(&entry.message, format!("`{name}` is listed twice"));
+            continue;
+        }
+        let mut args = Args::parse(
+            entry.source.args.clone(),
+            "a source",
+            &["decode", "forward_back"],
+            errors,
+        );
+        let decode = args
+            .take("decode")
+            .and_then(|arg| errors.ok(arg.path("decode = path::to_fn")).cloned());
+        let forward_back = args.take("forward_back");
+        if let Some(value) = forward_back.as_ref().and_then(|arg| arg.value.as_ref()) {
+            errors.at(
+                value,
+                "`forward_back` takes no value; write it alone, or leave it out",
+            );
+        }
+        receptions.push(Reception {
+            entry,
+            name,
+            decode,
+            forward_back: forward_back.is_some(),
+        });
+    }
+    receptions
 }
 
 /// Removes and reports duplicates. Two entries with the same path and different `#[cfg]`s may

@@ -9,15 +9,14 @@
 
 use proc_macro2::{Ident, Span, TokenStream};
 use quote::{quote, quote_spanned};
-use syn::spanned::Spanned as _;
+use syn::{Attribute, Path, spanned::Spanned as _};
 
 use super::{
-    check::Router,
-    parse::{Entry, Sink},
+    check::{Reception, Router, Settings},
+    parse::{Endpoint, Entry},
 };
 use crate::{
     krate::Krate,
-    policy::Policy,
     span::{self, all, emitted, ours, over},
 };
 
@@ -31,7 +30,8 @@ pub(super) fn expand(router: &Router, errors: &TokenStream) -> TokenStream {
     let Router {
         krate,
         entries,
-        policies,
+        settings,
+        receptions,
         required,
     } = router;
     let private = krate.private(emitted(Span::call_site()));
@@ -39,9 +39,9 @@ pub(super) fn expand(router: &Router, errors: &TokenStream) -> TokenStream {
     let table = ours(TABLE);
     let lines: Vec<_> = entries
         .iter()
-        .zip(policies)
+        .zip(settings)
         .enumerate()
-        .map(|(n, (entry, policy))| Line::new(n, entry, policy, krate))
+        .map(|(n, (entry, settings))| Line::new(n, entry, settings, krate))
         .collect();
     let imports = lines.iter().map(|line| &line.import);
     let aliases = lines.iter().map(|line| &line.alias);
@@ -49,7 +49,12 @@ pub(super) fn expand(router: &Router, errors: &TokenStream) -> TokenStream {
     let fallback = ours(FALLBACK);
     let part = lines.iter().map(|line| &line.part);
     let checks = lines.iter().map(|line| &line.check);
-    let required = required.iter().map(|entry| self::required(entry, krate));
+    let required = required
+        .iter()
+        .map(|entry| check_message(&entry.attrs, &entry.path, "require", krate));
+    let received = receptions.iter().map(|Reception { entry, .. }| {
+        check_message(&entry.attrs, &entry.message, "receive", krate)
+    });
     let handlers = entries
         .iter()
         .zip(&lines)
@@ -60,6 +65,19 @@ pub(super) fn expand(router: &Router, errors: &TokenStream) -> TokenStream {
         .zip(&lines)
         .filter(|(entry, _)| entry.joined || entry.sink.is_some())
         .map(|(_, line)| &line.entry);
+    let mut router = quote! {
+        #private::Router::new(
+            const { &[#(#handlers),*] },
+            const { &[#(#joined),*] },
+            const { &#private::flatten::<{ #private::count(#parts) }>(#parts) },
+        )
+    };
+    if !receptions.is_empty() {
+        let receptions = receptions.iter().map(|entry| reception(entry, krate));
+        // `receiving` checks the sinks, which are known only together with the state's type.
+        router =
+            quote!(const { #private::Router::receiving(#router, const { &[#(#receptions),*] }) });
+    }
     quote! {
         {
             #errors
@@ -75,11 +93,8 @@ pub(super) fn expand(router: &Router, errors: &TokenStream) -> TokenStream {
             const #table: &#private::Table<{ #private::slots(#parts) }> = &#private::Table::new(#parts);
             #(#checks)*
             #(#required)*
-            #private::Router::new(
-                const { &[#(#handlers),*] },
-                const { &[#(#joined),*] },
-                const { &#private::flatten::<{ #private::count(#parts) }>(#parts) },
-            )
+            #(#received)*
+            #router
         }
     }
 }
@@ -98,7 +113,7 @@ struct Line {
 }
 
 impl Line {
-    fn new(n: usize, entry: &Entry, policy: &Policy, krate: &Krate) -> Self {
+    fn new(n: usize, entry: &Entry, settings: &Settings, krate: &Krate) -> Self {
         let Entry {
             attrs,
             joined,
@@ -127,7 +142,7 @@ impl Line {
             };
         }
         if let Some(sink) = sink {
-            return Self::forward(n, entry, sink, policy, krate, check);
+            return Self::forward(n, entry, sink, settings, krate, check);
         }
         let [imported, alias] =
             ["OutboxImported", "OutboxHandler"].map(|name| Ident::new(&format!("{name}{n}"), span));
@@ -146,8 +161,8 @@ impl Line {
     fn forward(
         n: usize,
         entry: &Entry,
-        sink: &Sink,
-        policy: &Policy,
+        sink: &Endpoint,
+        settings: &Settings,
         krate: &Krate,
         check: TokenStream,
     ) -> Self {
@@ -164,12 +179,21 @@ impl Line {
         let name = format!("{what} => {}", span::text(sink));
         let at =
             quote_spanned!(path.span()=> ::core::concat!(::core::file!(), ":", ::core::line!()));
-        let subscriber = policy.subscriber().map(|subscriber| {
+        let subscriber = settings.policy.subscriber().map(|subscriber| {
             quote_spanned! {span=>
                 const SUBSCRIBER: #private::Option<&'static #private::str> = #private::Some(#subscriber);
             }
         });
-        let policy = policy.expand(&private);
+        let encoder = settings.encode.as_ref().map(|(encode, content_type)| {
+            let [version, payload] = ["outbox_version", "outbox_payload"].map(ours);
+            quote_spanned! {span=>
+                const ENCODER: #private::Option<#private::Encoder> = #private::Some(#private::Encoder::new::<#sink>(
+                    #content_type,
+                    |#version, #payload| #private::encode_with::<#path, _>(#version, #payload, #encode),
+                ));
+            }
+        });
+        let policy = settings.policy.expand(&private);
         // The forward's settings are stored in a type, because a constant can't take arguments.
         let way = Ident::new(&format!("OutboxWay{n}"), span);
         let leaving = match topic {
@@ -191,6 +215,7 @@ impl Line {
                     const TOPIC: &'static #private::str = #literal;
                     const POLICY: #private::Policy = #policy;
                     #subscriber
+                    #encoder
                 }
             },
             fallback: TokenStream::new(),
@@ -202,8 +227,28 @@ impl Line {
     }
 }
 
-fn required(entry: &Entry, krate: &Krate) -> TokenStream {
-    let Entry { attrs, path, .. } = entry;
+fn reception(reception: &Reception, krate: &Krate) -> TokenStream {
+    let Reception {
+        entry,
+        name,
+        decode,
+        forward_back,
+    } = reception;
+    let (cfg, message, source) = (all(&entry.attrs), &entry.message, &entry.source.path);
+    let span = over(source);
+    let private = krate.private(span);
+    let [version, body] = ["outbox_version", "outbox_body"].map(ours);
+    let decode = match decode {
+        None => quote_spanned!(span=> #private::None),
+        Some(decode) => quote_spanned! {span=>
+            #private::Some(|#version, #body| #private::decode_with::<#message, _>(#version, #body, #decode))
+        },
+    };
+    quote_spanned!(span=> #cfg #private::reception::<#message, #source, _>(#name, #forward_back, #decode))
+}
+
+/// Calls a method of the table that checks a message type against the handlers.
+fn check_message(attrs: &[Attribute], path: &Path, method: &str, krate: &Krate) -> TokenStream {
     let cfg = all(attrs);
     let span = over(path);
     let name = path
@@ -216,7 +261,8 @@ fn required(entry: &Entry, krate: &Krate) -> TokenStream {
     let table = ours(TABLE);
     let function = |span| {
         let private = krate.private(span);
-        quote_spanned!(span=> #private::Table::require)
+        let method = Ident::new(method, span);
+        quote_spanned!(span=> #private::Table::#method)
     };
     let require = span::const_assert(path, function, quote!(#table, #topic, #name));
     quote!(#cfg #require)

@@ -1,4 +1,4 @@
-//! Parser for `[crate = ::path;] entry, Message => Sink, ..module::ROUTES, … [; requires Message, …]`.
+//! Parser for `[crate = ::path;] entry, Message => Sink, ..module::ROUTES, … [; receives Message from Source, …] [; requires Message, …]`.
 
 use proc_macro2::TokenStream;
 use syn::{
@@ -14,6 +14,7 @@ pub(super) struct Parsed {
     pub(super) krate: Krate,
     pub(super) entries: Vec<Entry>,
     pub(super) required: Vec<Entry>,
+    pub(super) received: Vec<Received>,
 }
 
 /// One element of a list.
@@ -24,13 +25,20 @@ pub(super) struct Entry {
     pub(super) joined: bool,
     pub(super) path: Path,
     /// The sink, if the entry is a forward: `=> Sink(..)`.
-    pub(super) sink: Option<Sink>,
+    pub(super) sink: Option<Endpoint>,
     /// A topic literal given instead of a path, for messages that have no Rust type.
     pub(super) topic: Option<LitStr>,
 }
 
-/// The sink of a forward.
-pub(super) struct Sink {
+/// An entry after `receives`.
+pub(super) struct Received {
+    pub(super) attrs: Vec<Attribute>,
+    pub(super) message: Path,
+    pub(super) source: Endpoint,
+}
+
+/// The sink of a forward, or the source of a received message.
+pub(super) struct Endpoint {
     pub(super) path: Path,
     /// The arguments in the parentheses after the path.
     pub(super) args: TokenStream,
@@ -42,6 +50,7 @@ pub(super) fn parse(input: TokenStream, errors: &mut Errors) -> Parsed {
         krate: Krate::default(),
         entries: Vec::new(),
         required: Vec::new(),
+        received: Vec::new(),
     };
     let parser = |input: ParseStream<'_>| {
         if input.peek(Token![crate]) && input.peek2(Token![=]) {
@@ -51,10 +60,12 @@ pub(super) fn parse(input: TokenStream, errors: &mut Errors) -> Parsed {
             input.parse::<Token![;]>()?;
         }
         list(input, &mut parsed.entries)?;
-        if input.peek(Token![;]) {
+        while input.peek(Token![;]) {
             input.parse::<Token![;]>()?;
-            requires(input)?;
-            list(input, &mut parsed.required)?;
+            match section(input)? == "receives" {
+                true => list(input, &mut parsed.received)?,
+                false => list(input, &mut parsed.required)?,
+            }
         }
         if input.is_empty() {
             Ok(())
@@ -62,6 +73,11 @@ pub(super) fn parse(input: TokenStream, errors: &mut Errors) -> Parsed {
             Err(syn::Error::new_spanned(
                 word.path,
                 "write `;` before `requires`: `router![handler; requires Message]`",
+            ))
+        } else if let Some(word) = parsed.entries.pop_if(|last| last.path.is_ident("receives")) {
+            Err(syn::Error::new_spanned(
+                word.path,
+                "write `;` before `receives`: `router![handler; receives Message from Source]`",
             ))
         } else {
             Err(input.error(
@@ -99,13 +115,13 @@ fn crate_path(input: ParseStream<'_>) -> syn::Result<Krate> {
     Krate::absolute(&input.call(Path::parse_mod_style)?)
 }
 
-fn requires(input: ParseStream<'_>) -> syn::Result<()> {
+fn section(input: ParseStream<'_>) -> syn::Result<Ident> {
     const EXPECTED: &str =
-        "expected `requires` and message types after `;`: `; requires OrderPlaced`";
+        "expected `requires OrderPlaced` or `receives OrderPlaced from KafkaSource` after `;`";
     if input.peek(Ident::peek_any) {
         let word = Ident::parse_any(input)?;
-        return if word == "requires" {
-            Ok(())
+        return if word == "requires" || word == "receives" {
+            Ok(word)
         } else {
             Err(syn::Error::new_spanned(word, EXPECTED))
         };
@@ -113,7 +129,7 @@ fn requires(input: ParseStream<'_>) -> syn::Result<()> {
     Err(input.error(EXPECTED))
 }
 
-fn list(input: ParseStream<'_>, entries: &mut Vec<Entry>) -> syn::Result<()> {
+fn list<T: Parse>(input: ParseStream<'_>, entries: &mut Vec<T>) -> syn::Result<()> {
     while !input.is_empty() && !input.peek(Token![;]) {
         entries.push(input.parse()?);
         if !input.peek(Token![,]) {
@@ -170,7 +186,27 @@ impl Parse for Entry {
     }
 }
 
-impl Parse for Sink {
+impl Parse for Received {
+    fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
+        const EXPECTED: &str =
+            "expected a message type and its source: `OrderPlaced from KafkaSource`";
+        let attrs = input.call(Attribute::parse_outer)?;
+        let message = input
+            .call(Path::parse_mod_style)
+            .map_err(|error| syn::Error::new(error.span(), EXPECTED))?;
+        let has_from = input.parse::<Ident>().is_ok_and(|word| word == "from");
+        match input.parse() {
+            Ok(source) if has_from => Ok(Self {
+                attrs,
+                message,
+                source,
+            }),
+            _ => Err(syn::Error::new_spanned(message, EXPECTED)),
+        }
+    }
+}
+
+impl Parse for Endpoint {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
         let path = input.call(Path::parse_mod_style)?;
         let mut args = TokenStream::new();

@@ -154,6 +154,8 @@ fn facts(story: &Story) -> Markup {
             @if story.message_id != story.id { dt { "Copy of" } dd { code { (story.message_id) } } }
             @if let Some(key) = &story.key { dt { "Key" } dd { (foreign(key)) } }
             @if let Some(key) = &story.dedup_key { dt { "Dedup key" } dd { (foreign(key)) } }
+            @if let Some(source) = &story.source { dt { "Received from" } dd { (foreign(source)) } }
+            @if let Some(id) = &story.source_id { dt { "Published as" } dd { (foreign(id)) } }
             dt { "Version" } dd { (story.version) }
             dt { "Published" } dd { (moment(story.created_at)) }
             dt { "Attempts" }

@@ -15,6 +15,7 @@ pub(crate) mod held_up;
 pub(crate) mod journal;
 pub(crate) mod pause;
 pub(crate) mod purge;
+mod received;
 mod replay;
 mod search;
 mod standstill;

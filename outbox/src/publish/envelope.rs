@@ -27,7 +27,7 @@ use crate::{
 
 /// The maximum length of a key or a dedup key, in bytes. The dedup key is indexed, and index entries have a size limit (about 2,700
 /// bytes on Postgres).
-const LONGEST_KEY: usize = 1024;
+pub(crate) const LONGEST_KEY: usize = 1024;
 
 /// Publishers of format 6 mark a replaced message with this header. During the transition, the database would take it for that mark.
 const REPLACES: &str = "outbox-replaces";

@@ -29,7 +29,7 @@ pub use self::{
 };
 pub(crate) use self::{
     enlist::EnlistedDatabase,
-    envelope::{Contents, check_delay, check_json},
+    envelope::{Contents, LONGEST_KEY, check_delay, check_json},
 };
 pub use crate::store::Fate;
 use crate::{

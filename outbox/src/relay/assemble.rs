@@ -90,6 +90,7 @@ impl<S: Send + Sync + 'static> RelayBuilder<S, ()> {
             .map(|address| store.listeners(address))
             .transpose()?;
         Ok(Setup {
+            sources: self.plan_sources(&state, &outbox)?,
             name: self.name.clone(),
             store,
             environment: Arc::new(Environment::of(&outbox)?),

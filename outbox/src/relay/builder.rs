@@ -7,6 +7,7 @@ use super::{
     config::Config,
     dead_letter_hook::{Died, OnDeadLetter},
     error_text::ErrorTexts,
+    receive::plan::Sources,
     state::{HasState, NeedsState, StateOf},
 };
 use crate::{
@@ -21,6 +22,7 @@ use crate::{
 pub struct RelayBuilder<S: 'static, G = NeedsState> {
     pub(super) pool: Arc<dyn DatabasePool>,
     pub(super) entries: Vec<Entry<S>>,
+    pub(super) sources: Sources<S>,
     pub(super) outbox: Outbox,
     pub(super) name: Option<String>,
     pub(super) config: Config,
@@ -53,7 +55,9 @@ impl<S: Send + Sync + 'static> Relay<S> {
         router: &Router<S>,
     ) -> RelayBuilder<S> {
         let entries = router.entries().into_iter().copied().collect();
-        RelayBuilder::of(Arc::new(pool.clone()), entries, NeedsState(()))
+        let mut builder = RelayBuilder::of(Arc::new(pool.clone()), entries, NeedsState(()));
+        builder.sources.of_router = router.receptions();
+        builder
     }
 }
 
@@ -87,6 +91,7 @@ impl<S: 'static, G> RelayBuilder<S, G> {
         Self {
             pool,
             entries,
+            sources: Sources::default(),
             outbox: Outbox::default(),
             name: None,
             config: Config::default(),
@@ -529,6 +534,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         let Self {
             pool,
             entries,
+            sources,
             outbox,
             name,
             config,
@@ -545,6 +551,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         let builder = RelayBuilder {
             pool,
             entries,
+            sources,
             outbox,
             name,
             config,

@@ -60,6 +60,8 @@ pub(super) enum Operation {
     Listening,
     ListingOutboxes,
     Purging,
+    /// Reading and storing the records of this source.
+    Receiving(&'static str),
     Recording,
     Registering,
     Renewing,
@@ -86,6 +88,7 @@ impl Operation {
             Self::HandingOut | Self::HandingOutTopic(_) => "hand out",
             Self::Listening => "listen",
             Self::Purging => "purge",
+            Self::Receiving(source) => return meter::source_failed(source),
             Self::Recording => "settle",
             Self::Registering => "register",
             Self::Renewing => "renew",
@@ -123,6 +126,7 @@ impl fmt::Display for Operation {
             }
             Self::Listening => "listening for commits",
             Self::Purging => "purging what has settled",
+            Self::Receiving(source) => return write!(f, "receiving from source `{source}`"),
             Self::Recording => "recording outcomes",
             Self::Registering => "registering the relay",
             Self::Renewing => "renewing leases",

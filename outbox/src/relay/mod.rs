@@ -4,7 +4,8 @@
 
 // A `Run` has one task per connection, and `run` starts and stops them all. `claim` fetches rows. `deliver` runs their handlers,
 // renews their leases and records their outcomes. `ordered` claims and delivers the messages of ordered topics, and `fan_out` gives
-// each subscriber its copy. `wake` signals the claiming task when there may be new rows, and `upkeep` purges old rows.
+// each subscriber its copy. `wake` signals the claiming task when there may be new rows, `receive` stores the records of
+// sources, and `upkeep` purges old rows.
 
 mod activity;
 mod assemble;
@@ -27,6 +28,7 @@ mod many;
 mod ordered;
 mod polling;
 mod preflight;
+mod receive;
 mod report;
 mod run;
 #[cfg(feature = "schedule")]
@@ -67,6 +69,7 @@ use self::{
     log_limit::LogLimiter,
     many::OneOfMany,
     ordered::deliver::Hand,
+    receive::plan::Plan,
     served::{Ordered, Part, Served},
     wake::Wake,
 };
@@ -77,6 +80,7 @@ pub use self::{
     failing::Failing,
     health::{Health, Trouble},
     many::Outboxes,
+    receive::status::{SourceState, SourceStatus},
     state::{HasState, NeedsState, StateOf},
 };
 use crate::{
@@ -109,6 +113,7 @@ struct Setup<S: 'static> {
     /// One entry per route, in the same order, followed by the entries of ordered topics.
     served: Vec<Served<S>>,
     ordered: Vec<Ordered>,
+    sources: Arc<[Arc<Plan>]>,
     state: Arc<S>,
     config: Config,
     /// Opens the connections that listen for commits. `None` if the relay only polls.
@@ -326,6 +331,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
             stop,
             counters,
             health_state: Arc::clone(&self.setup.health_state),
+            sources: Arc::clone(&self.setup.sources),
             run: Some(run),
         }
     }
@@ -429,6 +435,7 @@ async fn unwrapped<T>(ended: Result<T, JoinError>) -> T {
 /// Dropping the handle logs a warning and shuts the relay down in the background.
 #[must_use = "dropping the handle stops the relay"]
 pub struct RelayHandle {
+    sources: Arc<[Arc<Plan>]>,
     stop: CancellationToken,
     counters: Arc<Counters>,
     health_state: Arc<HealthState>,

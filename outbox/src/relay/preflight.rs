@@ -21,16 +21,9 @@ use crate::{
 async fn check(
     store: &Arc<dyn Store>,
     config: &Config,
-    holds_lanes: bool,
-    has_schedule: bool,
+    uses: Uses,
     subscribed: &Subscribed,
 ) -> Result<bool, Error> {
-    let uses = Uses {
-        // Holding lanes needs the same privileges as purging.
-        purges: holds_lanes || config.retention.purges(),
-        subscribes: subscribed.has_names(),
-        publishes: has_schedule,
-    };
     // Try a direct connection first. It fails immediately if no server is listening, whereas a pool keeps retrying.
     match try_writing(store, config).await {
         Err(error) if error.is_down() => {
@@ -81,14 +74,14 @@ async fn check_rights(store: &dyn Store, uses: Uses) -> Result<(), Error> {
 
 impl<S> Setup<S> {
     pub(super) async fn preflight(&self) -> Result<(), Error> {
-        let (holds_lanes, has_schedule) = (!self.ordered.is_empty(), self.has_schedule());
-        let checked = check(
-            &self.store,
-            &self.config,
-            holds_lanes,
-            has_schedule,
-            &self.subscribed,
-        );
+        let uses = Uses {
+            // Holding lanes needs the same privileges as purging.
+            purges: !self.ordered.is_empty() || self.config.retention.purges(),
+            subscribes: self.subscribed.has_names(),
+            publishes: self.has_schedule(),
+            receives: !self.sources.is_empty(),
+        };
+        let checked = check(&self.store, &self.config, uses, &self.subscribed);
         self.checked.store(checked.await?, Ordering::Relaxed);
         Ok(())
     }

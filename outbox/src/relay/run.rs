@@ -19,7 +19,7 @@ use super::{
     activity::Task,
     claim,
     deliver::{renew, settle},
-    fan_out, ordered, unwrapped,
+    fan_out, ordered, receive, unwrapped,
     upkeep::{purge, stranded},
     wake::{in_process, listener},
 };
@@ -116,6 +116,17 @@ impl<S: Send + Sync + 'static> Run<S> {
         if let Some(published) = self.setup.store.published() {
             let task = in_process::run(Arc::clone(self), published, done.clone());
             tasks.push(tokio::spawn(task));
+        }
+        for plan in &*self.setup.sources {
+            // Reading ends as soon as the shutdown begins, so that another relay can take over during the grace period.
+            let (stop, done) = (self.stop.child_token(), done.clone());
+            let mut task = receive::run(Arc::clone(self) as _, Arc::clone(plan), stop.clone());
+            tasks.push(tokio::spawn(async move {
+                if done.run_until_cancelled(&mut task).await.is_none() {
+                    stop.cancel();
+                    task.await;
+                }
+            }));
         }
         tasks.push(tokio::spawn(purge::run(Arc::clone(self), done.clone())));
         let fan_out = fan_out::run(Arc::clone(self), done.clone());

@@ -8,8 +8,19 @@ use std::{
     time::Duration,
 };
 
-use super::{Relay, RelayBuilder, Served, Setup};
-use crate::{route::Route, router::Entry, store::Store};
+use uuid::Uuid;
+
+use super::{
+    Relay, RelayBuilder, Served, Setup,
+    receive::writer::{Failure, Pending, Writer},
+};
+use crate::{
+    Error,
+    route::Route,
+    router::Entry,
+    source::{Record, convert::Converter},
+    store::Store,
+};
 
 /// Modifies a router's entries before a relay with the given state serves them.
 pub(super) type Rewire<S> = Box<dyn FnOnce(&Arc<S>, &mut [Entry<S>]) + Send + Sync>;
@@ -38,6 +49,32 @@ impl<S: Send + Sync + 'static> Relay<S> {
 
     pub(crate) fn routes(&self) -> &[Route] {
         &self.setup.routes
+    }
+
+    /// The converters of the relay's sources.
+    pub(crate) fn converters(&self) -> impl Iterator<Item = &Converter> {
+        self.setup.sources.iter().map(|plan| &plan.converter)
+    }
+
+    /// Stores a record as if a reader had returned it. Returns the id of its row, if it got one.
+    pub(crate) async fn store_record(
+        &self,
+        converter: &Converter,
+        record: Record,
+    ) -> Result<Option<Uuid>, Error> {
+        let connection = self.setup.connection(self.setup.config.store_timeout);
+        let (mut writer, mut pending) = (
+            Writer::new(converter, connection),
+            Pending::of(vec![record]),
+        );
+        writer.register().await?;
+        let stored = writer.store(&mut pending).await;
+        writer.connection.close().await;
+        match stored {
+            Err(Failure::Error(error)) => Err(error),
+            Err(Failure::Fenced) => unreachable!("a writer without a lease can't lose it"),
+            Ok(()) => Ok(pending.stored.pop()),
+        }
     }
 
     /// Whether the relay delivers this topic in order.
@@ -73,6 +110,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
         config.lease = config.lease.min(longest_lease);
         let setup = Setup {
             name: None,
+            sources: Arc::clone(&self.setup.sources),
             store,
             outbox: outbox.clone(),
             routes: routes.clone(),

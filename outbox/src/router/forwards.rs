@@ -111,6 +111,8 @@ impl<K: Sink> Forwards<K> {
     }
 
     const EXIT: Exit<Self> = Exit {
+        broker: K::BROKER,
+        encoder: None,
         batch: |forwards, topic| forwards.sinks[topic].batch(),
         check: |forwards, topic| {
             let sink = forwards.sinks[topic].clone();

@@ -2,6 +2,7 @@
 
 pub(crate) mod check;
 pub(crate) mod forwards;
+pub(crate) mod leaves;
 
 use std::ops::RangeInclusive;
 
@@ -9,6 +10,7 @@ use self::check::HandlerInfo;
 use crate::{
     handler::{Answering, Delivery, Handed, Policy, Raw, Started},
     sink::Exit,
+    source::entry::Reception,
 };
 
 /// The handlers of a relay with state `S`. Create it with [`router!`](crate::router!).
@@ -16,6 +18,7 @@ use crate::{
 pub struct Router<S: 'static = ()> {
     entries: &'static [Entry<S>],
     joined: &'static [Router<S>],
+    receptions: &'static [Reception<S>],
     /// All handlers, including those of joined routers.
     pub(crate) handlers: &'static [HandlerInfo],
 }
@@ -173,8 +176,24 @@ impl<S: 'static> Router<S> {
         Self {
             entries,
             joined,
+            receptions: &[],
             handlers,
         }
+    }
+
+    /// Adds the entries after `receives`.
+    #[doc(hidden)]
+    #[must_use]
+    #[track_caller]
+    pub const fn receiving(self, receptions: &'static [Reception<S>]) -> Self {
+        check::receptions::assert_not_forwarded_back(receptions, &self);
+        Self { receptions, ..self }
+    }
+
+    /// All received messages, including those of joined routers.
+    pub(crate) fn receptions(&self) -> Vec<&'static Reception<S>> {
+        let joined = self.joined.iter().flat_map(Self::receptions);
+        self.receptions.iter().chain(joined).collect()
     }
 
     /// All handlers, including those of joined routers.

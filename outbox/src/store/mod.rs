@@ -74,8 +74,10 @@ pub(crate) use self::{
         journal::{Entry, JournalPage, Signature},
         pauses::{ALL, pause_of},
         purge::{PurgeKind, PurgeTarget, Settled},
+        receive::{ReceivedBatch, ReceivedRow, Stored},
         register::{ALIVE, Registration},
         routes::InLanes,
+        sources::{Backlog, UnroutedRow},
         stats::{FailingCount, RouteCount},
         story::{Look, MessageRow, Phase},
         subscriptions::{Candidate, Subscribing},
@@ -228,6 +230,8 @@ pub(crate) struct Uses {
     pub(crate) subscribes: bool,
     /// The relay publishes recurring messages.
     pub(crate) publishes: bool,
+    /// The relay stores messages from sources.
+    pub(crate) receives: bool,
 }
 
 impl Uses {
@@ -235,6 +239,7 @@ impl Uses {
         purges: true,
         subscribes: false,
         publishes: false,
+        receives: false,
     };
 }
 

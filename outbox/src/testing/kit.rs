@@ -25,7 +25,7 @@ use crate::{
 /// Handlers run and messages are settled as in production. You do not need a running relay. If one does run, it competes with the
 /// kit for messages.
 pub struct Kit<S: 'static = ()> {
-    relay: Relay<S>,
+    pub(super) relay: Relay<S>,
     losses: Arc<Losses>,
 }
 

@@ -6,6 +6,7 @@
 )]
 
 mod kit;
+mod receive;
 mod recording;
 mod rigged;
 mod undelivered;

@@ -95,6 +95,7 @@ impl Recording {
                 entry.work = Work::Many(Callee::Sink(Exit {
                     check: |_, _| Box::pin(async { Ok(()) }),
                     deliver: record,
+                    encoder: None,
                     ..exit
                 }));
             }

@@ -11,6 +11,7 @@ mod observe;
 mod operate;
 mod order;
 mod publish;
+mod receive;
 mod relay;
 mod support;
 mod tables;

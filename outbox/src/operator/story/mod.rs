@@ -40,6 +40,10 @@ pub struct Story {
     pub causation_id: Option<Uuid>,
     /// The message's [correlation id](crate::Delivery::correlation_id), if it was published with one.
     pub correlation_id: Option<String>,
+    /// The name of the [source](crate::docs::receiving), if the message was received. `None` once it is discarded.
+    pub source: Option<String>,
+    /// The id under which a received message was published.
+    pub source_id: Option<String>,
     /// When the message was published.
     pub created_at: SystemTime,
     /// The earliest time at which the message may be delivered.
@@ -217,6 +221,8 @@ impl Story {
             due_at: row.next_attempt_at().into(),
             key: row.key,
             dedup_key: row.dedup_key,
+            source: row.source,
+            source_id: row.source_id,
             causation_id: None,
             correlation_id: None,
             attempts: row.attempts,
@@ -246,6 +252,8 @@ impl Story {
             version,
             key,
             dedup_key: None,
+            source: None,
+            source_id: None,
             causation_id: None,
             correlation_id: None,
             created_at,

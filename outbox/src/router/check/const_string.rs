@@ -49,16 +49,18 @@ impl ConstString {
         rest.and_character(DIGITS, number % 10)
     }
 
+    pub(crate) const fn as_str(&self) -> &str {
+        let (text, _) = self.bytes.split_at(self.length);
+        match std::str::from_utf8(text) {
+            Ok(text) => text,
+            // This happens only if the text was truncated in the middle of a character.
+            Err(_) => "a compile-time check of outbox failed; its message is too long to show",
+        }
+    }
+
     /// Fails the compilation with this text.
     #[track_caller]
     pub(crate) const fn panic(&self) -> ! {
-        let (text, _) = self.bytes.split_at(self.length);
-        match std::str::from_utf8(text) {
-            Ok(text) => panic!("{}", text),
-            // This happens only if the text was truncated in the middle of a character.
-            Err(_) => {
-                panic!("a compile-time check of outbox failed; its message is too long to show")
-            }
-        }
+        panic!("{}", self.as_str())
     }
 }

@@ -5,6 +5,7 @@
 
 mod const_string;
 mod groups;
+pub(crate) mod receptions;
 mod table;
 
 #[cfg(feature = "schedule")]
@@ -159,6 +160,7 @@ pub struct Required {
     topic: &'static str,
     version: u32,
     path: &'static str,
+    is_read: bool,
 }
 
 impl Required {
@@ -169,6 +171,7 @@ impl Required {
             topic: M::TOPIC,
             version: M::VERSION,
             path: M::PATH,
+            is_read: M::IS_READ,
         }
     }
 }

@@ -257,6 +257,29 @@ impl<const N: usize> Table<N> {
             .panic();
     }
 
+    /// Panics unless this router can deliver a message that it receives.
+    #[track_caller]
+    pub const fn receive(&self, received: Required, message: &str) {
+        let text = ConstString::new().and("`").and(message);
+        if !received.is_read {
+            text.and("` has `role = publisher`, so it may be unable to read what it receives; remove the role, or write `role = reader`")
+                .panic();
+        }
+        match self.get(received.topic, None) {
+            None if !self.has_unknown() => text
+                .and("` is received, but this router has no handler or forward for its topic \"")
+                .and(received.topic)
+                .and("\"; list one before the `;`")
+                .panic(),
+            Some(Slot { handler, .. }) if handler.lineage.version > received.version => text
+                .and("` is not the newest version of its topic; receive `")
+                .and(handler.message_path())
+                .and("`, which includes the earlier versions that it converts")
+                .panic(),
+            _ => self.require(received, message),
+        }
+    }
+
     const fn has_unknown(&self) -> bool {
         self.takes("")
     }

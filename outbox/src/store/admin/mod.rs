@@ -16,11 +16,13 @@ pub(super) mod letters;
 pub(super) mod outages;
 pub(super) mod pauses;
 pub(super) mod purge;
+pub(super) mod receive;
 pub(super) mod register;
 pub(super) mod routes;
 #[cfg(feature = "schedule")]
 pub(super) mod schedules;
 mod settings;
+pub(super) mod sources;
 pub(super) mod statement;
 pub(super) mod stats;
 pub(super) mod story;

@@ -47,8 +47,7 @@ impl Admin {
         let mut db = self.executor(Access::Read).await?;
         let routes = async {
             if db.dialect == Dialect::Mysql {
-                let start = Route::unordered(Queue::published(topic), BEFORE_ALL);
-                return db.walk(start, |route| route.queue.topic == topic).await;
+                return db.routes_of_topic(topic).await;
             }
             let (lane, rows) = match in_lanes {
                 InLanes::Whole(lane) => (Some(lane), None),
@@ -100,6 +99,15 @@ impl Executor<'_> {
             within.is_none_or(|queue| route.queue.borrowed() == queue)
         })
         .await
+    }
+
+    /// On MySQL, lists the routes of a topic and of its subscribers that have rows.
+    pub(super) async fn routes_of_topic(
+        &mut self,
+        topic: &str,
+    ) -> Result<Vec<Route<String>>, sqlx::Error> {
+        let start = Route::unordered(Queue::published(topic), BEFORE_ALL);
+        self.walk(start, |route| route.queue.topic == topic).await
     }
 
     /// On MySQL, lists the variants that have rows outside the lanes, in a lane, or in a blocked key's queue.

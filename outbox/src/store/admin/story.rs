@@ -127,6 +127,9 @@ pub(crate) struct MessageRow {
     pub(crate) is_erased: bool,
     /// The database's clock.
     pub(crate) now: DbTime,
+    /// For a received message: its source, and the id under which it was published.
+    pub(crate) source: Option<String>,
+    pub(crate) source_id: Option<String>,
 }
 
 impl MessageRow {
@@ -154,6 +157,8 @@ impl MessageRow {
             message_id: row.maybe_id(20)?,
             is_erased: row.flag(21)?,
             now: row.time(22)?,
+            source: row.maybe_text(23)?,
+            source_id: row.maybe_text(24)?,
         })
     }
 

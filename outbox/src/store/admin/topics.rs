@@ -29,6 +29,8 @@ pub(crate) struct Recorded {
     is_ordered: bool,
     has_unnamed_handler: bool,
     pub(crate) group: Option<String>,
+    /// Whether a source has received the topic.
+    pub(crate) is_received: bool,
 }
 
 impl Admin {
@@ -103,6 +105,7 @@ impl Admin {
                 is_ordered: row.flag(1)?,
                 has_unnamed_handler: row.flag(2)?,
                 group: row.maybe_text(3)?,
+                is_received: row.flag(4)?,
             };
             Ok((row.text(0)?, recorded))
         });

@@ -273,11 +273,12 @@ pub(super) fn transition_end_script(table: &Table) -> String {
     MIGRATIONS.transition_end(table)
 }
 
-/// Returns the way back to format 6. It begins with the migration that adds the new columns and tables, which restores those that an
+/// Returns the way back to format 6. It begins with the migrations that add the new columns and tables, which restore those that an
 /// interrupted run has already dropped.
 pub(super) fn down_script(table: &Table) -> String {
     let migrations = MYSQL.migrations.iter();
-    let columns = migrations.filter(|migration| migration.version == SWITCH - 1);
+    let columns = migrations
+        .filter(|migration| migration.version == SWITCH - 1 || migration.version > DECODE);
     let columns: String = columns.map(|migration| migration.sql).collect();
     let columns = rendered_script(table, &columns);
     format!("{columns}\n{}", MIGRATIONS.down(table))

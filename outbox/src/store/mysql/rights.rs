@@ -77,7 +77,35 @@ const NEEDED: [Rights; 9] = [
 ];
 
 /// Additional privileges, each with the condition under which a relay needs them.
-const BESIDES: [(Among, Rights); 6] = [
+const BESIDES: [(Among, Rights); 8] = [
+    (
+        |uses| uses.receives,
+        (
+            "`outbox_sources`",
+            &[
+                ("SELECT", "SELECT * FROM `outbox_sources`"),
+                ("INSERT", "INSERT INTO `outbox_sources` (name) VALUES ('')"),
+                (
+                    "UPDATE",
+                    "UPDATE `outbox_sources` SET records = 0 WHERE name = ''",
+                ),
+            ],
+        ),
+    ),
+    (
+        |uses| uses.receives,
+        (
+            "`outbox_received`",
+            &[
+                ("SELECT", "SELECT * FROM `outbox_received`"),
+                (
+                    "INSERT",
+                    "INSERT INTO `outbox_received` (source, source_id) VALUES ('', '')",
+                ),
+                ("DELETE", "DELETE FROM `outbox_received` WHERE source = ''"),
+            ],
+        ),
+    ),
     (
         |uses| uses.purges,
         (
@@ -140,7 +168,7 @@ const BESIDES: [(Among, Rights); 6] = [
         ),
     ),
     (
-        |uses| uses.subscribes || uses.publishes,
+        |uses| uses.subscribes || uses.publishes || uses.receives,
         (
             "`outbox`",
             &[(

@@ -210,12 +210,30 @@ pub(super) async fn check_capture(store: &Postgres) -> Result<(), Error> {
     let table = &store.outbox.settings().table;
     let schema = table.schema().unwrap_or(DEFAULT_SCHEMA);
     let sql: Arc<str> = block!("sql/migrate.sql", unfiltered_publications).into();
-    let query = super::query(&store.outbox, &sql)
-        .bind(schema.to_owned())
-        .bind(table.name().to_owned());
-    let rows = store.run(query).await.context(OPERATION)?;
-    let names: Result<Vec<String>, sqlx::Error> = rows.iter().map(|row| row.try_get(0)).collect();
-    let names = names.context(OPERATION)?.join("`, `");
+    let unfiltered = |column: &'static str| {
+        let query = super::query(&store.outbox, &sql)
+            .bind(schema.to_owned())
+            .bind(table.name().to_owned())
+            .bind(column);
+        async move {
+            let rows = store.run(query).await.context(OPERATION)?;
+            let names: Result<Vec<String>, sqlx::Error> =
+                rows.iter().map(|row| row.try_get(0)).collect();
+            Ok::<_, Error>(names.context(OPERATION)?.join("`, `"))
+        }
+    };
+    let names = unfiltered("source").await?;
+    if !names.is_empty() {
+        let topics = store.admin.topics().await.context(OPERATION)?;
+        if topics.values().any(|topic| topic.is_received) {
+            return Err(Error::config(format!(
+                "the publication `{names}` also has the messages that were received from sources; if you use it for change data \
+                 capture, give it `publish = 'insert'` and the row filter `WHERE (subscriber = '' AND source IS NULL)`, or make its \
+                 reader skip rows that have a source"
+            )));
+        }
+    }
+    let names = unfiltered("subscriber").await?;
     if names.is_empty()
         || store
             .admin

@@ -32,6 +32,7 @@ pub(super) fn needed(uses: Uses) -> impl Iterator<Item = (&'static str, &'static
         purges,
         subscribes,
         publishes,
+        receives,
     } = uses;
     let besides = [
         (
@@ -44,7 +45,18 @@ pub(super) fn needed(uses: Uses) -> impl Iterator<Item = (&'static str, &'static
             publishes,
             (r#""public"."outbox_schedules""#, "SELECT, INSERT, UPDATE"),
         ),
-        (subscribes || publishes, (r#""public"."outbox""#, "INSERT")),
+        (
+            receives,
+            (r#""public"."outbox_sources""#, "SELECT, INSERT, UPDATE"),
+        ),
+        (
+            receives,
+            (r#""public"."outbox_received""#, "SELECT, INSERT, DELETE"),
+        ),
+        (
+            subscribes || publishes || receives,
+            (r#""public"."outbox""#, "INSERT"),
+        ),
         (
             subscribes,
             (r#""public"."outbox_subscribers""#, "INSERT, UPDATE"),

@@ -46,6 +46,7 @@ async fn no_plan_depends_on_statistics() {
         include_str!("sql/dead_letters.sql"),
         include_str!("sql/purge.sql"),
         include_str!("sql/register.sql"),
+        include_str!("sql/sources.sql"),
     ] {
         for name in file
             .lines()

@@ -27,12 +27,12 @@ WHERE o.late_replacements IS NOT NULL AND EXISTS (SELECT 1 FROM `outbox_settings
 -- A copy is skipped if its subscriber still has its id or its dedup key.
 INSERT INTO `outbox` (id, subscriber, topic, lane, version, sealed, share, seq, `key`, payload, headers, available_at,
     created_at, expires_from, expires_after_ms, on_expiry, message_id, copies, subscribers_as_of, dedup_key, late_replacements,
-    dedup_window_ms)
+    dedup_window_ms, source, source_id)
 SELECT UNHEX(asked.m_copy), asked.m_subscriber, o.topic, o.lane, o.version, o.sealed, o.share, o.seq, o.`key`, o.payload,
     o.headers, o.available_at, o.created_at, o.expires_from, o.expires_after_ms, o.on_expiry, coalesce(o.message_id, o.id), ?1,
     TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND,
     CASE WHEN ?1 IS NOT NULL THEN o.dedup_key END, CASE WHEN ?1 IS NOT NULL THEN o.late_replacements END,
-    CASE WHEN ?1 IS NOT NULL THEN o.dedup_window_ms END
+    CASE WHEN ?1 IS NOT NULL THEN o.dedup_window_ms END, o.source, o.source_id
 FROM JSON_TABLE(?3, '$[*]' COLUMNS (m_id CHAR(32) PATH '$[0]', m_copy CHAR(32) PATH '$[1]',
     m_subscriber VARCHAR(255) PATH '$[2]')) AS asked
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(asked.m_id)

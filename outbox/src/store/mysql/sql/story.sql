@@ -3,7 +3,7 @@ SELECT o.id, o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, 
     o.redrives, o.errors, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.leased_until),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.settled_at), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.retry_at), o.claimed_by,
-    o.message_id, o.erased_at IS NOT NULL, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
+    o.message_id, o.erased_at IS NOT NULL, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)), o.source, o.source_id
 FROM `outbox` AS o
 WHERE o.id = ?1;
 
@@ -13,7 +13,7 @@ SELECT o.id, o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, 
     o.redrives, o.errors, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.leased_until),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.settled_at), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.retry_at), o.claimed_by,
-    o.message_id, o.erased_at IS NOT NULL, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
+    o.message_id, o.erased_at IS NOT NULL, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)), o.source, o.source_id
 FROM `outbox` AS o FORCE INDEX (dedup)
 WHERE o.topic = CONVERT(CONVERT(?1 USING utf8mb4) USING ascii) COLLATE ascii_bin AND o.dedup_key = ?3
     AND CONVERT(CONVERT(?2 USING utf8mb4) USING ascii) COLLATE ascii_bin IN ('', o.subscriber)
@@ -25,7 +25,7 @@ SELECT o.id, o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, 
     o.redrives, o.errors, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.created_at),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.available_at), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.leased_until),
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.settled_at), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.retry_at), o.claimed_by,
-    o.message_id, o.erased_at IS NOT NULL, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))
+    o.message_id, o.erased_at IS NOT NULL, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)), o.source, o.source_id
 FROM `outbox` AS o FORCE INDEX (copies)
 WHERE o.message_id = ?1;
 

@@ -28,12 +28,12 @@ WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND o.late_replacements IS NO
 -- A copy is skipped if its subscriber still has its id or its dedup key.
 INSERT INTO "public"."outbox" (id, subscriber, topic, lane, version, sealed, share, seq, key, payload, headers, available_at,
     created_at, expires_from, expires_after_ms, on_expiry, message_id, copies, subscribers_as_of, dedup_key, late_replacements,
-    dedup_window_ms)
+    dedup_window_ms, source, source_id)
 SELECT asked.copy, asked.subscriber, o.topic, o.lane, o.version, o.sealed, o.share, o.seq, o.key, o.payload,
     o.headers, o.available_at, o.created_at, o.expires_from, o.expires_after_ms, o.on_expiry, coalesce(o.message_id, o.id), $1,
     timestamptz 'epoch' + $2 * interval '1 microsecond',
     CASE WHEN $1 IS NOT NULL THEN o.dedup_key END, CASE WHEN $1 IS NOT NULL THEN o.late_replacements END,
-    CASE WHEN $1 IS NOT NULL THEN o.dedup_window_ms END
+    CASE WHEN $1 IS NOT NULL THEN o.dedup_window_ms END, o.source, o.source_id
 FROM unnest($3::uuid[], $4::uuid[], $5::text[]) AS asked (id, copy, subscriber), LATERAL (
     SELECT * FROM "public"."outbox" WHERE id = asked.id LIMIT 1
 ) AS o

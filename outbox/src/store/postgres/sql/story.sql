@@ -4,7 +4,7 @@
 SELECT o.id, o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.key, o.dedup_key,
     CASE WHEN l.is_in_flight THEN 'processing' ELSE o.state END, o.attempts + coalesce(l.is_in_flight::int, 0), o.redrives,
     o.errors::text, o.created_at, o.available_at, coalesce(l.leased_until, o.leased_until), o.settled_at, o.retry_at,
-    coalesce(l.holder, o.claimed_by), o.message_id, o.erased_at IS NOT NULL, statement_timestamp()
+    coalesce(l.holder, o.claimed_by), o.message_id, o.erased_at IS NOT NULL, statement_timestamp(), o.source, o.source_id
 FROM "public"."outbox" AS o LEFT JOIN LATERAL (
     SELECT true AS is_in_flight, l.leased_until, l.holder FROM "public"."outbox_lanes" AS l
     WHERE (l.topic, l.subscriber, l.lane) = (o.topic COLLATE "C", o.subscriber, o.lane) AND o.id = ANY(l.in_flight)
@@ -17,7 +17,7 @@ WHERE o.id = $1;
 SELECT o.id, o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.key, o.dedup_key,
     CASE WHEN l.is_in_flight THEN 'processing' ELSE o.state END, o.attempts + coalesce(l.is_in_flight::int, 0), o.redrives,
     o.errors::text, o.created_at, o.available_at, coalesce(l.leased_until, o.leased_until), o.settled_at, o.retry_at,
-    coalesce(l.holder, o.claimed_by), o.message_id, o.erased_at IS NOT NULL, statement_timestamp()
+    coalesce(l.holder, o.claimed_by), o.message_id, o.erased_at IS NOT NULL, statement_timestamp(), o.source, o.source_id
 FROM "public"."outbox" AS o LEFT JOIN LATERAL (
     SELECT true AS is_in_flight, l.leased_until, l.holder FROM "public"."outbox_lanes" AS l
     WHERE (l.topic, l.subscriber, l.lane) = (o.topic COLLATE "C", o.subscriber, o.lane) AND o.id = ANY(l.in_flight)
@@ -31,7 +31,7 @@ LIMIT 1;
 SELECT o.id, o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.key, o.dedup_key,
     CASE WHEN l.is_in_flight THEN 'processing' ELSE o.state END, o.attempts + coalesce(l.is_in_flight::int, 0), o.redrives,
     o.errors::text, o.created_at, o.available_at, coalesce(l.leased_until, o.leased_until), o.settled_at, o.retry_at,
-    coalesce(l.holder, o.claimed_by), o.message_id, o.erased_at IS NOT NULL, statement_timestamp()
+    coalesce(l.holder, o.claimed_by), o.message_id, o.erased_at IS NOT NULL, statement_timestamp(), o.source, o.source_id
 FROM "public"."outbox" AS o LEFT JOIN LATERAL (
     SELECT true AS is_in_flight, l.leased_until, l.holder FROM "public"."outbox_lanes" AS l
     WHERE (l.topic, l.subscriber, l.lane) = (o.topic COLLATE "C", o.subscriber, o.lane) AND o.id = ANY(l.in_flight)

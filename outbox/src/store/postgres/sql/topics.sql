@@ -1,5 +1,5 @@
 -- name: list
-SELECT topic, ordered, has_unnamed_handler, order_group FROM "public"."outbox_topics";
+SELECT topic, ordered, has_unnamed_handler, order_group, received FROM "public"."outbox_topics";
 
 -- name: unnamed
 SELECT 1 FROM "public"."outbox_topics" WHERE topic = $1 AND has_unnamed_handler;

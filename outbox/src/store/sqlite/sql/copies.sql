@@ -25,11 +25,11 @@ WHERE id IN (SELECT value FROM json_each(?1)) AND late_replacements IS NOT NULL
 -- A copy is skipped if its subscriber still has its id or its dedup key.
 INSERT INTO "main"."outbox" (id, subscriber, topic, lane, version, sealed, share, seq, key, payload, headers, available_at,
     created_at, expires_from, expires_after_ms, on_expiry, message_id, copies, subscribers_as_of, dedup_key, late_replacements,
-    dedup_window_ms)
+    dedup_window_ms, source, source_id)
 SELECT asked.value->>1, asked.value->>2, o.topic, o.lane, o.version, o.sealed, o.share, ifnull(o.seq, o.rowid), o.key, o.payload,
     o.headers, o.available_at, o.created_at, o.expires_from, o.expires_after_ms, o.on_expiry, coalesce(o.message_id, o.id), ?1,
     ?2, CASE WHEN ?1 IS NOT NULL THEN o.dedup_key END, CASE WHEN ?1 IS NOT NULL THEN o.late_replacements END,
-    CASE WHEN ?1 IS NOT NULL THEN o.dedup_window_ms END
+    CASE WHEN ?1 IS NOT NULL THEN o.dedup_window_ms END, o.source, o.source_id
 FROM json_each(?3) AS asked
 CROSS JOIN "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1" ON o.id = asked.value->>0
 WHERE o.erased_at IS NULL AND o.remembered_until IS NULL

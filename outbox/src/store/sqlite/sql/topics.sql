@@ -1,5 +1,5 @@
 -- name: list
-SELECT topic, ordered, has_unnamed_handler, order_group FROM "main"."outbox_topics";
+SELECT topic, ordered, has_unnamed_handler, order_group, received FROM "main"."outbox_topics";
 
 -- name: unnamed
 SELECT 1 FROM "main"."outbox_topics" WHERE topic = ?1 AND has_unnamed_handler;

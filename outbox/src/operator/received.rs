@@ -1,0 +1,29 @@
+//! The topics whose messages come from sources.
+
+use crate::{
+    Error, Outbox,
+    error::Context as _,
+    source::UNROUTED,
+    store::{self, DatabasePool},
+};
+
+impl Outbox {
+    /// Lists the topics that any relay has [received](crate::docs::receiving) into this outbox, followed by [`UNROUTED`].
+    ///
+    /// A program that forwards all topics that it finds must leave these out, or it would send messages back to their broker. A topic
+    /// is listed before its first message is stored, so call this after you have looked for topics.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_connection`] if the database is unreachable, and [`Error::is_schema_mismatch`] if the tables are missing.
+    pub async fn received_topics(&self, pool: &impl DatabasePool) -> Result<Vec<String>, Error> {
+        let store = store::reach(self.prepared(), pool)?;
+        let mut topics = store
+            .admin()
+            .topics()
+            .await
+            .context("listing received topics")?;
+        topics.retain(|_, topic| topic.is_received);
+        Ok(topics.into_keys().chain([UNROUTED.to_owned()]).collect())
+    }
+}

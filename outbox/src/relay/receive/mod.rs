@@ -1,0 +1,245 @@
+//! Receives from sources. Each source has one task, which reads a batch, stores it, and then acknowledges it.
+//!
+//! This file opens and closes readers, and holds the lease of an exclusive source. `read` is the loop of an open reader.
+
+mod caught_up;
+pub(super) mod plan;
+mod read;
+pub(super) mod status;
+pub(super) mod writer;
+
+use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+
+use futures_util::{FutureExt as _, future::BoxFuture};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use self::{plan::Plan, read::Reading, status::SourceState, writer::Writer};
+use super::{
+    Run,
+    backoff::Backoff,
+    config::Config,
+    connection::{Connection, SharedSession, with_session},
+    health::{HealthState, Operation},
+};
+use crate::{
+    Error,
+    source::{
+        SourceError,
+        erased::{AnyReader, Call},
+    },
+    store::Store,
+};
+
+/// Time limit for a call of a source or a reader.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Time limit for closing a reader, and for releasing its lease.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How often a relay asks for a lease that another relay holds.
+const STANDBY: Duration = Duration::from_secs(1);
+
+/// The parts of a run that receiving needs. They do not depend on the type of the state.
+pub(super) trait Host: Send + Sync {
+    fn config(&self) -> &Config;
+    fn store(&self) -> Arc<dyn Store>;
+    fn health(&self) -> &HealthState;
+    fn check_tables(&self) -> BoxFuture<'_, Result<(), Error>>;
+    /// Signals that messages were stored.
+    fn wake(&self);
+}
+
+impl<S: Send + Sync + 'static> Host for Run<S> {
+    fn config(&self) -> &Config {
+        &self.setup.config
+    }
+
+    fn store(&self) -> Arc<dyn Store> {
+        Arc::clone(&self.setup.store)
+    }
+
+    fn health(&self) -> &HealthState {
+        &self.setup.health_state
+    }
+
+    fn check_tables(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.setup.check_tables())
+    }
+
+    fn wake(&self) {
+        self.wake.look();
+    }
+}
+
+/// Why a reader has to be closed.
+enum Interruption {
+    /// Another relay holds the lease.
+    Standby,
+    Failed(SourceError),
+}
+
+impl<E: Into<SourceError>> From<E> for Interruption {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+/// Receives from one source until `stop` is cancelled.
+pub(super) fn run(
+    host: Arc<dyn Host>,
+    plan: Arc<Plan>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let limit = host.config().store_timeout;
+        let session = SharedSession::new(limit.into());
+        let connection = || Connection::new(host.store(), limit).sharing(Some(session.clone()));
+        let mut task = Task {
+            host: &*host,
+            plan: &plan,
+            connection: connection(),
+            writer: Writer::new(&plan.converter, connection()),
+            reader: None,
+            backoff: Backoff::up_to(Duration::from_secs(5)),
+        };
+        plan.status.set_state(SourceState::Connecting);
+        stop.run_until_cancelled(task.serve()).await;
+        plan.status.set_state(SourceState::Stopped);
+        task.close().await;
+        task.connection.close_shared().await;
+    })
+}
+
+struct Task<'t> {
+    host: &'t dyn Host,
+    plan: &'t Plan,
+    /// For the lease. It shares its session with the writer.
+    connection: Connection,
+    writer: Writer<'t>,
+    reader: Option<Box<dyn AnyReader>>,
+    backoff: Backoff,
+}
+
+impl Task<'_> {
+    async fn serve(&mut self) {
+        loop {
+            let Err(interruption) = Box::pin(self.open_and_read()).await;
+            match interruption {
+                Interruption::Standby => report(self.host, self.plan, SourceState::Standby, None),
+                Interruption::Failed(error) => report(
+                    self.host,
+                    self.plan,
+                    SourceState::Failing,
+                    Some(error.to_string()),
+                ),
+            }
+            self.close().await;
+            sleep(self.backoff.next()).await;
+        }
+    }
+
+    async fn open_and_read(&mut self) -> Result<Infallible, Interruption> {
+        let (host, plan, lease) = (self.host, self.plan, self.host.config().lease);
+        // A copy of the database in another environment must not take the records of the original.
+        host.check_tables().await?;
+        self.writer.register().await?;
+
+        let (mut start, mut held) = (plan.start(), None);
+        if plan.source.is_exclusive {
+            let holder = *self.writer.holder.insert(Uuid::new_v4());
+            while held.is_none() {
+                let asked_at = Instant::now();
+                let row = with_session!(self.connection, "taking a source's lease", |session| {
+                    session.lease_source(plan.name, holder, lease, true)
+                })?;
+                if let Some(row) = row {
+                    (start.position, held) = (row.position, Some((holder, asked_at + lease)));
+                } else {
+                    report(host, plan, SourceState::Standby, None);
+                    sleep(STANDBY.min(lease / 3)).await;
+                }
+            }
+        }
+        let renewing = async {
+            match held {
+                Some((holder, deadline)) => {
+                    renew(&mut self.connection, plan.name, holder, lease, deadline).await
+                }
+                None => std::future::pending().await,
+            }
+        };
+        let reading = async {
+            let reader = self
+                .reader
+                .insert(guarded((plan.source.open)(start)).await?);
+            let reading = Reading::new(host, plan, &mut self.writer, &mut **reader);
+            Box::pin(reading.run(&mut self.backoff)).await
+        };
+        tokio::select! {
+            biased;
+            lost = renewing => Err(lost),
+            ended = reading => ended,
+        }
+    }
+
+    /// Closes the reader before it releases the lease, so that the next reader gets the unacknowledged records.
+    async fn close(&mut self) {
+        if let Some(reader) = self.reader.take() {
+            let _ = timeout(CLOSE_TIMEOUT, guarded(reader.close())).await;
+        }
+        if let Some(holder) = self.writer.holder {
+            let release = async {
+                with_session!(self.connection, "releasing a source's lease", |session| {
+                    session.release_source(self.plan.name, holder)
+                })
+            };
+            // If this fails, the lease expires.
+            let _ = timeout(CLOSE_TIMEOUT, release).await;
+            self.writer.holder = None;
+        }
+    }
+}
+
+/// Renews a lease until it is lost.
+async fn renew(
+    connection: &mut Connection,
+    source: &str,
+    holder: Uuid,
+    lease: Duration,
+    mut deadline: Instant,
+) -> Interruption {
+    loop {
+        sleep(lease / 4).await;
+        let asked_at = Instant::now();
+        let renewal = async {
+            with_session!(*connection, "renewing a source's lease", |session| {
+                session.lease_source(source, holder, lease, false)
+            })
+        };
+        match timeout_at(deadline, renewal).await {
+            Ok(Ok(Some(_))) => deadline = asked_at + lease,
+            Ok(Ok(None)) => return Interruption::Standby,
+            Ok(Err(_)) if Instant::now() < deadline => {}
+            Ok(Err(error)) => return error.into(),
+            Err(_) => return "its lease expired before the relay could renew it".into(),
+        }
+    }
+}
+
+/// Runs a call of a source or a reader, and turns a timeout or a panic into an error.
+async fn guarded<T>(call: Call<'_, T>) -> Result<T, SourceError> {
+    match timeout(CALL_TIMEOUT, AssertUnwindSafe(call).catch_unwind()).await {
+        Ok(Ok(result)) => result,
+        Ok(Err(_)) => Err("the source panicked".into()),
+        Err(_) => Err(format!("the broker did not answer within {CALL_TIMEOUT:?}").into()),
+    }
+}
+
+/// Sets the source's state. With a `trouble`, the relay is degraded until the next report without one.
+fn report(host: &dyn Host, plan: &Plan, state: SourceState, trouble: Option<String>) {
+    host.health()
+        .note(Operation::Receiving(plan.name), trouble.map_or(Ok(()), Err));
+    plan.status.set_state(state);
+}

@@ -1,0 +1,198 @@
+//! Collects a relay's sources and their topics when it is built, and checks them.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::status::Shared;
+use crate::{
+    Error, Outbox, RelayBuilder,
+    lane::Order,
+    router::{Entry, check::receptions::forwarded_back, forwards::kept},
+    source::{
+        Source, Start, UNROUTED,
+        convert::{Accepted, Converter},
+        entry::{Reception, Typed},
+        erased::AnySource,
+    },
+};
+
+/// The sources of a builder.
+pub(in crate::relay) struct Sources<S: 'static> {
+    pub(in crate::relay) of_router: Vec<&'static Reception<S>>,
+    untyped: Vec<(Arc<AnySource>, Vec<String>)>,
+}
+
+impl<S> Default for Sources<S> {
+    fn default() -> Self {
+        Self {
+            of_router: Vec::new(),
+            untyped: Vec::new(),
+        }
+    }
+}
+
+/// One source of a relay.
+pub(in crate::relay) struct Plan {
+    pub(in crate::relay) name: &'static str,
+    pub(super) source: Arc<AnySource>,
+    pub(in crate::relay) converter: Converter,
+    pub(super) status: Shared,
+}
+
+impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
+    /// [Receives](crate::docs::receiving) these topics from a source, for a program that knows them only at run time. If you have
+    /// message types, write `receives` in the [router](crate::router!) instead, which the compiler checks.
+    ///
+    /// The records must be JSON, and those of an ordered topic need a key. `build` fails if the relay does not serve one of the topics.
+    pub fn receive(
+        mut self,
+        source: impl Source,
+        topics: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        let topics = topics.into_iter().map(Into::into).collect();
+        self.sources
+            .untyped
+            .push((Arc::new(AnySource::of(source)), topics));
+        self
+    }
+
+    pub(in crate::relay) fn plan_sources(
+        &self,
+        state: &S,
+        outbox: &Outbox,
+    ) -> Result<Arc<[Arc<Plan>]>, Error> {
+        let mut plans: Vec<Plan> = Vec::new();
+        for reception in &self.sources.of_router {
+            // The compiler does not see a forward in a router that joins the receiving one.
+            if let Some(error) = forwarded_back(reception, &self.entries) {
+                return Err(Error::config(error.as_str()));
+            }
+            let source = (reception.source)(state);
+            let known = plans
+                .iter()
+                .position(|plan| plan.source.type_id == source.type_id);
+            if known.is_none() {
+                plans.push(Plan::new(Arc::new(source), outbox)?);
+            }
+            let at = known.unwrap_or(plans.len() - 1);
+            plans[at].accept(reception.topic, reception.message, &self.entries)?;
+        }
+        for (source, topics) in &self.sources.untyped {
+            let mut plan = Plan::new(Arc::clone(source), outbox)?;
+            for topic in topics {
+                plan.accept(topic, Typed::default(), &self.entries)?;
+            }
+            plans.push(plan);
+        }
+        checked(plans, self.config.outboxes.is_some())
+    }
+}
+
+fn checked(mut plans: Vec<Plan>, has_many_outboxes: bool) -> Result<Arc<[Arc<Plan>]>, Error> {
+    plans.sort_by_key(|plan| plan.name);
+    for (at, plan) in plans.iter().enumerate() {
+        if has_many_outboxes {
+            return Err(plan.error("a relay with `outboxes` can't tell in which outbox to store a record; run one relay for each source"));
+        }
+        if plans.get(at + 1).is_some_and(|next| next.name == plan.name) {
+            return Err(plan.error("another source has the same name; give each a name of its own"));
+        }
+        if let Some(topic) = plan.converter.options.fixed_topic.as_deref()
+            && plan
+                .converter
+                .topics
+                .keys()
+                .any(|received| *received != topic)
+        {
+            return Err(plan.error(&format!(
+                "all its records have the fixed topic `{topic}`, so it can receive no other topic"
+            )));
+        }
+        if let Some(warning) = plan
+            .source
+            .order_warning
+            .as_ref()
+            .filter(|_| plan.start().is_ordered)
+        {
+            tracing::warn!(
+                source = plan.name,
+                "the messages of an ordered topic can arrive out of order: {warning}"
+            );
+        }
+    }
+    Ok(plans.into_iter().map(Arc::new).collect())
+}
+
+impl Plan {
+    fn new(source: Arc<AnySource>, outbox: &Outbox) -> Result<Self, Error> {
+        let options = source.options.clone();
+        options.check()?;
+        Ok(Self {
+            name: kept(&options.name),
+            status: Shared::new(&options.name),
+            converter: Converter {
+                options,
+                topics: BTreeMap::new(),
+                outbox: outbox.clone(),
+            },
+            source,
+        })
+    }
+
+    fn accept<S>(
+        &mut self,
+        topic: &str,
+        message: Typed,
+        entries: &[Entry<S>],
+    ) -> Result<(), Error> {
+        let entries: Vec<_> = entries
+            .iter()
+            .filter(|entry| entry.promise.topic == topic)
+            .collect();
+        let Some(first) = entries.first().filter(|_| topic != UNROUTED) else {
+            return Err(self.error(&format!(
+                "the relay does not serve the topic {topic:?}; add a handler or a forward for it"
+            )));
+        };
+        if entries.iter().any(|entry| entry.promise.lineage.needs_seal)
+            && self.converter.outbox.settings().seal.is_none()
+        {
+            return Err(self.error(&format!(
+                "messages of `{topic}` are `sealed`, but would be stored unencrypted; give the relay an outbox with a seal"
+            )));
+        }
+        let versions = entries.iter().map(|entry| entry.versions().into_inner());
+        let (oldest, newest) = versions.fold((u32::MAX, 0), |all, own| {
+            (all.0.min(own.0), all.1.max(own.1))
+        });
+        let accepted = Accepted {
+            topic: first.promise.topic,
+            versions: oldest..=newest,
+            is_ordered: entries
+                .iter()
+                .any(|entry| entry.promise.order != Order::None),
+            has_tenants: entries
+                .iter()
+                .any(|entry| entry.promise.lineage.has_tenants()),
+            message,
+        };
+        match self.converter.topics.insert(accepted.topic, accepted) {
+            None => Ok(()),
+            Some(_) => Err(self.error(&format!(
+                "the topic `{topic}` is listed twice; remove one entry"
+            ))),
+        }
+    }
+
+    pub(super) fn start(&self) -> Start {
+        let topics = &self.converter.topics;
+        Start {
+            topics: topics.keys().copied().collect(),
+            is_ordered: topics.values().any(|accepted| accepted.is_ordered),
+            position: None,
+        }
+    }
+
+    fn error(&self, text: &str) -> Error {
+        Error::config(format!("source {:?}: {text}", self.name))
+    }
+}

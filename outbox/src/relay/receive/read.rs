@@ -1,0 +1,223 @@
+//! The loop of an open reader: wait for room, read, store, acknowledge.
+
+use std::{convert::Infallible, time::Duration};
+
+use tokio::time::{Instant, sleep};
+
+use super::{
+    Host, Interruption,
+    caught_up::CaughtUp,
+    guarded,
+    plan::Plan,
+    report,
+    status::SourceState,
+    writer::{Failure, Pending, Writer},
+};
+use crate::{
+    relay::{
+        backoff::Backoff,
+        connection::{Connection, with_session},
+    },
+    source::{UNROUTED, erased::AnyReader},
+    store::Backlog,
+};
+
+/// Upper limit on the records of one batch.
+const BATCH: u64 = 1_000;
+
+/// How many ids one statement forgets, and how many such statements run between two batches.
+const PURGE_CHUNK: u64 = 2_000;
+const PURGE_CHUNKS: usize = 50;
+const PURGE_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(super) struct Reading<'r, 't> {
+    host: &'t dyn Host,
+    plan: &'t Plan,
+    writer: &'r mut Writer<'t>,
+    reader: &'r mut dyn AnyReader,
+    /// The last count, with the number of records that had been read before it.
+    counted: Option<(Backlog, u64)>,
+    /// Counting reads all rows of the backlog, so it may take only a small part of the time.
+    next_count: Instant,
+    next_upkeep: Instant,
+    next_purge: Instant,
+    caught_up: CaughtUp,
+}
+
+impl<'r, 't> Reading<'r, 't> {
+    pub(super) fn new(
+        host: &'t dyn Host,
+        plan: &'t Plan,
+        writer: &'r mut Writer<'t>,
+        reader: &'r mut dyn AnyReader,
+    ) -> Self {
+        let now = Instant::now();
+        Self {
+            host,
+            plan,
+            writer,
+            reader,
+            counted: None,
+            next_count: now,
+            next_upkeep: now,
+            next_purge: now,
+            caught_up: CaughtUp::default(),
+        }
+    }
+
+    /// Reads until the reader fails or is fenced. A failure of the database leaves the reader open, so that it keeps its place.
+    pub(super) async fn run(mut self, reopening: &mut Backoff) -> Result<Infallible, Interruption> {
+        let mut waits = Backoff::starting_at(Duration::from_millis(20));
+        loop {
+            let is_upkeep_due = Instant::now() >= self.next_upkeep;
+            if is_upkeep_due {
+                let lag = guarded(self.reader.lag()).await?;
+                match &lag {
+                    Ok(lag) => self.caught_up.observe(*lag, self.writer.records),
+                    Err(error) => {
+                        tracing::debug!(source = self.plan.name, "the lag is unknown: {error}")
+                    }
+                }
+                self.plan.status.set_lag(lag.unwrap_or_default());
+                let interval = 5 * self.host.config().poll_interval;
+                self.next_upkeep = Instant::now()
+                    + interval.clamp(Duration::from_millis(500), Duration::from_secs(5));
+            }
+            if (is_upkeep_due || self.room() == 0)
+                && let Err(failure) = Box::pin(self.upkeep()).await
+            {
+                // Nothing is read until the database works again.
+                self.counted = None;
+                self.failed(failure, &mut waits).await?;
+                continue;
+            }
+            let room = self.room();
+            if room == 0 {
+                self.report_full();
+                self.wait(&mut waits).await?;
+                continue;
+            }
+            let records = guarded(self.reader.read(room.min(BATCH) as usize)).await?;
+            if records.is_empty() {
+                // A reader that returns at once must not keep a processor busy.
+                sleep(Duration::from_millis(1)).await;
+            } else {
+                let mut pending = Pending::of(records);
+                while let Err(failure) = Box::pin(self.writer.store(&mut pending)).await {
+                    self.failed(failure, &mut waits).await?;
+                }
+                self.host.wake();
+                guarded(self.reader.ack()).await?;
+            }
+            report(self.host, self.plan, SourceState::Reading, None);
+            reopening.reset();
+            waits.reset();
+        }
+    }
+
+    /// How many more records fit within both limits, assuming that none was delivered since the last count.
+    fn room(&self) -> u64 {
+        let Some((backlog, records)) = self.counted else {
+            return 0;
+        };
+        let options = &self.plan.converter.options;
+        let waiting = options.max_backlog.saturating_sub(backlog.waiting);
+        let stuck = options.max_stuck.saturating_sub(backlog.stuck);
+        waiting
+            .min(stuck)
+            .saturating_sub(self.writer.records.abs_diff(records))
+    }
+
+    /// A full backlog is ordinary backpressure. Too many stuck messages need an operator, so they degrade the relay.
+    fn report_full(&self) {
+        let (options, (backlog, _)) = (
+            &self.plan.converter.options,
+            self.counted.unwrap_or_default(),
+        );
+        let trouble = (backlog.stuck >= options.max_stuck).then(|| {
+            format!(
+                "{} of its messages are dead, blocked or unrouted; resolve them (see `outbox stats`), or raise `max_stuck`",
+                backlog.stuck
+            )
+        });
+        if trouble.is_some() || backlog.waiting >= options.max_backlog {
+            report(self.host, self.plan, SourceState::Full, trouble);
+        }
+    }
+
+    async fn upkeep(&mut self) -> Result<(), Failure> {
+        if self.counted.is_some() && Instant::now() < self.next_count {
+            return Ok(());
+        }
+        self.host.check_tables().await?;
+        if self.writer.route_unrouted().await? > 0 {
+            self.counted = None;
+            self.host.wake();
+        }
+        // An empty backlog stays empty until a record is read.
+        if self.counted != Some((Backlog::default(), self.writer.records)) {
+            self.count().await?;
+        }
+        self.purge().await
+    }
+
+    async fn count(&mut self) -> Result<(), Failure> {
+        let (plan, began) = (self.plan, Instant::now());
+        let topics = plan.converter.topics.values();
+        let topics = topics.map(|accepted| (accepted.topic, accepted.versions.clone()));
+        let topics: Vec<_> = topics.chain([(UNROUTED, 0..=0)]).collect();
+        let backlog = with_session!(
+            self.writer.connection,
+            "counting a source's backlog",
+            |session| session.source_backlog(plan.name, &topics)
+        )?;
+        plan.status.set_backlog(backlog);
+        self.counted = Some((backlog, self.writer.records));
+        self.next_count = Instant::now() + (10 * began.elapsed()).min(Duration::from_secs(2));
+        Ok(())
+    }
+
+    /// Forgets the ids that were already too old when the source last caught up. A newer id may still have a duplicate in the broker.
+    async fn purge(&mut self) -> Result<(), Failure> {
+        let (name, remember) = (self.plan.name, self.plan.converter.options.remember);
+        let Some(caught_up) = self
+            .caught_up
+            .at
+            .filter(|_| Instant::now() >= self.next_purge)
+        else {
+            return Ok(());
+        };
+        for _ in 0..PURGE_CHUNKS {
+            let forgotten = with_session!(
+                self.writer.connection,
+                "forgetting received ids",
+                |session| {
+                    session.forget_received(name, remember + caught_up.elapsed(), PURGE_CHUNK)
+                }
+            )?;
+            if forgotten < PURGE_CHUNK {
+                self.next_purge = Instant::now() + PURGE_INTERVAL.min(remember);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn failed(&mut self, failure: Failure, waits: &mut Backoff) -> Result<(), Interruption> {
+        let Failure::Error(error) = failure else {
+            return Err(Interruption::Standby);
+        };
+        report(
+            self.host,
+            self.plan,
+            SourceState::Failing,
+            Some(error.to_string()),
+        );
+        self.wait(waits).await
+    }
+
+    async fn wait(&mut self, waits: &mut Backoff) -> Result<(), Interruption> {
+        sleep(waits.next()).await;
+        Ok(guarded(self.reader.keep_alive()).await?)
+    }
+}

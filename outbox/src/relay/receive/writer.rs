@@ -1,0 +1,281 @@
+//! Stores the records of a source in their order, after any unrouted records that this build can route.
+
+use std::collections::HashSet;
+
+use uuid::Uuid;
+
+use crate::{
+    Error, meter,
+    relay::connection::{Connection, with_session},
+    seal,
+    source::{
+        Record, UNROUTED,
+        convert::{Converted, Converter, Form},
+    },
+    store::{DbTime, Fault, ReceivedBatch, Stored, UnroutedRow},
+};
+
+/// How many unrouted records are examined together.
+const UNROUTED_CHUNK: usize = 200;
+
+/// Upper limit on the warnings about unrouted records. Senders choose the topics, so there can be any number of reasons.
+const WARNINGS: usize = 100;
+
+pub(in crate::relay) struct Writer<'t> {
+    converter: &'t Converter,
+    pub(in crate::relay) connection: Connection,
+    /// The fencing token of an exclusive source.
+    pub(super) holder: Option<Uuid>,
+    /// How many records all relays have read, as of this relay's last transaction.
+    pub(super) records: u64,
+    /// How many unrouted records this relay has examined, and when the last one that it read from the table was stored.
+    examined: u64,
+    examined_until: DbTime,
+    warned: HashSet<String>,
+}
+
+pub(in crate::relay) enum Failure {
+    /// Another reader has taken the lease.
+    Fenced,
+    Error(Error),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Error(error)
+    }
+}
+
+/// Records that are not stored yet.
+#[derive(Default)]
+pub(in crate::relay) struct Pending {
+    items: Vec<Item>,
+    /// The ids of the rows that were written so far.
+    pub(in crate::relay) stored: Vec<Uuid>,
+}
+
+struct Item {
+    record: Record,
+    /// For a record that was stored as unrouted: the `id` and the `source_id` of its row.
+    replaces: Option<(Uuid, Option<String>)>,
+}
+
+impl Pending {
+    pub(in crate::relay) fn of(records: Vec<Record>) -> Self {
+        let items = records.into_iter().map(|record| Item {
+            record,
+            replaces: None,
+        });
+        Self {
+            items: items.collect(),
+            stored: Vec::new(),
+        }
+    }
+}
+
+impl<'t> Writer<'t> {
+    pub(in crate::relay) fn new(converter: &'t Converter, connection: Connection) -> Self {
+        Self {
+            converter,
+            connection,
+            holder: None,
+            records: 0,
+            examined: 0,
+            examined_until: DbTime::default(),
+            warned: HashSet::new(),
+        }
+    }
+
+    fn name(&self) -> &'t str {
+        &self.converter.options.name
+    }
+
+    pub(in crate::relay) async fn register(&mut self) -> Result<(), Error> {
+        let (name, topics) = (
+            self.name(),
+            Vec::from_iter(self.converter.topics.keys().copied()),
+        );
+        let source = with_session!(self.connection, "registering a source", |session| async {
+            session.register_source(name, &topics).await?;
+            session.source(name).await
+        })?;
+        self.records = source.records;
+        Ok(())
+    }
+
+    /// Stores records from the broker. After a failure, `pending` holds those that may not be stored.
+    pub(in crate::relay) async fn store(&mut self, pending: &mut Pending) -> Result<(), Failure> {
+        while !Box::pin(self.write(pending)).await? {
+            Box::pin(self.route_unrouted()).await?;
+        }
+        Ok(())
+    }
+
+    /// Examines the records that other builds have stored as unrouted. Returns how many of them became messages or were ignored.
+    pub(super) async fn route_unrouted(&mut self) -> Result<usize, Failure> {
+        let (name, mut routed) = (self.name(), 0);
+        let source = with_session!(self.connection, "reading a source's progress", |session| {
+            session.source(name)
+        })?;
+        self.records = source.records;
+        'listing: while self.examined != source.unrouted {
+            let since = self.examined_until;
+            let listed = with_session!(self.connection, "listing unrouted records", |session| {
+                session.unrouted(name, UNROUTED, since)
+            })?;
+            for chunk in listed.chunks(UNROUTED_CHUNK) {
+                let ids: Vec<_> = chunk.iter().map(|(_, id)| *id).collect();
+                let mut rows =
+                    with_session!(self.connection, "reading unrouted records", |session| {
+                        session.unrouted_rows(&ids)
+                    })?;
+                let mut pending = Pending::default();
+                for id in ids {
+                    if let Some(row) = rows.remove(&id) {
+                        pending.items.extend(self.routable(id, row)?);
+                    }
+                }
+                routed += pending.items.len();
+                if !Box::pin(self.write(&mut pending)).await? {
+                    continue 'listing;
+                }
+                self.examined_until = chunk.last().map_or(since, |(at, _)| *at);
+            }
+            self.examined = source.unrouted;
+        }
+        Ok(routed)
+    }
+
+    /// Returns the record of an unrouted row, unless it is also unrouted for this build.
+    fn routable(&mut self, id: Uuid, mut row: UnroutedRow) -> Result<Option<Item>, Error> {
+        if row.is_sealed {
+            match seal::open(
+                self.converter.outbox.settings().seal.as_ref(),
+                UNROUTED,
+                &row.payload,
+            ) {
+                Ok(payload) => row.payload = payload,
+                Err(error) => self.warn(&error.to_string()),
+            }
+        }
+        let Some(record) = Record::from_payload(&row.payload) else {
+            return Ok(None);
+        };
+        let converted = self.converter.convert(&record, Form::Message)?;
+        let replaces = Some((id, row.source_id));
+        Ok(converted
+            .is_none_or(|converted| !converted.row.is_unrouted)
+            .then_some(Item { record, replaces }))
+    }
+
+    /// Writes records, normally in one transaction. If the database refuses it, finds the record at fault by halving, and writes
+    /// that record in another form. Returns false if the unrouted records have changed.
+    async fn write(&mut self, pending: &mut Pending) -> Result<bool, Failure> {
+        let (mut size, mut form) = (pending.items.len(), Form::Message);
+        while !pending.items.is_empty() {
+            size = size.min(pending.items.len());
+            match self.transaction(&pending.items[..size], form).await {
+                Ok(None) => return Ok(false),
+                Ok(Some(stored)) => {
+                    pending.stored.extend(stored);
+                    pending.items.drain(..size);
+                    (size, form) = (2 * size, Form::Message);
+                }
+                Err(Failure::Error(error)) if self.connection.fault(&error) == Fault::Refused => {
+                    match size {
+                        1 => form = form.next().ok_or(error)?,
+                        _ => size /= 2,
+                    }
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the ids of the new rows, or `None` if the unrouted records have changed.
+    async fn transaction(
+        &mut self,
+        items: &[Item],
+        form: Form,
+    ) -> Result<Option<Vec<Uuid>>, Failure> {
+        let (name, mut converted) = (self.name(), Vec::new());
+        for Item { record, replaces } in items {
+            if let Some(mut one) = self.converter.convert(record, form)? {
+                one.row.is_remembered = replaces
+                    .as_ref()
+                    .is_some_and(|(_, id)| *id == one.row.source_id);
+                converted.push(one);
+            }
+        }
+        let replaces: Vec<_> = items
+            .iter()
+            .filter_map(|item| Some(item.replaces.as_ref()?.0))
+            .collect();
+        let is_from_broker = replaces.is_empty();
+        let last = items
+            .last()
+            .filter(|_| is_from_broker && self.holder.is_some());
+        let batch = ReceivedBatch {
+            source: name,
+            holder: self.holder,
+            position: last.and_then(|item| item.record.position.as_deref()),
+            records: (items.len() - replaces.len()) as u64,
+            rows: converted.iter().map(|one| &one.row).collect(),
+            unrouted: is_from_broker.then_some(self.examined),
+            replaces,
+        };
+        let stored = with_session!(self.connection, "storing received messages", |session| {
+            session.store_received(&batch)
+        })?;
+        let (source, is_new) = match stored {
+            Stored::Committed { source, is_new } => (source, is_new),
+            Stored::Fenced => return Err(Failure::Fenced),
+            Stored::Outdated => return Ok(None),
+        };
+        self.records = source.records;
+        if is_from_broker {
+            self.examined = source.unrouted;
+        }
+        let new = converted
+            .iter()
+            .zip(is_new)
+            .filter_map(|(one, is_new)| is_new.then_some(one));
+        let new: Vec<_> = new.collect();
+        meter::received(name, "ignored", items.len() - converted.len());
+        meter::received(name, "duplicate", converted.len() - new.len());
+        self.report(&new);
+        Ok(Some(new.iter().map(|one| one.row.id).collect()))
+    }
+
+    fn report(&mut self, new: &[&Converted]) {
+        let (mut stored, mut unrouted, mut unreadable) = (0, 0, 0);
+        for Converted { row, reason } in new {
+            match reason {
+                None => stored += 1,
+                Some(reason) if row.is_unrouted => {
+                    unrouted += 1;
+                    self.warn(reason);
+                }
+                // The relay logs it when it becomes a dead letter.
+                Some(_) => unreadable += 1,
+            }
+        }
+        for (outcome, records) in [
+            ("stored", stored),
+            ("unrouted", unrouted),
+            ("unreadable", unreadable),
+        ] {
+            meter::received(self.name(), outcome, records);
+        }
+    }
+
+    fn warn(&mut self, reason: &str) {
+        if self.warned.len() < WARNINGS && self.warned.insert(reason.to_owned()) {
+            tracing::warn!(
+                source = self.name(),
+                "a record waits under the topic `{UNROUTED}`, because {reason}; deploy a build that receives it, or `ignore` its topic"
+            );
+        }
+    }
+}

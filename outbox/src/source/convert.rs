@@ -1,0 +1,335 @@
+//! Converts a record to a row, without any I/O. Every record that is not ignored gets a row, whatever its bytes are.
+//!
+//! An unreadable record of a received topic is stored as a pending row whose payload no handler can decode. A relay dead-letters it
+//! like any other such row, so it blocks its key, reaches each subscriber, and is reported to `on_dead_letter`.
+
+use std::{collections::BTreeMap, fmt::Write as _, ops::RangeInclusive, panic::catch_unwind};
+
+use uuid::Uuid;
+
+use super::{
+    Options, Record, UNROUTED,
+    entry::Typed,
+    format::{Parts, parse},
+    record::Bytes,
+};
+use crate::{
+    Error, Outbox,
+    cause::{CAUSATION_ID, CORRELATION_ID},
+    decode::is_record,
+    expiry::Expires,
+    lane::LaneKey,
+    publish::{LONGEST_KEY, check_json},
+    route::{Variant, lane_column},
+    store::ReceivedRow,
+};
+
+const LONGEST_ID: usize = 512;
+
+/// During the transition from table format 6, the database would read some higher versions as a seal or a tenant.
+const NEWEST_VERSION: u32 = 2_000_000_000;
+
+/// Everything that decides how the records of one source are stored.
+#[derive(Debug, Clone)]
+pub(crate) struct Converter {
+    pub(crate) options: Options,
+    pub(crate) topics: BTreeMap<&'static str, Accepted>,
+    pub(crate) outbox: Outbox,
+}
+
+/// A topic that the relay receives from the source.
+#[derive(Debug, Clone)]
+pub(crate) struct Accepted {
+    pub(crate) topic: &'static str,
+    pub(crate) versions: RangeInclusive<u32>,
+    pub(crate) is_ordered: bool,
+    pub(crate) has_tenants: bool,
+    pub(crate) message: Typed,
+}
+
+/// The form in which a record is stored. If the database refuses one form, the relay tries the next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Form {
+    Message,
+    /// As an unreadable record, which has no deep nesting.
+    Refused,
+    /// Also truncated and in ASCII, which fits every server encoding.
+    Minimal,
+}
+
+impl Form {
+    pub(crate) fn next(self) -> Option<Self> {
+        match self {
+            Self::Message => Some(Self::Refused),
+            Self::Refused => Some(Self::Minimal),
+            Self::Minimal => None,
+        }
+    }
+}
+
+/// A row, with the reason if it holds the record itself instead of a message.
+#[derive(Debug)]
+pub(crate) struct Converted {
+    pub(crate) row: ReceivedRow,
+    pub(crate) reason: Option<String>,
+}
+
+/// The columns that depend on whether the record is readable.
+struct Draft {
+    version: u32,
+    payload: String,
+    tenant: Option<String>,
+    headers: Option<String>,
+}
+
+enum Problem {
+    Unreadable(String),
+    Unrouted(String),
+}
+
+impl Converter {
+    /// Returns `None` if the source ignores the record. Fails only if the outbox's seal fails.
+    pub(crate) fn convert(&self, record: &Record, form: Form) -> Result<Option<Converted>, Error> {
+        let parts = parse(record, &self.options);
+        let topic = parts.topic.as_deref().unwrap_or_default();
+        let mut accepted = self.topics.get(topic);
+        let mut source_id = text("id", parts.id.as_ref(), LONGEST_ID)
+            .ok()
+            .flatten()
+            .filter(|id| !id.is_empty());
+        let mut key = text("key", parts.key.as_ref(), LONGEST_KEY).ok().flatten();
+        let draft = match accepted {
+            Some(accepted) => self.message(record, parts, accepted, &mut key),
+            None if self.options.ignores(topic) => return Ok(None),
+            None if topic.is_empty() => Err(Problem::Unrouted("it names no topic".to_owned())),
+            None => Err(Problem::Unrouted(format!(
+                "the topic {:?} is not received from this source",
+                &topic[..topic.floor_char_boundary(255)]
+            ))),
+        };
+        let draft = draft.and_then(|draft| match form {
+            Form::Message => Ok(draft),
+            _ => Err(Problem::Unreadable(
+                "the database refused it; it may be nested too deeply".to_owned(),
+            )),
+        });
+        if matches!(draft, Err(Problem::Unrouted(_))) {
+            accepted = None;
+        }
+        if form == Form::Minimal {
+            source_id.take_if(|id| !id.is_ascii());
+            key.take_if(|key| !key.is_ascii());
+        }
+        let (draft, reason) = match draft {
+            Ok(draft) => (draft, None),
+            Err(Problem::Unreadable(reason) | Problem::Unrouted(reason)) => {
+                let draft = Draft {
+                    version: accepted.map_or(1, |accepted| *accepted.versions.end()),
+                    payload: self.payload_of(record, &reason, form),
+                    tenant: None,
+                    headers: None,
+                };
+                (draft, Some(reason))
+            }
+        };
+
+        let (id, topic) = (
+            Uuid::now_v7(),
+            accepted.map_or(UNROUTED, |accepted| accepted.topic),
+        );
+        let lane = accepted.filter(|accepted| accepted.is_ordered).map(|_| {
+            // Rows without a key would block each other, and only the first one would become a dead letter.
+            LaneKey::of(Some(key.get_or_insert_with(|| id.to_string()))).lane()
+        });
+        let variant = Variant::new(topic, draft.version)?
+            .of_tenant(draft.tenant.as_deref().filter(|_| lane.is_none()));
+        let expires = accepted
+            .filter(|_| reason.is_none())
+            .and_then(|accepted| accepted.message.expires);
+        let seal = self.outbox.settings().seal.as_ref();
+        let row = ReceivedRow {
+            id,
+            topic,
+            version: variant.version,
+            sealed: seal.is_some().into(),
+            share: variant.share,
+            lane: lane_column(lane),
+            payload: match seal {
+                Some(seal) => seal.seal(topic, &draft.payload)?,
+                None => draft.payload,
+            },
+            key,
+            headers: draft.headers,
+            expires_after_ms: expires.map(Expires::millis),
+            on_expiry: expires.map(|expires| expires.then().column()),
+            source_id,
+            is_unrouted: accepted.is_none(),
+            is_remembered: false,
+        };
+        Ok(Some(Converted { row, reason }))
+    }
+
+    /// Checks a record of a received topic. If the record has no key, sets `key` to that of its message.
+    fn message(
+        &self,
+        record: &Record,
+        parts: Parts<'_>,
+        accepted: &Accepted,
+        key: &mut Option<String>,
+    ) -> Result<Draft, Problem> {
+        let unreadable = |reason: &str| Problem::Unreadable(reason.to_owned());
+        if let Some(bytes) = record.truncated_from {
+            return Err(unreadable(&format!(
+                "it had {bytes} bytes, and only its start was stored"
+            )));
+        }
+        let version = parts
+            .version
+            .map_or(Some(1), |version| version.text()?.parse().ok());
+        let version = version.filter(|version| (1..=NEWEST_VERSION).contains(version));
+        let version = version.ok_or_else(|| unreadable("its version is not a positive integer"))?;
+        // Another version usually waits in its topic. That needs JSON and, in an ordered topic, a key.
+        let needs_type =
+            accepted.message.decode.is_some() || (accepted.is_ordered && key.is_none());
+        if version > *accepted.versions.end() && needs_type {
+            return Err(Problem::Unrouted(format!(
+                "this build can't read version {version} of `{}`",
+                accepted.topic
+            )));
+        }
+        let (version, payload) = self
+            .json(version, parts.body.as_deref(), accepted)
+            .map_err(Problem::Unreadable)?;
+
+        let of_type = accepted
+            .message
+            .key_and_tenant
+            .filter(|_| key.is_none() || accepted.has_tenants);
+        let of_type = of_type.and_then(|read| catch_unwind(|| read(version, &payload)).ok()?);
+        let (own_key, tenant) = of_type.unwrap_or_default();
+        if key.is_none() {
+            *key = text("key", own_key.map(Bytes::new).as_ref(), LONGEST_KEY)
+                .map_err(Problem::Unreadable)?;
+        }
+        text("key", parts.key.as_ref(), LONGEST_KEY).map_err(Problem::Unreadable)?;
+        if accepted.is_ordered && key.is_none() {
+            return Err(unreadable(
+                "its topic is ordered, but it has no key, and none can be decoded from its payload",
+            ));
+        }
+        let id = text("id", parts.id.as_ref(), LONGEST_ID).map_err(Problem::Unreadable)?;
+        let id = id.filter(|id| !id.is_empty());
+        let id =
+            id.ok_or_else(|| unreadable("it has no id; set `id_from` in the source's options"))?;
+
+        let mut headers = parts.headers;
+        headers
+            .entry(CORRELATION_ID.to_owned())
+            .or_insert_with(|| id.clone());
+        headers.insert(CAUSATION_ID.to_owned(), id);
+        // Strings always serialize.
+        let headers = serde_json::to_string(&headers).unwrap_or_default();
+        let limit = self.outbox.settings().max_headers;
+        if headers.len() > limit {
+            return Err(unreadable(&format!(
+                "its headers have {} bytes, the limit is {limit}",
+                headers.len()
+            )));
+        }
+        Ok(Draft {
+            version,
+            payload,
+            tenant,
+            headers: Some(headers),
+        })
+    }
+
+    /// Returns a body as JSON, with its version.
+    fn json(
+        &self,
+        version: u32,
+        body: Option<&Bytes>,
+        accepted: &Accepted,
+    ) -> Result<(u32, String), String> {
+        let body = body.ok_or("it has no body (a tombstone)")?;
+        let (bytes, limit) = (body.as_slice(), self.outbox.settings().max_payload);
+        if bytes.len() > limit {
+            return Err(format!(
+                "its body has {} bytes, the limit is {limit}",
+                bytes.len()
+            ));
+        }
+        let (version, json) = match accepted.message.decode {
+            Some(decode) => catch_unwind(|| decode(version, bytes))
+                .map_err(|_| "its `decode` function panicked")?
+                .map_err(|error| {
+                    format!(
+                        "its body can't be decoded: {}",
+                        &error[..error.floor_char_boundary(4_096)]
+                    )
+                })?,
+            None => {
+                let json = body.text().ok_or("its body contains NUL or is not UTF-8")?;
+                (version, json.trim_start_matches('\u{feff}').to_owned())
+            }
+        };
+        check_json(&json, limit).map_err(|reason| format!("its body {reason}"))?;
+        if is_record(&json) {
+            return Err("its body has the reserved field `outbox-record`".to_owned());
+        }
+        Ok((version, json))
+    }
+
+    /// Returns the payload that stores a whole record or, if it exceeds the outbox's limits, its start.
+    fn payload_of(&self, record: &Record, reason: &str, form: Form) -> String {
+        let settings = self.outbox.settings();
+        if form == Form::Minimal {
+            return in_ascii(&record.truncated().to_payload(reason));
+        }
+        match record.body_bytes() <= settings.max_payload
+            && record.metadata_bytes() <= settings.max_headers
+        {
+            true => record.to_payload(reason),
+            false => record.truncated().to_payload(reason),
+        }
+    }
+
+    /// Returns a converter for records that hold a message as JSON, whatever the source's own format is.
+    #[cfg(feature = "testing")]
+    pub(crate) fn for_json(&self) -> Self {
+        let mut plain = self.clone();
+        plain.options = Options::new(&self.options.name);
+        for accepted in plain.topics.values_mut() {
+            accepted.message.decode = None;
+        }
+        plain
+    }
+}
+
+/// Checks an id or a key.
+fn text(what: &str, value: Option<&Bytes>, limit: usize) -> Result<Option<String>, String> {
+    match value.map(Bytes::text) {
+        None => Ok(None),
+        Some(None) => Err(format!(
+            "its {what} contains NUL or is not UTF-8; set `{what}_from` in the source's options"
+        )),
+        Some(Some(text)) if text.len() > limit => Err(format!(
+            "its {what} has {} bytes, the limit is {limit}",
+            text.len()
+        )),
+        Some(Some(text)) => Ok(Some(text.to_owned())),
+    }
+}
+
+/// Escapes all characters of a JSON text that are not ASCII.
+fn in_ascii(json: &str) -> String {
+    let mut ascii = String::with_capacity(json.len());
+    for unit in json.encode_utf16() {
+        // Writing into a `String` can't fail.
+        let _ = match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => ascii.write_char(byte.into()),
+            _ => write!(ascii, "\\u{unit:04x}"),
+        };
+    }
+    ascii
+}

@@ -1,0 +1,89 @@
+//! The router entry `receives Message from Source`.
+
+use std::fmt;
+
+use super::{Source, erased::AnySource};
+use crate::{FromRef, Message, expiry::Expires, publish::Contents};
+
+/// One message that a router with state `S` receives.
+#[derive(Debug)]
+pub struct Reception<S> {
+    /// The entry's source text: `OrderPlaced from KafkaSource`.
+    pub(crate) name: &'static str,
+    pub(crate) topic: &'static str,
+    /// The kind of broker to which the message must not be forwarded, or an empty string.
+    pub(crate) not_back_to: &'static str,
+    pub(crate) source: fn(&S) -> AnySource,
+    pub(crate) message: Typed,
+}
+
+/// What a message's type contributes to its row. The default is for a topic without a type.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Typed {
+    pub(super) expires: Option<Expires>,
+    /// Returns `None` if the payload of this version cannot be decoded.
+    pub(super) key_and_tenant: Option<fn(u32, &str) -> Option<KeyAndTenant>>,
+    pub(super) decode: Option<Decode>,
+}
+
+type KeyAndTenant = (Option<String>, Option<String>);
+
+/// Converts a body of the given version to JSON, and returns it with its new version.
+type Decode = fn(u32, &[u8]) -> Result<(u32, String), String>;
+
+/// A source that the state `S` provides.
+#[diagnostic::on_unimplemented(
+    message = "messages can't be received from `{Self}`",
+    label = "`{Self}` is not a source in this router's state",
+    note = "use a type that implements `outbox::source::Source`, and make it a field of a state with `#[derive(outbox::FromRef)]`"
+)]
+pub trait SourceIn<S> {
+    /// The source itself.
+    type This: Source + FromRef<S>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<S, K: Source + FromRef<S>> SourceIn<S> for K {
+    type This = K;
+}
+
+/// Returns the entry for `receives M from K`.
+#[must_use]
+pub const fn reception<M: Message, K: SourceIn<S>, S>(
+    name: &'static str,
+    forward_back: bool,
+    decode: Option<Decode>,
+) -> Reception<S> {
+    Reception {
+        name,
+        topic: M::TOPIC,
+        not_back_to: if forward_back { "" } else { K::This::BROKER },
+        source: |state| AnySource::of(<K::This as FromRef<S>>::from_ref(state)),
+        message: Typed {
+            expires: M::EXPIRES,
+            key_and_tenant: Some(|version, payload| {
+                // A message that breaks a rule still has a key, which its dead letter must block.
+                let message: M = match version == M::VERSION {
+                    true => serde_json::from_str(payload).ok()?,
+                    false => M::from_earlier(version, payload).ok()?,
+                };
+                Some((
+                    M::key(&message).map(Into::into),
+                    M::outbox_tenant(&message).map(Into::into),
+                ))
+            }),
+            decode,
+        },
+    }
+}
+
+/// Calls an entry's `decode` function, and serializes the message.
+pub fn decode_with<M: Message, E: fmt::Display>(
+    version: u32,
+    body: &[u8],
+    decode: fn(u32, &[u8]) -> Result<M, E>,
+) -> Result<(u32, String), String> {
+    let message = decode(version, body).map_err(|error| error.to_string())?;
+    let contents = Contents::of(&message, usize::MAX).map_err(|error| error.to_string())?;
+    Ok((M::VERSION, contents.payload))
+}

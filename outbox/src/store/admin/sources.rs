@@ -1,0 +1,222 @@
+//! The state of sources: their rows in `outbox_sources`, their backlogs, their unrouted records, and the purge of their ids.
+
+use std::{collections::HashMap, ops::RangeInclusive, time::Duration};
+
+use serde_json::json;
+use uuid::Uuid;
+
+use super::{
+    Access, Executor, one,
+    statement::{File, Statement, sql_file},
+};
+use crate::store::{
+    DbTime, Dialect, Session,
+    retry::retry,
+    row::{Columns as _, Row},
+};
+
+pub(super) const SQL: &File = sql_file!("sources");
+
+/// The row of a source.
+#[derive(Debug)]
+pub(crate) struct SourceRow {
+    pub(crate) holder: Option<Uuid>,
+    pub(crate) position: Option<String>,
+    /// How many records all relays have read.
+    pub(crate) records: u64,
+    /// How many of those were stored as unrouted.
+    pub(crate) unrouted: u64,
+}
+
+impl SourceRow {
+    pub(super) fn read(rows: Vec<Row>) -> Result<Self, sqlx::Error> {
+        let row = one(rows)?;
+        Ok(Self {
+            holder: row.maybe_id(0)?,
+            position: row.maybe_text(1)?,
+            records: row.rows(2)?,
+            unrouted: row.rows(3)?,
+        })
+    }
+}
+
+/// The numbers of a source's undelivered rows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Backlog {
+    pub(crate) waiting: u64,
+    /// Rows that are dead, in the queue of a blocked key, or of a version that the relay cannot read.
+    pub(crate) stuck: u64,
+}
+
+/// The contents of the row of an unrouted record.
+#[derive(Debug)]
+pub(crate) struct UnroutedRow {
+    pub(crate) payload: String,
+    pub(crate) is_sealed: bool,
+    pub(crate) source_id: Option<String>,
+}
+
+impl dyn Session + '_ {
+    /// Creates the source's row if it is missing, and marks its topics as received.
+    pub(crate) async fn register_source(
+        &mut self,
+        source: &str,
+        topics: &[&str],
+    ) -> Result<(), sqlx::Error> {
+        for topic in topics {
+            self.write_source(SQL.statement("register_topic").bind(*topic))
+                .await?;
+        }
+        self.write_source(SQL.statement("register").bind(source))
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn source(&mut self, source: &str) -> Result<SourceRow, sqlx::Error> {
+        let db = self.executor(Access::Read).await?;
+        SourceRow::read(db.only(SQL.statement("read").bind(source)).await?)
+    }
+
+    /// Renews the holder's lease or, with `may_take`, takes a lease that has ended. Returns the source's row if that succeeded.
+    pub(crate) async fn lease_source(
+        &mut self,
+        source: &str,
+        holder: Uuid,
+        lease: Duration,
+        may_take: bool,
+    ) -> Result<Option<SourceRow>, sqlx::Error> {
+        let statement = SQL.statement("lease").bind(source).bind(holder);
+        self.write_source(statement.bind(lease).bind(may_take))
+            .await?;
+        let row = self.source(source).await?;
+        Ok((row.holder == Some(holder)).then_some(row))
+    }
+
+    pub(crate) async fn release_source(
+        &mut self,
+        source: &str,
+        holder: Uuid,
+    ) -> Result<(), sqlx::Error> {
+        self.write_source(SQL.statement("release").bind(source).bind(holder))
+            .await
+            .map(drop)
+    }
+
+    /// Deletes up to `limit` ids that are older than `age`, and returns their number.
+    pub(crate) async fn forget_received(
+        &mut self,
+        source: &str,
+        age: Duration,
+        limit: u64,
+    ) -> Result<u64, sqlx::Error> {
+        self.write_source(SQL.statement("forget").bind(source).bind(age).bind(limit))
+            .await
+    }
+
+    /// Counts the source's undelivered rows of these topics. Each topic comes with the versions that the relay can read.
+    pub(crate) async fn source_backlog(
+        &mut self,
+        source: &str,
+        topics: &[(&str, RangeInclusive<u32>)],
+    ) -> Result<Backlog, sqlx::Error> {
+        let mut db = self.executor(Access::Read).await?;
+        let counts = count(&mut db, source, topics).await;
+        let mut backlog = Backlog::default();
+        for row in db.end(counts).await? {
+            backlog.waiting += row.rows(0)? - row.rows(1)?;
+            backlog.stuck += row.rows(1)?;
+        }
+        Ok(backlog)
+    }
+
+    /// Lists the source's pending rows of the topic of unrouted records, in the order in which they were stored.
+    pub(crate) async fn unrouted(
+        &mut self,
+        source: &str,
+        topic: &str,
+        since: DbTime,
+    ) -> Result<Vec<(DbTime, Uuid)>, sqlx::Error> {
+        let statement = SQL
+            .statement("unrouted")
+            .bind(source)
+            .bind(topic)
+            .bind(since);
+        let rows = self.executor(Access::Read).await?.only(statement).await?;
+        let listed = rows.iter().map(|row| Ok((row.time(0)?, row.id(1)?)));
+        let mut listed = listed.collect::<Result<Vec<_>, sqlx::Error>>()?;
+        listed.sort_unstable();
+        Ok(listed)
+    }
+
+    pub(crate) async fn unrouted_rows(
+        &mut self,
+        ids: &[Uuid],
+    ) -> Result<HashMap<Uuid, UnroutedRow>, sqlx::Error> {
+        let db = self.executor(Access::Read).await?;
+        let rows = db.only(SQL.statement("contents").bind(ids)).await?;
+        let rows = rows.iter().map(|row| {
+            let contents = UnroutedRow {
+                payload: row.text(1)?,
+                is_sealed: row.flag(2)?,
+                source_id: row.maybe_text(3)?,
+            };
+            Ok((row.id(0)?, contents))
+        });
+        rows.collect()
+    }
+
+    async fn write_source(&mut self, statement: Statement) -> Result<u64, sqlx::Error> {
+        retry!(self.patience(), "receive", async {
+            let mut db = self.executor(Access::Write).await?;
+            let changed = db.change(statement.clone()).await;
+            db.end(changed).await
+        })
+    }
+}
+
+/// Returns rows with two partial sums: all undelivered rows, and the stuck ones.
+async fn count(
+    db: &mut Executor<'_>,
+    source: &str,
+    topics: &[(&str, RangeInclusive<u32>)],
+) -> Result<Vec<Row>, sqlx::Error> {
+    let count = SQL.statement("count").bind(source);
+    if db.dialect != Dialect::Mysql {
+        let topics = topics
+            .iter()
+            .map(|(topic, versions)| (topic, versions.start(), versions.end()));
+        let topics = json!(Vec::from_iter(topics)).to_string();
+        return db.rows(count.bind(&*topics)).await;
+    }
+    // MySQL's index also holds delivered rows, and separates the phases only within a route.
+    let mut counts = Vec::new();
+    for (topic, versions) in topics {
+        let mut routes = Vec::new();
+        for route in db.routes_of_topic(topic).await? {
+            let (lane, key, variant) = (
+                route.lane_column(),
+                route.blocked_key_column(),
+                route.variant,
+            );
+            let is_stuck = u8::from(key != 0 || !versions.contains(&variant.number()));
+            let sealed = u8::from(variant.sealed);
+            routes.push((
+                route.queue.subscriber,
+                lane,
+                key,
+                variant.version,
+                sealed,
+                variant.share,
+                is_stuck,
+            ));
+        }
+        if routes.is_empty() {
+            continue;
+        }
+        let count = count.clone().bind(*topic).bind(&*json!(routes).to_string());
+        for phase in ["pending", "leased", "dead"] {
+            counts.extend(db.rows(count.clone().bind(phase)).await?);
+        }
+    }
+    Ok(counts)
+}

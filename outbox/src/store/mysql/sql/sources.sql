@@ -1,0 +1,77 @@
+-- name: register
+INSERT INTO `outbox_sources` (name) VALUES (?1) ON DUPLICATE KEY UPDATE records = records;
+
+-- name: register_topic
+INSERT INTO `outbox_topics` (topic, received) VALUES (?1, TRUE) ON DUPLICATE KEY UPDATE received = TRUE;
+
+-- name: read
+SELECT holder, `position`, records, unrouted FROM `outbox_sources` WHERE name = ?1;
+
+-- name: lock
+SELECT holder, `position`, records, unrouted FROM `outbox_sources` WHERE name = ?1 FOR UPDATE;
+
+-- name: lease
+-- Renews the lease of the holder ?2. If ?4 is true, also takes a lease that has ended.
+UPDATE `outbox_sources` SET holder = ?2, held_until = UTC_TIMESTAMP(6) + INTERVAL ?3 MICROSECOND
+WHERE name = ?1 AND (holder = ?2 OR ?4 AND IFNULL(held_until <= UTC_TIMESTAMP(6), TRUE));
+
+-- name: release
+UPDATE `outbox_sources` SET holder = NULL, held_until = NULL WHERE name = ?1 AND holder = ?2;
+
+-- name: advance
+UPDATE `outbox_sources` SET `position` = IFNULL(?2, `position`), records = records + ?3, unrouted = unrouted + ?4 WHERE name = ?1;
+
+-- name: known
+-- Returns the indexes of the listed ids that the source has received.
+SELECT CAST(listed.n - 1 AS SIGNED)
+FROM JSON_TABLE(?2, '$[*]' COLUMNS (n FOR ORDINALITY, id LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$')) AS listed
+STRAIGHT_JOIN `outbox_received` AS r FORCE INDEX (PRIMARY) ON r.source_id = CAST(listed.id AS BINARY) AND r.source = ?1;
+
+-- name: remember
+INSERT INTO `outbox_received` (source, source_id)
+SELECT ?1, CAST(listed.id AS BINARY) FROM JSON_TABLE(?2, '$[*]' COLUMNS (id LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$')) AS listed;
+
+-- name: forget
+DELETE FROM `outbox_received` WHERE source = ?1 AND received_at <= UTC_TIMESTAMP(6) - INTERVAL ?2 MICROSECOND
+ORDER BY received_at LIMIT ?3;
+
+-- name: insert
+-- The rows get the same due time, so `seq` orders them.
+INSERT INTO `outbox` (id, topic, version, sealed, share, lane, `key`, payload, headers, expires_after_ms, on_expiry,
+    source, source_id, available_at, expires_from)
+SELECT UNHEX(REPLACE(m_id, '-', '')), m_topic, m_version, m_sealed, m_share, m_lane, m_key, m_payload, m_headers, m_expires_after,
+    m_on_expiry, ?1, m_source_id, UTC_TIMESTAMP(6), IF(m_expires_after IS NULL, NULL, UTC_TIMESTAMP(6))
+FROM JSON_TABLE(?2, '$[*]' COLUMNS (
+    n FOR ORDINALITY, m_id CHAR(36) PATH '$.id', m_topic VARCHAR(255) PATH '$.topic', m_version INT PATH '$.version',
+    m_sealed INT PATH '$.sealed', m_share INT PATH '$.share', m_lane INT PATH '$.lane',
+    m_key LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$.key',
+    m_payload LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$.payload',
+    m_headers LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$.headers',
+    m_expires_after BIGINT PATH '$.expires_after_ms', m_on_expiry VARCHAR(16) PATH '$.on_expiry',
+    m_source_id LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$.source_id')) AS message
+ORDER BY message.n;
+
+-- name: count
+-- Counts the source's rows in one phase of the listed routes of a topic, and those of them that are stuck.
+SELECT COUNT(*), COUNT(IF(listed.is_stuck OR o.phase = 'dead', 1, NULL))
+FROM JSON_TABLE(?3, '$[*]' COLUMNS (subscriber VARCHAR(255) PATH '$[0]', lane SMALLINT PATH '$[1]', blocked_key BIGINT PATH '$[2]',
+    version INT PATH '$[3]', sealed TINYINT PATH '$[4]', m_share SMALLINT PATH '$[5]', is_stuck INT PATH '$[6]')) AS listed
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (route)
+    ON o.topic = ?2 AND o.subscriber = CONVERT(CONVERT(listed.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin
+    AND o.lane = listed.lane AND o.blocked_key = listed.blocked_key AND o.version = listed.version AND o.sealed = listed.sealed
+    AND o.share = listed.m_share AND o.phase = ?4
+WHERE o.source = ?1;
+
+-- name: unrouted
+SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.phase_at), o.id FROM `outbox` AS o FORCE INDEX (route)
+WHERE o.topic = ?2 AND o.subscriber = '' AND o.phase = 'pending' AND o.source = ?1
+    AND o.phase_at >= TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?3 MICROSECOND;
+
+-- name: contents
+SELECT o.id, o.payload, o.sealed, o.source_id FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id);
+
+-- name: delete
+DELETE o FROM JSON_TABLE(?1, '$[*]' COLUMNS (id CHAR(32) PATH '$')) AS listed
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(listed.id)
+WHERE o.state = 'pending';

@@ -1,0 +1,89 @@
+-- name: register
+INSERT INTO "public"."outbox_sources" (name) VALUES ($1) ON CONFLICT DO NOTHING;
+
+-- name: register_topic
+INSERT INTO "public"."outbox_topics" (topic, received) VALUES ($1, true) ON CONFLICT (topic) DO UPDATE SET received = true;
+
+-- name: read
+SELECT holder, position, records, unrouted FROM "public"."outbox_sources" WHERE name = $1;
+
+-- name: lock
+SELECT holder, position, records, unrouted FROM "public"."outbox_sources" WHERE name = $1 FOR UPDATE;
+
+-- name: lease
+-- Renews the lease of the holder $2. If $4 is true, also takes a lease that has ended.
+UPDATE "public"."outbox_sources" SET holder = $2, held_until = statement_timestamp() + $3 * interval '1 microsecond'
+WHERE name = $1 AND (holder = $2 OR $4 AND coalesce(held_until <= statement_timestamp(), true));
+
+-- name: release
+UPDATE "public"."outbox_sources" SET holder = NULL, held_until = NULL WHERE name = $1 AND holder = $2;
+
+-- name: advance
+UPDATE "public"."outbox_sources" SET position = coalesce($2, position), records = records + $3, unrouted = unrouted + $4
+WHERE name = $1;
+
+-- name: known
+-- Returns the indexes of the listed ids that the source has received. The source is compared outside the index, because with stale
+-- statistics the planner could otherwise choose the index of the purge.
+SELECT listed.n - 1 FROM unnest($2::text[]) WITH ORDINALITY AS listed (id, n),
+    LATERAL (SELECT FROM "public"."outbox_received" AS r WHERE r.source_id = listed.id AND r.source || '' = $1 LIMIT 1) AS found;
+
+-- name: remember
+INSERT INTO "public"."outbox_received" (source, source_id) SELECT $1, unnest($2::text[]);
+
+-- name: forget
+DELETE FROM "public"."outbox_received"
+WHERE ctid = ANY(ARRAY(
+    SELECT ctid FROM "public"."outbox_received"
+    WHERE source = $1 AND received_at <= statement_timestamp() - $2 * interval '1 microsecond'
+    ORDER BY received_at LIMIT $3))
+    AND received_at <= statement_timestamp() - $2 * interval '1 microsecond';
+
+-- name: insert
+-- See `publish.sql` for the token and `seq`. The lock on the source has given the transaction its id before the clock is read.
+INSERT INTO "public"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, expires_after_ms, on_expiry,
+    source, source_id, available_at, expires_from, fencing_token, seq)
+SELECT id, topic, version, sealed, share, lane, key, payload::json, headers::json, expires_after_ms, on_expiry,
+    $1, source_id, clock_timestamp(), CASE WHEN expires_after_ms IS NOT NULL THEN clock_timestamp() END,
+    CASE WHEN lane > 0 THEN (SELECT gen_random_uuid()) END, 0
+FROM json_to_recordset($2::text::json) AS message (id uuid, topic text, version int, sealed boolean, share smallint, lane smallint,
+    key text, payload text, headers text, expires_after_ms bigint, on_expiry text, source_id text)
+RETURNING id;
+
+-- name: count
+-- Binds `[[topic, oldest version, newest version], ...]`. Counts the source's undelivered rows, and those of them that are stuck.
+SELECT count(*), count(*) FILTER (WHERE o.is_stuck OR o.version NOT BETWEEN listed.oldest AND listed.newest)
+FROM (
+    SELECT (value->>0) COLLATE "C", (value->>1)::bigint, (value->>2)::bigint FROM jsonb_array_elements($2::text::jsonb) OFFSET 0
+) AS listed (topic, oldest, newest), LATERAL (
+    SELECT '' UNION ALL SELECT s.subscriber FROM "public"."outbox_subscribers" AS s WHERE s.topic = listed.topic OFFSET 0
+) AS queue (subscriber), LATERAL (
+    SELECT o.version, o.blocked_key <> 0 FROM "public"."outbox" AS o
+    WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(listed.topic, queue.subscriber)
+        AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL AND o.source = $1
+    UNION ALL
+    SELECT o.version, o.blocked_key <> 0 FROM "public"."outbox" AS o
+    WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(listed.topic, queue.subscriber)
+        AND o.unsettled > 0 AND o.source = $1
+    UNION ALL
+    SELECT o.version, false FROM "public"."outbox" AS o
+    WHERE o.topic COLLATE "C" = listed.topic AND o.subscriber = queue.subscriber
+        AND o.state = 'pending' AND o.fencing_token IS NOT NULL AND o.source = $1
+    UNION ALL
+    (SELECT o.version, true FROM "public"."outbox" AS o
+        WHERE o.topic COLLATE "C" = listed.topic AND o.subscriber = queue.subscriber AND o.state = 'dead' AND o.source = $1
+        ORDER BY o.lane)
+    OFFSET 0
+) AS o (version, is_stuck);
+
+-- name: unrouted
+SELECT o.available_at, o.id FROM "public"."outbox" AS o
+WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"($2, '')
+    AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL AND o.topic = $2 AND o.source = $1
+    AND o.available_at >= timestamptz 'epoch' + $3 * interval '1 microsecond';
+
+-- name: contents
+SELECT id, payload, sealed, source_id FROM "public"."outbox" WHERE id = ANY(ARRAY(SELECT unnest($1::uuid[])));
+
+-- name: delete
+DELETE FROM "public"."outbox" WHERE id = ANY(ARRAY(SELECT unnest($1::uuid[]))) AND state || '' = 'pending';

@@ -1,0 +1,73 @@
+-- name: register
+INSERT INTO "main"."outbox_sources" (name) VALUES (?1) ON CONFLICT DO NOTHING;
+
+-- name: register_topic
+INSERT INTO "main"."outbox_topics" (topic, received) VALUES (?1, true) ON CONFLICT (topic) DO UPDATE SET received = true;
+
+-- name: read
+SELECT holder, position, records, unrouted FROM "main"."outbox_sources" WHERE name = ?1;
+
+-- name: lock
+-- The transaction already has the file's write lock.
+SELECT holder, position, records, unrouted FROM "main"."outbox_sources" WHERE name = ?1;
+
+-- name: lease
+-- Renews the lease of the holder ?2. If ?4 is true, also takes a lease that has ended.
+UPDATE "main"."outbox_sources" SET holder = ?2, held_until = CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) + ?3
+WHERE name = ?1 AND (holder = ?2 OR ?4 AND ifnull(held_until, 0) <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER));
+
+-- name: release
+UPDATE "main"."outbox_sources" SET holder = NULL, held_until = NULL WHERE name = ?1 AND holder = ?2;
+
+-- name: advance
+UPDATE "main"."outbox_sources" SET position = ifnull(?2, position), records = records + ?3, unrouted = unrouted + ?4 WHERE name = ?1;
+
+-- name: known
+-- Returns the indexes of the listed ids that the source has received.
+SELECT listed.key FROM json_each(?2) AS listed
+WHERE (SELECT 1 FROM "main"."outbox_received" AS r INDEXED BY "sqlite_autoindex_outbox_received_1"
+    WHERE r.source_id = listed.value AND r.source = ?1);
+
+-- name: remember
+INSERT INTO "main"."outbox_received" (source, source_id) SELECT ?1, value FROM json_each(?2);
+
+-- name: forget
+DELETE FROM "main"."outbox_received"
+WHERE rowid IN (
+    SELECT rowid FROM "main"."outbox_received" INDEXED BY "outbox_received_at"
+    WHERE source = ?1 AND received_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - ?2
+    ORDER BY received_at LIMIT ?3);
+
+-- name: insert
+INSERT INTO "main"."outbox" (id, topic, version, sealed, share, lane, key, payload, headers, expires_after_ms, on_expiry,
+    source, source_id, expires_from)
+SELECT value->>'id', value->>'topic', value->>'version', value->>'sealed', value->>'share', value->>'lane', value->>'key',
+    value->>'payload', value->>'headers', value->>'expires_after_ms', value->>'on_expiry', ?1, value->>'source_id',
+    iif(value->>'expires_after_ms' IS NULL, NULL, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
+FROM json_each(?2)
+ORDER BY key;
+
+-- name: count
+-- Binds `[[topic, oldest version, newest version], ...]`. Counts the source's undelivered rows, and those of them that are stuck.
+SELECT count(*), sum(o.blocked_key <> 0 OR o.version NOT BETWEEN listed.value->>1 AND listed.value->>2)
+FROM json_each(?2) AS listed CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_waiting" ON o.topic = listed.value->>0
+WHERE o.state = 'pending' AND o.unsettled = 0 AND o.source = ?1
+UNION ALL
+SELECT count(*), sum(o.blocked_key <> 0 OR o.version NOT BETWEEN listed.value->>1 AND listed.value->>2)
+FROM json_each(?2) AS listed CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_leases" ON o.topic = listed.value->>0
+WHERE o.unsettled > 0 AND o.source = ?1
+UNION ALL
+SELECT count(*), count(*)
+FROM json_each(?2) AS listed CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_dead_routes" ON o.topic = listed.value->>0
+WHERE o.state = 'dead' AND o.source = ?1;
+
+-- name: unrouted
+SELECT available_at, id FROM "main"."outbox" INDEXED BY "outbox_waiting"
+WHERE topic = ?2 AND subscriber = '' AND state = 'pending' AND unsettled = 0 AND source = ?1 AND available_at >= ?3;
+
+-- name: contents
+SELECT id, payload, sealed, source_id FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE id IN (SELECT value FROM json_each(?1));
+
+-- name: delete
+DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending';

@@ -1,0 +1,8 @@
+//! Receiving from sources, with real databases and a source that the test controls. The broker crates test the real sources.
+
+mod features;
+mod formats;
+mod log;
+mod readers;
+mod service;
+mod storing;
