@@ -9,7 +9,7 @@ use crate::{
     FromRef, HandlerError,
     decode::Undecodable,
     encode::{Encoded, Encoder},
-    handler::{Answering, Handed, IntoOutcome as _, Outcome, Raw, Said},
+    handler::{Answering, AnyState, Handed, IntoOutcome as _, Outcome, Raw, Said},
 };
 pub use crate::{encode::SendsBytes, router::forwards::Forwards};
 
@@ -291,30 +291,22 @@ impl fmt::Debug for Outgoing {
 }
 
 /// The functions through which a relay calls a sink in its state.
-#[derive(Debug)]
-pub(crate) struct Exit<S> {
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Exit {
     pub(crate) broker: &'static str,
     pub(crate) encoder: Option<Encoder>,
     /// Returns the batch size for a topic.
-    pub(crate) batch: fn(&S, &'static str) -> usize,
-    pub(crate) check: fn(&S, &'static str) -> BoxFuture<'static, Result<(), HandlerError>>,
+    pub(crate) batch: fn(&AnyState, &'static str) -> usize,
+    pub(crate) check: fn(&AnyState, &'static str) -> BoxFuture<'static, Result<(), HandlerError>>,
     /// Returns the sink's type, and its destination for a topic.
-    pub(crate) destination: fn(&S, &'static str) -> (&'static str, String),
+    pub(crate) destination: fn(&AnyState, &'static str) -> (&'static str, String),
     pub(crate) examine: fn(Raw<'_>) -> Result<(), Undecodable>,
-    pub(crate) deliver: fn(&S, Vec<Outgoing>) -> BoxFuture<'static, ()>,
+    pub(crate) deliver: fn(&AnyState, Vec<Outgoing>) -> BoxFuture<'static, ()>,
 }
 
-impl<S> Clone for Exit<S> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<S> Copy for Exit<S> {}
-
-impl<S> Exit<S> {
+impl Exit {
     /// Calls the sink.
-    pub(crate) fn start(&self, messages: Vec<Handed>, state: &S) -> Answering {
+    pub(crate) fn start(&self, messages: Vec<Handed>, state: &AnyState) -> Answering {
         let mut outgoing = Vec::with_capacity(messages.len());
         for message in messages {
             let encoded = self
@@ -331,27 +323,27 @@ impl<S> Exit<S> {
         (self.deliver)(state, outgoing)
     }
 
-    pub(crate) const fn of<K: Sink + FromRef<S>>(
+    pub(crate) const fn of<K: Sink + FromRef<S>, S: 'static>(
         examine: fn(Raw<'_>) -> Result<(), Undecodable>,
         encoder: Option<Encoder>,
     ) -> Self {
         Self {
             broker: K::BROKER,
             encoder,
-            batch: |state, _| K::from_ref(state).batch(),
+            batch: |state, _| K::from_ref(state.get()).batch(),
             check: |state, topic| {
-                let sink = K::from_ref(state);
+                let sink = K::from_ref(state.get());
                 Box::pin(async move { sink.check(topic).await })
             },
             destination: |state, topic| {
                 (
                     std::any::type_name::<K>(),
-                    K::destination(&K::from_ref(state), topic),
+                    K::destination(&K::from_ref(state.get()), topic),
                 )
             },
             examine,
             deliver: |state, messages| {
-                let sink = K::from_ref(state);
+                let sink = K::from_ref(state.get());
                 Box::pin(async move { sink.deliver(messages).await })
             },
         }

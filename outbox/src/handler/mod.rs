@@ -1,5 +1,6 @@
 //! Arguments, results and settings of handlers.
 
+mod any_state;
 mod batch;
 mod delivery;
 mod error;
@@ -15,6 +16,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
+pub(crate) use self::{
+    any_state::AnyState,
+    delivery::{DeliveryParts, Position, Settles},
+    handed::{Answer, Said},
+    outcome::Failed,
+    pool_demand::{PoolDemand, PoolUser},
+    together::decoded,
+};
 pub use self::{
     batch::{Batch, Item},
     delivery::{Delivery, TestDelivery},
@@ -25,13 +34,6 @@ pub use self::{
     outcomes::{Decided, IntoOutcomes, Outcomes},
     settle::{Committed, DeliveryTransaction},
     together::{Answering, Answers, Batched, FromState},
-};
-pub(crate) use self::{
-    delivery::{DeliveryParts, Position, Settles},
-    handed::{Answer, Said},
-    outcome::Failed,
-    pool_demand::{PoolDemand, PoolUser},
-    together::decoded,
 };
 use crate::decode::Undecodable;
 

@@ -2,20 +2,31 @@
 
 use std::{
     collections::HashSet,
+    marker::PhantomData,
     sync::{Arc, atomic::AtomicBool},
 };
 
+use futures_util::future::BoxFuture;
+
 use super::{
-    Relay, RelayBuilder, Setup,
+    Relay, Setup,
+    builder::AnyBuilder,
     environment::Environment,
     fan_out::subscribed::Subscribed,
     ordered,
     served::{Ordered, Served},
 };
-use crate::{DatabasePool, Error, Outbox, lane::Order, meter, router::Entry, store};
+use crate::{
+    DatabasePool, Error, Outbox, handler::AnyState, lane::Order, meter, router::AnyEntry, store,
+};
 
-impl<S: Send + Sync + 'static> RelayBuilder<S, ()> {
-    pub(super) async fn assemble(self, state: Arc<S>) -> Result<Relay<S>, Error> {
+impl AnyBuilder {
+    /// The future is boxed here, because an unboxed one would be compiled in the crate that awaits it.
+    pub(super) fn assemble(self, state: AnyState) -> BoxFuture<'static, Result<Relay, Error>> {
+        Box::pin(self.checked(state))
+    }
+
+    async fn checked(self, state: AnyState) -> Result<Relay, Error> {
         self.config.check()?;
         self.check_tenants()?;
         let setup = self.setup(state, self.outbox.clone(), &*self.pool)?;
@@ -29,17 +40,18 @@ impl<S: Send + Sync + 'static> RelayBuilder<S, ()> {
         Ok(Relay {
             setup: Arc::new(setup),
             many: self.config.outboxes.is_some().then(|| Arc::new(self)),
+            state_type: PhantomData,
         })
     }
 
     /// Creates the setup with which a relay serves this outbox. Does not access the database.
     pub(super) fn setup(
         &self,
-        state: Arc<S>,
+        state: AnyState,
         outbox: Outbox,
         pool: &dyn DatabasePool,
-    ) -> Result<Setup<S>, Error> {
-        let is_free = |entry: &&Entry<S>| entry.promise.order == Order::None;
+    ) -> Result<Setup, Error> {
+        let is_free = |entry: &&AnyEntry| entry.promise.order == Order::None;
         let (free, in_order): (Vec<_>, Vec<_>) = self.entries.iter().partition(is_free);
         let mut served = Vec::new();
         for entry in free {

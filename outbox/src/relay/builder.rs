@@ -1,6 +1,6 @@
 //! Configuring a relay.
 
-use std::{fmt, pin::Pin, sync::Arc, time::Duration};
+use std::{fmt, marker::PhantomData, pin::Pin, sync::Arc, time::Duration};
 
 use super::{
     Relay,
@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     Error, Forwards, Outbox, Retention, Router, Sink,
-    handler::PoolDemand,
-    router::Entry,
+    handler::{AnyState, PoolDemand},
+    router::AnyEntry,
     store::{DatabasePool, ListenerAddress},
 };
 
@@ -21,8 +21,8 @@ use crate::{
 #[must_use = "call `.build().await`"]
 pub struct RelayBuilder<S: 'static, G = NeedsState> {
     pub(super) pool: Arc<dyn DatabasePool>,
-    pub(super) entries: Vec<Entry<S>>,
-    pub(super) sources: Sources<S>,
+    pub(super) entries: Vec<AnyEntry>,
+    pub(super) sources: Sources,
     pub(super) outbox: Outbox,
     pub(super) name: Option<String>,
     pub(super) config: Config,
@@ -33,9 +33,13 @@ pub struct RelayBuilder<S: 'static, G = NeedsState> {
     #[cfg(feature = "schedule")]
     pub(super) schedule: crate::Schedule,
     #[cfg(feature = "testing")]
-    pub(super) rewire: Option<super::testing::Rewire<S>>,
+    pub(super) rewire: Option<super::testing::Rewire>,
     state: G,
+    state_type: PhantomData<fn(&S)>,
 }
+
+/// A builder without its state, and without the type of that state.
+pub(super) type AnyBuilder = RelayBuilder<(), ()>;
 
 impl<S: Send + Sync + 'static> Relay<S> {
     /// Starts configuring a relay that delivers messages from the outbox in `pool`'s database to the handlers of `router`.
@@ -87,7 +91,7 @@ impl<K: Sink> Relay<Forwards<K>> {
 }
 
 impl<S: 'static, G> RelayBuilder<S, G> {
-    fn of(pool: Arc<dyn DatabasePool>, entries: Vec<Entry<S>>, state: G) -> Self {
+    fn of(pool: Arc<dyn DatabasePool>, entries: Vec<AnyEntry>, state: G) -> Self {
         Self {
             pool,
             entries,
@@ -104,6 +108,7 @@ impl<S: 'static, G> RelayBuilder<S, G> {
             #[cfg(feature = "testing")]
             rewire: None,
             state,
+            state_type: PhantomData,
         }
     }
 }
@@ -522,15 +527,22 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     where
         G: StateOf<S>,
     {
-        let (builder, state) = self.with(());
-        let state = state.into_state();
+        let (builder, state): (AnyBuilder, _) = self.with(());
+        let state = AnyState::new(state.into_state());
         #[cfg(feature = "testing")]
         let builder = builder.rewired(&state);
-        Box::pin(builder.assemble(state))
+        Box::pin(async {
+            let Relay { setup, many, .. } = builder.assemble(state).await?;
+            Ok(Relay {
+                setup,
+                many,
+                state_type: PhantomData,
+            })
+        })
     }
 
     /// Replaces the typestate, and returns the previous one.
-    fn with<H>(self, state: H) -> (RelayBuilder<S, H>, G) {
+    fn with<T, H>(self, state: H) -> (RelayBuilder<T, H>, G) {
         let Self {
             pool,
             entries,
@@ -547,6 +559,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
             #[cfg(feature = "testing")]
             rewire,
             state: before,
+            state_type: _,
         } = self;
         let builder = RelayBuilder {
             pool,
@@ -564,6 +577,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
             #[cfg(feature = "testing")]
             rewire,
             state,
+            state_type: PhantomData,
         };
         (builder, before)
     }

@@ -40,7 +40,7 @@ pub(super) struct Cooldown {
 }
 
 impl Cooldown {
-    pub(super) fn of<S>(setup: &Setup<S>, length: Duration) -> Self {
+    pub(super) fn of(setup: &Setup, length: Duration) -> Self {
         let config = &setup.config;
         let max_delay = config.max_delay.map(|it| it.min(config.poll_interval));
         let has_listener = setup.listeners.is_some();

@@ -45,6 +45,7 @@ mod wake;
 use std::{
     fmt,
     future::Future,
+    marker::PhantomData,
     sync::{Arc, atomic::AtomicBool},
 };
 
@@ -57,6 +58,7 @@ use uuid::Uuid;
 
 use self::{
     activity::Activity,
+    builder::AnyBuilder,
     config::Config,
     connection::Connection,
     counts::Counters,
@@ -85,7 +87,7 @@ pub use self::{
 };
 use crate::{
     Error, Origin, Outbox,
-    handler::PoolDemand,
+    handler::{AnyState, PoolDemand},
     route::Route,
     store::{Limits, ListenerFactory, Settlement, Store},
 };
@@ -96,13 +98,14 @@ pub use crate::{retention::Retention, store::ListenerAddress};
 /// Any number of relays can serve the same outbox, from any host. They do not need a leader.
 #[must_use = "a relay does nothing until you call `run_until`, `spawn` or `drain`"]
 pub struct Relay<S: 'static = ()> {
-    setup: Arc<Setup<S>>,
+    setup: Arc<Setup>,
     /// If the relay serves many outboxes, the builder from which it creates each outbox's setup.
-    many: Option<Arc<RelayBuilder<S, ()>>>,
+    many: Option<Arc<AnyBuilder>>,
+    state_type: PhantomData<Arc<S>>,
 }
 
 /// The state that all runs of a relay share.
-struct Setup<S: 'static> {
+struct Setup {
     name: Option<String>,
     store: Arc<dyn Store>,
     outbox: Outbox,
@@ -111,10 +114,10 @@ struct Setup<S: 'static> {
     routes: Vec<Route>,
     subscribed: Arc<Subscribed>,
     /// One entry per route, in the same order, followed by the entries of ordered topics.
-    served: Vec<Served<S>>,
+    served: Vec<Served>,
     ordered: Vec<Ordered>,
     sources: Arc<[Arc<Plan>]>,
-    state: Arc<S>,
+    state: AnyState,
     config: Config,
     /// Opens the connections that listen for commits. `None` if the relay only polls.
     listeners: Option<Arc<dyn ListenerFactory>>,
@@ -130,7 +133,7 @@ struct Setup<S: 'static> {
     one_of_many: Option<OneOfMany>,
 }
 
-impl<S> Setup<S> {
+impl Setup {
     /// A connection for one task.
     fn connection(&self, limits: impl Into<Limits>) -> Connection {
         let shared = self.one_of_many.as_ref().map(|one| one.session.clone());
@@ -189,10 +192,10 @@ impl<S> Setup<S> {
 }
 
 /// One run of a relay, from its start to its last settle.
-struct Run<S: 'static> {
+struct Run {
     /// The run's id in the register of live relays.
     id: Uuid,
-    setup: Arc<Setup<S>>,
+    setup: Arc<Setup>,
     mode: Mode,
     in_flight: InFlight,
     /// One permit per handler that may run.
@@ -202,7 +205,7 @@ struct Run<S: 'static> {
     /// The outcomes of ordered topics, which are recorded in message order.
     in_order: mpsc::UnboundedSender<Settlement>,
     /// The in-flight messages of each ordered topic.
-    hands: Vec<Hand<S>>,
+    hands: Vec<Hand>,
     /// Holds back the messages that have an earlier one in another topic of their order group.
     gate: ordered::group::Gate,
     counters: Arc<Counters>,
@@ -237,15 +240,15 @@ struct Common {
     stop: CancellationToken,
 }
 
-impl<S: Send + Sync + 'static> Run<S> {
+impl Run {
     /// Creates a run, and returns it with the future that drives it.
     fn begin(
-        setup: &Arc<Setup<S>>,
+        setup: &Arc<Setup>,
         mode: Mode,
         common: Common,
     ) -> (
         Arc<Self>,
-        impl Future<Output = Result<Counts, Error>> + Send + use<S>,
+        impl Future<Output = Result<Counts, Error>> + Send + use<>,
     ) {
         let Common {
             slots,
@@ -408,10 +411,20 @@ impl<S: Send + Sync + 'static> Relay<S> {
             counters,
             stop,
         };
-        match &self.many {
-            None => tokio::spawn(Run::begin(&self.setup, mode, common).1),
-            Some(builder) => tokio::spawn(many::run(&self.setup, builder, mode, common)),
-        }
+        spawn(&self.setup, self.many.as_ref(), mode, common)
+    }
+}
+
+/// Starts a run. This function is not generic, so that the relay's tasks are compiled in this crate only.
+fn spawn(
+    setup: &Arc<Setup>,
+    many: Option<&Arc<AnyBuilder>>,
+    mode: Mode,
+    common: Common,
+) -> JoinHandle<Result<Counts, Error>> {
+    match many {
+        None => tokio::spawn(Run::begin(setup, mode, common).1),
+        Some(builder) => tokio::spawn(many::run(setup, builder, mode, common)),
     }
 }
 
@@ -500,6 +513,7 @@ impl<S> Clone for Relay<S> {
         Self {
             setup: Arc::clone(&self.setup),
             many: self.many.clone(),
+            state_type: PhantomData,
         }
     }
 }

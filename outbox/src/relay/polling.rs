@@ -77,7 +77,7 @@ impl Step {
     }
 }
 
-impl<S: Send + Sync + 'static> Run<S> {
+impl Run {
     /// Runs a task until it finishes or `stop` is cancelled. A drain also ends at the first failure.
     pub(super) async fn poll<P: Poller>(
         &self,

@@ -72,7 +72,7 @@ async fn check_rights(store: &dyn Store, uses: Uses) -> Result<(), Error> {
     }
 }
 
-impl<S> Setup<S> {
+impl Setup {
     pub(super) async fn preflight(&self) -> Result<(), Error> {
         let uses = Uses {
             // Holding lanes needs the same privileges as purging.

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::{Run, dead_letter_hook::Died, failing::Attempt};
 use crate::meter;
 
-impl<S> Run<S> {
+impl Run {
     pub(super) fn delivered(&self, id: Uuid, topic: &'static str) {
         meter::delivered(topic);
         self.setup.health_state.handlers.succeeded(id, topic);

@@ -42,7 +42,7 @@ struct Claimed {
     deadline: Option<Instant>,
 }
 
-impl<S: Send + Sync + 'static> Run<S> {
+impl Run {
     pub(super) async fn run(
         self: Arc<Self>,
         outcomes: mpsc::UnboundedReceiver<Settlement>,
@@ -118,15 +118,8 @@ impl<S: Send + Sync + 'static> Run<S> {
             tasks.push(tokio::spawn(task));
         }
         for plan in &*self.setup.sources {
-            // Reading ends as soon as the shutdown begins, so that another relay can take over during the grace period.
-            let (stop, done) = (self.stop.child_token(), done.clone());
-            let mut task = receive::run(Arc::clone(self) as _, Arc::clone(plan), stop.clone());
-            tasks.push(tokio::spawn(async move {
-                if done.run_until_cancelled(&mut task).await.is_none() {
-                    stop.cancel();
-                    task.await;
-                }
-            }));
+            let task = receive::run(Arc::clone(self), Arc::clone(plan), done.clone());
+            tasks.push(tokio::spawn(task));
         }
         tasks.push(tokio::spawn(purge::run(Arc::clone(self), done.clone())));
         let fan_out = fan_out::run(Arc::clone(self), done.clone());

@@ -26,14 +26,14 @@ const LONGEST: Duration = Duration::from_secs(60);
 const SHORT: Duration = Duration::from_secs(5);
 
 /// Publishes ticks as they become due, until `done` is cancelled.
-pub(super) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: CancellationToken) {
+pub(super) async fn run(run: Arc<Run>, done: CancellationToken) {
     let mut publisher = Publisher::new(&run);
     let _ = done.run_until_cancelled(publisher.serve()).await;
     publisher.connection.close().await;
 }
 
 /// Publishes the ticks that are currently due.
-pub(super) async fn drain<S: Send + Sync + 'static>(run: &Run<S>) -> Result<(), Error> {
+pub(super) async fn drain(run: &Run) -> Result<(), Error> {
     if run.setup.schedules.is_empty() {
         return Ok(());
     }
@@ -53,13 +53,13 @@ pub(super) async fn drain<S: Send + Sync + 'static>(run: &Run<S>) -> Result<(), 
     }
 }
 
-struct Publisher<'r, S: 'static> {
-    run: &'r Run<S>,
+struct Publisher<'r> {
+    run: &'r Run,
     connection: Connection,
 }
 
-impl<'r, S: Send + Sync + 'static> Publisher<'r, S> {
-    fn new(run: &'r Run<S>) -> Self {
+impl<'r> Publisher<'r> {
+    fn new(run: &'r Run) -> Self {
         let (setup, config) = (&run.setup, &run.setup.config);
         Self {
             run,

@@ -16,10 +16,11 @@ use super::{
 };
 use crate::{
     Error,
+    handler::AnyState,
     lane::Order,
     lifecycle::Retry,
     route::{Queue, Route, Variant},
-    router::{Callee, Entry, Work, forwards::kept},
+    router::{AnyEntry, Callee, Work, forwards::kept},
 };
 
 /// A set of lanes that a relay can hold: those of an ordered topic, or those of one of its subscribers.
@@ -55,7 +56,7 @@ pub(super) enum Part {
 impl Ordered {
     /// Returns every set of lanes that a relay may hold. Each entry is paired with the index of its oldest version in `served`.
     /// The routes that unnamed handlers use as subscribers are appended to `served`.
-    pub(super) fn all<S>(entries: &[(&Entry<S>, usize)], served: &mut Vec<Served<S>>) -> Vec<Self> {
+    pub(super) fn all(entries: &[(&AnyEntry, usize)], served: &mut Vec<Served>) -> Vec<Self> {
         let mut topics: Vec<&str> = Vec::new();
         let (mut published, mut subscribers) = (Vec::new(), Vec::new());
         for (entry, first) in entries {
@@ -89,7 +90,7 @@ impl Ordered {
         published
     }
 
-    fn of<S>(entry: &Entry<S>, queue: Queue, part: Part, first: usize) -> Self {
+    fn of(entry: &AnyEntry, queue: Queue, part: Part, first: usize) -> Self {
         let name = kept(&queue.to_string());
         Self {
             queue,
@@ -134,7 +135,7 @@ fn newest(versions: &RangeInclusive<u32>) -> usize {
 }
 
 /// A route, with its settings from the handler's attribute and the builder.
-pub(super) struct Served<S: 'static> {
+pub(super) struct Served {
     pub(super) route: Route,
     pub(super) topic: &'static str,
     /// The name of the route's queue, such as `orders.placed@mailer`.
@@ -145,7 +146,7 @@ pub(super) struct Served<S: 'static> {
     /// The route's message version.
     pub(super) version: u32,
     pub(super) handler: &'static str,
-    pub(super) work: Work<S>,
+    pub(super) work: Work,
     /// The maximum number of messages in one call, and the maximum total size of their payloads in bytes.
     pub(super) batch: usize,
     pub(super) batch_bytes: usize,
@@ -161,13 +162,13 @@ pub(super) struct Served<S: 'static> {
     pub(super) availability: Arc<Availability>,
 }
 
-impl<S: 'static> Served<S> {
+impl Served {
     /// Returns one `Served` for each message version that a router entry serves.
     pub(super) fn versions(
-        entry: &Entry<S>,
+        entry: &AnyEntry,
         config: &Config,
-        state: &S,
-    ) -> impl Iterator<Item = Result<Self, Error>> + use<S> {
+        state: &AnyState,
+    ) -> impl Iterator<Item = Result<Self, Error>> + use<> {
         let (policy, work) = (entry.policy, entry.work);
         let (topic, handler) = (entry.promise.topic, entry.promise.name);
         let queue = match entry.promise.subscriber {
@@ -230,7 +231,7 @@ impl<S: 'static> Served<S> {
     }
 }
 
-impl<S> Served<S> {
+impl Served {
     /// Whether the handler is a named subscriber.
     pub(super) fn has_name(&self) -> bool {
         !self.route.queue.is_published()

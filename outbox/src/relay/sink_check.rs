@@ -36,7 +36,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     }
 }
 
-impl<S> Setup<S> {
+impl Setup {
     /// Fails if a sink reports that a topic cannot be forwarded. An unreachable or unresponsive broker is only logged.
     pub(super) async fn check_sinks(&self) -> Result<(), Error> {
         let topics = self.served.chunk_by(|one, next| one.topic == next.topic);
@@ -46,7 +46,7 @@ impl<S> Setup<S> {
         try_join_all(checks).await.map(drop)
     }
 
-    async fn check_sink(&self, served: &Served<S>) -> Result<(), Error> {
+    async fn check_sink(&self, served: &Served) -> Result<(), Error> {
         let Work::Many(Callee::Sink(exit)) = served.work else {
             return Ok(());
         };

@@ -16,25 +16,26 @@ use super::{
 };
 use crate::{
     Error,
+    handler::AnyState,
     route::Route,
-    router::Entry,
+    router::AnyEntry,
     source::{Record, convert::Converter},
     store::Store,
 };
 
 /// Modifies a router's entries before a relay with the given state serves them.
-pub(super) type Rewire<S> = Box<dyn FnOnce(&Arc<S>, &mut [Entry<S>]) + Send + Sync>;
+pub(super) type Rewire = Box<dyn FnOnce(&AnyState, &mut [AnyEntry]) + Send + Sync>;
 
 impl<S: 'static, G> RelayBuilder<S, G> {
     pub(crate) fn with_entries(
         mut self,
-        rewire: impl FnOnce(&Arc<S>, &mut [Entry<S>]) + Send + Sync + 'static,
+        rewire: impl FnOnce(&AnyState, &mut [AnyEntry]) + Send + Sync + 'static,
     ) -> Self {
         self.rewire = Some(Box::new(rewire));
         self
     }
 
-    pub(super) fn rewired(mut self, state: &Arc<S>) -> Self {
+    pub(super) fn rewired(mut self, state: &AnyState) -> Self {
         if let Some(rewire) = self.rewire.take() {
             rewire(state, &mut self.entries);
         }
@@ -117,7 +118,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
             subscribed: Arc::clone(subscribed),
             served: served.collect(),
             ordered: ordered.clone(),
-            state: Arc::clone(state),
+            state: state.clone(),
             config,
             environment: Arc::clone(environment),
             #[cfg(feature = "schedule")]
@@ -133,6 +134,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
         Self {
             setup: Arc::new(setup),
             many: None,
+            state_type: self.state_type,
         }
     }
 }

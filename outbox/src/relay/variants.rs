@@ -1,7 +1,7 @@
 //! The variants of a version that a relay serves: tenants' shares and sealed payloads.
 
 use super::RelayBuilder;
-use crate::{Error, route::Variant, router::Entry};
+use crate::{Error, route::Variant, router::AnyEntry};
 
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// Serves the [tenants](crate::docs::tenants) of a topic for which the router has no `#[outbox(tenant)]` field. Default: none.
@@ -38,7 +38,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// The variants of this version that the router entry handles.
     pub(super) fn variants(
         &self,
-        entry: &Entry<S>,
+        entry: &AnyEntry,
         version: Variant,
     ) -> impl Iterator<Item = Variant> + use<S, G> {
         let is_named = self

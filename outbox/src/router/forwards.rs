@@ -7,7 +7,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use super::{Entry, check::HandlerInfo};
+use super::{AnyEntry, check::HandlerInfo};
 use crate::{Error, Sink, decode::is_json, handler::Policy, lane::Order, sink::Exit};
 
 /// Maps topics to sinks, for a program that knows its topics only at run time, for example from a configuration file or from
@@ -27,7 +27,7 @@ use crate::{Error, Sink, decode::is_json, handler::Policy, lane::Order, sink::Ex
 /// # }
 /// ```
 pub struct Forwards<K: 'static> {
-    pub(crate) entries: Vec<Entry<Self>>,
+    pub(crate) entries: Vec<AnyEntry>,
     sinks: HashMap<&'static str, K>,
 }
 
@@ -56,7 +56,7 @@ impl<K: Sink> Forwards<K> {
         let (topic, name) = self.add(topic, sink)?;
         let entries = versions.into_iter().map(|version| {
             let info = HandlerInfo::of_topic(topic, version, name, "");
-            Entry::forward(info, Policy::DEFAULT, Self::EXIT)
+            AnyEntry::forward(info, Policy::DEFAULT, Self::EXIT)
         });
         self.entries.extend(entries);
         Ok(self)
@@ -91,9 +91,9 @@ impl<K: Sink> Forwards<K> {
             order: Order::Hold,
             ..HandlerInfo::of_topic(topic, newest, name, "")
         };
-        self.entries.push(Entry {
+        self.entries.push(AnyEntry {
             oldest,
-            ..Entry::forward(info, Policy::DEFAULT, Self::EXIT)
+            ..AnyEntry::forward(info, Policy::DEFAULT, Self::EXIT)
         });
         Ok(self)
     }
@@ -110,25 +110,25 @@ impl<K: Sink> Forwards<K> {
         Ok((topic, name))
     }
 
-    const EXIT: Exit<Self> = Exit {
+    const EXIT: Exit = Exit {
         broker: K::BROKER,
         encoder: None,
-        batch: |forwards, topic| forwards.sinks[topic].batch(),
-        check: |forwards, topic| {
-            let sink = forwards.sinks[topic].clone();
+        batch: |state, topic| state.get::<Self>().sinks[topic].batch(),
+        check: |state, topic| {
+            let sink = state.get::<Self>().sinks[topic].clone();
             Box::pin(async move { sink.check(topic).await })
         },
-        destination: |forwards, topic| {
+        destination: |state, topic| {
             (
                 std::any::type_name::<K>(),
-                forwards.sinks[topic].destination(topic),
+                state.get::<Self>().sinks[topic].destination(topic),
             )
         },
         examine: is_json,
-        deliver: |forwards, messages| {
+        deliver: |state, messages| {
             let sink = messages
                 .first()
-                .map(|message| forwards.sinks[message.topic()].clone());
+                .map(|message| state.get::<Self>().sinks[message.topic()].clone());
             Box::pin(async move {
                 if let Some(sink) = sink {
                     sink.deliver(messages).await;

@@ -102,7 +102,7 @@ impl<M: Message, K: Sink + FromRef<S>, S: 'static, W: Way> VariantBy<K, S, W> fo
         <M as Variant<W>>::INFO,
         W::POLICY,
         // An invalid message must not be forwarded.
-        Exit::of::<K>(
+        Exit::of::<K, S>(
             |row| decode::<M>(row.version, row.payload).map(drop),
             W::ENCODER,
         ),
@@ -123,7 +123,7 @@ impl<K: Sink + FromRef<S>, S: 'static, W: Way> LeavesBy<K, S, W> for Topic<W> {
     const ENTRIES: &'static [Entry<S>] = &[Entry::forward(
         HandlerInfo::of_topic(W::TOPIC, 1, W::NAME, W::AT).subscribed(W::SUBSCRIBER),
         W::POLICY,
-        Exit::of::<K>(is_json, None),
+        Exit::of::<K, S>(is_json, None),
     )];
 }
 

@@ -4,13 +4,13 @@ pub(crate) mod check;
 pub(crate) mod forwards;
 pub(crate) mod leaves;
 
-use std::ops::RangeInclusive;
+use std::{marker::PhantomData, ops::RangeInclusive};
 
 use self::check::HandlerInfo;
 use crate::{
-    handler::{Answering, Delivery, Handed, Policy, Raw, Started},
+    handler::{Answering, AnyState, Delivery, Handed, Policy, Raw, Started},
     sink::Exit,
-    source::entry::Reception,
+    source::entry::{AnyReception, Reception},
 };
 
 /// The handlers of a relay with state `S`. Create it with [`router!`](crate::router!).
@@ -75,10 +75,14 @@ pub trait Handle<S>: Handler {
 
 /// One handler or forward of a router.
 #[derive(Debug)]
-pub struct Entry<S: 'static> {
+pub struct Entry<S: 'static>(AnyEntry, PhantomData<fn(&S)>);
+
+/// An [`Entry`] without the type of its state.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AnyEntry {
     pub(crate) promise: HandlerInfo,
     pub(crate) policy: Policy,
-    pub(crate) work: Work<S>,
+    pub(crate) work: Work,
     /// The oldest version that the entry serves. The newest is in `promise`.
     pub(crate) oldest: u32,
 }
@@ -92,42 +96,26 @@ impl<S> Clone for Entry<S> {
 impl<S> Copy for Entry<S> {}
 
 /// How a relay delivers the messages of an entry.
-#[derive(Debug)]
-pub(crate) enum Work<S: 'static> {
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Work {
     /// Calls a handler once per message.
-    One(Start<S>),
+    One(Start),
     /// Calls a batch handler or a sink with several messages, and receives a result for each.
-    Many(Callee<S>),
+    Many(Callee),
 }
-
-impl<S> Clone for Work<S> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<S> Copy for Work<S> {}
 
 /// Starts the handler with a payload of any version that the handler can read.
-pub(crate) type Start<S> = fn(Raw<'_>, Delivery, &S) -> Started;
+pub(crate) type Start = fn(Raw<'_>, Delivery, &AnyState) -> Started;
 
 /// A batch handler or a sink, which is called with several messages of one topic and version.
-#[derive(Debug)]
-pub(crate) enum Callee<S: 'static> {
-    Handler(fn(Vec<Handed>, &S) -> Answering),
-    Sink(Exit<S>),
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Callee {
+    Handler(fn(Vec<Handed>, &AnyState) -> Answering),
+    Sink(Exit),
 }
 
-impl<S> Clone for Callee<S> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<S> Copy for Callee<S> {}
-
-impl<S> Callee<S> {
-    pub(crate) fn start(self, messages: Vec<Handed>, state: &S) -> Answering {
+impl Callee {
+    pub(crate) fn start(self, messages: Vec<Handed>, state: &AnyState) -> Answering {
         match self {
             Self::Handler(start) => start(messages, state),
             Self::Sink(exit) => exit.start(messages, state),
@@ -139,18 +127,29 @@ impl<S: 'static> Entry<S> {
     /// The entry of handler `H`.
     #[must_use]
     pub const fn of<H: Handle<S>>() -> Self {
-        Self {
+        let entry = AnyEntry {
             promise: H::INFO,
             policy: H::POLICY,
             work: match H::POLICY.batch {
-                None => Work::One(H::start),
-                Some(_) => Work::Many(Callee::Handler(H::start_many)),
+                None => {
+                    Work::One(|payload, delivery, state| H::start(payload, delivery, state.get()))
+                }
+                Some(_) => Work::Many(Callee::Handler(|messages, state| {
+                    H::start_many(messages, state.get())
+                })),
             },
             oldest: H::INFO.lineage.oldest(),
-        }
+        };
+        Self(entry, PhantomData)
     }
 
-    pub(crate) const fn forward(promise: HandlerInfo, policy: Policy, exit: Exit<S>) -> Self {
+    const fn forward(promise: HandlerInfo, policy: Policy, exit: Exit) -> Self {
+        Self(AnyEntry::forward(promise, policy, exit), PhantomData)
+    }
+}
+
+impl AnyEntry {
+    pub(crate) const fn forward(promise: HandlerInfo, policy: Policy, exit: Exit) -> Self {
         Self {
             promise,
             policy,
@@ -191,14 +190,18 @@ impl<S: 'static> Router<S> {
     }
 
     /// All received messages, including those of joined routers.
-    pub(crate) fn receptions(&self) -> Vec<&'static Reception<S>> {
+    pub(crate) fn receptions(&self) -> Vec<&'static AnyReception> {
         let joined = self.joined.iter().flat_map(Self::receptions);
-        self.receptions.iter().chain(joined).collect()
+        self.receptions
+            .iter()
+            .map(|own| &own.0)
+            .chain(joined)
+            .collect()
     }
 
     /// All handlers, including those of joined routers.
-    pub(crate) fn entries(&self) -> Vec<&'static Entry<S>> {
-        let mut all: Vec<_> = self.entries.iter().collect();
+    pub(crate) fn entries(&self) -> Vec<&'static AnyEntry> {
+        let mut all: Vec<_> = self.entries.iter().map(|entry| &entry.0).collect();
         for router in self.joined {
             all.extend(router.entries());
         }

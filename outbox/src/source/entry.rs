@@ -1,19 +1,23 @@
 //! The router entry `receives Message from Source`.
 
-use std::fmt;
+use std::{fmt, marker::PhantomData};
 
 use super::{Source, erased::AnySource};
-use crate::{FromRef, Message, expiry::Expires, publish::Contents};
+use crate::{FromRef, Message, expiry::Expires, handler::AnyState, publish::Contents};
 
 /// One message that a router with state `S` receives.
 #[derive(Debug)]
-pub struct Reception<S> {
+pub struct Reception<S>(pub(crate) AnyReception, PhantomData<fn(&S)>);
+
+/// A [`Reception`] without the type of its state.
+#[derive(Debug)]
+pub(crate) struct AnyReception {
     /// The entry's source text: `OrderPlaced from KafkaSource`.
     pub(crate) name: &'static str,
     pub(crate) topic: &'static str,
     /// The kind of broker to which the message must not be forwarded, or an empty string.
     pub(crate) not_back_to: &'static str,
-    pub(crate) source: fn(&S) -> AnySource,
+    pub(crate) source: fn(&AnyState) -> AnySource,
     pub(crate) message: Typed,
 }
 
@@ -49,16 +53,16 @@ impl<S, K: Source + FromRef<S>> SourceIn<S> for K {
 
 /// Returns the entry for `receives M from K`.
 #[must_use]
-pub const fn reception<M: Message, K: SourceIn<S>, S>(
+pub const fn reception<M: Message, K: SourceIn<S>, S: 'static>(
     name: &'static str,
     forward_back: bool,
     decode: Option<Decode>,
 ) -> Reception<S> {
-    Reception {
+    let reception = AnyReception {
         name,
         topic: M::TOPIC,
         not_back_to: if forward_back { "" } else { K::This::BROKER },
-        source: |state| AnySource::of(<K::This as FromRef<S>>::from_ref(state)),
+        source: |state| AnySource::of(<K::This as FromRef<S>>::from_ref(state.get())),
         message: Typed {
             expires: M::EXPIRES,
             key_and_tenant: Some(|version, payload| {
@@ -74,7 +78,8 @@ pub const fn reception<M: Message, K: SourceIn<S>, S>(
             }),
             decode,
         },
-    }
+    };
+    Reception(reception, PhantomData)
 }
 
 /// Calls an entry's `decode` function, and serializes the message.

@@ -13,7 +13,8 @@ use crate::{
     Error, Message, Outgoing, RelayBuilder, Sink,
     decode::decode,
     error::Kind,
-    router::{Callee, Entry, Work},
+    handler::AnyState,
+    router::{AnyEntry, Callee, Work},
     sink::Exit,
 };
 
@@ -88,8 +89,8 @@ impl Recording {
     }
 
     /// Replaces the sinks of these entries with this recording, for relays that use this state.
-    fn replace_sinks<S: 'static>(&self, state: &Arc<S>, entries: &mut [Entry<S>]) {
-        locked(&RECORDINGS).insert(Arc::as_ptr(state).addr(), self.clone());
+    fn replace_sinks(&self, state: &AnyState, entries: &mut [AnyEntry]) {
+        locked(&RECORDINGS).insert(state.address(), self.clone());
         for entry in entries {
             if let Work::Many(Callee::Sink(exit)) = entry.work {
                 entry.work = Work::Many(Callee::Sink(Exit {
@@ -107,10 +108,8 @@ impl Recording {
 /// pointers, which can't capture a recording.
 static RECORDINGS: LazyLock<Mutex<HashMap<usize, Recording>>> = LazyLock::new(Mutex::default);
 
-fn record<S>(state: &S, messages: Vec<Outgoing>) -> BoxFuture<'static, ()> {
-    let recording = locked(&RECORDINGS)
-        .get(&std::ptr::from_ref(state).addr())
-        .cloned();
+fn record(state: &AnyState, messages: Vec<Outgoing>) -> BoxFuture<'static, ()> {
+    let recording = locked(&RECORDINGS).get(&state.address()).cloned();
     Box::pin(async move {
         if let Some(recording) = recording {
             recording.take(messages);

@@ -16,7 +16,7 @@ pub(super) struct Room {
     pub(super) rows: usize,
 }
 
-impl<S: Send + Sync + 'static> Claimer<'_, S> {
+impl Claimer<'_> {
     /// Whether the relay should claim. To keep claims large, it waits until half of its capacity is free or no handler is running.
     pub(super) fn has_room(&self) -> bool {
         let run = self.run;

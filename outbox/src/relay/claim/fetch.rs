@@ -20,7 +20,7 @@ use crate::{
     store::{Claim, Claimed, Fault, Reclaimed},
 };
 
-impl<S: Send + Sync + 'static> Claimer<'_, S> {
+impl Claimer<'_> {
     /// Finds the routes that have rows to claim, and starts a round with them.
     pub(super) async fn probe(&mut self) -> Result<Step, Error> {
         let (routes, cutoff) = (self.run.setup.routes(), self.cutoff);

@@ -48,7 +48,7 @@ use crate::{
 pub(super) const CLAIM_BATCH: usize = 1_000;
 
 /// Claims until the relay is stopped. In a drain, returns when nothing is left to claim.
-pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(), Error> {
+pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
     let config = &run.setup.config;
     if run.setup.routes.is_empty() {
         // All of the relay's topics are ordered, and the task in `ordered` claims those.
@@ -102,8 +102,8 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: &Arc<Run<S>>) -> Result<(
     result
 }
 
-struct Claimer<'a, S: 'static> {
-    run: &'a Arc<Run<S>>,
+struct Claimer<'a> {
+    run: &'a Arc<Run>,
     connection: Connection,
     round: Round,
     /// Where the index scans of probes and claims begin.
@@ -114,7 +114,7 @@ struct Claimer<'a, S: 'static> {
     /// The prefetch of each route. Empty if the builder set a fixed prefetch.
     prefetch: Vec<AdaptivePrefetch>,
     /// For each route, the claimed rows that are queued for its handler.
-    handlings: Vec<Arc<SideBySide<Handling<S>>>>,
+    handlings: Vec<Arc<SideBySide<Handling>>>,
     /// A drain claims only rows that were due at this time, by the database's clock.
     cutoff: Option<DbTime>,
     isolation: Isolation,
@@ -128,14 +128,14 @@ struct Claimer<'a, S: 'static> {
     refused: Refused,
 }
 
-impl<S> Run<S> {
+impl Run {
     /// Whether the relay can claim without probing first. It can if it has a single route, and that route has no `linger`.
     fn claims_unasked(&self) -> bool {
         self.setup.routes().len() == 1 && self.setup.served[0].linger.is_zero()
     }
 }
 
-impl<S: Send + Sync + 'static> Poller for Claimer<'_, S> {
+impl Poller for Claimer<'_> {
     const TASK: Task = Task::Claiming;
     const OPERATION: Operation = Operation::Claiming;
 
@@ -178,7 +178,7 @@ impl<S: Send + Sync + 'static> Poller for Claimer<'_, S> {
     }
 }
 
-impl<S: Send + Sync + 'static> Claimer<'_, S> {
+impl Claimer<'_> {
     fn note(&self, operation: Operation, result: Result<(), &Error>) {
         self.run.setup.health_state.note(operation, result);
     }

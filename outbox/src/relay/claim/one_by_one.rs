@@ -117,7 +117,7 @@ impl Rows {
     }
 }
 
-impl<S: Send + Sync + 'static> Claimer<'_, S> {
+impl Claimer<'_> {
     /// Claims by id from a route in which a claim was refused.
     pub(super) async fn claim_one_by_one(
         &mut self,

@@ -38,7 +38,7 @@ impl PausedRoutes {
     }
 }
 
-impl<S: Send + Sync + 'static> Claimer<'_, S> {
+impl Claimer<'_> {
     /// Records which routes are withheld. Returns true if the relay has just learned that the topic of an unnamed handler has
     /// subscribers. That handler then receives its messages through a different route.
     pub(super) async fn withheld(&mut self, withheld: &[Withheld]) -> Result<bool, Error> {

@@ -28,7 +28,7 @@ pub(super) struct Unprobed {
     claimed_when_notified: Option<u64>,
 }
 
-impl<S: Send + Sync + 'static> Claimer<'_, S> {
+impl Claimer<'_> {
     /// Prepares the round that follows a signal.
     pub(super) fn woken(&mut self, reasons: Reasons<usize>) {
         self.unprobed.is_woken = true;

@@ -13,12 +13,12 @@ use crate::{
 /// Begins the stored error of a blamed message. From it, other relays and later runs learn of the blame without further traffic.
 const BLAMED: &str = "the destination accepts other messages, but not this one: ";
 
-impl<S: 'static> Run<S> {
+impl Run {
     /// Settles a message that got an ambiguous answer. `was_alone` is true if the call had no other message.
     pub(super) async fn settle_ambiguous(
         &self,
-        served: &Served<S>,
-        rows: &mut Rows<S>,
+        served: &Served,
+        rows: &mut Rows,
         admitted: &Admitted,
         (number, failed): (usize, Failed),
         was_alone: bool,

@@ -41,18 +41,18 @@ enum Ended {
 }
 
 /// Spawns the calls that deliver these rows, which all belong to one route.
-pub(crate) fn spawn<S: Send + Sync + 'static>(
+pub(crate) fn spawn(
     tasks: &TaskTracker,
-    served: &Served<S>,
-    callee: Callee<S>,
-    rows: impl IntoIterator<Item = Joining<S>>,
+    served: &Served,
+    callee: Callee,
+    rows: impl IntoIterator<Item = Joining>,
 ) {
     for rows in grouped(served, rows) {
         tasks.spawn(call(rows, callee));
     }
 }
 
-async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>) {
+async fn call(rows: Vec<Joining>, callee: Callee) {
     let Some(Joining { leased: first, .. }) = rows.first() else {
         return;
     };
@@ -149,10 +149,10 @@ async fn call<S: Send + Sync + 'static>(rows: Vec<Joining<S>>, callee: Callee<S>
 }
 
 /// Builds the messages for the call, and settles the rows that can't be delivered.
-fn examined<S: Send + Sync + 'static>(
-    run: &Run<S>,
-    rows: &mut Rows<S>,
-    callee: Callee<S>,
+fn examined(
+    run: &Run,
+    rows: &mut Rows,
+    callee: Callee,
     admitted: &Admitted,
     answers: &mpsc::UnboundedSender<Answer>,
 ) -> Vec<Handed> {
@@ -197,7 +197,7 @@ fn examined<S: Send + Sync + 'static>(
 }
 
 /// Checks that a message decodes before it goes to a sink. A handler decodes its messages itself.
-fn examine<S>(callee: Callee<S>, raw: Raw<'_>) -> Result<(), String> {
+fn examine(callee: Callee, raw: Raw<'_>) -> Result<(), String> {
     let Callee::Sink(exit) = callee else {
         return Ok(());
     };
@@ -213,11 +213,11 @@ fn examine<S>(callee: Callee<S>, raw: Raw<'_>) -> Result<(), String> {
 }
 
 /// Runs a call until it finishes or is interrupted, and settles each message as its answer arrives.
-async fn called<S: Send + Sync + 'static>(
-    run: &Run<S>,
-    served: &Served<S>,
+async fn called(
+    run: &Run,
+    served: &Served,
     call: BoxFuture<'static, ()>,
-    rows: &mut Rows<S>,
+    rows: &mut Rows,
     admitted: &Admitted,
     answered: &mut mpsc::UnboundedReceiver<Answer>,
 ) -> Ended {
@@ -256,10 +256,10 @@ async fn called<S: Send + Sync + 'static>(
     ended
 }
 
-fn tell<S: Send + Sync + 'static>(
-    run: &Run<S>,
-    served: &Served<S>,
-    rows: &mut Rows<S>,
+fn tell(
+    run: &Run,
+    served: &Served,
+    rows: &mut Rows,
     admitted: &Admitted,
     Answer { number, said }: Answer,
 ) {

@@ -17,7 +17,7 @@ use crate::{
 
 pub(super) type Headers = BTreeMap<String, String>;
 
-impl<S: 'static> Leased<S> {
+impl Leased {
     /// The verdict for the message if it has expired. An expired message must not count against the handler's rate, so this is checked
     /// before the wait for a slot.
     pub(super) fn expired(&mut self) -> Option<Verdict> {
@@ -71,7 +71,7 @@ impl<S: 'static> Leased<S> {
     /// Decrypts the payload if it is sealed. On failure, returns the verdict for the message.
     pub(super) fn open_payload(
         &mut self,
-        served: &Served<S>,
+        served: &Served,
         admitted: &Admitted,
     ) -> Result<(), Verdict> {
         // An operator's correction may have replaced a sealed payload by a clear one.

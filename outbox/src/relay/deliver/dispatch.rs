@@ -19,13 +19,13 @@ use crate::{
 };
 
 /// A row that is queued for its handler.
-pub(crate) struct Handling<S: 'static> {
-    row: Box<Leased<S>>,
-    start: Start<S>,
+pub(crate) struct Handling {
+    row: Box<Leased>,
+    start: Start,
     claimed_at: Instant,
 }
 
-impl<S: Send + Sync + 'static> Job for Handling<S> {
+impl Job for Handling {
     fn run(self) -> impl Future<Output = ()> + Send {
         handle(self.row, self.start, self.claimed_at)
     }
@@ -35,10 +35,10 @@ impl<S: Send + Sync + 'static> Job for Handling<S> {
 ///
 /// `route` is the index of their route, and `before` holds that route's rows that are already queued. `filling` is the number of such
 /// rows that would fill the relay. `claimed_at` is an instant from before the claim was sent.
-pub(crate) fn spawn<S: Send + Sync + 'static>(
-    run: &Arc<Run<S>>,
+pub(crate) fn spawn(
+    run: &Arc<Run>,
     route: usize,
-    before: &Arc<SideBySide<Handling<S>>>,
+    before: &Arc<SideBySide<Handling>>,
     rows: Vec<Claimed>,
     filling: usize,
     token: Uuid,

@@ -7,10 +7,10 @@ use crate::{
 };
 
 /// A batch that still has room.
-struct Open<S: 'static> {
+struct Open {
     attempt: u32,
     bytes: usize,
-    rows: Vec<Joining<S>>,
+    rows: Vec<Joining>,
 }
 
 /// Splits rows of one route into batches, preserving their order.
@@ -18,12 +18,12 @@ struct Open<S: 'static> {
 /// When a handler's whole call fails, the relay can't tell which message caused it. A handler's batch therefore contains only messages
 /// with the same attempt number, and batches shrink with each attempt. A sink answers for each message, so it needs neither rule.
 /// A trial, and a message that got an ambiguous answer, have a call of their own.
-pub(super) fn grouped<S: 'static>(
-    served: &Served<S>,
-    rows: impl IntoIterator<Item = Joining<S>>,
-) -> Vec<Vec<Joining<S>>> {
+pub(super) fn grouped(
+    served: &Served,
+    rows: impl IntoIterator<Item = Joining>,
+) -> Vec<Vec<Joining>> {
     let is_sink = matches!(served.work, Work::Many(Callee::Sink(_)));
-    let (mut groups, mut open) = (Vec::new(), Vec::<Open<S>>::new());
+    let (mut groups, mut open) = (Vec::new(), Vec::<Open>::new());
     for row in rows {
         if served.availability.goes_alone(row.leased.row.id) {
             groups.push(vec![row]);

@@ -36,11 +36,7 @@ pub(crate) enum End {
 }
 
 /// Delivers a row to its handler.
-pub(super) async fn handle<S: Send + Sync + 'static>(
-    mut leased: Box<Leased<S>>,
-    start: Start<S>,
-    claimed_at: Instant,
-) {
+pub(super) async fn handle(mut leased: Box<Leased>, start: Start, claimed_at: Instant) {
     match attempt(&mut leased, start, claimed_at).await {
         End::Verdict(verdict) => leased.settle(verdict),
         End::LeaseLost => drop(leased),
@@ -50,11 +46,7 @@ pub(super) async fn handle<S: Send + Sync + 'static>(
 
 /// Waits until the handler may start, then runs it. State that is needed only for waiting is boxed, because this future is moved for
 /// every message.
-pub(crate) async fn attempt<S: Send + Sync + 'static>(
-    leased: &mut Leased<S>,
-    start: Start<S>,
-    claimed_at: Instant,
-) -> End {
+pub(crate) async fn attempt(leased: &mut Leased, start: Start, claimed_at: Instant) -> End {
     let run = Arc::clone(&leased.run);
     let served = &run.setup.served[leased.route];
     if let Some(verdict) = leased.expired() {
@@ -158,8 +150,8 @@ enum Ended {
 
 /// Runs the handler's future until it finishes or is interrupted. The cancellation token fires before the future is dropped, so that
 /// tasks spawned by the handler are notified.
-async fn called<S>(
-    run: &Run<S>,
+async fn called(
+    run: &Run,
     handler: BoxFuture<'static, Outcome>,
     lease: &Lease,
     timeout: Option<Duration>,
@@ -183,7 +175,7 @@ async fn called<S>(
 }
 
 /// Waits until the handler has to be interrupted.
-async fn interrupted<S>(run: &Run<S>, lease: &Lease, timeout: Option<Duration>) -> Ended {
+async fn interrupted(run: &Run, lease: &Lease, timeout: Option<Duration>) -> Ended {
     tokio::select! {
         biased;
         () = lease.over() => Ended::LeaseLost,

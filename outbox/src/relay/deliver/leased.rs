@@ -25,8 +25,8 @@ use crate::{
 
 /// A row that this relay has claimed. It is settled at most once. If it is dropped unsettled, its lease counts as lost, so a panic
 /// can't leave a row that is renewed forever.
-pub(crate) struct Leased<S: 'static> {
-    pub(crate) run: Arc<Run<S>>,
+pub(crate) struct Leased {
+    pub(crate) run: Arc<Run>,
     pub(crate) route: usize,
     pub(crate) row: Claimed,
     pub(crate) lease: Lease,
@@ -51,11 +51,11 @@ pub(crate) struct Leased<S: 'static> {
     is_open: bool,
 }
 
-impl<S: 'static> Leased<S> {
+impl Leased {
     /// Registers the row as in flight. `filling` is the number of such rows that would fill the relay. The result is boxed because it
     /// is moved many times.
     pub(crate) fn new(
-        run: &Arc<Run<S>>,
+        run: &Arc<Run>,
         route: usize,
         row: Claimed,
         lease: Lease,
@@ -210,7 +210,7 @@ impl<S: 'static> Leased<S> {
     }
 }
 
-impl<S: 'static> Drop for Leased<S> {
+impl Drop for Leased {
     fn drop(&mut self) {
         // Remove the row from the handler's count of waiting rows.
         self.starts();
@@ -221,9 +221,9 @@ impl<S: 'static> Drop for Leased<S> {
     }
 }
 
-impl<S> Run<S> {
+impl Run {
     /// The in-flight state of an ordered topic. A relay can have two: one as the topic's only handler, and one as a subscriber.
-    fn hands_of(&self, topic: &str) -> impl Iterator<Item = &Hand<S>> {
+    fn hands_of(&self, topic: &str) -> impl Iterator<Item = &Hand> {
         let hands = self.setup.ordered.iter().zip(&self.hands);
         hands.filter_map(move |(ordered, hand)| (ordered.told_as == topic).then_some(hand))
     }

@@ -37,9 +37,9 @@ impl Pace {
     }
 
     /// Waits until the outcomes in `queue` are worth a settle. Adds some of those that arrive meanwhile.
-    pub(super) async fn rest<S>(
+    pub(super) async fn rest(
         &self,
-        run: &Run<S>,
+        run: &Run,
         queue: &mut VecDeque<Settlement>,
         outcomes: &mut mpsc::UnboundedReceiver<Settlement>,
     ) {
@@ -75,7 +75,7 @@ impl Pace {
 }
 
 /// Whether the outcome can be recorded later without delaying another message. In an order group, other relays may be waiting for it.
-fn may_wait<S>(run: &Run<S>, outcome: &Settlement) -> bool {
+fn may_wait(run: &Run, outcome: &Settlement) -> bool {
     let topic = Queue::parse(outcome.topic).topic;
     matches!(
         outcome.verdict,

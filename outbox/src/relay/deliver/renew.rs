@@ -25,7 +25,7 @@ const RENEW_BATCH: usize = 500;
 const BETWEEN_CHECKS: Duration = Duration::from_millis(50);
 
 /// Renews leases when they are half over. Uses its own connection, so that no claim or settle can block it.
-pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: CancellationToken) {
+pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
     let lease = run.setup.config.lease;
     // Leaves time for a second try before the deadline.
     let timeout = run.setup.config.store_timeout.min(lease / 4);
@@ -66,7 +66,7 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
 }
 
 /// Renews the leases that have less than half of their time left.
-async fn renew<S>(run: &Run<S>, connection: &mut Connection, life: Duration) -> Result<(), Error> {
+async fn renew(run: &Run, connection: &mut Connection, life: Duration) -> Result<(), Error> {
     let leases = run.in_flight.ending_before(Instant::now() + life / 2);
     if leases.is_empty() {
         run.renews_late.store(false, Ordering::Relaxed);

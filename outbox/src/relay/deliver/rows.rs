@@ -16,25 +16,21 @@ use crate::{
 const LOOK: Duration = Duration::from_millis(500);
 
 /// A row that is about to join a batch.
-pub(crate) struct Joining<S: 'static> {
-    pub(crate) leased: Box<Leased<S>>,
+pub(crate) struct Joining {
+    pub(crate) leased: Box<Leased>,
     pub(crate) claimed_at: Instant,
     /// The message's headers, from its check until its delivery begins.
     pub(super) headers: Headers,
     /// For an ordered topic, the task that delivers the message's key. It receives the verdict instead of the settling task.
-    pub(crate) judged: Option<Judged<S>>,
+    pub(crate) judged: Option<Judged>,
     /// The handler's `Delivery`, through which it is cancelled. A sink has none.
     pub(crate) delivery: Option<Delivery>,
 }
 
-pub(crate) type Judged<S> = oneshot::Sender<(Box<Leased<S>>, Verdict)>;
+pub(crate) type Judged = oneshot::Sender<(Box<Leased>, Verdict)>;
 
-impl<S: 'static> Joining<S> {
-    pub(crate) fn new(
-        leased: Box<Leased<S>>,
-        claimed_at: Instant,
-        judged: Option<Judged<S>>,
-    ) -> Self {
+impl Joining {
+    pub(crate) fn new(leased: Box<Leased>, claimed_at: Instant, judged: Option<Judged>) -> Self {
         Self {
             leased,
             claimed_at,
@@ -52,8 +48,8 @@ impl<S: 'static> Joining<S> {
 }
 
 /// The rows of one call. An entry becomes `None` when its row has an outcome.
-pub(super) struct Rows<S: 'static> {
-    pub(super) all: Vec<Option<Joining<S>>>,
+pub(super) struct Rows {
+    pub(super) all: Vec<Option<Joining>>,
     /// The span of the call. It records the first error.
     pub(super) span: Span,
     /// The jitter for all rows. Rows that fail together get the same backoff, so that they can be retried together.
@@ -65,8 +61,8 @@ pub(super) struct Rows<S: 'static> {
     look_at: Instant,
 }
 
-impl<S: 'static> Rows<S> {
-    pub(super) fn new(rows: Vec<Joining<S>>) -> Self {
+impl Rows {
+    pub(super) fn new(rows: Vec<Joining>) -> Self {
         Self {
             all: rows.into_iter().map(Some).collect(),
             span: Span::none(),
@@ -77,7 +73,7 @@ impl<S: 'static> Rows<S> {
         }
     }
 
-    pub(super) fn settle(&mut self, number: usize, verdict: impl FnOnce(&Leased<S>) -> Verdict) {
+    pub(super) fn settle(&mut self, number: usize, verdict: impl FnOnce(&Leased) -> Verdict) {
         let Some(Joining { leased, judged, .. }) = self.all[number].take() else {
             return;
         };
@@ -93,14 +89,14 @@ impl<S: 'static> Rows<S> {
         }
     }
 
-    pub(super) fn settle_all(&mut self, verdict: impl Fn(&Leased<S>) -> Verdict) {
+    pub(super) fn settle_all(&mut self, verdict: impl Fn(&Leased) -> Verdict) {
         for number in 0..self.all.len() {
             self.settle(number, &verdict);
         }
     }
 
     /// Keeps the rows that pass `check`, and settles the others with its verdict. Returns how many rows remain.
-    pub(super) fn keep(&mut self, check: impl Fn(&mut Joining<S>) -> Result<(), Verdict>) -> usize {
+    pub(super) fn keep(&mut self, check: impl Fn(&mut Joining) -> Result<(), Verdict>) -> usize {
         for number in 0..self.all.len() {
             if let Some(Err(verdict)) = self.all[number].as_mut().map(&check) {
                 self.settle(number, |_| verdict);

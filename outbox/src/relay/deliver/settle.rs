@@ -56,8 +56,8 @@ pub(crate) enum Order {
 
 /// Settles outcomes until `done` is cancelled. Each row stays in flight, and its lease is renewed, until the database acknowledges the
 /// settle or the lease ends.
-pub(crate) async fn run<S: Send + Sync + 'static>(
-    run: Arc<Run<S>>,
+pub(crate) async fn run(
+    run: Arc<Run>,
     outcomes: mpsc::UnboundedReceiver<Settlement>,
     order: Order,
     done: CancellationToken,
@@ -89,8 +89,8 @@ pub(crate) fn limits(timeout: Duration) -> Limits {
     }
 }
 
-struct Settler<'a, S: 'static> {
-    run: &'a Run<S>,
+struct Settler<'a> {
+    run: &'a Run,
     connection: Connection,
     outcomes: mpsc::UnboundedReceiver<Settlement>,
     order: Order,
@@ -104,7 +104,7 @@ struct Settler<'a, S: 'static> {
     pace: Pace,
 }
 
-impl<S: Send + Sync + 'static> Settler<'_, S> {
+impl Settler<'_> {
     async fn settle(&mut self) {
         loop {
             self.wait().await;

@@ -49,9 +49,9 @@ macro_rules! span {
     };
 }
 
-impl<S> Run<S> {
+impl Run {
     /// The span of a handler's call with one message. The handler's own log lines appear in it.
-    pub(super) fn delivery_span(&self, served: &Served<S>, id: Uuid, attempt: u32) -> Span {
+    pub(super) fn delivery_span(&self, served: &Served, id: Uuid, attempt: u32) -> Span {
         let conventions = self.setup.config.otel_conventions.then_some(());
         span!(
             "outbox.delivery", "process", served, conventions,
@@ -62,7 +62,7 @@ impl<S> Run<S> {
     }
 
     /// The span of a handler's call with a batch.
-    pub(super) fn batch_span(&self, served: &Served<S>, attempt: u32, messages: usize) -> Span {
+    pub(super) fn batch_span(&self, served: &Served, attempt: u32, messages: usize) -> Span {
         let conventions = self.setup.config.otel_conventions.then_some(());
         span!(
             "outbox.delivery",
@@ -79,7 +79,7 @@ impl<S> Run<S> {
     }
 
     /// The span of a sink's call.
-    pub(super) fn forward_span(&self, served: &Served<S>, messages: usize) -> Span {
+    pub(super) fn forward_span(&self, served: &Served, messages: usize) -> Span {
         let conventions = self.setup.config.otel_conventions.then_some(());
         // Messages carry their publisher's trace context, not this span's. The conventions give such a send the kind `client`.
         let kind = conventions.map_or("producer", |()| "client");
@@ -97,7 +97,7 @@ impl<S> Run<S> {
     }
 }
 
-fn subscriber<S>(served: &Served<S>) -> Option<&'static str> {
+fn subscriber(served: &Served) -> Option<&'static str> {
     served.told_as.split_once('@').map(|(_, name)| name)
 }
 

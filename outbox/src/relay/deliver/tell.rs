@@ -8,10 +8,10 @@ use crate::{
     store::Unavailable,
 };
 
-impl<S> Run<S> {
+impl Run {
     /// Stores the end of the outage in the table, if an attempt has just reported one. Without the privileges for that, only this
     /// relay waits.
-    pub(super) async fn tell_others(&self, served: &Served<S>) {
+    pub(super) async fn tell_others(&self, served: &Served) {
         const TELLING: &str = "reporting an outage to other relays";
         let Some(untold) = served.availability.untold() else {
             return;

@@ -8,7 +8,7 @@ use crate::{
     relay::{Run, counts::add},
 };
 
-impl<S> Run<S> {
+impl Run {
     /// Counts a panic in a handler or sink, and turns it into a failed attempt.
     pub(super) fn panicked(&self, topic: &'static str, panic: Box<dyn Any + Send>) -> Failed {
         add(&self.counters.panicked, 1);

@@ -16,12 +16,12 @@ use crate::{
 /// commit, this text is never stored.
 const UNCOMMITTED: &str = "the handler settled the message in a transaction that it did not commit";
 
-impl<S> Run<S> {
+impl Run {
     /// The verdict for a handler's result. `chance` returns the jitter for a retry, from 0 to 1.
     pub(super) fn judge(
         &self,
-        served: &Served<S>,
-        leased: &Leased<S>,
+        served: &Served,
+        leased: &Leased,
         admitted: &Admitted,
         outcome: Outcome,
         chance: impl FnOnce() -> f64,
@@ -50,8 +50,8 @@ impl<S> Run<S> {
     /// The verdict for a message whose handler or sink is unavailable.
     pub(super) fn unavailable(
         &self,
-        served: &Served<S>,
-        leased: &Leased<S>,
+        served: &Served,
+        leased: &Leased,
         admitted: &Admitted,
         failed: &Failed,
     ) -> Verdict {
@@ -77,7 +77,7 @@ impl<S> Run<S> {
     }
 
     /// The verdict for a failure that does not count as an attempt.
-    pub(super) fn postponed(&self, served: &Served<S>, delay: Duration, why: String) -> Verdict {
+    pub(super) fn postponed(&self, served: &Served, delay: Duration, why: String) -> Verdict {
         let operation = Operation::Delivering(served.name);
         self.setup.health_state.note(operation, Err(&why));
         Verdict::Postpone { delay, why }
@@ -86,8 +86,8 @@ impl<S> Run<S> {
     /// The verdict for a failed attempt.
     pub(super) fn failed(
         &self,
-        served: &Served<S>,
-        leased: &Leased<S>,
+        served: &Served,
+        leased: &Leased,
         failed: &Failed,
         chance: f64,
     ) -> Verdict {

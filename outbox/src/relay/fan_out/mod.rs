@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// Waits until a topic has subscribers, and then fans out messages until `done` is cancelled.
-pub(super) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: CancellationToken) {
+pub(super) async fn run(run: Arc<Run>, done: CancellationToken) {
     let subscribed = &run.setup.subscribed;
     let mut changes = subscribed.changes();
     while subscribed.published().is_empty() {
@@ -49,7 +49,7 @@ pub(super) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
 
 /// Whether this relay may fan out messages. If all its handlers are unnamed, its startup checks did not require the privileges
 /// for fan-out. If it lacks them, it leaves fan-out to other relays.
-pub(super) async fn may_hand_out<S>(run: &Run<S>) -> Result<bool, Error> {
+pub(super) async fn may_hand_out(run: &Run) -> Result<bool, Error> {
     if run.setup.subscribed.has_names() {
         return Ok(true);
     }
@@ -71,7 +71,7 @@ pub(super) async fn may_hand_out<S>(run: &Run<S>) -> Result<bool, Error> {
 }
 
 /// Fans out all messages that are currently due.
-pub(super) async fn drain<S: Send + Sync + 'static>(run: &Run<S>) -> Result<(), Error> {
+pub(super) async fn drain(run: &Run) -> Result<(), Error> {
     if run.setup.subscribed.published().is_empty() {
         return Ok(());
     }
@@ -87,8 +87,8 @@ const REFUSED_FOR: Duration = Duration::from_secs(10);
 /// Maximum number of messages that are fanned out at a time.
 const MOST: u32 = 1_000;
 
-struct HandingOut<'r, S: 'static> {
-    run: &'r Run<S>,
+struct HandingOut<'r> {
+    run: &'r Run,
     connection: Connection,
     /// Signals that a topic has gained or lost subscribers.
     changes: watch::Receiver<Vec<&'static str>>,
@@ -105,7 +105,7 @@ struct HandingOut<'r, S: 'static> {
     refused_at: Instant,
 }
 
-impl<S: Send + Sync + 'static> Poller for HandingOut<'_, S> {
+impl Poller for HandingOut<'_> {
     const TASK: Task = Task::HandingOut;
     const OPERATION: Operation = Operation::HandingOut;
 
@@ -145,8 +145,8 @@ impl<S: Send + Sync + 'static> Poller for HandingOut<'_, S> {
     }
 }
 
-impl<'r, S: Send + Sync + 'static> HandingOut<'r, S> {
-    fn new(run: &'r Run<S>, changes: watch::Receiver<Vec<&'static str>>) -> Self {
+impl<'r> HandingOut<'r> {
+    fn new(run: &'r Run, changes: watch::Receiver<Vec<&'static str>>) -> Self {
         let (setup, config) = (&run.setup, &run.setup.config);
         Self {
             run,

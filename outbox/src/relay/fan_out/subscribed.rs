@@ -16,7 +16,7 @@ use crate::{
     lane::Order,
     relay::served::Served,
     route::{Queue, Route},
-    router::Entry,
+    router::AnyEntry,
     store::{Recorded, ServedTopic, Store, Subscribing},
 };
 
@@ -55,11 +55,7 @@ struct Handler {
 
 impl Subscribed {
     /// Collects the subscriptions from a router's entries and the relay's unordered routes.
-    pub(crate) fn of<S>(
-        entries: &[Entry<S>],
-        served: &[Served<S>],
-        has_many_outboxes: bool,
-    ) -> Self {
+    pub(crate) fn of(entries: &[AnyEntry], served: &[Served], has_many_outboxes: bool) -> Self {
         let (mut named, mut unnamed) = (Vec::new(), Vec::new());
         for served in served {
             let published = served.route.in_queue(Queue::published(served.topic));

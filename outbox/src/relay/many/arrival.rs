@@ -27,9 +27,9 @@ pub(super) struct Arrival {
 
 impl Arrival {
     /// Registers the subscribers that all siblings have, for the relay's own topics. Their services may not be running right now.
-    pub(super) async fn inherit<S>(
+    pub(super) async fn inherit(
         &self,
-        setup: &Setup<S>,
+        setup: &Setup,
         pool: &dyn DatabasePool,
     ) -> Result<(), Error> {
         if !self.is_late && !self.was_empty {

@@ -137,7 +137,7 @@ pub(in crate::relay) struct List {
 
 impl List {
     /// Checks everything about the list that can be checked without a database.
-    pub(in crate::relay) fn check<S>(&self, setup: &Setup<S>) -> Result<(), Error> {
+    pub(in crate::relay) fn check(&self, setup: &Setup) -> Result<(), Error> {
         if setup.listeners.is_some() || setup.has_schedule() {
             return Err(Error::config(
                 "a relay that serves many outboxes cannot have a listener or a schedule; use a separate relay for those",

@@ -95,8 +95,8 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn start<S: Send + Sync + 'static>(
-        many: &Arc<Many<S>>,
+    pub(super) fn start(
+        many: &Arc<Many>,
         database: &Arc<Database>,
         origin: Origin,
         arrival: Arrival,
@@ -138,24 +138,24 @@ impl Member {
     }
 }
 
-struct Turns<S: 'static> {
-    many: Arc<Many<S>>,
+struct Turns {
+    many: Arc<Many>,
     database: Arc<Database>,
     origin: Origin,
     name: &'static str,
     stop: CancellationToken,
     /// Set until the outbox has been prepared for its first turn.
     arrival: Option<Arrival>,
-    setup: Option<Arc<Setup<S>>>,
+    setup: Option<Arc<Setup>>,
     /// Whether the outbox's tables, and the relay's privileges on them, have passed the preflight checks.
     is_checked: bool,
     /// How many times in a row the outbox was woken but claimed nothing.
     in_vain: u32,
-    running: Option<Running<S>>,
+    running: Option<Running>,
 }
 
-struct Running<S: 'static> {
-    run: Arc<Run<S>>,
+struct Running {
+    run: Arc<Run>,
     task: JoinHandle<Result<Counts, Error>>,
 }
 
@@ -166,7 +166,7 @@ enum Ended {
     OthersWait,
 }
 
-impl<S: Send + Sync + 'static> Turns<S> {
+impl Turns {
     async fn run(mut self, woken: mpsc::UnboundedReceiver<Reason>, is_busy: Arc<AtomicBool>) {
         let stop = self.stop.clone();
         stop.run_until_cancelled(self.serve(woken, &is_busy)).await;
@@ -274,7 +274,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
     }
 
     /// Returns the current run, or starts a new one, and allows it to claim.
-    async fn begin(&mut self) -> Result<Arc<Run<S>>, Error> {
+    async fn begin(&mut self) -> Result<Arc<Run>, Error> {
         let setup = match &self.running {
             Some(running) => Arc::clone(&running.run.setup),
             None => self.checked_setup().await?,
@@ -294,7 +294,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
         Ok(Arc::clone(&running.run))
     }
 
-    async fn turn(&self, run: &Run<S>) -> Ended {
+    async fn turn(&self, run: &Run) -> Ended {
         let (began, mut was_idle) = (Instant::now(), false);
         let is_stuck = || !run.setup.health_state.is_well() && !run.activity.has_claimed();
         let is_idle = || run.activity.is_idle() && run.in_flight.is_empty();
@@ -327,7 +327,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
     }
 
     /// Ends a run that has nothing in flight, and closes its connection.
-    async fn end(&mut self, run: &Run<S>) {
+    async fn end(&mut self, run: &Run) {
         run.stop.cancel();
         self.join().await;
         self.report(run);
@@ -353,7 +353,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
         }
     }
 
-    fn setup(&mut self) -> Result<Arc<Setup<S>>, Error> {
+    fn setup(&mut self) -> Result<Arc<Setup>, Error> {
         let setup = match &self.setup {
             Some(setup) => Arc::clone(setup),
             None => Arc::new(self.new_setup()?),
@@ -362,7 +362,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
         Ok(setup)
     }
 
-    async fn checked_setup(&mut self) -> Result<Arc<Setup<S>>, Error> {
+    async fn checked_setup(&mut self) -> Result<Arc<Setup>, Error> {
         let setup = self.setup()?;
         if !self.is_checked {
             within(
@@ -376,13 +376,13 @@ impl<S: Send + Sync + 'static> Turns<S> {
         Ok(setup)
     }
 
-    fn new_setup(&self) -> Result<Setup<S>, Error> {
+    fn new_setup(&self) -> Result<Setup, Error> {
         let of_relay = &self.many.setup;
         let outbox = of_relay.outbox.in_table(self.origin.place().clone());
         let mut setup =
             self.many
                 .builder
-                .setup(Arc::clone(&of_relay.state), outbox, &*self.database.pool)?;
+                .setup(of_relay.state.clone(), outbox, &*self.database.pool)?;
         // All routes of a handler share one limiter.
         let mut limiters = HashMap::new();
         for (served, of_relay) in setup.served.iter_mut().zip(&of_relay.served) {
@@ -403,7 +403,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
     }
 
     /// Reports the outbox's first failing operation in the relay's health.
-    fn report(&self, run: &Run<S>) {
+    fn report(&self, run: &Run) {
         let trouble = match run.setup.health_state.health() {
             Health::Degraded(troubles) => troubles.into_iter().next(),
             _ => None,
@@ -423,7 +423,7 @@ impl<S: Send + Sync + 'static> Turns<S> {
 }
 
 /// Allows or forbids claims. When it forbids them, it also waits for any claim in progress.
-async fn allow_claims<S>(setup: &Setup<S>, may_claim: bool) {
+async fn allow_claims(setup: &Setup, may_claim: bool) {
     if let Some(OneOfMany {
         has_turn, claiming, ..
     }) = &setup.one_of_many

@@ -21,7 +21,7 @@ use tokio_util::task::TaskTracker;
 pub(super) use self::list::List;
 pub use self::list::Outboxes;
 use super::{
-    Common, Counts, Mode, RelayBuilder, Setup, connection::SharedSession,
+    Common, Counts, Mode, Setup, builder::AnyBuilder, connection::SharedSession,
     deliver::in_flight::locked, health::Operation,
 };
 use crate::{
@@ -41,10 +41,10 @@ pub(super) struct OneOfMany {
 }
 
 /// One run of a relay that serves many outboxes.
-struct Many<S: 'static> {
+struct Many {
     /// The relay's own setup, which holds its settings, its health and the limits of its handlers.
-    setup: Arc<Setup<S>>,
-    builder: Arc<RelayBuilder<S, ()>>,
+    setup: Arc<Setup>,
+    builder: Arc<AnyBuilder>,
     mode: Mode,
     common: Common,
     wanted: Wanted,
@@ -55,12 +55,12 @@ struct Many<S: 'static> {
 }
 
 /// Serves the outboxes until the relay is stopped. A drain surveys them once, and continues with the other outboxes if one fails.
-pub(super) fn run<S: Send + Sync + 'static>(
-    setup: &Arc<Setup<S>>,
-    builder: &Arc<RelayBuilder<S, ()>>,
+pub(super) fn run(
+    setup: &Arc<Setup>,
+    builder: &Arc<AnyBuilder>,
     mode: Mode,
     common: Common,
-) -> impl Future<Output = Result<Counts, Error>> + Send + use<S> {
+) -> impl Future<Output = Result<Counts, Error>> + Send + use<> {
     let running = setup.health_state.begin();
     let many = Arc::new(Many {
         setup: Arc::clone(setup),
@@ -91,7 +91,7 @@ pub(super) fn run<S: Send + Sync + 'static>(
 }
 
 /// Describes the rows that count as work: those that the relay claims, fans out, or moves into lanes.
-fn wanted<S: Send + Sync + 'static>(setup: &Setup<S>, builder: &RelayBuilder<S, ()>) -> Wanted {
+fn wanted(setup: &Setup, builder: &AnyBuilder) -> Wanted {
     let mut routes: Vec<_> = setup.served.iter().map(|served| served.route).collect();
     for entry in &builder.entries {
         let queue = Queue::published(entry.promise.topic);
@@ -107,7 +107,7 @@ fn wanted<S: Send + Sync + 'static>(setup: &Setup<S>, builder: &RelayBuilder<S, 
     Wanted::new(&routes, &ordered)
 }
 
-impl<S: Send + Sync + 'static> Many<S> {
+impl Many {
     /// Keeps a survey running for each database in the list. A survey ends when its sender is dropped.
     async fn follow_the_list(self: &Arc<Self>) {
         let config = &self.setup.config;

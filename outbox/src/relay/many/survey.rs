@@ -32,8 +32,8 @@ const AT_ONCE: usize = 100;
 
 /// Surveys a database until the relay stops or the database is removed from the list. `is_late` is true if the database was added while
 /// the relay was running.
-pub(super) async fn run<S: Send + Sync + 'static>(
-    many: Arc<Many<S>>,
+pub(super) async fn run(
+    many: Arc<Many>,
     other: Option<OtherDatabase>,
     tables: watch::Receiver<Vec<Tables>>,
     is_late: bool,
@@ -61,8 +61,8 @@ pub(super) async fn run<S: Send + Sync + 'static>(
     }
 }
 
-struct Survey<'m, S: 'static> {
-    many: &'m Arc<Many<S>>,
+struct Survey<'m> {
+    many: &'m Arc<Many>,
     /// `None` for the database of the relay's pool, the only one whose connection stays open.
     name: Option<String>,
     database: Arc<Database>,
@@ -80,9 +80,9 @@ struct Survey<'m, S: 'static> {
     visits: usize,
 }
 
-impl<'m, S: Send + Sync + 'static> Survey<'m, S> {
+impl<'m> Survey<'m> {
     fn new(
-        many: &'m Arc<Many<S>>,
+        many: &'m Arc<Many>,
         other: Option<OtherDatabase>,
         is_late: bool,
     ) -> Result<Self, Error> {

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, time::Instant};
 use super::{Holder, Lane, Step, fan_out::Readers, fetch::Source};
 use crate::Error;
 
-impl<S: Send + Sync + 'static> Holder<'_, S> {
+impl Holder<'_> {
     /// Claims from these lanes, each given with its topic. `full_round_at` is when the last full round expected more work.
     pub(super) async fn claim_announced(
         &mut self,

@@ -14,7 +14,7 @@ use crate::{
     store::Place,
 };
 
-impl<S: Send + Sync + 'static> Holder<'_, S> {
+impl Holder<'_> {
     /// Claims from the next few of these due keys.
     pub(super) async fn claim_blocked(
         &mut self,

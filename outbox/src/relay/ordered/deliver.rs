@@ -34,21 +34,21 @@ use crate::{
 };
 
 /// The in-flight rows and blocked keys that a relay has for one ordered topic.
-pub(crate) struct Hand<S: 'static> {
-    keys: Mutex<Keys<S>>,
+pub(crate) struct Hand {
+    keys: Mutex<Keys>,
     /// Mirrors whether `Keys::ending` is set, so that it can be read without the lock.
     is_ending: AtomicBool,
     counts: Arc<Counts>,
-    pub(crate) gathered: Gathered<S>,
+    pub(crate) gathered: Gathered,
 }
 
 /// A claimed row of an ordered topic.
-pub(crate) struct InOrder<S: 'static> {
-    pub(crate) leased: Box<Leased<S>>,
+pub(crate) struct InOrder {
+    pub(crate) leased: Box<Leased>,
     pub(crate) claimed_at: Instant,
 }
 
-impl<S: 'static> InOrder<S> {
+impl InOrder {
     /// Releases the row. It keeps its position in the order, as if it had not been claimed.
     pub(crate) fn release(self) {
         let release = self.leased.release();
@@ -56,10 +56,10 @@ impl<S: 'static> InOrder<S> {
     }
 }
 
-struct Keys<S: 'static> {
+struct Keys {
     /// For each key, the rows that are waiting for their predecessor. A key has an entry while its delivery is running or about to
     /// start.
-    waiting: HashMap<LaneKey, VecDeque<InOrder<S>>, RandomState>,
+    waiting: HashMap<LaneKey, VecDeque<InOrder>, RandomState>,
     /// The blocked keys, each of which has a queue in the table.
     held_up: HashMap<LaneKey, HeldUp>,
     /// The keys that a drain has blocked because of their order group. It does not claim them again: waiting counts no attempt, so
@@ -126,7 +126,7 @@ impl Drop for InHand {
     }
 }
 
-impl<S: 'static> Default for Hand<S> {
+impl Default for Hand {
     fn default() -> Self {
         Self {
             keys: Mutex::new(Keys {
@@ -142,8 +142,8 @@ impl<S: 'static> Default for Hand<S> {
     }
 }
 
-impl<S: 'static> Hand<S> {
-    fn keys(&self) -> MutexGuard<'_, Keys<S>> {
+impl Hand {
+    fn keys(&self) -> MutexGuard<'_, Keys> {
         locked(&self.keys)
     }
 
@@ -275,7 +275,7 @@ impl<S: 'static> Hand<S> {
 
     /// Returns the key's next row, which is `first` if that is given. Returns `None` and ends the key's delivery if no row is waiting
     /// or the topic's rows are being released.
-    fn next(&self, key: LaneKey, first: Option<InOrder<S>>) -> Option<InOrder<S>> {
+    fn next(&self, key: LaneKey, first: Option<InOrder>) -> Option<InOrder> {
         if first.is_some() && !self.is_ending.load(Ordering::Acquire) {
             return first;
         }
@@ -314,7 +314,7 @@ impl<S: 'static> Hand<S> {
     }
 
     /// Blocks a key, and returns its rows that are waiting in this relay.
-    fn hold_up(&self, key: LaneKey, until: HeldUp) -> VecDeque<InOrder<S>> {
+    fn hold_up(&self, key: LaneKey, until: HeldUp) -> VecDeque<InOrder> {
         let mut keys = self.keys();
         keys.held_up.insert(key, until);
         keys.waiting.remove(&key).unwrap_or_default()
@@ -322,13 +322,13 @@ impl<S: 'static> Hand<S> {
 }
 
 /// The job of delivering one key's messages, starting with `first`.
-pub(crate) struct OfKey<S: 'static> {
+pub(crate) struct OfKey {
     topic: usize,
     key: LaneKey,
-    first: InOrder<S>,
+    first: InOrder,
 }
 
-impl<S: Send + Sync + 'static> Job for OfKey<S> {
+impl Job for OfKey {
     fn run(self) -> impl Future<Output = ()> + Send {
         deliver(self.topic, self.key, self.first)
     }
@@ -336,11 +336,11 @@ impl<S: Send + Sync + 'static> Job for OfKey<S> {
 
 /// Queues the rows of a claim for delivery, in order. `before` holds the keys that were queued earlier. Rows claimed from a key's
 /// queue (`from_line`) are delivered. A row claimed from a lane is moved to its key's queue instead if the key is blocked.
-pub(crate) fn add<S: Send + Sync + 'static>(
-    run: &Arc<Run<S>>,
+pub(crate) fn add(
+    run: &Arc<Run>,
     topic: usize,
-    before: &Arc<SideBySide<OfKey<S>>>,
-    rows: Vec<(LaneKey, InOrder<S>)>,
+    before: &Arc<SideBySide<OfKey>>,
+    rows: Vec<(LaneKey, InOrder)>,
     from_line: bool,
 ) {
     let hand = &run.hands[topic];
@@ -374,7 +374,7 @@ pub(crate) fn add<S: Send + Sync + 'static>(
     before.add(new);
 }
 
-fn put_behind<S: 'static>(key: LaneKey, rows: impl IntoIterator<Item = InOrder<S>>) {
+fn put_behind(key: LaneKey, rows: impl IntoIterator<Item = InOrder>) {
     for InOrder { leased, .. } in rows {
         let verdict = Verdict::Behind {
             key,
@@ -386,7 +386,7 @@ fn put_behind<S: 'static>(key: LaneKey, rows: impl IntoIterator<Item = InOrder<S
 }
 
 /// Delivers the waiting rows of one key until one fails or none are left.
-async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: InOrder<S>) {
+async fn deliver(topic: usize, key: LaneKey, first: InOrder) {
     let run = Arc::clone(&first.leased.run);
     let (ordered, hand) = (&run.setup.ordered[topic], &run.hands[topic]);
     let at_work = AtWork { hand, key };
@@ -481,12 +481,12 @@ async fn deliver<S: Send + Sync + 'static>(topic: usize, key: LaneKey, first: In
 }
 
 /// Guards the delivery of a key. If the delivery panics or is dropped with its runtime, the key's waiting rows count as lost.
-struct AtWork<'h, S: 'static> {
-    hand: &'h Hand<S>,
+struct AtWork<'h> {
+    hand: &'h Hand,
     key: LaneKey,
 }
 
-impl<S: 'static> Drop for AtWork<'_, S> {
+impl Drop for AtWork<'_> {
     fn drop(&mut self) {
         let lost = self.hand.keys().waiting.remove(&self.key);
         drop(lost);

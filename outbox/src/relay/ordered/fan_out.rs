@@ -43,7 +43,7 @@ impl Readers {
     }
 }
 
-impl<S: Send + Sync + 'static> Holder<'_, S> {
+impl Holder<'_> {
     /// Whether this run should hold lanes of the topic.
     pub(super) fn is_served(&self, topic: usize) -> bool {
         let ordered = &self.run.setup.ordered[topic];

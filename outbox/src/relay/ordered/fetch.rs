@@ -81,7 +81,7 @@ pub(super) fn number_of(rows: usize) -> u32 {
     u32::try_from(rows).unwrap_or(u32::MAX)
 }
 
-impl<S: Send + Sync + 'static> Holder<'_, S> {
+impl Holder<'_> {
     /// Claims from the lanes and key queues that have due rows.
     pub(super) async fn claim_due(&mut self, topic: usize) -> Result<Step, Error> {
         let hand = &self.run.hands[topic];

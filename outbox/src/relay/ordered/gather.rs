@@ -18,29 +18,24 @@ use crate::{
 };
 
 /// The messages for the next call.
-pub(crate) struct Gathered<S: 'static>(Mutex<Vec<Joining<S>>>);
+#[derive(Default)]
+pub(crate) struct Gathered(Mutex<Vec<Joining>>);
 
-impl<S: 'static> Default for Gathered<S> {
-    fn default() -> Self {
-        Self(Mutex::default())
-    }
-}
-
-impl<S: 'static> Gathered<S> {
-    fn all(&self) -> MutexGuard<'_, Vec<Joining<S>>> {
+impl Gathered {
+    fn all(&self) -> MutexGuard<'_, Vec<Joining>> {
         locked(&self.0)
     }
 }
 
 /// Delivers a message of an ordered topic in a batch with messages of other keys. Returns the message and its verdict, or `None` if
 /// its lease was lost or the relay has to stop.
-pub(super) async fn joined<S: Send + Sync + 'static>(
-    run: &Arc<Run<S>>,
+pub(super) async fn joined(
+    run: &Arc<Run>,
     topic: usize,
-    leased: Box<Leased<S>>,
-    callee: Callee<S>,
+    leased: Box<Leased>,
+    callee: Callee,
     claimed_at: Instant,
-) -> Option<(Box<Leased<S>>, Verdict)> {
+) -> Option<(Box<Leased>, Verdict)> {
     let (judged, verdict) = oneshot::channel();
     let is_first = {
         let mut gathered = run.hands[topic].gathered.all();
@@ -54,7 +49,7 @@ pub(super) async fn joined<S: Send + Sync + 'static>(
 }
 
 /// Starts the calls for all gathered messages.
-async fn leave<S: Send + Sync + 'static>(run: Arc<Run<S>>, topic: usize, callee: Callee<S>) {
+async fn leave(run: Arc<Run>, topic: usize, callee: Callee) {
     // The keys of one claim, or of one finished call, arrive in quick succession. Yield so that they join this batch.
     tokio::task::yield_now().await;
     let gathered = mem::take(&mut *run.hands[topic].gathered.all());

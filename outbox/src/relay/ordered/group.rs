@@ -130,11 +130,11 @@ impl Cleared {
     const AHEAD: usize = 32;
 
     /// Waits for the earlier messages that the key has in the group's other topics. Returns a verdict if the row cannot be delivered.
-    pub(super) async fn check<S>(
+    pub(super) async fn check(
         &mut self,
         topic: usize,
         key: LaneKey,
-        leased: &mut Leased<S>,
+        leased: &mut Leased,
     ) -> Option<Verdict> {
         let (run, row) = (Arc::clone(&leased.run), &leased.row);
         let position = (row.due_at, leased.seq, row.id);
@@ -164,10 +164,7 @@ impl Cleared {
 }
 
 /// Answers the gate's questions until `done` is cancelled. It opens no connection unless a topic is in a group.
-pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
-    run: Arc<Run<S>>,
-    done: CancellationToken,
-) {
+pub(in crate::relay) async fn run(run: Arc<Run>, done: CancellationToken) {
     let mut checker = Checker {
         run: &run,
         connection: run.setup.connection(run.setup.config.store_timeout),
@@ -178,8 +175,8 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
     checker.connection.close().await;
 }
 
-struct Checker<'r, S: 'static> {
-    run: &'r Run<S>,
+struct Checker<'r> {
+    run: &'r Run,
     connection: Connection,
     /// For each topic, the queues of the group's other topics, and when they were read.
     queues: HashMap<usize, (Vec<Queue<String>>, Instant)>,
@@ -187,7 +184,7 @@ struct Checker<'r, S: 'static> {
     stuck: HashMap<Uuid, Duration>,
 }
 
-impl<S: Send + Sync + 'static> Checker<'_, S> {
+impl Checker<'_> {
     async fn serve(&mut self) {
         let (gate, mut open) = (&self.run.gate, Vec::<Question>::new());
         loop {

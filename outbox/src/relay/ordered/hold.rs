@@ -30,7 +30,7 @@ const SHARING: Duration = Duration::from_secs(10);
 /// Limits the listing of blocked keys to about one tenth of the relay's time.
 const PART_OF_LOOKS: u32 = 10;
 
-impl<S: Send + Sync + 'static> Holder<'_, S> {
+impl Holder<'_> {
     /// The lanes that this relay holds.
     fn ours(&self) -> Vec<KeptLane> {
         let topics = self.run.setup.ordered.iter().zip(&self.topics);

@@ -62,8 +62,8 @@ const BESIDE_OTHERS: Duration = Duration::from_millis(100);
 
 /// Holds lanes until the run is stopped and none of their rows are in flight, or until `done` is cancelled. A drain reports on
 /// `drained` when nothing is left to claim.
-pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
-    run: Arc<Run<S>>,
+pub(in crate::relay) async fn run(
+    run: Arc<Run>,
     done: CancellationToken,
     drained: oneshot::Sender<Result<(), Error>>,
 ) {
@@ -123,8 +123,8 @@ pub(in crate::relay) async fn run<S: Send + Sync + 'static>(
     holder.connection.close().await;
 }
 
-struct Holder<'r, S: 'static> {
-    run: &'r Arc<Run<S>>,
+struct Holder<'r> {
+    run: &'r Arc<Run>,
     /// How long the hold on a lane lasts. It is renewed after a third of this time.
     hold: Duration,
     /// How often the relay checks for free lanes and for keys that have been unblocked.
@@ -132,7 +132,7 @@ struct Holder<'r, S: 'static> {
     connection: Connection,
     topics: Vec<Topic>,
     /// The keys whose messages are queued for delivery.
-    keys: Arc<SideBySide<OfKey<S>>>,
+    keys: Arc<SideBySide<OfKey>>,
     kept_at: Instant,
     /// A drain claims only rows that were due at this time, by the database's clock.
     cutoff: Option<DbTime>,
@@ -210,7 +210,7 @@ impl Lane {
     }
 }
 
-impl<S: Send + Sync + 'static> Poller for Holder<'_, S> {
+impl Poller for Holder<'_> {
     const TASK: Task = Task::HoldingLanes;
     const OPERATION: Operation = Operation::ClaimingInOrder;
 
@@ -253,7 +253,7 @@ impl<S: Send + Sync + 'static> Poller for Holder<'_, S> {
     }
 }
 
-impl<S: Send + Sync + 'static> Holder<'_, S> {
+impl Holder<'_> {
     /// Waits until there is enough room to make a claim worth its round trip, but not so long that the hold on a lane expires.
     async fn room(&self) {
         let run = self.run;

@@ -19,7 +19,7 @@ const SPREAD_BATCH: u32 = 1_000;
 /// How long to wait while another relay is assigning lanes. No later row can be claimed until it has finished.
 const SPREAD_BY_OTHERS: Duration = Duration::from_millis(50);
 
-impl<S: Send + Sync + 'static> Holder<'_, S> {
+impl Holder<'_> {
     /// Updates the topic's list of lanes that have due rows.
     pub(super) async fn probe(&mut self, topic: usize) -> Result<Step, Error> {
         let ordered = &self.run.setup.ordered[topic];

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
+    handler::AnyState,
     lane::Order,
-    router::{Callee, Entry, Work},
+    router::{AnyEntry, Callee, Work},
 };
 
-pub(in crate::relay) fn warn<S>(entries: &[Entry<S>], state: &S) {
+pub(in crate::relay) fn warn(entries: &[AnyEntry], state: &AnyState) {
     let mut destinations = BTreeMap::<_, BTreeSet<_>>::new();
-    for Entry { promise, work, .. } in entries {
+    for AnyEntry { promise, work, .. } in entries {
         let lineage = promise.lineage;
         if promise.order == Order::None && lineage.has_order() && !lineage.declines_order {
             tracing::warn!(

@@ -10,7 +10,7 @@ pub(super) mod writer;
 
 use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt as _, future::BoxFuture};
+use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -19,17 +19,12 @@ use self::{plan::Plan, read::Reading, status::SourceState, writer::Writer};
 use super::{
     Run,
     backoff::Backoff,
-    config::Config,
     connection::{Connection, SharedSession, with_session},
-    health::{HealthState, Operation},
+    health::Operation,
 };
-use crate::{
-    Error,
-    source::{
-        SourceError,
-        erased::{AnyReader, Call},
-    },
-    store::Store,
+use crate::source::{
+    SourceError,
+    erased::{AnyReader, Call},
 };
 
 /// Time limit for a call of a source or a reader.
@@ -40,38 +35,6 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often a relay asks for a lease that another relay holds.
 const STANDBY: Duration = Duration::from_secs(1);
-
-/// The parts of a run that receiving needs. They do not depend on the type of the state.
-pub(super) trait Host: Send + Sync {
-    fn config(&self) -> &Config;
-    fn store(&self) -> Arc<dyn Store>;
-    fn health(&self) -> &HealthState;
-    fn check_tables(&self) -> BoxFuture<'_, Result<(), Error>>;
-    /// Signals that messages were stored.
-    fn wake(&self);
-}
-
-impl<S: Send + Sync + 'static> Host for Run<S> {
-    fn config(&self) -> &Config {
-        &self.setup.config
-    }
-
-    fn store(&self) -> Arc<dyn Store> {
-        Arc::clone(&self.setup.store)
-    }
-
-    fn health(&self) -> &HealthState {
-        &self.setup.health_state
-    }
-
-    fn check_tables(&self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(self.setup.check_tables())
-    }
-
-    fn wake(&self) {
-        self.wake.look();
-    }
-}
 
 /// Why a reader has to be closed.
 enum Interruption {
@@ -86,34 +49,30 @@ impl<E: Into<SourceError>> From<E> for Interruption {
     }
 }
 
-/// Receives from one source until `stop` is cancelled.
-pub(super) fn run(
-    host: Arc<dyn Host>,
-    plan: Arc<Plan>,
-    stop: CancellationToken,
-) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        let limit = host.config().store_timeout;
-        let session = SharedSession::new(limit.into());
-        let connection = || Connection::new(host.store(), limit).sharing(Some(session.clone()));
-        let mut task = Task {
-            host: &*host,
-            plan: &plan,
-            connection: connection(),
-            writer: Writer::new(&plan.converter, connection()),
-            reader: None,
-            backoff: Backoff::up_to(Duration::from_secs(5)),
-        };
-        plan.status.set_state(SourceState::Connecting);
-        stop.run_until_cancelled(task.serve()).await;
-        plan.status.set_state(SourceState::Stopped);
-        task.close().await;
-        task.connection.close_shared().await;
-    })
+/// Receives from one source. Ends as soon as the shutdown begins, so that another relay can take over during the grace period.
+pub(super) async fn run(run: Arc<Run>, plan: Arc<Plan>, done: CancellationToken) {
+    let limit = run.setup.config.store_timeout;
+    let session = SharedSession::new(limit.into());
+    let connection =
+        || Connection::new(Arc::clone(&run.setup.store), limit).sharing(Some(session.clone()));
+    let mut task = Task {
+        run: &run,
+        plan: &plan,
+        connection: connection(),
+        writer: Writer::new(&plan.converter, connection()),
+        reader: None,
+        backoff: Backoff::up_to(Duration::from_secs(5)),
+    };
+    plan.status.set_state(SourceState::Connecting);
+    done.run_until_cancelled(run.stop.run_until_cancelled(task.serve()))
+        .await;
+    plan.status.set_state(SourceState::Stopped);
+    task.close().await;
+    task.connection.close_shared().await;
 }
 
 struct Task<'t> {
-    host: &'t dyn Host,
+    run: &'t Run,
     plan: &'t Plan,
     /// For the lease. It shares its session with the writer.
     connection: Connection,
@@ -127,9 +86,9 @@ impl Task<'_> {
         loop {
             let Err(interruption) = Box::pin(self.open_and_read()).await;
             match interruption {
-                Interruption::Standby => report(self.host, self.plan, SourceState::Standby, None),
+                Interruption::Standby => report(self.run, self.plan, SourceState::Standby, None),
                 Interruption::Failed(error) => report(
-                    self.host,
+                    self.run,
                     self.plan,
                     SourceState::Failing,
                     Some(error.to_string()),
@@ -141,9 +100,9 @@ impl Task<'_> {
     }
 
     async fn open_and_read(&mut self) -> Result<Infallible, Interruption> {
-        let (host, plan, lease) = (self.host, self.plan, self.host.config().lease);
+        let (run, plan, lease) = (self.run, self.plan, self.run.setup.config.lease);
         // A copy of the database in another environment must not take the records of the original.
-        host.check_tables().await?;
+        run.setup.check_tables().await?;
         self.writer.register().await?;
 
         let (mut start, mut held) = (plan.start(), None);
@@ -157,7 +116,7 @@ impl Task<'_> {
                 if let Some(row) = row {
                     (start.position, held) = (row.position, Some((holder, asked_at + lease)));
                 } else {
-                    report(host, plan, SourceState::Standby, None);
+                    report(run, plan, SourceState::Standby, None);
                     sleep(STANDBY.min(lease / 3)).await;
                 }
             }
@@ -174,7 +133,7 @@ impl Task<'_> {
             let reader = self
                 .reader
                 .insert(guarded((plan.source.open)(start)).await?);
-            let reading = Reading::new(host, plan, &mut self.writer, &mut **reader);
+            let reading = Reading::new(run, plan, &mut self.writer, &mut **reader);
             Box::pin(reading.run(&mut self.backoff)).await
         };
         tokio::select! {
@@ -238,8 +197,9 @@ async fn guarded<T>(call: Call<'_, T>) -> Result<T, SourceError> {
 }
 
 /// Sets the source's state. With a `trouble`, the relay is degraded until the next report without one.
-fn report(host: &dyn Host, plan: &Plan, state: SourceState, trouble: Option<String>) {
-    host.health()
+fn report(run: &Run, plan: &Plan, state: SourceState, trouble: Option<String>) {
+    run.setup
+        .health_state
         .note(Operation::Receiving(plan.name), trouble.map_or(Ok(()), Err));
     plan.status.set_state(state);
 }

@@ -5,29 +5,22 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::status::Shared;
 use crate::{
     Error, Outbox, RelayBuilder,
+    handler::AnyState,
     lane::Order,
-    router::{Entry, check::receptions::forwarded_back, forwards::kept},
+    router::{AnyEntry, check::receptions::forwarded_back, forwards::kept},
     source::{
         Source, Start, UNROUTED,
         convert::{Accepted, Converter},
-        entry::{Reception, Typed},
+        entry::{AnyReception, Typed},
         erased::AnySource,
     },
 };
 
 /// The sources of a builder.
-pub(in crate::relay) struct Sources<S: 'static> {
-    pub(in crate::relay) of_router: Vec<&'static Reception<S>>,
+#[derive(Default)]
+pub(in crate::relay) struct Sources {
+    pub(in crate::relay) of_router: Vec<&'static AnyReception>,
     untyped: Vec<(Arc<AnySource>, Vec<String>)>,
-}
-
-impl<S> Default for Sources<S> {
-    fn default() -> Self {
-        Self {
-            of_router: Vec::new(),
-            untyped: Vec::new(),
-        }
-    }
 }
 
 /// One source of a relay.
@@ -57,13 +50,17 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
 
     pub(in crate::relay) fn plan_sources(
         &self,
-        state: &S,
+        state: &AnyState,
         outbox: &Outbox,
     ) -> Result<Arc<[Arc<Plan>]>, Error> {
         let mut plans: Vec<Plan> = Vec::new();
         for reception in &self.sources.of_router {
             // The compiler does not see a forward in a router that joins the receiving one.
-            if let Some(error) = forwarded_back(reception, &self.entries) {
+            if let Some(error) = self
+                .entries
+                .iter()
+                .find_map(|entry| forwarded_back(reception, entry))
+            {
                 return Err(Error::config(error.as_str()));
             }
             let source = (reception.source)(state);
@@ -138,12 +135,7 @@ impl Plan {
         })
     }
 
-    fn accept<S>(
-        &mut self,
-        topic: &str,
-        message: Typed,
-        entries: &[Entry<S>],
-    ) -> Result<(), Error> {
+    fn accept(&mut self, topic: &str, message: Typed, entries: &[AnyEntry]) -> Result<(), Error> {
         let entries: Vec<_> = entries
             .iter()
             .filter(|entry| entry.promise.topic == topic)

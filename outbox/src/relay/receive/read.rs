@@ -5,7 +5,7 @@ use std::{convert::Infallible, time::Duration};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Host, Interruption,
+    Interruption,
     caught_up::CaughtUp,
     guarded,
     plan::Plan,
@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     relay::{
+        Run,
         backoff::Backoff,
         connection::{Connection, with_session},
     },
@@ -31,7 +32,7 @@ const PURGE_CHUNKS: usize = 50;
 const PURGE_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct Reading<'r, 't> {
-    host: &'t dyn Host,
+    run: &'t Run,
     plan: &'t Plan,
     writer: &'r mut Writer<'t>,
     reader: &'r mut dyn AnyReader,
@@ -46,14 +47,14 @@ pub(super) struct Reading<'r, 't> {
 
 impl<'r, 't> Reading<'r, 't> {
     pub(super) fn new(
-        host: &'t dyn Host,
+        run: &'t Run,
         plan: &'t Plan,
         writer: &'r mut Writer<'t>,
         reader: &'r mut dyn AnyReader,
     ) -> Self {
         let now = Instant::now();
         Self {
-            host,
+            run,
             plan,
             writer,
             reader,
@@ -79,7 +80,7 @@ impl<'r, 't> Reading<'r, 't> {
                     }
                 }
                 self.plan.status.set_lag(lag.unwrap_or_default());
-                let interval = 5 * self.host.config().poll_interval;
+                let interval = 5 * self.run.setup.config.poll_interval;
                 self.next_upkeep = Instant::now()
                     + interval.clamp(Duration::from_millis(500), Duration::from_secs(5));
             }
@@ -106,10 +107,10 @@ impl<'r, 't> Reading<'r, 't> {
                 while let Err(failure) = Box::pin(self.writer.store(&mut pending)).await {
                     self.failed(failure, &mut waits).await?;
                 }
-                self.host.wake();
+                self.run.wake.look();
                 guarded(self.reader.ack()).await?;
             }
-            report(self.host, self.plan, SourceState::Reading, None);
+            report(self.run, self.plan, SourceState::Reading, None);
             reopening.reset();
             waits.reset();
         }
@@ -141,7 +142,7 @@ impl<'r, 't> Reading<'r, 't> {
             )
         });
         if trouble.is_some() || backlog.waiting >= options.max_backlog {
-            report(self.host, self.plan, SourceState::Full, trouble);
+            report(self.run, self.plan, SourceState::Full, trouble);
         }
     }
 
@@ -149,10 +150,10 @@ impl<'r, 't> Reading<'r, 't> {
         if self.counted.is_some() && Instant::now() < self.next_count {
             return Ok(());
         }
-        self.host.check_tables().await?;
+        self.run.setup.check_tables().await?;
         if self.writer.route_unrouted().await? > 0 {
             self.counted = None;
-            self.host.wake();
+            self.run.wake.look();
         }
         // An empty backlog stays empty until a record is read.
         if self.counted != Some((Backlog::default(), self.writer.records)) {
@@ -208,7 +209,7 @@ impl<'r, 't> Reading<'r, 't> {
             return Err(Interruption::Standby);
         };
         report(
-            self.host,
+            self.run,
             self.plan,
             SourceState::Failing,
             Some(error.to_string()),

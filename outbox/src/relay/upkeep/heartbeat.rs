@@ -21,7 +21,7 @@ const FORGET_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 pub(crate) struct Heartbeat(Option<Instant>);
 
 impl Heartbeat {
-    pub(crate) fn of<S>(run: &Run<S>) -> Self {
+    pub(crate) fn of(run: &Run) -> Self {
         Self((run.mode == Mode::Serve).then(Instant::now))
     }
 
@@ -35,7 +35,7 @@ impl Heartbeat {
         due
     }
 
-    pub(crate) async fn send<S>(run: &Run<S>, connection: &mut Connection) -> Result<(), Error> {
+    pub(crate) async fn send(run: &Run, connection: &mut Connection) -> Result<(), Error> {
         let (id, routes) = (run.id, run.setup.all_routes());
         let mut unavailable = run.setup.health_state.unavailable();
         unavailable.extend(run.setup.environment.leaves(&routes));
@@ -51,7 +51,7 @@ impl Heartbeat {
     }
 
     /// Removes the relay from the register when it stops.
-    pub(crate) async fn end<S>(self, run: &Run<S>, connection: &mut Connection) {
+    pub(crate) async fn end(self, run: &Run, connection: &mut Connection) {
         if self.0.is_some() {
             let id = run.id;
             // If this fails, the entry expires on its own.

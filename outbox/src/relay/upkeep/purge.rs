@@ -30,7 +30,7 @@ const LONGEST_INTERVAL: Duration = Duration::from_secs(60);
 const LOOK_FOR_INBOX: Duration = Duration::from_secs(3_600);
 
 /// Purges periodically, unless another relay of the outbox holds the maintenance lock.
-pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: CancellationToken) {
+pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
     let config = &run.setup.config;
     let mut connection = run.setup.connection(config.store_timeout);
     // Without a configured retention, the relay may lack the privileges to purge. It starts only if it finds an inbox that it may
@@ -80,7 +80,7 @@ pub(crate) async fn run<S: Send + Sync + 'static>(run: Arc<Run<S>>, done: Cancel
 }
 
 /// Records the relay's inbox retention for the relays that have none. Returns false if that should be tried again.
-async fn record<S>(run: &Run<S>, age: Duration) -> bool {
+async fn record(run: &Run, age: Duration) -> bool {
     const RECORDING: &str = "recording the inbox's retention";
     let admin = run.setup.store.admin();
     let recorded = async {
@@ -136,8 +136,8 @@ pub(crate) fn interval(retention: Retention, poll_interval: Duration) -> Duratio
 
 /// Runs one purge if this relay holds or acquires the lock, and returns the number of deleted rows. Sets `mine` to whether this
 /// relay may be holding the lock.
-async fn purge<S>(
-    run: &Run<S>,
+async fn purge(
+    run: &Run,
     connection: &mut Connection,
     interval: Duration,
     mine: &mut bool,

@@ -29,7 +29,7 @@ const CHUNK: u32 = 2_000;
 
 /// Dead-letters rows with an invalid topic, deals with ordered rows that this relay's handlers can't take, and deletes remembered
 /// messages whose dedup window has ended. Returns true if it should be repeated soon.
-pub(crate) async fn check<S>(run: &Run<S>, connection: &mut Connection) -> bool {
+pub(crate) async fn check(run: &Run, connection: &mut Connection) -> bool {
     let checked = async {
         run.setup.check_tables().await?;
         invalid_topics(run, connection).await?;
@@ -45,7 +45,7 @@ pub(crate) async fn check<S>(run: &Run<S>, connection: &mut Connection) -> bool 
         .unwrap_or(false)
 }
 
-async fn invalid_topics<S>(run: &Run<S>, connection: &mut Connection) -> Result<(), Error> {
+async fn invalid_topics(run: &Run, connection: &mut Connection) -> Result<(), Error> {
     let dead = with_session!(
         *connection,
         "looking for undeliverable messages",
@@ -59,7 +59,7 @@ async fn invalid_topics<S>(run: &Run<S>, connection: &mut Connection) -> Result<
 }
 
 /// Rows in lanes are only claimed by a relay whose type for the topic is `ordered`. Returns whether any rows left their lanes.
-async fn ordered_rows<S>(run: &Run<S>, connection: &mut Connection) -> Result<bool, Error> {
+async fn ordered_rows(run: &Run, connection: &mut Connection) -> Result<bool, Error> {
     let setup = &run.setup;
     let routes = setup
         .routes()
@@ -138,7 +138,7 @@ async fn unorder(queue: Queue, connection: &mut Connection) -> Result<u64, Error
 }
 
 /// Returns the queues that have rows in lanes, and that no live relay serves in order.
-async fn unserved<S>(run: &Run<S>, queues: &[Queue]) -> Result<Vec<Queue>, Error> {
+async fn unserved(run: &Run, queues: &[Queue]) -> Result<Vec<Queue>, Error> {
     let admin = run.setup.store.admin();
     let mut waiting = admin.waits_in_lanes(queues).await.context(DOING)?;
     let relays = admin.relays(ALIVE).await.context(DOING)?;

@@ -24,7 +24,7 @@ enum Reader {
 }
 
 impl Audience {
-    pub(super) fn of<S>(setup: &Setup<S>) -> Self {
+    pub(super) fn of(setup: &Setup) -> Self {
         let routes = setup.routes.iter().enumerate().map(|(index, route)| {
             let reader = match route.queue.is_published() {
                 true => Reader::Route(route.variant, index),

@@ -25,8 +25,8 @@ const POLL_SCHEDULE: [Duration; 8] = [
 
 /// Triggers the extra polls after each publish, until `done` is cancelled. However many messages are published, these polls are
 /// at least the first interval of `POLL_SCHEDULE` apart.
-pub(crate) async fn run<S: Send + Sync + 'static>(
-    run: Arc<Run<S>>,
+pub(crate) async fn run(
+    run: Arc<Run>,
     mut published: watch::Receiver<()>,
     done: CancellationToken,
 ) {

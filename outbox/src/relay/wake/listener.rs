@@ -33,8 +33,8 @@ use crate::{
 const WRONG_PLACE: Duration = Duration::from_secs(60);
 
 /// Listens until the relay stops.
-pub(crate) async fn run<S: Send + Sync + 'static>(
-    run: Arc<Run<S>>,
+pub(crate) async fn run(
+    run: Arc<Run>,
     listeners: Arc<dyn ListenerFactory>,
     done: CancellationToken,
 ) {
@@ -49,12 +49,12 @@ pub(crate) async fn run<S: Send + Sync + 'static>(
     let _ = done.run_until_cancelled(listening.serve()).await;
 }
 
-struct ListenerTask<'a, S: 'static> {
+struct ListenerTask<'a> {
     listeners: &'a dyn ListenerFactory,
     heartbeat: Duration,
     timeout: Duration,
     audience: Audience,
-    run: &'a Arc<Run<S>>,
+    run: &'a Arc<Run>,
 }
 
 /// Why a listener ended.
@@ -84,7 +84,7 @@ impl fmt::Display for Ended {
     }
 }
 
-impl<S: Send + Sync + 'static> ListenerTask<'_, S> {
+impl ListenerTask<'_> {
     async fn serve(&self) {
         let (mut backoff, mut listened_before) = (Backoff::default(), false);
         let health_state = &self.run.setup.health_state;

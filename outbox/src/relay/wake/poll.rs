@@ -10,8 +10,8 @@ use crate::relay::{
 
 /// Waits until the time `until`, or until the store detects a commit, a handler's limits let one of the `held_back` routes start
 /// another row, or one of this relay's own retries is due. If a wake signal ended the wait, returns its reason.
-pub(crate) async fn idle<S: Send + Sync + 'static>(
-    run: &Run<S>,
+pub(crate) async fn idle(
+    run: &Run,
     connection: &mut Connection,
     held_back: &[usize],
     until: Instant,
@@ -25,7 +25,7 @@ pub(crate) async fn idle<S: Send + Sync + 'static>(
 }
 
 /// Waits until the limits of one of these routes allow another row to start.
-async fn freed<S: Send + Sync + 'static>(run: &Run<S>, held_back: &[usize]) {
+async fn freed(run: &Run, held_back: &[usize]) {
     let served = held_back.iter().map(|&route| &run.setup.served[route]);
     let served: Vec<_> = served.collect();
     let held_back = || served.iter().all(|served| served.allowance() == 0);
@@ -45,7 +45,7 @@ async fn freed<S: Send + Sync + 'static>(run: &Run<S>, held_back: &[usize]) {
 }
 
 /// Waits until the store detects a commit. Never completes if the store does not watch for commits.
-pub(crate) async fn committed<S: Send + Sync + 'static>(run: &Run<S>, connection: &mut Connection) {
+pub(crate) async fn committed(run: &Run, connection: &mut Connection) {
     let Some(interval) = run.setup.store.watch_interval() else {
         return std::future::pending().await;
     };
@@ -61,11 +61,7 @@ pub(crate) async fn committed<S: Send + Sync + 'static>(run: &Run<S>, connection
 }
 
 /// Waits until the time `until`, or until a commit is detected.
-async fn noticed<S: Send + Sync + 'static>(
-    run: &Run<S>,
-    connection: &mut Connection,
-    until: Instant,
-) -> Option<Reasons<usize>> {
+async fn noticed(run: &Run, connection: &mut Connection, until: Instant) -> Option<Reasons<usize>> {
     let Some(interval) = run.setup.store.watch_interval() else {
         let woken = tokio::time::timeout_at(until.into(), run.wake.claims.next());
         return woken.await.ok();

@@ -3,17 +3,21 @@
 use super::{ConstString, same};
 use crate::{
     Router,
-    router::{Callee, Entry, Work},
-    source::entry::Reception,
+    router::{AnyEntry, Callee, Work},
+    source::entry::{AnyReception, Reception},
 };
 
 /// Panics if the router, or one that it joins, forwards one of these messages back.
 #[track_caller]
 pub(crate) const fn assert_not_forwarded_back<S>(receptions: &[Reception<S>], router: &Router<S>) {
     let mut at = 0;
-    while at < receptions.len() {
-        if let Some(error) = forwarded_back(&receptions[at], router.entries) {
-            error.panic();
+    while at < router.entries.len() {
+        let (entry, mut n) = (&router.entries[at].0, 0);
+        while n < receptions.len() && matches!(entry.work, Work::Many(Callee::Sink(_))) {
+            if let Some(error) = forwarded_back(&receptions[n].0, entry) {
+                error.panic();
+            }
+            n += 1;
         }
         at += 1;
     }
@@ -24,35 +28,26 @@ pub(crate) const fn assert_not_forwarded_back<S>(receptions: &[Reception<S>], ro
     }
 }
 
-/// Returns the error if one of the entries forwards this message back.
-pub(crate) const fn forwarded_back<S>(
-    reception: &Reception<S>,
-    entries: &[Entry<S>],
+/// Returns the error if the entry forwards this message back.
+pub(crate) const fn forwarded_back(
+    reception: &AnyReception,
+    entry: &AnyEntry,
 ) -> Option<ConstString> {
-    let (mut at, count) = (
-        0,
-        if reception.not_back_to.is_empty() {
-            0
-        } else {
-            entries.len()
-        },
-    );
-    while at < count {
-        let Entry { promise, work, .. } = &entries[at];
-        if let Work::Many(Callee::Sink(exit)) = work
-            && same(exit.broker, reception.not_back_to)
-            && same(promise.topic, reception.topic)
-        {
-            let error = ConstString::new()
-                .and_handler(*promise)
-                .and(" sends a message back to ")
-                .and(exit.broker)
-                .and(", where it came from, so it could circle forever\nif the source never reads that destination, write `receives ")
-                .and(reception.name)
-                .and("(forward_back)`");
-            return Some(error);
-        }
-        at += 1;
+    let Work::Many(Callee::Sink(exit)) = &entry.work else {
+        return None;
+    };
+    if exit.broker.is_empty()
+        || !same(exit.broker, reception.not_back_to)
+        || !same(entry.promise.topic, reception.topic)
+    {
+        return None;
     }
-    None
+    let error = ConstString::new()
+        .and_handler(entry.promise)
+        .and(" sends a message back to ")
+        .and(exit.broker)
+        .and(", where it came from, so it could circle forever\nif the source never reads that destination, write `receives ")
+        .and(reception.name)
+        .and("(forward_back)`");
+    Some(error)
 }
