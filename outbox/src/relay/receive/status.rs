@@ -129,11 +129,9 @@ impl Shared {
 
     fn update(&self, change: impl FnOnce(&mut SourceStatus)) {
         let mut status = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = status.clone();
         change(&mut status);
-        if *status != before {
-            let states = SourceState::ALL.map(|state| (state.name(), state == status.state));
-            meter::source(&status, &states);
-        }
+        // Also without a change, because a relay that this one has replaced may have set the same gauges since.
+        let states = SourceState::ALL.map(|state| (state.name(), state == status.state));
+        meter::source(&status, &states);
     }
 }
