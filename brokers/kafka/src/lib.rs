@@ -3,11 +3,12 @@
 mod config;
 mod producer;
 mod record;
+mod source;
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use outbox::{HandlerError, Outgoing, Sink};
+use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
 use rdkafka::{
     ClientConfig,
     error::{KafkaError, RDKafkaErrorCode as Code},
@@ -15,6 +16,9 @@ use rdkafka::{
 };
 
 use self::producer::Producer;
+pub use self::source::{KafkaReader, KafkaSource};
+
+const BROKER: &str = "Kafka";
 
 /// Maximum number of messages in one batch. Their acknowledgements are awaited together.
 const BATCH: usize = 500;
@@ -56,6 +60,19 @@ pub enum InvalidConfig {
     /// librdkafka rejected the configuration for another reason.
     #[error("librdkafka rejected the configuration: {0}")]
     Refused(String),
+    /// The configuration of a source has no `group.id`.
+    #[error(
+        "a Kafka source needs a consumer group; set `group.id`, for example to the name of your service"
+    )]
+    NoGroup,
+    /// A setting would let a source skip records that are not stored.
+    #[error("this value of `{name}` can lose records; remove the setting, or use `{name}={safe}`")]
+    LosesRecords {
+        /// The name of the setting.
+        name: &'static str,
+        /// A value that loses nothing.
+        safe: &'static str,
+    },
 }
 
 impl From<KafkaError> for InvalidConfig {
@@ -121,7 +138,11 @@ impl Kafka {
     }
 }
 
+impl SendsBytes for Kafka {}
+
 impl Sink for Kafka {
+    const BROKER: &'static str = BROKER;
+
     fn batch(&self) -> usize {
         BATCH
     }
@@ -132,12 +153,7 @@ impl Sink for Kafka {
 
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
         let name = (self.topic)(topic);
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-        if name.is_empty() || name.len() > LONGEST_TOPIC || !name.bytes().all(is_allowed) {
-            return Err(HandlerError::dead_letter(format!(
-                "{name:?} is not a valid Kafka topic name; use 1 to {LONGEST_TOPIC} ASCII letters, digits, `.`, `_` or `-`"
-            )));
-        }
+        check_name(&name).map_err(HandlerError::dead_letter)?;
         let mut rechecks = 0..TOPIC_RECHECKS;
         while self.is_unknown(&name).await? {
             if rechecks.next().is_none() {
@@ -216,6 +232,16 @@ impl Kafka {
         }
         None
     }
+}
+
+fn check_name(name: &str) -> Result<(), String> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if name.is_empty() || name.len() > LONGEST_TOPIC || !name.bytes().all(is_allowed) {
+        return Err(format!(
+            "{name:?} is not a valid Kafka topic name; use 1 to {LONGEST_TOPIC} ASCII letters, digits, `.`, `_` or `-`"
+        ));
+    }
+    Ok(())
 }
 
 fn is_about_contents(error: &KafkaError) -> bool {

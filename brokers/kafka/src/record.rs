@@ -10,9 +10,9 @@ pub(crate) fn of<'m>(
     message: &'m Outgoing,
     topic: &'m str,
     headers: OwnedHeaders,
-) -> FutureRecord<'m, str, str> {
+) -> FutureRecord<'m, str, [u8]> {
     let record = FutureRecord::to(topic)
-        .payload(message.payload())
+        .payload(message.body())
         .headers(headers);
     match message.key() {
         Some(key) => record.key(key),
@@ -40,10 +40,15 @@ pub(crate) fn headers(message: &Outgoing, source: Option<&str>) -> OwnedHeaders 
                 ("ce_type", message.topic().to_owned()),
                 ("ce_time", created_at.to_string()),
                 ("ce_dataversion", version),
-                ("content-type", "application/json".to_owned()),
             ]
         }
     };
+    if let Some(content_type) = message
+        .content_type()
+        .or(source.and(Some("application/json")))
+    {
+        own.push(("content-type", content_type.to_owned()));
+    }
     own.push(("outbox-message-id", message.message_id().to_string()));
     if let Some(key) = message.key().filter(|_| source.is_some()) {
         own.push(("ce_partitionkey", key.to_owned()));

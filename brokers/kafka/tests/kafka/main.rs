@@ -1,5 +1,7 @@
 //! Tests that forward messages from a database to a Kafka broker, which each test starts itself.
 
+mod kafka_source;
+
 use std::{
     collections::{HashMap, HashSet},
     io::{Read as _, Write as _},

@@ -1,0 +1,188 @@
+//! A member of the consumer group: polls, commits and pauses. All functions block.
+
+use std::{
+    collections::HashMap,
+    mem,
+    time::{Duration, Instant},
+};
+
+use outbox::source::{Record, SourceError};
+use rdkafka::{
+    ClientConfig, Offset, TopicPartitionList,
+    consumer::{BaseConsumer, CommitMode, Consumer as _},
+    error::{KafkaError, RDKafkaErrorCode as Code},
+};
+
+use super::{lag::TIMEOUT, record};
+use crate::InvalidConfig;
+
+/// How long a read waits for its first record, and how often it checks meanwhile whether it was cancelled.
+const READ_WAIT: Duration = Duration::from_secs(1);
+const POLL_WAIT: Duration = Duration::from_millis(100);
+
+/// A batch ends with the record that reaches this size.
+const BATCH_BYTES: usize = 8 * 1024 * 1024;
+
+/// Pausing discards the prefetched records, so it is not worthwhile for a shorter break than this.
+const PAUSE_AFTER: Duration = Duration::from_secs(1);
+
+/// An outage looks like an empty topic, so the member checks the connection after this long without an answer.
+const PROBE_AFTER: Duration = Duration::from_secs(10);
+
+type Offsets = HashMap<(String, i32), Offset>;
+
+pub(super) struct Member {
+    consumer: BaseConsumer,
+    probed_topic: Option<String>,
+    /// The positions at the last successful commit.
+    committed: Offsets,
+    /// Includes revoked partitions, because librdkafka keeps them paused when they are assigned again.
+    paused: Offsets,
+    /// An error that ended the last batch. It is reported once the records before it are stored.
+    failure: Option<SourceError>,
+    read_at: Instant,
+    answered_at: Instant,
+}
+
+impl Member {
+    pub(super) fn join(config: &ClientConfig, topics: &[String]) -> Result<Self, SourceError> {
+        let consumer: BaseConsumer = config.create().map_err(InvalidConfig::from)?;
+        consumer.subscribe(&topics.iter().map(String::as_str).collect::<Vec<_>>())?;
+        Ok(Self {
+            consumer,
+            probed_topic: topics.first().cloned(),
+            committed: Offsets::new(),
+            paused: Offsets::new(),
+            failure: None,
+            read_at: Instant::now(),
+            answered_at: Instant::now(),
+        })
+    }
+
+    pub(super) fn read(
+        &mut self,
+        limit: usize,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<Vec<Record>, SourceError> {
+        self.failure.take().map_or(Ok(()), Err)?;
+        if !self.paused.is_empty() {
+            let paused = TopicPartitionList::from_topic_map(&mem::take(&mut self.paused))?;
+            self.consumer.resume(&paused)?;
+        }
+        let (mut records, mut bytes, started) = (Vec::new(), 0, Instant::now());
+        while records.len() < limit && bytes < BATCH_BYTES && self.failure.is_none() {
+            let wait = if records.is_empty() {
+                POLL_WAIT
+            } else {
+                Duration::ZERO
+            };
+            match self.consumer.poll(wait) {
+                Some(Ok(message)) => {
+                    let (record, size) = record::of(&message);
+                    records.push(record);
+                    bytes += size;
+                    continue;
+                }
+                Some(Err(error)) => self.failure = tolerate(&error).err(),
+                None => {}
+            }
+            if !records.is_empty() || started.elapsed() >= READ_WAIT || is_cancelled() {
+                break;
+            }
+        }
+        self.read_at = Instant::now();
+        if !records.is_empty() {
+            self.answered_at = self.read_at;
+        } else if !is_cancelled() {
+            self.failure.take().map_or(Ok(()), Err)?;
+            self.probe()?;
+            // This repeats a refused commit, and passes the markers of transactions. Either would otherwise count as lag forever.
+            self.commit()?;
+        }
+        Ok(records)
+    }
+
+    /// Commits all polled records, which the relay must have stored. A revoked partition has no position, so it is left out.
+    pub(super) fn commit(&mut self) -> Result<(), SourceError> {
+        let mut positions = self.consumer.position()?.to_topic_map();
+        positions.retain(|_, offset| matches!(offset, Offset::Offset(_)));
+        let mut moved = positions.clone();
+        moved.retain(|partition, offset| self.committed.get(partition) != Some(offset));
+        let result = match moved.is_empty() {
+            true => Ok(()),
+            false => self.consumer.commit(
+                &TopicPartitionList::from_topic_map(&moved)?,
+                CommitMode::Sync,
+            ),
+        };
+        match result {
+            Ok(()) => self.committed = positions,
+            // The next owner of the partition reads the records again, and the relay drops them as duplicates.
+            Err(error) if is_rebalance(&error) => {}
+            Err(error) => return Err(format!("cannot commit offsets to Kafka: {error}").into()),
+        }
+        Ok(())
+    }
+
+    /// Polls without taking records. A member that does not poll delays rebalances, and is expelled after `max.poll.interval.ms`.
+    pub(super) fn keep_alive(&mut self) -> Result<(), SourceError> {
+        if self.read_at.elapsed() < PAUSE_AFTER {
+            return Ok(());
+        }
+        loop {
+            // A poll returns after each rebalance, so new partitions are paused before they can deliver a record.
+            let assigned = self.consumer.assignment()?;
+            self.consumer.pause(&assigned)?;
+            self.paused.extend(assigned.to_topic_map());
+            match self.consumer.poll(Duration::from_millis(5)) {
+                None => return Ok(()),
+                Some(Err(error)) => tolerate(&error)?,
+                // The next commit would skip this record, so start again from the last one.
+                Some(Ok(_)) => return Err("Kafka delivered a record of a paused partition".into()),
+            }
+        }
+    }
+
+    fn probe(&mut self) -> Result<(), SourceError> {
+        if self.answered_at.elapsed() >= PROBE_AFTER {
+            let metadata = self
+                .consumer
+                .fetch_metadata(self.probed_topic.as_deref(), TIMEOUT);
+            metadata.map_err(|error| format!("Kafka is unreachable: {error}"))?;
+            self.answered_at = Instant::now();
+        }
+        Ok(())
+    }
+}
+
+/// Accepts the errors from which librdkafka recovers without loss. After some others, it skips the records that it could not decode.
+fn tolerate(error: &KafkaError) -> Result<(), SourceError> {
+    match error {
+        KafkaError::MessageConsumption(
+            Code::BrokerTransportFailure | Code::AllBrokersDown | Code::Resolve | Code::OperationTimedOut | Code::PollExceeded,
+        ) => Ok(()),
+        KafkaError::MessageConsumption(_) if is_rebalance(error) => Ok(()),
+        KafkaError::MessageConsumption(code @ (Code::NotImplemented | Code::BadCompression)) => Err(format!(
+            "cannot decompress records from Kafka: {code}; gzip needs the feature `libz` of `rdkafka`, and zstd needs `zstd`"
+        )
+        .into()),
+        _ => Err(format!("cannot read from Kafka: {error}").into()),
+    }
+}
+
+/// Whether the error says that the group's members or its coordinator are changing.
+fn is_rebalance(error: &KafkaError) -> bool {
+    matches!(
+        error.rdkafka_error_code(),
+        Some(
+            Code::RebalanceInProgress
+                | Code::IllegalGeneration
+                | Code::UnknownMemberId
+                | Code::AssignmentLost
+                | Code::StaleMemberEpoch
+                | Code::FencedMemberEpoch
+                | Code::NotCoordinator
+                | Code::CoordinatorLoadInProgress
+        )
+    )
+}

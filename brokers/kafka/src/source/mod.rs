@@ -1,0 +1,158 @@
+//! The source, which reads as a member of a consumer group.
+//!
+//! Order needs no lease here. Every member reads a partition from its committed offset without gaps, and commits only what is stored.
+//! Even if two members read a partition at once, each stores a record only after all earlier ones, and the relay drops the duplicates.
+
+mod config;
+mod lag;
+mod member;
+mod record;
+mod worker;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use outbox::source::{Options, Reader, Record, Source, SourceError, Start};
+use rdkafka::ClientConfig;
+
+use self::{
+    lag::Observer,
+    member::Member,
+    worker::{Reply, Worker},
+};
+use crate::{BROKER, InvalidConfig, check_name};
+
+/// How long reading waits for a measurement of the lag. A partition without a leader must not delay the others for long.
+const LAG_WAIT: Duration = Duration::from_millis(500);
+
+/// A source that receives messages from Kafka. See the [crate documentation](crate#receive).
+#[derive(Clone)]
+pub struct KafkaSource {
+    options: Options,
+    config: ClientConfig,
+    subscription: Subscription,
+}
+
+#[derive(Clone)]
+enum Subscription {
+    Mapped(Arc<dyn Fn(&str) -> String + Send + Sync>),
+    Listed(Vec<String>),
+}
+
+/// The [`Reader`] of a [`KafkaSource`]: one member of the consumer group.
+pub struct KafkaReader {
+    member: Worker<Member>,
+    observer: Worker<Observer>,
+    /// A measurement that took longer than [`LAG_WAIT`]. The next call collects it.
+    measuring: Option<Reply<u64>>,
+}
+
+impl KafkaSource {
+    /// Creates a source from a librdkafka configuration, which must contain `group.id`. The source connects when its relay starts.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `group.id` is missing, if a setting could lose records, or if librdkafka rejects a setting.
+    pub fn new(options: impl Into<Options>, config: ClientConfig) -> Result<Self, InvalidConfig> {
+        Ok(Self {
+            options: options.into(),
+            config: config::complete(config)?,
+            subscription: Subscription::Mapped(Arc::new(str::to_owned)),
+        })
+    }
+
+    /// Sets the function that maps each received topic to the Kafka topic to read, like [`Kafka::topic`](crate::Kafka::topic). By
+    /// default, the name is unchanged. Replaces [`subscribe`](Self::subscribe).
+    #[must_use]
+    pub fn topic(mut self, topic: impl Fn(&str) -> String + Send + Sync + 'static) -> Self {
+        self.subscription = Subscription::Mapped(Arc::new(topic));
+        self
+    }
+
+    /// Reads exactly these Kafka topics. Patterns are not supported. Replaces [`topic`](Self::topic).
+    #[must_use]
+    pub fn subscribe(mut self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.subscription = Subscription::Listed(topics.into_iter().map(Into::into).collect());
+        self
+    }
+
+    fn kafka_topics(&self, start: &Start) -> Result<Vec<String>, SourceError> {
+        let mut topics = match &self.subscription {
+            Subscription::Mapped(map) => start.topics.iter().map(|topic| map(topic)).collect(),
+            Subscription::Listed(topics) => topics.clone(),
+        };
+        topics.sort_unstable();
+        topics.dedup();
+        if topics.is_empty() {
+            return Err("the source has no Kafka topic to read; name at least one".into());
+        }
+        topics.iter().try_for_each(|topic| check_name(topic))?;
+        Ok(topics)
+    }
+}
+
+impl Source for KafkaSource {
+    type Reader = KafkaReader;
+
+    const BROKER: &'static str = BROKER;
+
+    fn options(&self) -> Options {
+        self.options.clone()
+    }
+
+    async fn open(&self, start: Start) -> Result<KafkaReader, SourceError> {
+        let (config, topics) = (self.config.clone(), self.kafka_topics(&start)?);
+        // The observer goes first, because it finds an outage or a missing topic without making the group rebalance.
+        let observer = {
+            let (config, topics) = (config.clone(), topics.clone());
+            Worker::start(move || Observer::connect(&config, topics)).await?
+        };
+        Ok(KafkaReader {
+            member: Worker::start(move || Member::join(&config, &topics)).await?,
+            observer,
+            measuring: None,
+        })
+    }
+}
+
+impl Reader for KafkaReader {
+    async fn read(&mut self, limit: usize) -> Result<Vec<Record>, SourceError> {
+        self.member
+            .run(move |member, is_cancelled| member.read(limit, is_cancelled))
+            .await
+    }
+
+    async fn ack(&mut self) -> Result<(), SourceError> {
+        self.member.run(|member, _| member.commit()).await
+    }
+
+    async fn keep_alive(&mut self) -> Result<(), SourceError> {
+        self.member.run(|member, _| member.keep_alive()).await
+    }
+
+    async fn lag(&mut self) -> Result<Option<u64>, SourceError> {
+        let measure = || self.observer.run(|observer, _| observer.lag());
+        let lag = tokio::time::timeout(LAG_WAIT, self.measuring.get_or_insert_with(measure)).await;
+        let Ok(lag) = lag else { return Ok(None) };
+        self.measuring = None;
+        lag.map(Some)
+    }
+
+    async fn close(&mut self) {
+        self.member.stop().await;
+    }
+}
+
+impl fmt::Debug for KafkaSource {
+    /// Omits the configuration, which may contain a password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KafkaSource")
+            .field("name", &self.options.name())
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for KafkaReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KafkaReader").finish_non_exhaustive()
+    }
+}
