@@ -2,15 +2,23 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use outbox::{HandlerError, Outgoing};
 use sha2::{Digest as _, Sha256};
 
 /// The attribute that carries the topic. It is not named `topic`, because publishers may already use a header of that name, and
 /// subscriptions may filter on it.
-const TOPIC: &str = "outbox-topic";
+pub(crate) const TOPIC: &str = "outbox-topic";
 
 /// The attribute that carries the published id, which is the same for all subscribers.
-const MESSAGE_ID: &str = "outbox-message-id";
+pub(crate) const MESSAGE_ID: &str = "outbox-message-id";
+
+/// The attribute that marks the body of a forward with `encode`, and its value. SNS and SQS accept only text.
+pub(crate) const ENCODING: &str = "outbox-encoding";
+pub(crate) const BASE64: &str = "base64";
+
+/// Replaces the base64 of zero bytes, such as a Protobuf message with only default values. SNS and SQS reject an empty body.
+pub(crate) const EMPTY_BODY: &str = "=";
 
 /// Maximum number of attributes. SNS does not deliver a message with more to a queue that uses raw message delivery.
 const MOST_ATTRIBUTES: usize = 10;
@@ -33,6 +41,8 @@ pub(crate) struct Entry {
     pub(crate) attributes: BTreeMap<String, String>,
     /// The message group, if the destination is FIFO.
     pub(crate) group: Option<String>,
+    /// The body, if the forward has its own encoding.
+    base64: Option<String>,
 }
 
 impl Entry {
@@ -44,13 +54,26 @@ impl Entry {
         let mut entry = Self {
             attributes: attributes(&message),
             group,
+            base64: message
+                .content_type()
+                .map(|_| STANDARD.encode(message.body())),
             message,
         };
-        entry.add_topic(call_bytes);
+        if entry.base64.is_none() {
+            entry.add_topic(call_bytes);
+        }
         // A subscriber's copy has this attribute already, or has it in `headers`.
         let published = entry.message.message_id().to_string();
         entry.add_if_room(MESSAGE_ID, &published, call_bytes);
         entry
+    }
+
+    pub(crate) fn body(&self) -> &str {
+        match self.base64.as_deref() {
+            None => self.message.payload(),
+            Some("") => EMPTY_BODY,
+            Some(base64) => base64,
+        }
     }
 
     /// Adds the attribute `outbox-topic` if there is room.
@@ -83,7 +106,7 @@ impl Entry {
     fn bytes(&self) -> usize {
         let attributes = self.attributes.iter();
         let attributes = attributes.map(|(name, value)| attribute_bytes(name, value));
-        self.message.payload().len() + attributes.sum::<usize>()
+        self.body().len() + attributes.sum::<usize>()
     }
 }
 
@@ -126,6 +149,15 @@ fn attributes(message: &Outgoing) -> BTreeMap<String, String> {
     if let Some(key) = message.key().filter(|key| is_value(key)) {
         own.insert("key".to_owned(), key.to_owned());
     }
+    if let Some(content_type) = message.content_type() {
+        // A consumer needs all three to decode the body, so they have priority over headers.
+        let needed = [
+            ("content-type", content_type),
+            (ENCODING, BASE64),
+            (TOPIC, message.topic()),
+        ];
+        own.extend(needed.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    }
     with_headers(own, message.headers())
 }
 
@@ -136,7 +168,11 @@ fn with_headers(
     headers: &BTreeMap<String, String>,
 ) -> BTreeMap<String, String> {
     let fits = |(name, value): (&String, &String)| {
-        is_name(name) && is_value(value) && name != "headers" && !own.contains_key(name)
+        is_name(name)
+            && is_value(value)
+            && name != "headers"
+            && name != ENCODING
+            && !own.contains_key(name)
     };
     if own.len() + headers.len() <= MOST_ATTRIBUTES && headers.iter().all(fits) {
         own.extend(headers.clone());

@@ -5,9 +5,17 @@ mod check;
 mod entry;
 mod failure;
 mod sns;
+mod source;
 mod sqs;
 
-pub use self::{sns::Sns, sqs::Sqs};
+pub use self::{
+    sns::Sns,
+    source::{SqsReader, SqsSource},
+    sqs::Sqs,
+};
+
+/// SNS and SQS count as one broker, because a message that is sent to a topic can return through a queue.
+const BROKER: &str = "SNS or SQS";
 
 /// Maximum number of messages in one call.
 const BATCH: usize = 10;

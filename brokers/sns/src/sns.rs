@@ -7,10 +7,10 @@ use aws_sdk_sns::{
     error::BuildError,
     types::{MessageAttributeValue, PublishBatchRequestEntry},
 };
-use outbox::{HandlerError, Outgoing, Sink};
+use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
 
 use crate::{
-    BATCH,
+    BATCH, BROKER,
     call::{self, Answer, Failure, Refused, Service},
     check::check,
     entry::Entry,
@@ -44,7 +44,7 @@ impl Sns {
 fn entry(n: usize, entry: &Entry) -> Result<PublishBatchRequestEntry, BuildError> {
     let mut built = PublishBatchRequestEntry::builder()
         .id(n.to_string())
-        .message(entry.message.payload());
+        .message(entry.body());
     for (name, value) in &entry.attributes {
         let value = MessageAttributeValue::builder()
             .data_type("String")
@@ -87,7 +87,11 @@ impl Service for Sns {
     }
 }
 
+impl SendsBytes for Sns {}
+
 impl Sink for Sns {
+    const BROKER: &'static str = BROKER;
+
     fn batch(&self) -> usize {
         BATCH
     }

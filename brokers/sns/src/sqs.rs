@@ -7,10 +7,10 @@ use aws_sdk_sqs::{
     error::BuildError,
     types::{MessageAttributeValue, SendMessageBatchRequestEntry},
 };
-use outbox::{HandlerError, Outgoing, Sink};
+use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
 
 use crate::{
-    BATCH,
+    BATCH, BROKER,
     call::{self, Answer, Failure, Refused, Service},
     check::check,
     entry::{Entry, LARGEST},
@@ -44,7 +44,7 @@ impl Sqs {
 fn entry(n: usize, entry: &Entry) -> Result<SendMessageBatchRequestEntry, BuildError> {
     let mut built = SendMessageBatchRequestEntry::builder()
         .id(n.to_string())
-        .message_body(entry.message.payload());
+        .message_body(entry.body());
     for (name, value) in &entry.attributes {
         let value = MessageAttributeValue::builder()
             .data_type("String")
@@ -86,7 +86,11 @@ impl Service for Sqs {
     }
 }
 
+impl SendsBytes for Sqs {}
+
 impl Sink for Sqs {
+    const BROKER: &'static str = BROKER;
+
     fn batch(&self) -> usize {
         BATCH
     }

@@ -47,6 +47,9 @@ macro_rules! client {
     }};
 }
 
+// Declared here, so that it can use `client!`.
+mod sqs_source;
+
 impl Aws {
     async fn start() -> Self {
         Self::with(free_port(), &[]).await
