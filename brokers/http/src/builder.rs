@@ -25,7 +25,7 @@ const USER_AGENT: &str = concat!("outbox/", env!("CARGO_PKG_VERSION"));
 /// The error returned for an invalid configuration. Its text never contains a secret or a full URL, only the URL's host or scheme.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct InvalidConfig(String);
+pub struct InvalidConfig(pub(crate) String);
 
 /// The URL of each topic.
 #[derive(Default)]
@@ -278,14 +278,7 @@ impl HttpBuilder {
                 "{status} is not the status of a final HTTP response; use a status from 200 to 599"
             )));
         }
-        let keys = self.secrets.iter().map(|secret| {
-            Key::parse(secret).ok_or_else(|| {
-                InvalidConfig(
-                    "a webhook secret must be `whsec_` followed by 24 to 64 base64-encoded bytes"
-                        .to_owned(),
-                )
-            })
-        });
+        let keys = self.secrets.iter().map(|secret| key(secret));
         let keys = keys.collect::<Result<_, _>>()?;
         let mut headers = HeaderMap::new();
         for (name, value) in &self.headers {
@@ -318,6 +311,11 @@ impl HttpBuilder {
             discarder: Discarder::new(),
         })))
     }
+}
+
+pub(crate) fn key(secret: &str) -> Result<Key, InvalidConfig> {
+    let text = "a webhook secret must be `whsec_` followed by 24 to 64 base64-encoded bytes";
+    Key::parse(secret).ok_or_else(|| InvalidConfig(text.to_owned()))
 }
 
 fn address(text: &str, plain_http: bool) -> Result<Url, InvalidConfig> {

@@ -5,16 +5,20 @@ mod builder;
 mod headers;
 mod reply;
 mod signature;
+#[cfg(feature = "source")]
+mod source;
 mod status;
 
 use std::{fmt, sync::Arc, time::SystemTime};
 
-use outbox::{HandlerError, Outgoing, Sink};
+use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
 use reqwest::{
     Client, Response, Url,
     header::{CONTENT_TYPE, HeaderMap, HeaderValue},
 };
 
+#[cfg(feature = "source")]
+pub use self::source::{WebhookReader, WebhookSource, WebhookSourceBuilder};
 use self::{
     body::Discarder, builder::Destinations, reply::Reply, signature::Key, status::Statuses,
 };
@@ -60,14 +64,20 @@ impl Http {
         let mut all = HeaderMap::new();
         headers::add_own(&mut all, &message, &id, now, source.as_ref());
         if !keys.is_empty() {
-            let signature = signature::header(keys, &id, now, message.payload());
+            let signature = signature::header(keys, &id, now, message.body());
             all.insert("webhook-signature", signature);
         }
-        all.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        let Ok(content_type) =
+            HeaderValue::from_str(message.content_type().unwrap_or("application/json"))
+        else {
+            return message
+                .unavailable("the forward's `content_type` is not a valid HTTP header value");
+        };
+        all.insert(CONTENT_TYPE, content_type);
         all.extend(headers.clone());
         headers::add_messages(&mut all, message.headers());
         let request = client.post(url).headers(all);
-        let reply = match request.body(message.payload().to_owned()).send().await {
+        let reply = match request.body(message.body().to_owned()).send().await {
             Ok(response) => self.reply(response).await,
             Err(error) => reply::of_error(&error),
         };
@@ -96,6 +106,8 @@ impl Http {
         }
     }
 }
+
+impl SendsBytes for Http {}
 
 impl Sink for Http {
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {

@@ -7,7 +7,7 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use reqwest::header::HeaderValue;
 use sha2::Sha256;
 
-/// A signing secret that is shared with the receiver.
+/// A signing secret that the sender and the receiver share.
 pub(crate) struct Key(Hmac<Sha256>);
 
 impl Key {
@@ -19,11 +19,31 @@ impl Key {
         is_long_enough.then_some(Self(hmac))
     }
 
-    fn sign(&self, id: &str, seconds: u64, body: &str) -> String {
+    /// Whether this key made one of the signatures. Each comparison takes constant time.
+    #[cfg(feature = "source")]
+    pub(crate) fn verifies(
+        &self,
+        signatures: &[Vec<u8>],
+        id: &str,
+        seconds: u64,
+        body: &[u8],
+    ) -> bool {
+        let hmac = self.hmac(id, seconds, body);
+        signatures
+            .iter()
+            .any(|signature| hmac.clone().verify_slice(signature).is_ok())
+    }
+
+    fn sign(&self, id: &str, seconds: u64, body: &[u8]) -> String {
+        let hmac = self.hmac(id, seconds, body);
+        format!("v1,{}", STANDARD.encode(hmac.finalize().into_bytes()))
+    }
+
+    fn hmac(&self, id: &str, seconds: u64, body: &[u8]) -> Hmac<Sha256> {
         let mut hmac = self.0.clone();
         hmac.update(format!("{id}.{seconds}.").as_bytes());
-        hmac.update(body.as_bytes());
-        format!("v1,{}", STANDARD.encode(hmac.finalize().into_bytes()))
+        hmac.update(body);
+        hmac
     }
 }
 
@@ -34,11 +54,22 @@ pub(crate) fn seconds(time: SystemTime) -> u64 {
 }
 
 /// Returns the value of `webhook-signature`, which has one signature per key.
-pub(crate) fn header(keys: &[Key], id: &str, time: SystemTime, body: &str) -> HeaderValue {
+pub(crate) fn header(keys: &[Key], id: &str, time: SystemTime, body: &[u8]) -> HeaderValue {
     let signatures = keys.iter().map(|key| key.sign(id, seconds(time), body));
     let signatures = signatures.collect::<Vec<_>>().join(" ");
     // Base64 is printable ASCII, so this cannot fail.
     HeaderValue::from_str(&signatures).unwrap_or(HeaderValue::from_static(""))
+}
+
+/// Returns the symmetric signatures in a value of `webhook-signature`.
+#[cfg(feature = "source")]
+pub(crate) fn parse_header(header: &str) -> Vec<Vec<u8>> {
+    /// Limits the work that an unauthenticated request can cause.
+    const MOST: usize = 32;
+    let signatures = header.split(' ').take(MOST);
+    signatures
+        .filter_map(|signature| STANDARD.decode(signature.strip_prefix("v1,")?).ok())
+        .collect()
 }
 
 #[cfg(test)]
@@ -52,7 +83,7 @@ mod tests {
         let signature = key.sign(
             "msg_p5jXN8AQM9LWM0D4loKWxJek",
             1_614_265_330,
-            r#"{"test": 2432232314}"#,
+            br#"{"test": 2432232314}"#,
         );
         assert_eq!(signature, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
     }

@@ -3,6 +3,7 @@
 mod bodies;
 mod headers;
 mod statuses;
+mod webhook_source;
 
 use std::{
     collections::HashSet,

@@ -1,0 +1,136 @@
+//! Converts a verified request for the relay, without its credentials and transport headers.
+
+use std::collections::BTreeMap;
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use outbox::source::Record;
+
+use crate::headers::{Encoding, encoded, is_login, is_reserved};
+
+/// Prefixes of headers that clients and proxies add, besides those that the sink reserves.
+const OF_THE_TRANSPORT: [&str; 13] = [
+    "accept-",
+    "cache-control",
+    "cdn-loop",
+    "cf-",
+    "referer",
+    "svix-",
+    "true-client-ip",
+    "user-agent",
+    "x-amzn-",
+    "x-envoy-",
+    "x-ms-client-principal",
+    "x-original-",
+    "x-real-ip",
+];
+
+/// A header counts as a credential if a word of its name ends in one of these, as in `x-api-key` or `apikey`.
+const OF_A_CREDENTIAL: [&str; 15] = [
+    "assertion",
+    "auth",
+    "authentication",
+    "authorization",
+    "cookie",
+    "credential",
+    "credentials",
+    "hmac",
+    "jwt",
+    "key",
+    "password",
+    "secret",
+    "session",
+    "signature",
+    "token",
+];
+
+pub(super) fn of(
+    id: &str,
+    headers: &HeaderMap,
+    body: Vec<u8>,
+    overrides: &BTreeMap<String, bool>,
+) -> Record {
+    // Only this id is signed. With `outbox-message-id` or `ce-id`, a replay could pass as a new message.
+    let mut record = Record::new(body).id(id).position(id);
+    let is_from_sink = headers.contains_key("outbox-message-id");
+    let either = |plain, cloud_event| {
+        headers
+            .get(plain)
+            .or_else(|| headers.get(cloud_event))
+            .map(percent_decoded)
+    };
+    // An empty key stops the relay from looking for one in the publisher's headers.
+    if let Some(key) = either("outbox-key", "ce-partitionkey").or(is_from_sink.then(Vec::new)) {
+        record = record.key(key);
+    }
+    if let Some(version) = either("outbox-version", "ce-dataversion") {
+        record = record.version(version);
+    }
+    for (name, value) in headers
+        .iter()
+        .filter(|(name, _)| is_stored(name, overrides))
+    {
+        let value = match name.as_str() {
+            name if is_metadata(name) => percent_decoded(value),
+            _ if !is_from_sink => value.as_bytes().to_vec(),
+            // These have their own encoding.
+            "baggage" | "tracestate" => value.as_bytes().to_vec(),
+            _ => as_published(value),
+        };
+        record = record.header(name.as_str(), value);
+    }
+    record
+}
+
+fn is_metadata(name: &str) -> bool {
+    name.starts_with("outbox-") || name.starts_with("ce-")
+}
+
+fn is_stored(header: &HeaderName, overrides: &BTreeMap<String, bool>) -> bool {
+    let name = header.as_str();
+    if is_login(header) || name == "webhook-signature" {
+        return false;
+    }
+    if let Some(is_stored) = overrides.get(name) {
+        return *is_stored;
+    }
+    let is_transport = is_reserved(header) && !is_metadata(name)
+        || name == "accept"
+        || OF_THE_TRANSPORT
+            .iter()
+            .any(|prefix| name.starts_with(prefix));
+    let is_credential = !matches!(
+        name,
+        "key" | "outbox-key" | "ce-partitionkey" | "idempotency-key"
+    ) && name
+        .split(['-', '_', '.'])
+        .any(|word| OF_A_CREDENTIAL.iter().any(|end| word.ends_with(end)));
+    !is_transport && !is_credential
+}
+
+/// The sink leaves a publisher's printable values unchanged, so decode only a value that its encoding can have produced.
+fn as_published(value: &HeaderValue) -> Vec<u8> {
+    match String::from_utf8(percent_decoded(value)) {
+        Ok(text) if encoded(&text, Encoding::Publisher).as_ref() == Some(value) => {
+            text.into_bytes()
+        }
+        _ => value.as_bytes().to_vec(),
+    }
+}
+
+/// A `%` that is not followed by two hexadecimal digits stays as it is.
+fn percent_decoded(value: &HeaderValue) -> Vec<u8> {
+    let digit = |byte: u8| u8::try_from(char::from(byte).to_digit(16)?).ok();
+    let (mut rest, mut bytes) = (value.as_bytes(), Vec::with_capacity(value.len()));
+    while let [first, tail @ ..] = rest {
+        if let [b'%', high, low, tail @ ..] = rest
+            && let (Some(high), Some(low)) = (digit(*high), digit(*low))
+        {
+            bytes.push(high * 16 + low);
+            rest = tail;
+        } else {
+            bytes.push(*first);
+            rest = tail;
+        }
+    }
+    bytes
+}
