@@ -1,8 +1,10 @@
 //! The configuration file of `outbox relay`. `[forward]` maps topics to destinations, a table such as `[kafka.events]` defines a
-//! destination, and `[relay]` holds the other settings. Errors include their line number.
+//! destination, `[receive.NAME]` defines a source, and `[relay]` holds the other settings. Errors include their
+//! line number.
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
+use outbox::source::UNROUTED;
 use serde::Deserialize;
 use toml::{
     Spanned,
@@ -12,6 +14,7 @@ use toml::{
 use super::{
     destination::{self, Destination},
     patterns::Patterns,
+    source::Sources,
     variables::Variables,
 };
 
@@ -21,6 +24,7 @@ pub(crate) struct Config {
     pub(crate) name: String,
     pub(crate) relay: Settings,
     pub(crate) patterns: Patterns<Target>,
+    pub(crate) sources: Sources,
 }
 
 /// The destination of an entry in `[forward]`.
@@ -150,12 +154,13 @@ impl Config {
     async fn parse(text: &str, variables: &mut Variables) -> Result<Self, Wrong> {
         let mut table = DeTable::parse(text)?;
         variables.put_into(table.get_mut())?;
-        let (mut relay, mut forward) = (Settings::default(), None);
+        let (mut relay, mut forward, mut receive) = (Settings::default(), None, None);
         let mut destinations = BTreeMap::new();
         for (key, value) in table.into_inner() {
             match key.get_ref().as_ref() {
                 "relay" => relay = Settings::deserialize(ValueDeserializer::from(value))?,
                 "forward" => forward = Some(value),
+                "receive" => receive = Some(value),
                 kind if destination::KINDS.contains(&kind) => {
                     let at = value.span();
                     let DeValue::Table(named) = value.into_inner() else {
@@ -175,7 +180,7 @@ impl Config {
                 }
                 other => {
                     let what = format!(
-                        "unknown table `{other}`; expected one of forward, relay, {}",
+                        "unknown table `{other}`; expected one of forward, receive, relay, {}",
                         destination::KINDS.join(", ")
                     );
                     return Err(Wrong::new(key.span(), what));
@@ -186,10 +191,16 @@ impl Config {
             at: None,
             what: "the [forward] table is missing; it maps topics to destinations".to_owned(),
         })?;
+        let patterns = patterns(forward, &destinations)?;
+        let sources = match receive {
+            Some(table) => Sources::parse(table, &patterns).await?,
+            None => Sources::default(),
+        };
         Ok(Self {
             name: relay.name.clone().unwrap_or_else(|| text.to_owned()),
             relay,
-            patterns: patterns(forward, &destinations)?,
+            patterns,
+            sources,
         })
     }
 }
@@ -234,6 +245,12 @@ fn patterns(
                 return Err(Wrong::new(target_at, what));
             }
         };
+        if pattern.get_ref() == UNROUTED && target.is_some() {
+            let what = format!(
+                "{UNROUTED} holds raw records and cannot be forwarded; add their topics to the `topics` of their source"
+            );
+            return Err(Wrong::new(pattern_at, what));
+        }
         let added = patterns.add(pattern.get_ref(), target);
         added.map_err(|what| Wrong::new(pattern_at, what))?;
     }

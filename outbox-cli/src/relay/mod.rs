@@ -1,4 +1,4 @@
-//! `outbox relay`: forwards messages to brokers as configured in a file, for services in any language.
+//! `outbox relay`: forwards messages to brokers and receives messages from them, as configured in a file, for services in any language.
 
 mod config;
 mod destination;
@@ -6,24 +6,25 @@ mod logs;
 mod patterns;
 mod plan;
 mod serve;
+mod source;
 mod status;
 mod variables;
 
 use std::sync::Arc;
 
+use outbox::source::UNROUTED;
 use tokio::net::TcpListener;
 
 use self::{
     config::{Config, Listen},
     patterns::Found,
-    plan::plan,
+    plan::{Scan, plan},
     serve::Server,
     status::Status,
     variables::Variables,
 };
 use crate::{
     args::Relay,
-    commands::topics,
     database::Database,
     failure::Failure,
     file,
@@ -64,6 +65,8 @@ async fn serve(
         }
         tokio::spawn(Arc::clone(&status).serve(listener));
     }
+    #[cfg(feature = "http")]
+    config.sources.webhooks.listen().await?;
     let stop = stopped()?;
     let mut server = Server::new(database, config, status);
     server.start().await?;
@@ -89,10 +92,11 @@ fn stopped() -> Result<impl Future<Output = ()>, Failure> {
     })
 }
 
-/// Prints the destination of each topic that appears in the table or the configuration.
+/// Prints the destination of each topic that appears in the table or the configuration, and then the sources.
 async fn dry_run(database: &Database, config: &Config) -> Result<(), Failure> {
-    let stats = topics::stats(database).await?;
-    let plan = plan(&config.patterns, &config.name, &stats);
+    let scan = Scan::of(database, &config.patterns).await?;
+    let stats = &scan.stats;
+    let plan = plan(&config.patterns, &config.name, &scan);
     let mut rows = Vec::new();
     let mut row = |topic: &str, version: u32, to: String| {
         let mut routes = stats.routes.iter();
@@ -113,6 +117,12 @@ async fn dry_run(database: &Database, config: &Config) -> Result<(), Failure> {
     for route in &stats.routes {
         let taken = plan.taken.iter().find(|taken| taken.topic == route.topic);
         let why = match (config.patterns.of(&route.topic), taken) {
+            _ if route.topic == UNROUTED => {
+                "none: records of topics that their source does not list".to_owned()
+            }
+            _ if scan.received.contains(&route.topic) => {
+                "none: `*` does not match a received topic".to_owned()
+            }
             (_, Some(taken)) => format!("none: relay {} delivers this topic", taken.relay),
             (Found::Stays, _) => "none: set to false in [forward]".to_owned(),
             (Found::Nothing, _) => "none: no entry in [forward] matches".to_owned(),
@@ -124,6 +134,9 @@ async fn dry_run(database: &Database, config: &Config) -> Result<(), Failure> {
         &["TOPIC", "VERSION", "WAITING", "DESTINATION"],
         rows,
     ))?;
+    if !config.sources.is_empty() {
+        print(&format!("\n{}", config.sources.table()))?;
+    }
     match plan.taken.first() {
         Some(taken) => Err(Failure::Usage(taken.to_string())),
         None => Ok(()),

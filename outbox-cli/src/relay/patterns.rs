@@ -56,6 +56,11 @@ impl<T> Patterns<T> {
         targets.all(Option::is_none)
     }
 
+    /// Whether any prefix has a destination.
+    pub(crate) fn has_prefixes(&self) -> bool {
+        self.prefixes.values().any(Option::is_some)
+    }
+
     /// The topics that are forwarded by exact name.
     pub(crate) fn topics(&self) -> impl Iterator<Item = &str> {
         let named = self.exact.iter().filter(|(_, target)| target.is_some());
@@ -82,7 +87,7 @@ impl<T> Patterns<T> {
 }
 
 /// Whether the text is a valid topic name.
-fn is_topic(text: &str) -> bool {
+pub(crate) fn is_topic(text: &str) -> bool {
     let is_allowed =
         |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
     (1..=255).contains(&text.len()) && text.bytes().all(is_allowed)

@@ -2,9 +2,40 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use outbox::{LiveRelay, Stats};
+use outbox::{LiveRelay, Stats, source::UNROUTED};
 
 use super::patterns::{Found, Patterns};
+use crate::{
+    commands::topics,
+    database::{Database, each},
+    failure::Failure,
+};
+
+/// The topics that a scan found in the database.
+pub(crate) struct Scan {
+    pub(crate) stats: Stats,
+    /// Topics that match a prefix entry, but that a source of any service receives into these tables. They are not forwarded, because
+    /// that could send their messages back to where they came from.
+    pub(crate) received: BTreeSet<String>,
+}
+
+impl Scan {
+    pub(crate) async fn of<T>(
+        database: &Database,
+        patterns: &Patterns<T>,
+    ) -> Result<Self, Failure> {
+        let stats = topics::stats(database).await?;
+        let mut received = BTreeSet::new();
+        if patterns.has_prefixes() {
+            // A source registers a topic before it stores a row, so this later query covers every received row in `stats`.
+            received.extend(each!(database, pool => database.outbox.received_topics(pool).await)?);
+            received.retain(|topic| {
+                topic != UNROUTED && matches!(patterns.of(topic), Found::Prefix(..))
+            });
+        }
+        Ok(Self { stats, received })
+    }
+}
 
 /// The topics to forward, and the matching topics that are left to another relay.
 #[derive(Debug, PartialEq, Eq)]
@@ -54,7 +85,8 @@ impl std::fmt::Display for Taken {
 
 /// Builds the plan for the relays called `name`. A topic that a relay with a different name delivers is left to that relay, unless an
 /// entry names the topic exactly.
-pub(crate) fn plan<'c, T>(patterns: &'c Patterns<T>, name: &str, stats: &Stats) -> Plan<'c, T> {
+pub(crate) fn plan<'c, T>(patterns: &'c Patterns<T>, name: &str, scan: &Scan) -> Plan<'c, T> {
+    let Scan { stats, received } = scan;
     let others = stats.relays.iter().filter(|relay| !relay.is_named(name));
     let others: Vec<&LiveRelay> = others.collect();
     let found = stats
@@ -71,6 +103,7 @@ pub(crate) fn plan<'c, T>(patterns: &'c Patterns<T>, name: &str, stats: &Stats) 
     for (topic, version, is_ordered, has_tenants) in routes {
         let (line, is_named) = match patterns.of(topic) {
             Found::Exact(line) => (line, true),
+            Found::Prefix(..) if topic == UNROUTED || received.contains(topic) => continue,
             Found::Prefix(pattern, line) => {
                 let delivers = |relay: &&&LiveRelay| relay.routes.iter().any(|(of, _)| of == topic);
                 if let Some(relay) = others.iter().find(delivers) {

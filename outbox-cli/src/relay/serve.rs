@@ -8,18 +8,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use outbox::{Forwards, Relay, RelayHandle, Retention, Stats};
+use outbox::{Forwards, Relay, RelayHandle, Retention, Stats, source::UNROUTED};
 use tokio::task::JoinSet;
 
 use super::{
     config::{Config, Target, Time},
     destination::Destination,
     patterns::Found,
-    plan::{Plan, plan},
+    plan::{Plan, Scan, plan},
     status::Status,
 };
 use crate::{
-    commands::topics,
     database::{Database, Pool, each},
     failure::Failure,
 };
@@ -55,6 +54,8 @@ pub(crate) struct Server<'c> {
     ending: JoinSet<()>,
     /// Topics that another relay delivers. They stay excluded even while that relay is absent, such as during a deploy.
     left: BTreeSet<String>,
+    /// Topics that match a prefix, but that a source receives.
+    received: BTreeSet<String>,
     /// Topics that match no entry and that no relay delivers. Each is logged once.
     nobodys: BTreeSet<String>,
 }
@@ -68,6 +69,7 @@ impl<'c> Server<'c> {
             current: None,
             ending: JoinSet::new(),
             left: BTreeSet::new(),
+            received: BTreeSet::new(),
             nobodys: BTreeSet::new(),
         }
     }
@@ -75,10 +77,7 @@ impl<'c> Server<'c> {
     /// Starts forwarding the topics that are in the table. A conflict with another relay is an error here, but only a warning once the
     /// relay is running.
     pub(crate) async fn start(&mut self) -> Result<(), Failure> {
-        let stats = topics::stats(self.database).await?;
-        self.status.counted(&stats);
-        self.warn_of_left(&stats);
-        let plan = self.plan(&stats);
+        let plan = self.scan().await?;
         if let Some(taken) = plan.taken.first() {
             return Err(Failure::Usage(taken.to_string()));
         }
@@ -112,10 +111,7 @@ impl<'c> Server<'c> {
 
     /// Scans for new topics.
     async fn look(&mut self) -> Result<(), Failure> {
-        let stats = topics::stats(self.database).await?;
-        self.status.counted(&stats);
-        self.warn_of_left(&stats);
-        let plan = self.plan(&stats);
+        let plan = self.scan().await?;
         for taken in &plan.taken {
             if self.left.insert(taken.topic.clone()) {
                 tracing::warn!("{taken}");
@@ -128,18 +124,34 @@ impl<'c> Server<'c> {
     fn warn_of_left(&mut self, stats: &Stats) {
         for route in stats.routes.iter().filter(|route| route.unrouted) {
             let found = self.config.patterns.of(&route.topic);
-            if matches!(found, Found::Nothing) && self.nobodys.insert(route.topic.clone()) {
+            if route.topic == UNROUTED {
+                if !self.config.sources.is_empty() && self.nobodys.insert(route.topic.clone()) {
+                    tracing::warn!(
+                        "records are waiting under {UNROUTED}; add their topics to `topics` or `ignore` of their source"
+                    );
+                }
+            } else if matches!(found, Found::Nothing) && self.nobodys.insert(route.topic.clone()) {
                 tracing::warn!(topic = ?route.topic, "messages are pending, but no entry in [forward] matches their topic");
             }
         }
     }
 
-    fn plan(&self, stats: &Stats) -> Plan<'c, Target> {
-        let mut plan = plan(&self.config.patterns, &self.config.name, stats);
+    async fn scan(&mut self) -> Result<Plan<'c, Target>, Failure> {
+        let scan = Scan::of(self.database, &self.config.patterns).await?;
+        self.status.counted(&scan.stats);
+        self.warn_of_left(&scan.stats);
+        for topic in scan.received.difference(&self.received) {
+            tracing::info!(
+                topic,
+                "a `*` pattern does not forward a received topic; to forward the topic, name it in [forward]"
+            );
+        }
+        let mut plan = plan(&self.config.patterns, &self.config.name, &scan);
+        self.received = scan.received;
         let left = &self.left;
         plan.forwards
             .retain(|topic, forward| forward.is_named || !left.contains(topic));
-        plan
+        Ok(plan)
     }
 
     /// Starts a new relay if the plan changes the forwarded topics. Topics that are already forwarded are kept even if they have no
@@ -148,6 +160,7 @@ impl<'c> Server<'c> {
         let before = self.current.as_ref().map(|(_, topics)| topics);
         let mut topics = before.cloned().unwrap_or_default();
         topics.retain(|topic, _| !self.left.contains(topic) || plan.forwards.contains_key(topic));
+        topics.retain(|topic, _| !self.received.contains(topic));
         for (topic, forward) in &plan.forwards {
             if !forward.is_named {
                 // A prefix matches many topics, and a missing destination for one of them must not stop the others.
@@ -158,7 +171,15 @@ impl<'c> Server<'c> {
             served.is_ordered |= forward.is_ordered || forward.line.is_ordered;
             served.has_tenants |= forward.has_tenants;
         }
-        if topics.is_empty() || before == Some(&topics) {
+        if topics.is_empty() {
+            // If a relay is running, its last topic has just been excluded.
+            self.status.runs(None);
+            if let Some((before, _)) = self.current.take() {
+                self.ending.spawn(end(before));
+            }
+            return Ok(());
+        }
+        if before == Some(&topics) {
             return Ok(());
         }
         let relay = self.relay(&topics).await?;
@@ -172,7 +193,7 @@ impl<'c> Server<'c> {
                 tracing::info!(topic, ?versions, in_order = is_ordered, "forwarding");
             }
         }
-        self.status.runs(relay.clone());
+        self.status.runs(Some(relay.clone()));
         if let Some((before, _)) = self.current.replace((relay.spawn(), topics)) {
             self.ending.spawn(end(before));
         }
@@ -202,6 +223,7 @@ impl<'c> Server<'c> {
             .outbox(&database.outbox)
             .name(&self.config.name)
             .error_text(self.status.hider());
+        builder = self.config.sources.add_to(builder);
         for (topic, _) in topics.iter().filter(|(_, served)| served.has_tenants) {
             builder = builder.tenants(topic);
         }

@@ -22,7 +22,7 @@ const BUCKETS: [f64; 10] = [0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0, 60.0, 600.0
 pub(crate) struct Status {
     metrics: PrometheusHandle,
     secrets: Arc<Variables>,
-    /// `None` until there is a topic to forward.
+    /// `None` while there is no topic to forward.
     relay: Mutex<Option<Relay<Forwards<Destination>>>>,
     /// The topics and versions that had rows at the last scan.
     counted: Mutex<BTreeSet<(String, String)>>,
@@ -52,8 +52,8 @@ impl Status {
     }
 
     /// Sets the relay whose health is reported.
-    pub(crate) fn runs(&self, relay: Relay<Forwards<Destination>>) {
-        *locked(&self.relay) = Some(relay);
+    pub(crate) fn runs(&self, relay: Option<Relay<Forwards<Destination>>>) {
+        *locked(&self.relay) = relay;
     }
 
     /// Records the result of a scan for new topics.
@@ -106,9 +106,9 @@ impl Status {
 
     /// Returns 503 only if the relay has stopped. A relay whose broker is unavailable keeps retrying, and needs no restart.
     fn health(&self) -> impl IntoResponse + use<> {
-        let (health, failing) = match &*locked(&self.relay) {
-            Some(relay) => (relay.health(), relay.failing()),
-            None => (Health::Live, Vec::new()),
+        let (health, failing, sources) = match &*locked(&self.relay) {
+            Some(relay) => (relay.health(), relay.failing(), relay.sources()),
+            None => (Health::Live, Vec::new(), Vec::new()),
         };
         if health == Health::Stopped {
             let stopped = json!({"status": "stopped"});
@@ -142,6 +142,14 @@ impl Status {
         let mut health = json!({"status": status, "troubles": troubles});
         if !failing.is_empty() {
             health["failing"] = json!(failing);
+        }
+        for source in sources {
+            health["sources"][source.name] = json!({
+                "state": source.state.to_string(),
+                "lag": source.lag,
+                "backlog": source.backlog,
+                "stuck": source.stuck,
+            });
         }
         (StatusCode::OK, Json(health))
     }

@@ -23,6 +23,8 @@ mod relay_brokers;
 #[cfg(feature = "brokers")]
 mod relay_config;
 #[cfg(feature = "brokers")]
+mod relay_receiving;
+#[cfg(feature = "brokers")]
 mod relay_webhooks;
 mod show;
 mod story;

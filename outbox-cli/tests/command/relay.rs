@@ -45,7 +45,7 @@ pub(crate) struct Running {
 }
 
 /// The topic and payload of each request that a web server received.
-type Received = Arc<Mutex<Vec<(String, String)>>>;
+pub(crate) type Received = Arc<Mutex<Vec<(String, String)>>>;
 
 pub(crate) fn config(text: &str) -> tempfile::NamedTempFile {
     let mut file = tempfile::NamedTempFile::new().expect("a file");
@@ -71,7 +71,7 @@ impl Running {
     }
 
     /// Fetches a page from the relay. Returns an empty string while the relay is not listening.
-    async fn page(&self, path: &str) -> String {
+    pub(crate) async fn page(&self, path: &str) -> String {
         let mut answer = String::new();
         if let Ok(mut server) = TcpStream::connect(("127.0.0.1", self.port)).await {
             let request = format!("GET {path} HTTP/1.0\r\n\r\n");
@@ -91,7 +91,7 @@ impl Running {
     }
 
     /// Waits for the relay to exit with this code, and returns its log.
-    async fn ended(&mut self, code: i32) -> String {
+    pub(crate) async fn ended(&mut self, code: i32) -> String {
         let status = within(LONG, self.process.wait()).await.expect("ends");
         let mut log = String::new();
         let mut stderr = self.process.stderr.take().expect("a pipe");
@@ -102,7 +102,7 @@ impl Running {
 }
 
 /// Starts a web server that accepts every request. Returns the configuration of a destination `http.hooks`, and the requests received.
-async fn hooks() -> (String, Received) {
+pub(crate) async fn hooks() -> (String, Received) {
     let received = Received::default();
     let seen = Arc::clone(&received);
     let pages = axum::Router::new().fallback(async move |headers: HeaderMap, body: Bytes| {
@@ -120,7 +120,7 @@ async fn hooks() -> (String, Received) {
     (config, received)
 }
 
-fn topics(received: &Received) -> Vec<String> {
+pub(crate) fn topics(received: &Received) -> Vec<String> {
     let received = received.lock().expect("not poisoned");
     let mut topics: Vec<_> = received.iter().map(|(topic, _)| topic.clone()).collect();
     topics.sort();

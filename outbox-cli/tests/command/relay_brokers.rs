@@ -36,37 +36,9 @@ async fn messages_from_python_reach_kafka_and_sqs() {
     assert!(published.expect("Python runs").success());
 
     let (kafka, queues) = (free_port(), free_port());
-    let url = format!("tcp://127.0.0.1:{kafka}");
-    let program = std::env::var("OUTBOX_TEST_TANSU").expect("run this by scripts/test");
-    let _kafka = Process::start(
-        Command::new(program)
-            .args(["broker", "--storage-engine", "memory://tansu/"])
-            .args(["--listener-url", &url, "--advertised-listener-url", &url]),
-    );
-    let _queues = aws(queues);
+    let _servers = [tansu(kafka), aws(queues)];
     let endpoint = format!("http://127.0.0.1:{queues}");
-    let client = aws_sdk_sqs::Client::from_conf(
-        aws_sdk_sqs::Config::builder()
-            .behavior_version(BehaviorVersion::latest())
-            .region(Region::new("eu-central-1"))
-            .credentials_provider(Credentials::new("test", "test", None, None, "static"))
-            .endpoint_url(&endpoint)
-            .http_client(aws_smithy_http_client::Builder::new().build_http())
-            .build(),
-    );
-    let made = eventually(
-        LONG,
-        || async {
-            client
-                .create_queue()
-                .queue_name("invoices-sent")
-                .send()
-                .await
-                .ok()
-        },
-        Option::is_some,
-    );
-    let queue = made.await.and_then(|made| made.queue_url).expect("a URL");
+    let (client, queue) = create_queue(&endpoint, "invoices-sent").await;
 
     let text = format!(
         r#"
@@ -85,15 +57,7 @@ async fn messages_from_python_reach_kafka_and_sqs() {
         endpoint = "{endpoint}"
         "#
     );
-    let relay = Running::with(&text, |args| {
-        let mut command = command(&db, args);
-        // Keep the AWS client from looking for credentials anywhere else.
-        command
-            .env("AWS_ACCESS_KEY_ID", "test")
-            .env("AWS_SECRET_ACCESS_KEY", "test")
-            .env("AWS_EC2_METADATA_DISABLED", "true");
-        command
-    });
+    let relay = Running::with(&text, |args| with_aws(&db, args));
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
 
     let received = client
@@ -203,4 +167,46 @@ fn record(port: u16, topic: &str) -> (String, String) {
     let text = |bytes: Option<&[u8]>| String::from_utf8(bytes.unwrap_or_default().to_vec());
     let (key, payload) = (text(record.key()), text(record.payload()));
     (key.expect("a text"), payload.expect("a text"))
+}
+
+/// Starts a broker with Kafka's protocol.
+pub(crate) fn tansu(port: u16) -> Process {
+    let url = format!("tcp://127.0.0.1:{port}");
+    let program = std::env::var("OUTBOX_TEST_TANSU").expect("run this by scripts/test");
+    Process::start(
+        Command::new(program)
+            .args(["broker", "--storage-engine", "memory://tansu/"])
+            .args(["--listener-url", &url, "--advertised-listener-url", &url]),
+    )
+}
+
+/// Creates an SQS queue, and returns a client and the queue's URL.
+pub(crate) async fn create_queue(endpoint: &str, name: &str) -> (aws_sdk_sqs::Client, String) {
+    let client = aws_sdk_sqs::Client::from_conf(
+        aws_sdk_sqs::Config::builder()
+            .behavior_version(BehaviorVersion::latest())
+            .region(Region::new("eu-central-1"))
+            .credentials_provider(Credentials::new("test", "test", None, None, "static"))
+            .endpoint_url(endpoint)
+            .http_client(aws_smithy_http_client::Builder::new().build_http())
+            .build(),
+    );
+    let made = eventually(
+        LONG,
+        || async { client.create_queue().queue_name(name).send().await.ok() },
+        Option::is_some,
+    );
+    let queue = made.await.and_then(|made| made.queue_url).expect("a URL");
+    (client, queue)
+}
+
+/// The command, with static AWS credentials.
+pub(crate) fn with_aws(db: &Db, args: &[&str]) -> tokio::process::Command {
+    let mut command = command(db, args);
+    // Keep the AWS client from looking for credentials anywhere else.
+    command
+        .env("AWS_ACCESS_KEY_ID", "test")
+        .env("AWS_SECRET_ACCESS_KEY", "test")
+        .env("AWS_EC2_METADATA_DISABLED", "true");
+    command
 }

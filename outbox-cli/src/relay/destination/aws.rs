@@ -47,18 +47,28 @@ impl Topic {
 
 impl Queue {
     pub(super) async fn open(self) -> Result<Box<dyn AnySink>, String> {
-        // https://sqs.REGION.amazonaws.com/ACCOUNT/NAME
-        let is_aws = self.url.0.starts_with("https://sqs.");
-        let found = part(&self.url.0, '.', 1).filter(|_| is_aws);
-        let region = self.region.or(found);
-        let region = region.or_else(environment);
-        let region = region.ok_or("`url` contains no region; set `region`")?;
-        // For a queue outside AWS, the endpoint is the origin of the queue's URL.
-        let own = (!self.url.0.contains(".amazonaws.com")).then(|| origin(&self.url.0));
-        let config = config(region, self.endpoint.or(own)).await;
+        let client = sqs_client(&self.url.0, self.region, self.endpoint).await?;
         let url = named(self.url, self.dots);
-        Ok(Box::new(Sqs::new(aws_sdk_sqs::Client::new(&config), url)))
+        Ok(Box::new(Sqs::new(client, url)))
     }
+}
+
+/// Creates a client for the queue at this URL.
+pub(crate) async fn sqs_client(
+    url: &str,
+    region: Option<String>,
+    endpoint: Option<String>,
+) -> Result<aws_sdk_sqs::Client, String> {
+    // https://sqs.REGION.amazonaws.com/ACCOUNT/NAME
+    let is_aws = url.starts_with("https://sqs.");
+    let found = part(url, '.', 1).filter(|_| is_aws);
+    let region = region.or(found);
+    let region = region.or_else(environment);
+    let region = region.ok_or("`url` contains no region; set `region`")?;
+    // For a queue outside AWS, the endpoint is the origin of the queue's URL.
+    let own = (!url.contains(".amazonaws.com")).then(|| origin(url));
+    let config = config(region, endpoint.or(own)).await;
+    Ok(aws_sdk_sqs::Client::new(&config))
 }
 
 /// The scheme, host and port of a URL, such as `https://queues.example:9324`.

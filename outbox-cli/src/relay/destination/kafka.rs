@@ -1,6 +1,6 @@
 //! `[kafka.NAME]`.
 
-use outbox_kafka::Kafka;
+use outbox_kafka::{InvalidConfig, Kafka};
 use rdkafka::ClientConfig;
 use serde::Deserialize;
 
@@ -19,20 +19,7 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn open(self) -> Result<Box<dyn AnySink>, String> {
-        let mut config = ClientConfig::new();
-        set(&mut config, "", self.config)?;
-        if config.get("bootstrap.servers").is_none() {
-            return Err("`config.bootstrap.servers` is missing".to_owned());
-        }
-        let wants_tls = ["security.protocol", "sasl.mechanism", "sasl.mechanisms"]
-            .into_iter()
-            .any(|name| config.get(name).is_some());
-        let mut kafka = Kafka::new(config).map_err(|error| match wants_tls {
-            true if !cfg!(feature = "kafka-ssl") => format!(
-                "{error}; for TLS and SASL, reinstall the command with `--features kafka-ssl`"
-            ),
-            _ => error.to_string(),
-        })?;
+        let mut kafka = with_config(self.config, Kafka::new)?;
         if let Some(topic) = self.topic {
             kafka = kafka.topic(move |of| topic.of(of));
         }
@@ -41,6 +28,27 @@ impl Settings {
         }
         Ok(Box::new(kafka))
     }
+}
+
+/// Creates a sink or a source from the table `config`.
+pub(crate) fn with_config<T>(
+    table: toml::Table,
+    new: impl FnOnce(ClientConfig) -> Result<T, InvalidConfig>,
+) -> Result<T, String> {
+    let mut config = ClientConfig::new();
+    set(&mut config, "", table)?;
+    if config.get("bootstrap.servers").is_none() {
+        return Err("`config.bootstrap.servers` is missing".to_owned());
+    }
+    let wants_tls = ["security.protocol", "sasl.mechanism", "sasl.mechanisms"]
+        .into_iter()
+        .any(|name| config.get(name).is_some());
+    new(config).map_err(|error| match wants_tls {
+        true if !cfg!(feature = "kafka-ssl") => {
+            format!("{error}; for TLS and SASL, reinstall the command with `--features kafka-ssl`")
+        }
+        _ => error.to_string(),
+    })
 }
 
 fn set(config: &mut ClientConfig, before: &str, table: toml::Table) -> Result<(), String> {

@@ -1,17 +1,17 @@
 //! The destinations that a configuration can define, with one module for each kind.
 
 #[cfg(feature = "sns")]
-mod aws;
+pub(super) mod aws;
 #[cfg(feature = "http")]
 mod http;
 #[cfg(feature = "kafka")]
-mod kafka;
+pub(super) mod kafka;
 #[cfg(feature = "nats")]
-mod nats;
+pub(super) mod nats;
 #[cfg(feature = "rabbitmq")]
-mod rabbitmq;
+pub(super) mod rabbitmq;
 #[cfg(feature = "redis")]
-mod redis;
+pub(super) mod redis;
 #[cfg(any(
     feature = "kafka",
     feature = "nats",
@@ -19,7 +19,7 @@ mod redis;
     feature = "redis",
     feature = "sns"
 ))]
-mod template;
+pub(super) mod template;
 
 use std::{
     collections::HashSet,
@@ -103,12 +103,7 @@ pub(crate) async fn open(
                 .open()
                 .await
         }
-        _ => {
-            let feature = if kind == "sqs" { "sns" } else { kind };
-            Err(format!(
-                "this build does not support {kind}; reinstall the command with `--features {feature}`"
-            ))
-        }
+        _ => Err(unsupported(kind)),
     };
     Ok(Destination(Arc::new(Inner {
         name: name.to_owned(),
@@ -117,7 +112,18 @@ pub(crate) async fn open(
     })))
 }
 
+/// The error for a kind of destination or source whose feature is not enabled.
+pub(super) fn unsupported(kind: &str) -> String {
+    let feature = if kind == "sqs" { "sns" } else { kind };
+    format!("this build does not support {kind}; reinstall the command with `--features {feature}`")
+}
+
 impl Destination {
+    /// One of [`KINDS`].
+    pub(crate) fn kind(&self) -> &str {
+        self.0.name.split('.').next().unwrap_or_default()
+    }
+
     /// Skips the startup check for this topic. If its destination is missing, its messages wait and `/health` reports why.
     pub(crate) fn trust(&self, topic: &str) {
         self.checked().insert(topic.to_owned());

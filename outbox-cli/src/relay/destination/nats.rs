@@ -1,6 +1,6 @@
 //! `[nats.NAME]`.
 
-use async_nats::ConnectOptions;
+use async_nats::{Client, ConnectOptions};
 use outbox_nats::Nats;
 use serde::Deserialize;
 
@@ -23,6 +23,37 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) async fn open(self) -> Result<Box<dyn AnySink>, String> {
+        let connection = Connection {
+            url: self.url,
+            user: self.user,
+            password: self.password,
+            token: self.token,
+            credentials_file: self.credentials_file,
+        };
+        let mut nats = Nats::new(connection.client().await?);
+        if let Some(subject) = self.subject {
+            nats = nats.subject(move |topic| subject.of(topic));
+        }
+        if let Some(check) = self.check_stream {
+            nats = nats.check_stream(check);
+        }
+        Ok(Box::new(nats))
+    }
+}
+
+/// The settings that destinations and sources share. They repeat the fields, because serde cannot report unknown fields together with
+/// `flatten`.
+pub(crate) struct Connection {
+    pub(crate) url: String,
+    pub(crate) user: Option<String>,
+    pub(crate) password: Option<String>,
+    pub(crate) token: Option<String>,
+    pub(crate) credentials_file: Option<String>,
+}
+
+impl Connection {
+    /// Creates a client, which connects in the background.
+    pub(crate) async fn client(self) -> Result<Client, String> {
         let mut options = ConnectOptions::new()
             .name("outbox relay")
             .retry_on_initial_connect()
@@ -43,16 +74,8 @@ impl Settings {
         let servers: Vec<_> = self.url.split(',').map(str::trim).collect();
         let client = options.connect(servers).await;
         // Drop the client's error: it may quote the URL, which may contain a password.
-        let client = client.map_err(|_| {
+        client.map_err(|_| {
             "`url` is invalid; expected an address such as \"nats://nats.example:4222\"".to_owned()
-        })?;
-        let mut nats = Nats::new(client);
-        if let Some(subject) = self.subject {
-            nats = nats.subject(move |topic| subject.of(topic));
-        }
-        if let Some(check) = self.check_stream {
-            nats = nats.check_stream(check);
-        }
-        Ok(Box::new(nats))
+        })
     }
 }

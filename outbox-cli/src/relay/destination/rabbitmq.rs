@@ -17,12 +17,7 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn open(self) -> Result<Box<dyn AnySink>, String> {
-        if !["amqp://", "amqps://"]
-            .iter()
-            .any(|scheme| self.url.starts_with(scheme))
-        {
-            return Err("`url` must start with amqp:// or amqps://".to_owned());
-        }
+        check_url(&self.url)?;
         let mut rabbitmq = RabbitMq::new(self.url);
         if let Some(exchange) = self.exchange {
             rabbitmq = rabbitmq.exchange(exchange);
@@ -35,4 +30,14 @@ impl Settings {
         }
         Ok(Box::new(rabbitmq))
     }
+}
+
+pub(crate) fn check_url(url: &str) -> Result<(), String> {
+    if !["amqp://", "amqps://"]
+        .iter()
+        .any(|scheme| url.starts_with(scheme))
+    {
+        return Err("`url` must start with amqp:// or amqps://".to_owned());
+    }
+    Ok(())
 }

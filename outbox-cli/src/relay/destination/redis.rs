@@ -19,12 +19,7 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn open(self) -> Result<Box<dyn AnySink>, String> {
-        // Drop the client's error: it may quote the URL, which may contain a password.
-        let client = redis::Client::open(self.url).map_err(|_| {
-            "`url` is invalid; expected an address such as \"redis://redis.example:6379\""
-                .to_owned()
-        })?;
-        let mut redis = Redis::new(client).allow_eviction(self.allow_eviction);
+        let mut redis = Redis::new(client(self.url)?).allow_eviction(self.allow_eviction);
         if let Some(stream) = self.stream {
             redis = redis.stream(move |topic| stream.of(topic));
         }
@@ -33,4 +28,11 @@ impl Settings {
         }
         Ok(Box::new(redis))
     }
+}
+
+pub(crate) fn client(url: String) -> Result<redis::Client, String> {
+    // Drop the client's error: it may quote the URL, which may contain a password.
+    redis::Client::open(url).map_err(|_| {
+        "`url` is invalid; expected an address such as \"redis://redis.example:6379\"".to_owned()
+    })
 }

@@ -5,7 +5,7 @@ use serde::Deserialize;
 /// A string in which `{topic}` is replaced with the topic.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(try_from = "String")]
-pub(super) struct Template(pub(super) String);
+pub(crate) struct Template(pub(super) String);
 
 impl TryFrom<String> for Template {
     type Error = String;
@@ -19,7 +19,7 @@ impl TryFrom<String> for Template {
 }
 
 impl Template {
-    pub(super) fn of(&self, topic: &str) -> String {
+    pub(crate) fn of(&self, topic: &str) -> String {
         self.0.replace("{topic}", topic)
     }
 }

@@ -1,0 +1,148 @@
+//! The settings that sources of all kinds have.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use outbox::source::{Location, Options};
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::relay::{
+    config::{Target, Time, Wrong},
+    patterns::{Found, Patterns, is_topic},
+};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Common {
+    topics: Spanned<Vec<Spanned<String>>>,
+    /// Whether the topics may be forwarded to the kind of broker that they came from.
+    #[serde(default)]
+    forward_back: bool,
+    id_from: Option<Place>,
+    topic_from: Option<Place>,
+    key_from: Option<Place>,
+    version_from: Option<Place>,
+    /// The topic of all records.
+    fixed_topic: Option<Spanned<String>>,
+    #[serde(default)]
+    rename: BTreeMap<String, String>,
+    #[serde(default)]
+    ignore: Vec<String>,
+    #[serde(default)]
+    connect_json: bool,
+    max_backlog: Option<u64>,
+    max_stuck: Option<u64>,
+    remember: Option<Time>,
+}
+
+/// A [`Location`] as it is written in the file.
+#[derive(Deserialize)]
+#[serde(try_from = "toml::Value")]
+struct Place(Location);
+
+impl TryFrom<toml::Value> for Place {
+    type Error = &'static str;
+
+    fn try_from(value: toml::Value) -> Result<Self, &'static str> {
+        let table = value.as_table().filter(|table| table.len() == 1);
+        let text = |name: &str| table?.get(name)?.as_str();
+        let location = match value.as_str() {
+            Some("key") => Some(Location::Key),
+            Some("channel") => Some(Location::Channel),
+            Some("position") => Some(Location::Position),
+            _ => text("header")
+                .map(Location::header)
+                .or_else(|| text("field").map(Location::field)),
+        };
+        let expected = r#"expected { header = "NAME" }, { field = "/POINTER" }, "key", "channel" or "position""#;
+        location.map(Self).ok_or(expected)
+    }
+}
+
+impl Common {
+    /// Returns the topics, sorted, after checking that each has a destination that a source of this kind may use.
+    pub(super) fn topics(
+        &self,
+        kind: &str,
+        patterns: &Patterns<Target>,
+    ) -> Result<Vec<String>, Wrong> {
+        let mut topics = BTreeSet::new();
+        for topic in self.topics.get_ref() {
+            let checked = self.check(topic.get_ref(), kind, patterns);
+            checked.map_err(|what| Wrong::new(topic.span(), what))?;
+            topics.insert(topic.get_ref().clone());
+        }
+        if topics.is_empty() {
+            let what = "`topics` is empty; list the topics to receive";
+            return Err(Wrong::new(self.topics.span(), what));
+        }
+        if let Some(fixed) = &self.fixed_topic
+            && topics.iter().any(|topic| topic != fixed.get_ref())
+        {
+            let what =
+                "all records get the `fixed_topic`, so `topics` must list that topic and no other";
+            return Err(Wrong::new(fixed.span(), what));
+        }
+        Ok(topics.into_iter().collect())
+    }
+
+    fn check(&self, topic: &str, kind: &str, patterns: &Patterns<Target>) -> Result<(), String> {
+        if !is_topic(topic) {
+            return Err(format!(
+                "{topic:?} is not a valid topic to receive; use lowercase ASCII letters, digits, `-`, `_` and `.`, and no `*`"
+            ));
+        }
+        let Found::Exact(Target { to, .. }) = patterns.of(topic) else {
+            return Err(format!(
+                "the received topic {topic} needs its own entry with a destination in [forward]; `*` does not match a received topic"
+            ));
+        };
+        let may_loop = match kind {
+            "http" => false,
+            "sqs" => matches!(to.kind(), "sns" | "sqs"),
+            _ => to.kind() == kind,
+        };
+        if may_loop && !self.forward_back {
+            return Err(format!(
+                "{topic} is received from {kind} and forwarded to {to}, which could create a loop; if the source does not read from \
+                 that destination, set `forward_back = true` for the source"
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn options(self, name: &str) -> Options {
+        let mut options = Options::new(name).connect_json(self.connect_json);
+        if let Some(Place(location)) = self.id_from {
+            options = options.id_from(location);
+        }
+        if let Some(Place(location)) = self.topic_from {
+            options = options.topic_from(location);
+        }
+        if let Some(Place(location)) = self.key_from {
+            options = options.key_from(location);
+        }
+        if let Some(Place(location)) = self.version_from {
+            options = options.version_from(location);
+        }
+        if let Some(topic) = self.fixed_topic {
+            options = options.topic(topic.into_inner());
+        }
+        for (theirs, topic) in self.rename {
+            options = options.rename(theirs, topic);
+        }
+        for topic in self.ignore {
+            options = options.ignore(topic);
+        }
+        if let Some(messages) = self.max_backlog {
+            options = options.max_backlog(messages);
+        }
+        if let Some(messages) = self.max_stuck {
+            options = options.max_stuck(messages);
+        }
+        if let Some(Time(duration)) = self.remember {
+            options = options.remember(duration);
+        }
+        options
+    }
+}

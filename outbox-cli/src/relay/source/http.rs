@@ -1,0 +1,109 @@
+//! `[receive.NAME.http]`, and the servers that accept the webhooks.
+
+use std::{collections::BTreeMap, net::SocketAddr};
+
+use axum::Router;
+use outbox::source::Options;
+use outbox_http::WebhookSource;
+use serde::Deserialize;
+use tokio::net::TcpListener;
+
+use super::AnySource;
+use crate::{failure::Failure, relay::config::Time};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Settings {
+    listen: String,
+    /// Defaults to `/` followed by the source's name.
+    path: Option<String>,
+    /// A request must be signed with one of these secrets.
+    secrets: Vec<String>,
+    tolerance: Option<Time>,
+    max_body: Option<usize>,
+    body_timeout: Option<Time>,
+    #[serde(default)]
+    drop_headers: Vec<String>,
+    #[serde(default)]
+    keep_headers: Vec<String>,
+}
+
+/// The webhook sources, by address and path. They do not share the server of `/health` and `/metrics`, which senders must not reach.
+#[derive(Default)]
+pub(crate) struct Webhooks(BTreeMap<SocketAddr, BTreeMap<String, WebhookSource>>);
+
+impl Settings {
+    pub(super) fn open(
+        self,
+        options: Options,
+        topics: &[String],
+        webhooks: &mut Webhooks,
+    ) -> Result<Box<dyn AnySource>, String> {
+        let Ok(address) = self.listen.parse() else {
+            return Err(
+                "`listen` must be an IP address and a port, such as \"127.0.0.1:8080\"".to_owned(),
+            );
+        };
+        let path = self.path.unwrap_or_else(|| format!("/{}", options.name()));
+        // axum treats some other characters as placeholders, or panics.
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte);
+        if !path.starts_with('/') || !path.bytes().all(is_plain) {
+            return Err("`path` must start with `/`, followed by ASCII letters, digits, `/`, `-`, `_` and `.`".to_owned());
+        }
+        if self.secrets.is_empty() {
+            return Err("`secrets` is empty; only signed webhooks are accepted".to_owned());
+        }
+        let mut source = WebhookSource::builder(options);
+        for secret in self.secrets {
+            source = source.secret(secret, topics);
+        }
+        if let Some(Time(tolerance)) = self.tolerance {
+            source = source.tolerance(tolerance);
+        }
+        if let Some(bytes) = self.max_body {
+            source = source.max_body(bytes);
+        }
+        if let Some(Time(timeout)) = self.body_timeout {
+            source = source.body_timeout(timeout);
+        }
+        for name in &self.keep_headers {
+            source = source.keep_header(name);
+        }
+        for name in &self.drop_headers {
+            source = source.drop_header(name);
+        }
+        let source = source.build().map_err(|error| error.to_string())?;
+        let paths = webhooks.0.entry(address).or_default();
+        if paths.insert(path, source.clone()).is_some() {
+            return Err(
+                "another source has the same `listen` and `path`; change one of them".to_owned(),
+            );
+        }
+        Ok(Box::new(source))
+    }
+}
+
+impl Webhooks {
+    /// Starts a server on each address. The servers keep running when a relay is replaced.
+    pub(crate) async fn listen(&self) -> Result<(), Failure> {
+        for (address, paths) in &self.0 {
+            let listener = TcpListener::bind(address).await.map_err(|error| {
+                Failure::Failed(format!(
+                    "cannot receive webhooks at {address}: {error}; set `http.listen` to another address"
+                ))
+            })?;
+            let address = listener.local_addr()?;
+            let mut routes = Router::new();
+            for (path, source) in paths {
+                tracing::info!("receiving webhooks: http://{address}{path}");
+                routes = routes.route(path, source.route());
+            }
+            tokio::spawn(async {
+                if let Err(error) = axum::serve(listener, routes).await {
+                    tracing::error!("the webhook server failed: {error}");
+                }
+            });
+        }
+        Ok(())
+    }
+}

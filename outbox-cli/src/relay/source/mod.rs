@@ -1,0 +1,173 @@
+//! The sources that a configuration can define. A table `[receive.NAME]` has the settings that all sources share, and one subtable that
+//! is named after the kind of source.
+
+mod common;
+#[cfg(feature = "http")]
+mod http;
+#[cfg(feature = "kafka")]
+mod kafka;
+#[cfg(feature = "nats")]
+mod nats;
+#[cfg(feature = "rabbitmq")]
+mod rabbitmq;
+#[cfg(feature = "redis")]
+mod redis;
+#[cfg(feature = "sns")]
+mod sqs;
+
+use outbox::{
+    Forwards, RelayBuilder,
+    relay::HasState,
+    source::{Options, Source},
+};
+use toml::{Spanned, de::DeValue};
+
+use self::common::Common;
+use super::{
+    config::{Target, Wrong, settings},
+    destination::{Destination, unsupported},
+    patterns::Patterns,
+};
+use crate::show::table;
+
+/// All kinds of source, including those that this build does not support.
+const KINDS: [&str; 6] = ["http", "kafka", "nats", "rabbitmq", "redis", "sqs"];
+
+const UNNAMED: &str = "give the source a name: [receive.NAME]";
+
+type Builder = RelayBuilder<Forwards<Destination>, HasState<Forwards<Destination>>>;
+
+/// The table `[receive]`.
+#[derive(Default)]
+pub(crate) struct Sources {
+    entries: Vec<Entry>,
+    #[cfg(feature = "http")]
+    pub(crate) webhooks: http::Webhooks,
+}
+
+struct Entry {
+    name: String,
+    kind: &'static str,
+    topics: Vec<String>,
+    source: Box<dyn AnySource>,
+}
+
+/// A type-erased [`Source`].
+trait AnySource: Send + Sync {
+    fn add_to(&self, builder: Builder, topics: &[String]) -> Builder;
+}
+
+impl<S: Source> AnySource for S {
+    fn add_to(&self, builder: Builder, topics: &[String]) -> Builder {
+        builder.receive(self.clone(), topics)
+    }
+}
+
+impl Sources {
+    /// Creates the sources. They read nothing until a relay runs.
+    pub(crate) async fn parse(
+        table: Spanned<DeValue<'_>>,
+        patterns: &Patterns<Target>,
+    ) -> Result<Self, Wrong> {
+        let at = table.span();
+        let DeValue::Table(named) = table.into_inner() else {
+            return Err(Wrong::new(at, UNNAMED));
+        };
+        // Checked first, because `nats.url = ..` directly under `[receive]` looks like a source named `nats`.
+        if let Some(setting) = named.values().find(|value| !value.get_ref().is_table()) {
+            return Err(Wrong::new(setting.span(), UNNAMED));
+        }
+        let mut sources = Self::default();
+        for (name, mut table) in named {
+            let (at, name) = (name.span(), name.into_inner().into_owned());
+            let Some((kind, of_kind)) = take_kind(table.get_mut()) else {
+                let kinds = KINDS.join(", ");
+                let what = format!(
+                    "source {name:?} needs the settings of exactly one of {kinds}, such as `nats.url`"
+                );
+                return Err(Wrong::new(at, what));
+            };
+            let common: Common = settings(table)?;
+            let topics = common.topics(kind, patterns)?;
+            let options = common.options(&name);
+            options
+                .check()
+                .map_err(|error| Wrong::new(at, error.to_string()))?;
+            let source = sources.open(kind, of_kind, options, &topics).await?;
+            sources.entries.push(Entry {
+                name,
+                kind,
+                topics,
+                source,
+            });
+        }
+        Ok(sources)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Makes a relay receive from all sources.
+    pub(crate) fn add_to(&self, builder: Builder) -> Builder {
+        let entries = self.entries.iter();
+        entries.fold(builder, |builder, entry| {
+            entry.source.add_to(builder, &entry.topics)
+        })
+    }
+
+    /// Lists the sources for a dry run.
+    pub(crate) fn table(&self) -> String {
+        let rows = self.entries.iter().map(|entry| {
+            vec![
+                entry.name.clone(),
+                entry.kind.to_owned(),
+                entry.topics.join(", "),
+            ]
+        });
+        table(&["SOURCE", "KIND", "TOPICS"], rows)
+    }
+
+    #[cfg_attr(
+        not(feature = "http"),
+        expect(unused_variables, reason = "only webhooks need the topics")
+    )]
+    async fn open(
+        &mut self,
+        kind: &str,
+        table: Spanned<DeValue<'_>>,
+        options: Options,
+        topics: &[String],
+    ) -> Result<Box<dyn AnySource>, Wrong> {
+        let at = table.span();
+        let source = match kind {
+            #[cfg(feature = "http")]
+            "http" => settings::<http::Settings>(table)?.open(options, topics, &mut self.webhooks),
+            #[cfg(feature = "kafka")]
+            "kafka" => settings::<kafka::Settings>(table)?.open(options),
+            #[cfg(feature = "nats")]
+            "nats" => settings::<nats::Settings>(table)?.open(options).await,
+            #[cfg(feature = "rabbitmq")]
+            "rabbitmq" => settings::<rabbitmq::Settings>(table)?.open(options),
+            #[cfg(feature = "redis")]
+            "redis" => settings::<redis::Settings>(table)?.open(options),
+            #[cfg(feature = "sns")]
+            "sqs" => settings::<sqs::Settings>(table)?.open(options).await,
+            _ => Err(unsupported(kind)),
+        };
+        source.map_err(|what| Wrong::new(at, what))
+    }
+}
+
+/// Removes the subtable of a source's kind. Returns `None` unless there is exactly one.
+fn take_kind<'t>(source: &mut DeValue<'t>) -> Option<(&'static str, Spanned<DeValue<'t>>)> {
+    let DeValue::Table(source) = source else {
+        return None;
+    };
+    let mut kinds = KINDS
+        .into_iter()
+        .filter_map(|kind| Some((kind, source.remove(kind)?)));
+    kinds
+        .next()
+        .filter(|(_, table)| table.get_ref().is_table() && kinds.next().is_none())
+}
