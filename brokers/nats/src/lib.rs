@@ -1,5 +1,7 @@
 #![doc = include_str!("../README.md")]
 
+mod source;
+
 use std::{error::Error as _, fmt, iter, str::FromStr as _, sync::Arc};
 
 use async_nats::{
@@ -15,7 +17,11 @@ use async_nats::{
     },
 };
 use futures_util::future::join_all;
-use outbox::{HandlerError, Outgoing, Sink};
+use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
+
+pub use self::source::{NatsReader, NatsSource};
+
+const BROKER: &str = "NATS";
 
 /// Maximum number of messages in one batch. Their acknowledgements are awaited together.
 const BATCH: usize = 500;
@@ -94,7 +100,11 @@ impl Nats {
     }
 }
 
+impl SendsBytes for Nats {}
+
 impl Sink for Nats {
+    const BROKER: &'static str = BROKER;
+
     fn batch(&self) -> usize {
         BATCH
     }
@@ -152,7 +162,7 @@ impl Nats {
     /// Passes a message to the client, which sends it in the background.
     async fn send(&self, message: &Outgoing) -> Result<PublishAckFuture, PublishError> {
         let subject = (self.subject)(message.topic());
-        let payload = message.payload().to_owned().into();
+        let payload = message.body().to_owned().into();
         self.jetstream
             .publish_with_headers(subject, headers(message), payload)
             .await
@@ -202,9 +212,8 @@ fn headers(message: &Outgoing) -> HeaderMap {
         // Some clients look up headers case-insensitively.
         let is_reserved = name.eq_ignore_ascii_case(TOPIC)
             || name.eq_ignore_ascii_case(MESSAGE_ID)
-            || name
-                .get(..5)
-                .is_some_and(|start| start.eq_ignore_ascii_case("nats-"));
+            || is_transport_header(name)
+            || message.content_type().is_some() && name.eq_ignore_ascii_case("content-type");
         if let Ok(name) = HeaderName::from_str(name)
             && !is_reserved
         {
@@ -218,7 +227,15 @@ fn headers(message: &Outgoing) -> HeaderMap {
     if let Some(key) = message.key() {
         headers.insert("key", one_line(key));
     }
+    if let Some(content_type) = message.content_type() {
+        headers.insert("content-type", one_line(content_type));
+    }
     headers
+}
+
+fn is_transport_header(name: &str) -> bool {
+    name.get(..5)
+        .is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
 }
 
 /// Percent-encodes line breaks, which would otherwise end the header.

@@ -1,5 +1,7 @@
 //! Tests that forward messages from a database to a stream while the server is running, down, frozen or killed.
 
+mod nats_source;
+
 use std::{path::Path, process::Command, time::Duration};
 
 use async_nats::jetstream::{

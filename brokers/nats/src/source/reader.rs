@@ -1,0 +1,381 @@
+//! Reads a stream in order, whatever happens to its consumer.
+//!
+//! A consumer redelivers a lost message only after newer ones. It also numbers its deliveries, so the reader notices when it has
+//! missed one, whether the network lost it or a previous reader took it. The reader then fetches the missing messages from the
+//! stream by sequence number, and pulls again once it has caught up with the consumer.
+
+use std::time::Duration;
+
+use async_nats::{
+    Message, StatusCode, Subject, Subscriber,
+    jetstream::stream::{Info, RetentionPolicy},
+};
+use futures_util::{FutureExt as _, StreamExt as _};
+use outbox::source::{Reader, Record, SourceError};
+use serde_json::json;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    NatsSource,
+    api::Consumer,
+    record::{self, Position},
+};
+
+/// How long the server waits for the first message of a batch, and how long the reader fetches messages for one batch.
+const TO_WAIT: Duration = Duration::from_secs(2);
+
+/// The pause before asking again if the server cannot wait for messages.
+const TO_POLL: Duration = Duration::from_millis(100);
+
+/// The size of a batch, in bytes. One message may exceed it.
+const BATCH_BYTES: usize = 4 * 1024 * 1024;
+
+/// The reader of a [`NatsSource`].
+#[derive(Debug)]
+pub struct NatsReader {
+    source: NatsSource,
+    /// The last message that the relay has got.
+    position: Option<Position>,
+    /// The relay has all messages up to this sequence number.
+    returned: u64,
+    /// Messages up to this sequence number need not be fetched. It is below `returned` if acknowledgements were lost.
+    fetched: u64,
+    /// Up to this sequence number, a deleted message is no news.
+    accounted: u64,
+    /// The consumer at the last `sync`, with the deliveries since then counted in.
+    consumer: Consumer,
+    /// The connection on which `consumer` is known to be correct.
+    synced_on: Option<u64>,
+    /// The acknowledgements to send for the current batch.
+    acks: Vec<Subject>,
+    next_is_large: bool,
+}
+
+impl NatsReader {
+    pub(super) async fn open(
+        source: NatsSource,
+        position: Option<&str>,
+    ) -> Result<Self, SourceError> {
+        source.check_names()?;
+        let mut reader = Self {
+            source,
+            position: position.and_then(Position::parse),
+            returned: 0,
+            fetched: 0,
+            accounted: 0,
+            consumer: Consumer::default(),
+            synced_on: None,
+            acks: Vec::new(),
+            next_is_large: false,
+        };
+        reader.sync().await?;
+        Ok(reader)
+    }
+
+    /// Finds out where the reader and the consumer are in the stream.
+    async fn sync(&mut self) -> Result<(), SourceError> {
+        let source = &self.source;
+        source.connected().await?;
+        self.synced_on = source.connection();
+        let stream = source.stream_info().await?;
+        let stored = match self.position {
+            Some(position) if self.belongs_to(position, &stream).await? => Some(position.sequence),
+            Some(position) => {
+                tracing::warn!(
+                    source = source.options.name(),
+                    stream = source.stream,
+                    %position,
+                    "the stream was recreated or has lost messages, so it is read from its beginning"
+                );
+                self.accounted = 0;
+                Some(0)
+            }
+            None => None,
+        };
+        let consumer = match source.consumer_info().await? {
+            Some(consumer) => consumer,
+            None => {
+                source
+                    .create_consumer(stream.config.retention, stored.unwrap_or(0))
+                    .await?
+            }
+        };
+        source.check_consumer(&consumer.config)?;
+        let acknowledged = match consumer.num_ack_pending {
+            0 => consumer.delivered.stream_seq,
+            _ => consumer.ack_floor.stream_seq,
+        };
+        let deleted = stream.state.first_sequence.saturating_sub(1);
+        self.returned = stored.unwrap_or(acknowledged.min(stream.state.last_sequence).max(deleted));
+        self.fetched = self.returned.min(acknowledged);
+        self.accounted = self.accounted.max(self.returned);
+        self.consumer = consumer;
+        self.notice_trimming(&stream);
+        Ok(())
+    }
+
+    async fn belongs_to(&self, position: Position, stream: &Info) -> Result<bool, SourceError> {
+        let state = &stream.state;
+        if position.sequence > state.last_sequence {
+            return Ok(false);
+        }
+        Ok(match self.source.message_at(position.sequence).await? {
+            Some(message) => Position::of(&message) == position,
+            None => {
+                position.sequence < state.first_sequence
+                    || record::nanos(state.first_timestamp) <= position.nanos
+            }
+        })
+    }
+
+    fn notice_trimming(&mut self, stream: &Info) {
+        // The other kinds of stream constantly delete messages that the filter does not match.
+        if self.source.filter.is_empty() || stream.config.retention == RetentionPolicy::Limits {
+            self.notice_gap(stream.state.first_sequence);
+        }
+    }
+
+    fn notice_gap(&mut self, next: u64) {
+        if next > self.accounted + 1 {
+            tracing::warn!(
+                source = self.source.options.name(),
+                stream = self.source.stream,
+                first = self.accounted + 1,
+                last = next - 1,
+                "the stream deleted messages before they were read; any that were meant for this source are lost"
+            );
+            self.accounted = next - 1;
+        }
+    }
+
+    /// Moves on to a message, unless the relay has it already.
+    fn advance(&mut self, position: Position, record: Record) -> Option<Record> {
+        if position.sequence <= self.returned {
+            return None;
+        }
+        if self.source.filter.is_empty() {
+            self.notice_gap(position.sequence);
+        }
+        (self.position, self.returned) = (Some(position), position.sequence);
+        self.accounted = self.accounted.max(position.sequence);
+        Some(record.position(position.to_string()))
+    }
+
+    /// Fetches messages that the consumer has delivered, but not to this reader.
+    async fn catch_up(&mut self, limit: usize) -> Result<Vec<Record>, SourceError> {
+        let delivered = self.consumer.delivered.stream_seq;
+        // A consumer is ahead of its stream if a crash has destroyed the stream's newest messages.
+        let end = delivered.min(self.source.stream_info().await?.state.last_sequence);
+        if self.fetched >= end {
+            sleep(TO_POLL).await;
+        }
+        let (mut records, mut bytes, started) = (Vec::new(), 0, Instant::now());
+        while self.fetched < end
+            && records.len() < limit
+            && bytes < BATCH_BYTES
+            && started.elapsed() < TO_WAIT
+        {
+            let message = self.source.message_after(self.fetched).await?;
+            let Some(message) = message.filter(|message| message.sequence <= end) else {
+                self.fetched = end;
+                break;
+            };
+            self.fetched = message.sequence;
+            bytes += message.payload.len() + message.headers.as_ref().map_or(0, String::len);
+            records.extend(self.advance(Position::of(&message), record::fetched(&message)?));
+            self.queue_ack_of_fetched(message.sequence);
+        }
+        // If the stream was recreated or the server restarted meanwhile, the sequence numbers may have meant other messages.
+        if self.source.consumer_info().await?.is_none() || !self.is_synced() {
+            return Err(
+                "the consumer or the connection was lost while messages were fetched".into(),
+            );
+        }
+        Ok(records)
+    }
+
+    /// A fetched message has no reply subject, so this builds the subject that its delivery had.
+    fn queue_ack_of_fetched(&mut self, sequence: u64) {
+        let Consumer {
+            ack_floor,
+            delivered,
+            ..
+        } = &mut self.consumer;
+        if sequence > ack_floor.stream_seq {
+            ack_floor.consumer_seq = delivered.consumer_seq.min(ack_floor.consumer_seq + 1);
+            let (stream, consumer) = (&self.source.stream, &self.source.consumer);
+            let delivery = ack_floor.consumer_seq;
+            self.acks
+                .push(format!("$JS.ACK.{stream}.{consumer}.1.{sequence}.{delivery}.0.0").into());
+        }
+    }
+
+    async fn pull(&mut self, limit: usize) -> Result<Vec<Record>, SourceError> {
+        let (batch, max_bytes) = match std::mem::take(&mut self.next_is_large) {
+            true => (1, 0),
+            false => (limit, BATCH_BYTES),
+        };
+        let mut answers = self.request_batch(batch, max_bytes).await?;
+        let mut records = Vec::new();
+        for count in 0..batch {
+            let Some(message) = self.next(&mut answers).await else {
+                // Without the permission to pull, or with a frozen server, the source must not look idle.
+                if count == 0 && self.is_synced() && self.source.consumer_info().await?.is_some() {
+                    return Err("NATS did not answer a request for messages; check the client's permissions".into());
+                }
+                self.synced_on = None;
+                break;
+            };
+            let Some(reply) = &message.reply else {
+                self.end_batch(&message, count == 0).await?;
+                break;
+            };
+            let (position, delivery) =
+                Position::of_reply(reply).ok_or("NATS sent a message without a position")?;
+            if delivery != self.consumer.delivered.consumer_seq + 1 {
+                self.synced_on = None;
+                break;
+            }
+            self.consumer.delivered.consumer_seq = delivery;
+            let record = self.advance(position, record::delivered(&message));
+            // The cumulative acknowledgement of a newer message covers a redelivered one.
+            if record.is_some() || records.is_empty() || !self.acks_are_cumulative() {
+                self.acks.push(reply.clone());
+            }
+            records.extend(record);
+        }
+        Ok(records)
+    }
+
+    /// Each batch has an inbox of its own, so that late answers to an earlier request are not mistaken for its messages.
+    async fn request_batch(
+        &self,
+        batch: usize,
+        max_bytes: usize,
+    ) -> Result<Subscriber, SourceError> {
+        let NatsSource {
+            client,
+            stream,
+            consumer,
+            ..
+        } = &self.source;
+        let inbox = client.new_inbox();
+        let answers = client.subscribe(inbox.clone()).await?;
+        // With both `no_wait` and `expires`, the server waits for the first message, but not for a full batch.
+        let expires = TO_WAIT.as_nanos();
+        let body =
+            json!({ "batch": batch, "max_bytes": max_bytes, "no_wait": true, "expires": expires });
+        let subject = format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}");
+        client
+            .publish_with_reply(subject, inbox, body.to_string().into())
+            .await?;
+        Ok(answers)
+    }
+
+    async fn next(&self, answers: &mut Subscriber) -> Option<Message> {
+        if let Some(buffered) = answers.next().now_or_never() {
+            return buffered;
+        }
+        let next = self
+            .source
+            .while_connected(timeout(TO_WAIT * 2, answers.next()));
+        self.is_synced().then_some(next)?.await?.ok()?
+    }
+
+    /// Interprets the status with which the server ends a batch that is not full.
+    async fn end_batch(&mut self, end: &Message, is_empty: bool) -> Result<(), SourceError> {
+        match (end.status, end.description.as_deref().unwrap_or_default()) {
+            (_, "Message Size Exceeds MaxBytes") => self.next_is_large = is_empty,
+            (Some(StatusCode::TIMEOUT | StatusCode::NOT_FOUND), _) if !is_empty => {}
+            (Some(StatusCode::TIMEOUT | StatusCode::NOT_FOUND), why) => {
+                if why != "Request Timeout" {
+                    sleep(TO_POLL).await;
+                }
+                // If another reader took the newest messages, no later delivery would reveal that.
+                let consumer = self.source.consumer_info().await?;
+                let expected = self.consumer.delivered.consumer_seq;
+                if consumer.is_none_or(|consumer| consumer.delivered.consumer_seq != expected) {
+                    self.synced_on = None;
+                }
+            }
+            (_, "Batch Completed") => {}
+            (Some(StatusCode::NO_RESPONDERS), _)
+            | (_, "Consumer Deleted" | "Leadership Change") => {
+                self.synced_on = None;
+                sleep(TO_POLL).await;
+            }
+            (_, why) => {
+                let consumer = &self.source.consumer;
+                return Err(format!(
+                    "the consumer `{consumer}` refused to deliver messages: {why}"
+                )
+                .into());
+            }
+        }
+        Ok(())
+    }
+
+    fn is_synced(&self) -> bool {
+        self.synced_on.is_some() && self.synced_on == self.source.connection()
+    }
+
+    fn acks_are_cumulative(&self) -> bool {
+        self.consumer.config.ack_policy == "all"
+    }
+}
+
+impl Reader for NatsReader {
+    async fn read(&mut self, limit: usize) -> Result<Vec<Record>, SourceError> {
+        let started = Instant::now();
+        while started.elapsed() < TO_WAIT {
+            if !self.is_synced() {
+                self.sync().await?;
+            }
+            let records = match self.fetched < self.consumer.delivered.stream_seq {
+                true => self.catch_up(limit).await?,
+                false => self.pull(limit).await?,
+            };
+            if !records.is_empty() {
+                return Ok(records);
+            }
+            // The batch may have consisted of messages that are stored already.
+            self.ack().await?;
+        }
+        Ok(Vec::new())
+    }
+
+    async fn ack(&mut self) -> Result<(), SourceError> {
+        let mut acks = std::mem::take(&mut self.acks);
+        // After a reconnection, the next `sync` finds the unacknowledged messages.
+        let Some(last) = acks.pop().filter(|_| self.is_synced()) else {
+            return Ok(());
+        };
+        if !self.acks_are_cumulative() {
+            for subject in acks {
+                self.source.client.publish(subject, "".into()).await?;
+            }
+        }
+        // Waiting for the answer reveals a missing permission.
+        self.source.request(&last, String::new()).await.map(drop)
+    }
+
+    async fn lag(&mut self) -> Result<Option<u64>, SourceError> {
+        let stream = self.source.stream_info().await?;
+        let Some(consumer) = self.source.consumer_info().await? else {
+            return Ok(None);
+        };
+        self.notice_trimming(&stream);
+        let end = stream.state.last_sequence;
+        let to_fetch = end
+            .min(self.consumer.delivered.stream_seq)
+            .saturating_sub(self.fetched);
+        let lag = consumer.num_pending + consumer.num_ack_pending.max(to_fetch);
+        if lag == 0 && !self.is_synced() {
+            return Ok(None);
+        }
+        if lag == 0 && !self.source.filter.is_empty() {
+            self.accounted = self.accounted.max(end);
+        }
+        Ok(Some(lag))
+    }
+}
