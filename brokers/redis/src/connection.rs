@@ -2,8 +2,11 @@
 
 use std::{io, time::Duration};
 
+use outbox::HandlerError;
 use redis::{AsyncConnectionConfig, Client, InfoDict, RedisError, aio::MultiplexedConnection};
 use tokio::{sync::Mutex, time::timeout};
+
+use crate::classify;
 
 /// Timeout for connecting, and for testing an existing connection.
 pub(crate) const TO_CONNECT: Duration = Duration::from_secs(5);
@@ -14,22 +17,43 @@ pub(crate) struct Shared {
 }
 
 /// A connection on which the server has just replied.
-pub(crate) struct Ready {
-    pub(crate) connection: MultiplexedConnection,
+struct Ready {
+    connection: MultiplexedConnection,
     /// The server's eviction policy, if that policy can delete a stream.
-    pub(crate) evicts_by: Option<String>,
+    evicts_by: Option<String>,
 }
 
 impl Shared {
     pub(crate) fn new(client: Client) -> Self {
+        #[cfg(feature = "tls-rustls")]
+        if let redis::ConnectionAddr::TcpTls { .. } = client.get_connection_info().addr() {
+            // The client panics if no crypto provider is installed. This does not replace one that the application has installed.
+            let _ = rustls::crypto::ring::default_provider().install_default();
+        }
         Self {
             client,
             current: Mutex::new(None),
         }
     }
 
+    /// Connects, and checks that the server cannot evict streams. An unsafe eviction policy is reported as `unavailable`, so that
+    /// the service still starts and only the affected topics wait.
+    pub(crate) async fn checked(
+        &self,
+        allow_eviction: bool,
+    ) -> Result<MultiplexedConnection, HandlerError> {
+        let ready = self.get().await.map_err(classify)?;
+        match ready.evicts_by {
+            Some(policy) if !allow_eviction => Err(HandlerError::unavailable(format!(
+                "Redis has `maxmemory-policy {policy}` and deletes streams when its memory is full; set the policy to \
+                 `noeviction`, or set `allow_eviction` to true to accept the loss"
+            ))),
+            _ => Ok(ready.connection),
+        }
+    }
+
     /// Returns the shared connection, or opens a new one if the server does not reply on it.
-    pub(crate) async fn get(&self) -> Result<Ready, RedisError> {
+    async fn get(&self) -> Result<Ready, RedisError> {
         let mut current = self.current.lock().await;
         // Test the connection first. The server or a firewall may have closed it since the last batch, and a network that drops
         // packets causes no error.

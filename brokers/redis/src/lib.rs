@@ -1,15 +1,19 @@
 #![doc = include_str!("../README.md")]
 
 mod connection;
+mod source;
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesOrdered};
-use outbox::{HandlerError, Outgoing, Sink};
-use redis::{Client, Cmd, ErrorKind, RedisError, ServerErrorKind, aio::MultiplexedConnection};
+use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
+use redis::{Client, Cmd, ErrorKind, RedisError, ServerErrorKind};
 use tokio::time::timeout;
 
 use self::connection::{Shared, TO_CONNECT};
+pub use self::source::{RedisReader, RedisSource};
+
+const BROKER: &str = "Redis";
 
 /// Maximum number of messages in one batch. Their replies are awaited together.
 const BATCH: usize = 500;
@@ -38,11 +42,6 @@ impl Redis {
     /// ```
     #[must_use]
     pub fn new(client: Client) -> Self {
-        #[cfg(feature = "tls-rustls")]
-        if let redis::ConnectionAddr::TcpTls { .. } = client.get_connection_info().addr() {
-            // The client panics if no crypto provider is installed. This does not replace one that the application has installed.
-            let _ = rustls::crypto::ring::default_provider().install_default();
-        }
         Self {
             connection: Arc::new(Shared::new(client)),
             stream: Arc::new(str::to_owned),
@@ -95,19 +94,6 @@ impl Redis {
         self
     }
 
-    /// Connects, and checks that the server cannot evict streams. An unsafe eviction policy is reported as `unavailable`, so that
-    /// the service still starts and only this sink's topics wait.
-    async fn connect(&self) -> Result<MultiplexedConnection, HandlerError> {
-        let ready = self.connection.get().await.map_err(classify)?;
-        match ready.evicts_by {
-            Some(policy) if !self.allow_eviction => Err(HandlerError::unavailable(format!(
-                "Redis has `maxmemory-policy {policy}` and deletes streams when its memory is full; set the policy to \
-                 `noeviction`, or set `allow_eviction` to true to accept the loss"
-            ))),
-            _ => Ok(ready.connection),
-        }
-    }
-
     /// The command that adds a message to its stream.
     fn add(&self, message: &Outgoing) -> Cmd {
         let mut add = redis::cmd("XADD");
@@ -122,7 +108,10 @@ impl Redis {
         if let Some(key) = message.key() {
             add.arg("key").arg(key);
         }
-        add.arg("payload").arg(message.payload());
+        add.arg("payload").arg(message.body());
+        if let Some(content_type) = message.content_type() {
+            add.arg("content-type").arg(content_type);
+        }
         for (name, value) in message.headers() {
             add.arg(format!("header:{name}")).arg(value);
         }
@@ -135,7 +124,11 @@ impl Redis {
     }
 }
 
+impl SendsBytes for Redis {}
+
 impl Sink for Redis {
+    const BROKER: &'static str = BROKER;
+
     fn batch(&self) -> usize {
         BATCH
     }
@@ -146,7 +139,7 @@ impl Sink for Redis {
 
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
         let stream = (self.stream)(topic);
-        let mut connection = self.connect().await?;
+        let mut connection = self.connection.checked(self.allow_eviction).await?;
         let mut asked = redis::cmd("TYPE");
         asked.arg(&stream);
         match timeout(TO_CONNECT, asked.query_async::<String>(&mut connection)).await {
@@ -164,7 +157,7 @@ impl Sink for Redis {
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
-        let connection = match self.connect().await {
+        let connection = match self.connection.checked(self.allow_eviction).await {
             Ok(connection) => connection,
             Err(error) => {
                 for message in messages {
@@ -216,7 +209,7 @@ fn classify(error: RedisError) -> HandlerError {
     match error.code() {
         Some("WRONGPASS" | "NOAUTH") => HandlerError::dead_letter(error),
         Some("MOVED") => HandlerError::dead_letter(format!(
-            "the stream is on another Redis Cluster node, and the sink does not follow redirects: {error}"
+            "the stream is on another Redis Cluster node, and redirects are not followed: {error}"
         )),
         _ if error.is_io_error() => {
             HandlerError::unavailable(format!("Redis is unreachable: {error}"))

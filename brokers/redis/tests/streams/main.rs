@@ -1,5 +1,7 @@
 //! Tests that forward messages from a database to a stream on a Redis server, which each test starts itself.
 
+mod redis_source;
+
 use std::{
     collections::{HashMap, HashSet},
     process::Command,

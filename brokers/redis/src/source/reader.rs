@@ -1,0 +1,209 @@
+//! Reads streams in order.
+//!
+//! `XREADGROUP` would let a reader that has lost its lease take entries away from its successor, and it has no limit in bytes.
+//! A script therefore reads the entries after the group's id without claiming them, and the group moves only once they are stored.
+
+use std::{collections::HashSet, fmt, time::Duration};
+
+use outbox::source::{Reader, Record, SourceError};
+use redis::{Cmd, FromRedisValue, Value, aio::MultiplexedConnection};
+use tokio::time::timeout;
+
+use super::{
+    RedisSource,
+    record::{Fields, record},
+};
+use crate::{TO_ANSWER, classify};
+
+const READ: &str = concat!(include_str!("group.lua"), include_str!("read.lua"));
+const ACK: &str = concat!(include_str!("group.lua"), include_str!("ack.lua"));
+
+/// How long the server waits for the first entry of a batch.
+const TO_WAIT: Duration = Duration::from_secs(2);
+
+/// The size of a batch, in bytes. One entry may exceed it.
+const BATCH_BYTES: usize = 4 * 1024 * 1024;
+
+/// The reader of a [`RedisSource`].
+pub struct RedisReader {
+    source: RedisSource,
+    connection: MultiplexedConnection,
+    streams: Vec<Stream>,
+    /// Whether a missing group deserves a warning.
+    expects_groups: bool,
+    /// The commands that acknowledge the current batch.
+    acks: Vec<Cmd>,
+}
+
+struct Stream {
+    key: String,
+    /// The id after which the reader waits for entries.
+    after: String,
+}
+
+/// The reply of `read.lua`.
+struct Page {
+    /// The group's id.
+    from: String,
+    /// The id of the last entry, or else `from`.
+    to: String,
+    /// The number of entries that were ever added up to `to`, or -1 if that is unknown.
+    passed: i64,
+    /// The number of entries that were deleted unread.
+    lost: u64,
+    /// The number of entries after `to`.
+    lag: Option<u64>,
+    bytes: usize,
+    entries: Vec<(String, Fields)>,
+}
+
+impl RedisReader {
+    pub(super) async fn open(
+        source: RedisSource,
+        connection: MultiplexedConnection,
+        keys: Vec<String>,
+        has_read_before: bool,
+    ) -> Result<Self, SourceError> {
+        let streams = keys.into_iter().map(|key| Stream {
+            key,
+            after: "0-0".to_owned(),
+        });
+        let mut reader = Self {
+            source,
+            connection,
+            streams: streams.collect(),
+            expects_groups: has_read_before,
+            acks: Vec::new(),
+        };
+        for index in 0..reader.streams.len() {
+            reader.streams[index].after = reader.page(index, 0, 0).await?.from;
+        }
+        reader.expects_groups = true;
+        Ok(reader)
+    }
+
+    async fn query<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, SourceError> {
+        let reply = timeout(TO_ANSWER, command.query_async(&mut self.connection)).await;
+        let reply = reply.map_err(|_| format!("Redis did not reply within {TO_ANSWER:?}"))?;
+        Ok(reply.map_err(|error| classify(error).to_string())?)
+    }
+
+    fn script(&self, script: &str, index: usize) -> Cmd {
+        let mut eval = redis::cmd("EVAL");
+        eval.arg((script, 1, &self.streams[index].key, &self.source.group));
+        eval
+    }
+
+    async fn page(
+        &mut self,
+        index: usize,
+        limit: usize,
+        max_bytes: usize,
+    ) -> Result<Page, SourceError> {
+        let reply = self
+            .query(self.script(READ, index).arg((limit, max_bytes)))
+            .await;
+        let (stream, group) = (&self.streams[index].key, &self.source.group);
+        let (from, to, passed, lost, lag, is_new, bytes, entries) = reply.map_err(|error| {
+            format!("cannot read the stream `{stream}` as the group `{group}`: {error}")
+        })?;
+        if is_new && self.expects_groups {
+            tracing::warn!(
+                source = self.source.options.name(),
+                stream,
+                group,
+                "the stream is new or has lost its group, so it is read from its beginning"
+            );
+        }
+        Ok(Page {
+            from,
+            to,
+            passed,
+            lost,
+            lag,
+            bytes,
+            entries,
+        })
+    }
+
+    /// Waits for new entries, and returns the keys of the streams that have some.
+    async fn wait(&mut self) -> Result<HashSet<String>, SourceError> {
+        let mut wait = redis::cmd("XREAD");
+        wait.arg(("COUNT", 1, "BLOCK", TO_WAIT.as_secs() * 1_000, "STREAMS"));
+        let (keys, ids): (Vec<_>, Vec<_>) = self
+            .streams
+            .iter()
+            .map(|one| (&one.key, &one.after))
+            .unzip();
+        wait.arg(keys).arg(ids);
+        let ready: Vec<(String, Value)> = self.query(&wait).await?;
+        Ok(ready.into_iter().map(|(key, _)| key).collect())
+    }
+}
+
+impl Reader for RedisReader {
+    async fn read(&mut self, limit: usize) -> Result<Vec<Record>, SourceError> {
+        let ready = self.wait().await?;
+        // A stream with a large backlog must not starve the others.
+        self.streams.rotate_left(1);
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        for index in 0..self.streams.len() {
+            // An idle reader looks at all streams, in case one was emptied or replaced.
+            let is_due = ready.is_empty() || ready.contains(&self.streams[index].key);
+            if !is_due || records.len() >= limit || bytes >= BATCH_BYTES {
+                continue;
+            }
+            let page = self
+                .page(index, limit - records.len(), BATCH_BYTES - bytes)
+                .await?;
+            if page.lost > 0 || !page.entries.is_empty() {
+                let mut ack = self.script(ACK, index);
+                ack.arg((&page.from, &page.to, page.passed));
+                self.acks.push(ack);
+            }
+            let Stream { key, after } = &mut self.streams[index];
+            if page.lost > 0 {
+                tracing::warn!(
+                    source = self.source.options.name(),
+                    stream = key.as_str(),
+                    entries = page.lost,
+                    "the stream deleted entries before they were read"
+                );
+            }
+            (*after, bytes) = (page.to, bytes + page.bytes);
+            records.extend(page.entries.into_iter().map(|(id, fields)| {
+                let record = record(fields, &self.source.body_field);
+                record.channel(key.as_str()).position(format!("{key}/{id}"))
+            }));
+        }
+        if records.is_empty() {
+            // This records the lost entries, so that they are reported only once.
+            self.ack().await?;
+        }
+        Ok(records)
+    }
+
+    async fn ack(&mut self) -> Result<(), SourceError> {
+        for ack in std::mem::take(&mut self.acks) {
+            self.query::<()>(&ack).await?;
+        }
+        Ok(())
+    }
+
+    async fn lag(&mut self) -> Result<Option<u64>, SourceError> {
+        let mut total = Some(0);
+        for index in 0..self.streams.len() {
+            let page = self.page(index, 0, 0).await?;
+            // A reader that is never idle learns here that a group was moved back.
+            self.streams[index].after = page.from;
+            total = total.zip(page.lag).map(|(total, lag)| total + lag);
+        }
+        Ok(total)
+    }
+}
+
+impl fmt::Debug for RedisReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("RedisReader").field(&self.source).finish()
+    }
+}
