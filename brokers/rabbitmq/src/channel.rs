@@ -48,17 +48,9 @@ pub(crate) struct Channel {
 
 impl Channel {
     pub(crate) async fn open(address: &str) -> Result<Self, HandlerError> {
-        match tokio::time::timeout(TO_CONNECT, Self::connect(address)).await {
-            Ok(open) => open.map_err(|error| match error.kind() {
-                ErrorKind::IOError(_) => {
-                    HandlerError::unavailable(format!("RabbitMQ is unreachable: {error}"))
-                }
-                _ => HandlerError::unavailable(error),
-            }),
-            Err(_) => Err(HandlerError::unavailable(
-                "the connection to RabbitMQ timed out",
-            )),
-        }
+        connecting(Self::connect(address))
+            .await
+            .map_err(HandlerError::unavailable)
     }
 
     async fn connect(address: &str) -> Result<Self, Error> {
@@ -116,7 +108,7 @@ impl Channel {
                 continue;
             }
             let (exchange, key) = (route.exchange.clone(), route.key.clone());
-            let payload = message.payload().as_bytes();
+            let payload = message.body();
             let published = self
                 .channel
                 .basic_publish(exchange, key, options, payload, properties);
@@ -175,6 +167,18 @@ impl Channel {
     }
 }
 
+/// Limits the time of an attempt to connect, and describes its failure.
+pub(crate) async fn connecting<T>(
+    attempt: impl Future<Output = Result<T, Error>>,
+) -> Result<T, String> {
+    let ended = tokio::time::timeout(TO_CONNECT, attempt).await;
+    let ended = ended.map_err(|_| "the connection to RabbitMQ timed out")?;
+    ended.map_err(|error| match error.kind() {
+        ErrorKind::IOError(_) => format!("RabbitMQ is unreachable: {error}"),
+        _ => error.to_string(),
+    })
+}
+
 fn is_about_a_message(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::ProtocolError(error) if ABOUT_A_MESSAGE.contains(&error.get_id()))
 }
@@ -215,7 +219,7 @@ pub(crate) async fn check(address: &str, route: &Route) -> Result<(), HandlerErr
 }
 
 /// Returns the error if the server closed only the channel, or `None` if the connection failed.
-fn channel_error(error: &Error) -> Option<&AMQPSoftError> {
+pub(crate) fn channel_error(error: &Error) -> Option<&AMQPSoftError> {
     match error.kind() {
         ErrorKind::ProtocolError(error) => match error.kind() {
             AMQPErrorKind::Soft(soft) => Some(soft),

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod channel;
+mod source;
 
 use std::{fmt, sync::Arc, time::UNIX_EPOCH};
 
@@ -8,10 +9,13 @@ use lapin::{
     BasicProperties,
     types::{AMQPValue, FieldTable, LongString, ShortString},
 };
-use outbox::{HandlerError, Outgoing, Sink};
+use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
 use tokio::sync::Mutex;
 
 use self::channel::{Channel, Route, Sent};
+pub use self::source::{RabbitMqReader, RabbitMqSource};
+
+const BROKER: &str = "RabbitMQ";
 
 /// Maximum number of messages in one batch. Their confirmations are awaited together.
 const BATCH: usize = 500;
@@ -101,7 +105,11 @@ impl RabbitMq {
     }
 }
 
+impl SendsBytes for RabbitMq {}
+
 impl Sink for RabbitMq {
+    const BROKER: &'static str = BROKER;
+
     fn batch(&self) -> usize {
         BATCH
     }
@@ -126,9 +134,9 @@ impl Sink for RabbitMq {
         };
         let (messages, too_large): (Vec<_>, Vec<_>) = messages
             .into_iter()
-            .partition(|message| message.payload().len() <= self.largest);
+            .partition(|message| message.body().len() <= self.largest);
         for message in too_large {
-            let bytes = message.payload().len();
+            let bytes = message.body().len();
             let text = format!(
                 "the payload is {bytes} bytes, but `max_size` is {}",
                 self.largest
@@ -189,9 +197,11 @@ fn properties(message: &Outgoing) -> BasicProperties {
         headers.insert("key".into(), text(key));
     }
     let published = message.created_at().duration_since(UNIX_EPOCH);
+    let content_type = message.content_type().unwrap_or("application/json");
+    let content_type = &content_type[..content_type.floor_char_boundary(LONGEST_NAME)];
     BasicProperties::default()
         .with_delivery_mode(2)
-        .with_content_type("application/json".into())
+        .with_content_type(content_type.into())
         .with_message_id(message.id().to_string().into())
         .with_type(message.topic().into())
         .with_timestamp(published.unwrap_or_default().as_secs())

@@ -3,6 +3,8 @@
 //! RabbitMQ takes a lot of CPU time to start, and each test runs in its own process. A single test therefore starts one server and
 //! runs all scenarios against it. `OUTBOX_TEST_RABBITMQ` is the path of `rabbitmq-server`, and defaults to Debian's.
 
+mod rabbitmq_source;
+
 use std::{
     collections::HashSet,
     ffi::OsStr,
@@ -39,7 +41,7 @@ static BOTH: outbox::Router<RabbitMq> = outbox::router![Task => RabbitMq, OtherT
 
 /// Runs scenarios concurrently, each with its own queues, and returns the names of those that panicked.
 macro_rules! failures {
-    ($server:expr; $($scenario:ident),* $(,)?) => {{
+    ($server:expr; $($scenario:path),* $(,)?) => {{
         let scenarios = [$(
             AssertUnwindSafe($scenario($server))
                 .catch_unwind()
@@ -66,6 +68,14 @@ async fn all_scenarios_pass_on_one_server() {
         an_unavailable_topic_does_not_block_other_topics,
         a_routing_key_that_is_too_long_is_reported_and_costs_no_attempt,
     );
+    failed.extend(failures!(
+        &server;
+        rabbitmq_source::a_relay_starts_while_rabbitmq_is_down_and_receives_what_the_sink_sends,
+        rabbitmq_source::a_full_backlog_keeps_its_place,
+        rabbitmq_source::a_reader_waits_for_the_messages_that_a_stale_reader_holds,
+        rabbitmq_source::foreign_messages_are_read,
+        rabbitmq_source::a_source_refuses_unsafe_queues_and_wrong_settings,
+    ));
     failed.extend(failures!(
         &mut server;
         no_message_is_lost_and_a_relay_can_start_after_the_server_is_killed,

@@ -1,0 +1,72 @@
+//! Receives messages from a RabbitMQ queue.
+
+mod reader;
+mod record;
+
+use std::fmt;
+
+use outbox::source::{Options, Source, SourceError, Start};
+
+pub use self::reader::RabbitMqReader;
+
+/// A source that reads a classic queue or a quorum queue. See [Receive](crate#receive).
+#[derive(Clone)]
+pub struct RabbitMqSource {
+    options: Options,
+    address: String,
+    queue: String,
+    prefetch: u16,
+}
+
+impl RabbitMqSource {
+    /// Creates a source for an existing queue on the server at the given address. The source connects on demand.
+    pub fn new(
+        options: impl Into<Options>,
+        address: impl Into<String>,
+        queue: impl Into<String>,
+    ) -> Self {
+        Self {
+            options: options.into(),
+            address: address.into(),
+            queue: queue.into(),
+            prefetch: 250,
+        }
+    }
+
+    /// Sets how many unacknowledged messages the source holds in memory, at least 1. Default: 250.
+    ///
+    /// RabbitMQ has no such limit in bytes, so lower it if your messages are large. Use the same value in all instances.
+    #[must_use]
+    pub fn prefetch(mut self, messages: u16) -> Self {
+        self.prefetch = messages;
+        self
+    }
+}
+
+impl Source for RabbitMqSource {
+    type Reader = RabbitMqReader;
+
+    const BROKER: &'static str = crate::BROKER;
+
+    fn options(&self) -> Options {
+        self.options.clone()
+    }
+
+    fn is_exclusive(&self) -> bool {
+        true
+    }
+
+    async fn open(&self, start: Start) -> Result<RabbitMqReader, SourceError> {
+        RabbitMqReader::open(self, start.is_ordered).await
+    }
+}
+
+impl fmt::Debug for RabbitMqSource {
+    /// Omits the address, which may contain a password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RabbitMqSource")
+            .field("queue", &self.queue)
+            .field("prefetch", &self.prefetch)
+            .finish_non_exhaustive()
+    }
+}

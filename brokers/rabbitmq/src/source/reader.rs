@@ -1,0 +1,273 @@
+//! Reads a queue in order.
+//!
+//! A reader that has lost its lease keeps its unacknowledged messages until its connection ends, and a second consumer would get
+//! the messages after them. Quorum queues ignore the `exclusive` flag of a consumer. A reader of ordered topics therefore holds an
+//! exclusive queue as a lock, and begins only when the queue has no consumer, which means that those messages are back in place.
+
+use std::{collections::VecDeque, fmt, time::Duration};
+
+use futures_util::{FutureExt as _, StreamExt as _};
+use lapin::{
+    Channel, Connection, ConnectionProperties, Consumer, Queue,
+    message::Delivery,
+    options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions, QueueDeclareOptions},
+    protocol::AMQPSoftError,
+    types::{AMQPValue, FieldTable, ShortString},
+    uri::AMQPUri,
+};
+use outbox::source::{Reader, Record, SourceError};
+use tokio::time::timeout;
+
+use super::{
+    RabbitMqSource,
+    record::{earlier_deliveries, record},
+};
+use crate::{
+    LONGEST_NAME,
+    channel::{channel_error, connecting},
+};
+
+/// How long the reader waits for the first message of a batch.
+const TO_WAIT: Duration = Duration::from_secs(2);
+
+/// The size of a batch, in bytes. One message may exceed it.
+const BATCH_BYTES: usize = 4 * 1024 * 1024;
+
+/// The default heartbeat, in seconds. The server closes a frozen reader's connection after two or three missed heartbeats.
+const HEARTBEAT: u16 = 10;
+
+/// The suffix that turns a queue's name into the name of its lock.
+const LOCK: &str = ".outbox-lock";
+
+/// Half of the delivery limit that quorum queues have by default in RabbitMQ 4.
+const MANY_DELIVERIES: u64 = 10;
+
+/// The reader of a [`RabbitMqSource`].
+pub struct RabbitMqReader {
+    connection: Connection,
+    channel: Channel,
+    queue: ShortString,
+    is_ordered: bool,
+    /// Started by the first `read`. During a long pause, the server's consumer timeout thus costs a message only one delivery.
+    consumer: Option<Consumer>,
+    prefetched: VecDeque<Delivery>,
+    /// The delivery tags of the last returned and the last acknowledged message. A channel counts them up from 1.
+    returned: u64,
+    acknowledged: u64,
+}
+
+impl RabbitMqReader {
+    pub(super) async fn open(
+        source: &RabbitMqSource,
+        is_ordered: bool,
+    ) -> Result<Self, SourceError> {
+        let longest = LONGEST_NAME - LOCK.len();
+        if !(1..=longest).contains(&source.queue.len()) {
+            return Err(format!("the queue's name must have 1 to {longest} bytes").into());
+        }
+        if source.prefetch == 0 {
+            return Err("`prefetch` must be at least 1".into());
+        }
+        // The parser's error can quote the address, including its password.
+        let mut uri: AMQPUri = source
+            .address
+            .parse()
+            .map_err(|_| "the address is not a valid AMQP URL")?;
+        uri.query.heartbeat.get_or_insert(HEARTBEAT);
+        let connection = connecting(Connection::connect_uri(
+            uri,
+            ConnectionProperties::default(),
+        ))
+        .await?;
+        let channel = connection.create_channel().await?;
+        channel
+            .basic_qos(source.prefetch, BasicQosOptions::default())
+            .await?;
+        let reader = Self {
+            connection,
+            channel,
+            queue: source.queue.as_str().into(),
+            is_ordered,
+            consumer: None,
+            prefetched: VecDeque::new(),
+            returned: 0,
+            acknowledged: 0,
+        };
+        reader.inspect().await?;
+        if is_ordered {
+            reader.lock().await?;
+        }
+        reader.check_alone().await?;
+        Ok(reader)
+    }
+
+    async fn lock(&self) -> Result<(), SourceError> {
+        let (queue, lock) = (&self.queue, format!("{}{LOCK}", self.queue));
+        let options = QueueDeclareOptions {
+            exclusive: true,
+            ..QueueDeclareOptions::default()
+        };
+        // The virtual host may default to quorum queues, which can't be exclusive.
+        let mut arguments = FieldTable::default();
+        arguments.insert(
+            "x-queue-type".into(),
+            AMQPValue::LongString("classic".into()),
+        );
+        let declared = self
+            .channel
+            .queue_declare(lock.as_str().into(), options, arguments)
+            .await;
+        declared.map(drop).map_err(|error| match channel_error(&error) {
+            Some(AMQPSoftError::RESOURCELOCKED) => {
+                format!("another reader of the queue `{queue}` is still connected; reading continues when its connection ends").into()
+            }
+            Some(AMQPSoftError::ACCESSREFUSED) => {
+                format!("ordered topics need the exclusive queue `{lock}`; grant the `configure` permission for that name").into()
+            }
+            _ => error.into(),
+        })
+    }
+
+    async fn inspect(&self) -> Result<Queue, SourceError> {
+        let options = QueueDeclareOptions {
+            passive: true,
+            ..QueueDeclareOptions::default()
+        };
+        let queue = &self.queue;
+        let found = self
+            .channel
+            .queue_declare(queue.clone(), options, FieldTable::default())
+            .await;
+        found.map_err(|error| format!("cannot use the queue `{queue}`: {error}").into())
+    }
+
+    fn own_consumers(&self) -> u32 {
+        self.consumer.is_some().into()
+    }
+
+    async fn check_alone(&self) -> Result<(), SourceError> {
+        if self.is_ordered && self.inspect().await?.consumer_count() > self.own_consumers() {
+            let queue = &self.queue;
+            return Err(format!("the queue `{queue}` has another consumer, which would break the order; give the source a queue of its own").into());
+        }
+        Ok(())
+    }
+
+    async fn consume(&self) -> Result<Consumer, SourceError> {
+        self.check_alone().await?;
+        // A stream would silently skip everything before the subscription. Streams reject this argument, and queues default to it.
+        let mut arguments = FieldTable::default();
+        arguments.insert("x-priority".into(), AMQPValue::LongInt(0));
+        let (queue, options) = (&self.queue, BasicConsumeOptions::default());
+        let consumer = self
+            .channel
+            .basic_consume(queue.clone(), "outbox".into(), options, arguments)
+            .await;
+        consumer.map_err(|error| {
+            format!("cannot consume `{queue}` as a classic or quorum queue: {error}").into()
+        })
+    }
+
+    /// Takes the messages that the client has received, without waiting.
+    fn collect(&mut self) -> Result<(), SourceError> {
+        while let Some(next) = self
+            .consumer
+            .as_mut()
+            .and_then(|consumer| consumer.next().now_or_never())
+        {
+            self.push(next)?;
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, next: Option<lapin::Result<Delivery>>) -> Result<(), SourceError> {
+        let delivery =
+            next.ok_or("RabbitMQ cancelled the consumer; the queue may have been deleted")??;
+        if delivery.delivery_tag == 1
+            && let Some(deliveries @ MANY_DELIVERIES..) = earlier_deliveries(&delivery)
+        {
+            tracing::warn!(
+                queue = self.queue.as_str(),
+                deliveries,
+                "messages keep returning to the queue; remove its delivery limit, or RabbitMQ will discard them"
+            );
+        }
+        self.prefetched.push_back(delivery);
+        Ok(())
+    }
+}
+
+impl Reader for RabbitMqReader {
+    async fn read(&mut self, limit: usize) -> Result<Vec<Record>, SourceError> {
+        let consumer = match &mut self.consumer {
+            Some(consumer) => consumer,
+            None => {
+                let consumer = self.consume().await?;
+                self.consumer.insert(consumer)
+            }
+        };
+        if self.prefetched.is_empty() {
+            let Ok(first) = timeout(TO_WAIT, consumer.next()).await else {
+                return self.keep_alive().await.map(|()| Vec::new());
+            };
+            self.push(first)?;
+        }
+        self.collect()?;
+        self.check_alone().await?;
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        while records.len() < limit
+            && bytes < BATCH_BYTES
+            && let Some(delivery) = self.prefetched.pop_front()
+        {
+            bytes += delivery.data.len();
+            self.returned = delivery.delivery_tag;
+            records.push(record(delivery));
+        }
+        Ok(records)
+    }
+
+    async fn ack(&mut self) -> Result<(), SourceError> {
+        // The tag 0 would acknowledge all prefetched messages.
+        if self.returned > self.acknowledged {
+            self.channel
+                .basic_ack(self.returned, BasicAckOptions { multiple: true })
+                .await?;
+            self.acknowledged = self.returned;
+        }
+        Ok(())
+    }
+
+    async fn keep_alive(&mut self) -> Result<(), SourceError> {
+        self.collect()?;
+        match self.channel.status().connected() {
+            true => Ok(()),
+            false => Err("the connection to RabbitMQ was lost".into()),
+        }
+    }
+
+    async fn lag(&mut self) -> Result<Option<u64>, SourceError> {
+        let queue = self.inspect().await?;
+        if queue.message_count() == 0 {
+            // The count leaves out messages that are on their way here. They arrive before a second answer does.
+            self.inspect().await?;
+        }
+        self.collect()?;
+        let held = self.prefetched.len() as u64 + self.returned - self.acknowledged;
+        let lag = u64::from(queue.message_count()) + held;
+        // The messages that other consumers hold can't be counted.
+        Ok((lag > 0 || queue.consumer_count() == self.own_consumers()).then_some(lag))
+    }
+
+    async fn close(&mut self) {
+        // The connection may have failed already.
+        let _ = self.connection.close(200, "OK".into()).await;
+    }
+}
+
+impl fmt::Debug for RabbitMqReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RabbitMqReader")
+            .field("queue", &self.queue)
+            .finish_non_exhaustive()
+    }
+}
