@@ -10,7 +10,10 @@ CREATE TABLE IF NOT EXISTS `outbox_sources` (
     `position` LONGTEXT,
     -- How many records have been read, and how many of them were stored as unrouted.
     `records` BIGINT NOT NULL DEFAULT 0,
-    `unrouted` BIGINT NOT NULL DEFAULT 0
+    `unrouted` BIGINT NOT NULL DEFAULT 0,
+    -- A hash of the settings under which all unrouted records after the first `routing_since` were stored.
+    `routing` BIGINT,
+    `routing_since` BIGINT NOT NULL DEFAULT 0
 ) ENGINE = InnoDB DEFAULT CHARACTER SET utf8mb4;
 
 -- The ids by which duplicates are detected. They are UTF-8, and compared byte for byte.

@@ -10,7 +10,10 @@ CREATE TABLE "public"."outbox_sources" (
     "position" text,
     -- How many records have been read, and how many of them were stored as unrouted.
     "records" bigint NOT NULL DEFAULT 0,
-    "unrouted" bigint NOT NULL DEFAULT 0
+    "unrouted" bigint NOT NULL DEFAULT 0,
+    -- A hash of the settings under which all unrouted records after the first `routing_since` were stored.
+    "routing" bigint,
+    "routing_since" bigint NOT NULL DEFAULT 0
 );
 
 -- The ids by which duplicates are detected.

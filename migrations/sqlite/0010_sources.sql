@@ -9,7 +9,10 @@ CREATE TABLE "main"."outbox_sources" (
     "position" TEXT,
     -- How many records have been read, and how many of them were stored as unrouted.
     "records" INTEGER NOT NULL DEFAULT 0 CHECK (typeof("records") = 'integer'),
-    "unrouted" INTEGER NOT NULL DEFAULT 0 CHECK (typeof("unrouted") = 'integer')
+    "unrouted" INTEGER NOT NULL DEFAULT 0 CHECK (typeof("unrouted") = 'integer'),
+    -- A hash of the settings under which all unrouted records after the first `routing_since` were stored.
+    "routing" INTEGER CHECK (typeof("routing") IN ('integer', 'null')),
+    "routing_since" INTEGER NOT NULL DEFAULT 0 CHECK (typeof("routing_since") = 'integer')
 );
 
 -- The ids by which duplicates are detected.

@@ -18,6 +18,7 @@ use crate::{
     cause::{CAUSATION_ID, CORRELATION_ID},
     decode::is_record,
     expiry::Expires,
+    fnv::hash_64,
     lane::LaneKey,
     publish::{LONGEST_KEY, check_json},
     route::{Variant, lane_column},
@@ -79,7 +80,6 @@ struct Draft {
     version: u32,
     payload: String,
     tenant: Option<String>,
-    headers: Option<String>,
 }
 
 enum Problem {
@@ -90,7 +90,7 @@ enum Problem {
 impl Converter {
     /// Returns `None` if the source ignores the record. Fails only if the outbox's seal fails.
     pub(crate) fn convert(&self, record: &Record, form: Form) -> Result<Option<Converted>, Error> {
-        let parts = parse(record, &self.options);
+        let mut parts = parse(record, &self.options);
         let topic = parts.topic.as_deref().unwrap_or_default();
         let mut accepted = self.topics.get(topic);
         let mut source_id = text("id", parts.id.as_ref(), LONGEST_ID)
@@ -99,7 +99,7 @@ impl Converter {
             .filter(|id| !id.is_empty());
         let mut key = text("key", parts.key.as_ref(), LONGEST_KEY).ok().flatten();
         let draft = match accepted {
-            Some(accepted) => self.message(record, parts, accepted, &mut key),
+            Some(accepted) => self.message(record, &parts, accepted, &mut key),
             None if self.options.ignores(topic) => return Ok(None),
             None if topic.is_empty() => Err(Problem::Unrouted("it names no topic".to_owned())),
             None => Err(Problem::Unrouted(format!(
@@ -107,8 +107,10 @@ impl Converter {
                 &topic[..topic.floor_char_boundary(255)]
             ))),
         };
-        let draft = draft.and_then(|draft| match form {
-            Form::Message => Ok(draft),
+        let headers = self.headers(std::mem::take(&mut parts.headers), source_id.as_deref());
+        let draft = draft.and_then(|draft| match (form, &headers) {
+            (_, Err(reason)) => Err(Problem::Unreadable(reason.clone())),
+            (Form::Message, Ok(_)) => Ok(draft),
             _ => Err(Problem::Unreadable(
                 "the database refused it; it may be nested too deeply".to_owned(),
             )),
@@ -124,10 +126,14 @@ impl Converter {
             Ok(draft) => (draft, None),
             Err(Problem::Unreadable(reason) | Problem::Unrouted(reason)) => {
                 let draft = Draft {
-                    version: accepted.map_or(1, |accepted| *accepted.versions.end()),
+                    // An operator may redrive the record's own body, which must then be converted from its own version.
+                    version: accepted.map_or(1, |Accepted { versions, .. }| {
+                        version(&parts)
+                            .filter(|own| versions.contains(own))
+                            .unwrap_or(*versions.end())
+                    }),
                     payload: self.payload_of(record, &reason, form),
                     tenant: None,
-                    headers: None,
                 };
                 (draft, Some(reason))
             }
@@ -159,7 +165,9 @@ impl Converter {
                 None => draft.payload,
             },
             key,
-            headers: draft.headers,
+            headers: headers
+                .ok()
+                .filter(|_| accepted.is_some() && form != Form::Minimal),
             expires_after_ms: expires.map(Expires::millis),
             on_expiry: expires.map(|expires| expires.then().column()),
             source_id,
@@ -173,7 +181,7 @@ impl Converter {
     fn message(
         &self,
         record: &Record,
-        parts: Parts<'_>,
+        parts: &Parts<'_>,
         accepted: &Accepted,
         key: &mut Option<String>,
     ) -> Result<Draft, Problem> {
@@ -183,11 +191,8 @@ impl Converter {
                 "it had {bytes} bytes, and only its start was stored"
             )));
         }
-        let version = parts
-            .version
-            .map_or(Some(1), |version| version.text()?.parse().ok());
-        let version = version.filter(|version| (1..=NEWEST_VERSION).contains(version));
-        let version = version.ok_or_else(|| unreadable("its version is not a positive integer"))?;
+        let version =
+            version(parts).ok_or_else(|| unreadable("its version is not a positive integer"))?;
         // Another version usually waits in its topic. That needs JSON and, in an ordered topic, a key.
         let needs_type =
             accepted.message.decode.is_some() || (accepted.is_ordered && key.is_none());
@@ -201,6 +206,11 @@ impl Converter {
             .json(version, parts.body.as_deref(), accepted)
             .map_err(Problem::Unreadable)?;
 
+        if version < *accepted.versions.start() && accepted.message.key_and_tenant.is_some() {
+            return Err(unreadable(&format!(
+                "it has version {version}, which its type no longer reads"
+            )));
+        }
         let of_type = accepted
             .message
             .key_and_tenant
@@ -218,30 +228,56 @@ impl Converter {
             ));
         }
         let id = text("id", parts.id.as_ref(), LONGEST_ID).map_err(Problem::Unreadable)?;
-        let id = id.filter(|id| !id.is_empty());
-        let id =
-            id.ok_or_else(|| unreadable("it has no id; set `id_from` in the source's options"))?;
-
-        let mut headers = parts.headers;
-        headers
-            .entry(CORRELATION_ID.to_owned())
-            .or_insert_with(|| id.clone());
-        headers.insert(CAUSATION_ID.to_owned(), id);
-        // Strings always serialize.
-        let headers = serde_json::to_string(&headers).unwrap_or_default();
-        let limit = self.outbox.settings().max_headers;
-        if headers.len() > limit {
-            return Err(unreadable(&format!(
-                "its headers have {} bytes, the limit is {limit}",
-                headers.len()
-            )));
+        if id.is_none_or(|id| id.is_empty()) {
+            return Err(unreadable(
+                "it has no id; set `id_from` in the source's options",
+            ));
         }
         Ok(Draft {
             version,
             payload,
             tenant,
-            headers: Some(headers),
         })
+    }
+
+    /// Links a row's headers to the published message, and returns them as JSON.
+    fn headers(
+        &self,
+        mut headers: BTreeMap<String, String>,
+        id: Option<&str>,
+    ) -> Result<String, String> {
+        if let Some(id) = id {
+            headers
+                .entry(CORRELATION_ID.to_owned())
+                .or_insert_with(|| id.to_owned());
+            headers.insert(CAUSATION_ID.to_owned(), id.to_owned());
+        }
+        // Strings always serialize.
+        let json = serde_json::to_string(&headers).unwrap_or_default();
+        match (json.len(), self.outbox.settings().max_headers) {
+            (bytes, limit) if bytes > limit => Err(format!(
+                "its headers have {bytes} bytes, the limit is {limit}"
+            )),
+            _ => Ok(json),
+        }
+    }
+
+    /// A hash of everything that decides which records are unrouted. If it changes needlessly, they are only examined once more.
+    pub(crate) fn routing(&self) -> i64 {
+        let topics = self.topics.values().map(|it| {
+            (
+                it.topic,
+                &it.versions,
+                it.is_ordered,
+                it.message.decode.is_some(),
+            )
+        });
+        let settings = (
+            env!("CARGO_PKG_VERSION"),
+            &self.options,
+            Vec::from_iter(topics),
+        );
+        hash_64(&format!("{settings:?}")).cast_signed()
     }
 
     /// Returns a body as JSON, with its version.
@@ -284,13 +320,13 @@ impl Converter {
     fn payload_of(&self, record: &Record, reason: &str, form: Form) -> String {
         let settings = self.outbox.settings();
         if form == Form::Minimal {
-            return in_ascii(&record.truncated().to_payload(reason));
+            return in_ascii(&record.truncated(&self.options).to_payload(reason));
         }
         match record.body_bytes() <= settings.max_payload
             && record.metadata_bytes() <= settings.max_headers
         {
             true => record.to_payload(reason),
-            false => record.truncated().to_payload(reason),
+            false => record.truncated(&self.options).to_payload(reason),
         }
     }
 
@@ -304,6 +340,15 @@ impl Converter {
         }
         plain
     }
+}
+
+/// Returns `None` if the record's version is not valid.
+fn version(parts: &Parts<'_>) -> Option<u32> {
+    let version = parts
+        .version
+        .as_ref()
+        .map_or(Some(1), |version| version.text()?.parse().ok());
+    version.filter(|version| (1..=NEWEST_VERSION).contains(version))
 }
 
 /// Checks an id or a key.

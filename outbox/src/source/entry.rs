@@ -89,6 +89,14 @@ pub fn decode_with<M: Message, E: fmt::Display>(
     decode: fn(u32, &[u8]) -> Result<M, E>,
 ) -> Result<(u32, String), String> {
     let message = decode(version, body).map_err(|error| error.to_string())?;
-    let contents = Contents::of(&message, usize::MAX).map_err(|error| error.to_string())?;
-    Ok((M::VERSION, contents.payload))
+    let json = match M::validate(&message) {
+        Ok(()) => {
+            Contents::of(&message, usize::MAX)
+                .map_err(|error| error.to_string())?
+                .payload
+        }
+        // The delivery dead-letters it. Stored as a message, it has a key to block.
+        Err(_) => serde_json::to_string(&message).map_err(|error| error.to_string())?,
+    };
+    Ok((M::VERSION, json))
 }

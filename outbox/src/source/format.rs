@@ -40,6 +40,7 @@ pub(super) fn parse<'r>(record: &'r Record, options: &Options) -> Parts<'r> {
     let json = LazyCell::new(|| serde_json::from_slice::<Value>(body.as_deref()?.as_slice()).ok());
     let find = |location: &Option<Location>, by_default: &dyn Fn() -> Option<Bytes>| match location
     {
+        _ if record.truncated_from.is_some() => by_default(),
         None => by_default(),
         Some(Location::Header(name)) => headers.get(name),
         Some(Location::Field(pointer)) => scalar(json.as_ref()?.pointer(pointer)?),

@@ -135,7 +135,7 @@ pub trait Reader: Send + 'static {
     fn ack(&mut self) -> impl Future<Output = Result<(), SourceError>> + Send;
 
     /// Keeps the reader's place while the relay does not read, because its backlog is full or its database is unavailable. The relay
-    /// calls it every few seconds or more often, possibly between `read` and `ack`. By default, it does nothing.
+    /// calls it between its attempts, possibly between `read` and `ack`. By default, it does nothing.
     fn keep_alive(&mut self) -> impl Future<Output = Result<(), SourceError>> + Send {
         async { Ok(()) }
     }

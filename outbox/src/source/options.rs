@@ -94,7 +94,8 @@ impl Options {
         &self.name
     }
 
-    /// Sets where the id is. An id is any text of up to 512 bytes. A record without one becomes a dead letter.
+    /// Sets where the id is. An id is a text of up to 512 bytes that is unique among all topics of the source.
+    /// A record without one becomes a dead letter.
     pub fn id_from(mut self, location: Location) -> Self {
         self.id = Some(location);
         self

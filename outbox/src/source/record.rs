@@ -110,8 +110,10 @@ impl Record {
         self.body.as_ref().map_or(0, |body| body.as_slice().len())
     }
 
-    /// Returns a copy of limited size, which can never become a message.
-    pub(super) fn truncated(&self) -> Self {
+    /// Returns a copy of limited size, which can never become a message. Its id, topic and key are set, because they may have been in
+    /// the part that is cut off.
+    pub(super) fn truncated(&self, options: &super::Options) -> Self {
+        let parts = super::format::parse(self, options);
         let short = |value: &Option<Bytes>| value.as_ref().map(|value| value.start(2_048));
         let headers = self
             .headers
@@ -119,9 +121,9 @@ impl Record {
             .filter(|(name, _)| name.len() <= 256)
             .take(64);
         Self {
-            id: short(&self.id),
-            topic: short(&self.topic),
-            key: short(&self.key),
+            id: short(&parts.id),
+            topic: short(&parts.topic.map(Bytes::new)),
+            key: short(&parts.key),
             version: short(&self.version),
             channel: short(&self.channel),
             position: self.position.clone(),

@@ -44,6 +44,26 @@ pub(crate) fn fault(error: &Error) -> Fault {
     }
 }
 
+/// Whether the database refused a statement because of a value in it, rather than for a reason such as a missing privilege.
+pub(crate) fn is_bad_value(error: &Error) -> bool {
+    let Kind::Database { source, .. } = error.kind() else {
+        return false;
+    };
+    Code::of(source).is_some_and(|code| match code {
+        // Too big, a constraint.
+        Code::Sqlite(code) => matches!(code, 18 | 19),
+        // Packet too large, invalid string, too long, invalid or deep JSON, and a CHECK: MySQL's codes, and then MariaDB's.
+        Code::Mysql(code) => matches!(
+            code,
+            1153 | 1366 | 1406 | 3140 | 3141 | 3157 | 3819 | 4025 | 4035..=4040
+        ),
+        // Data exceptions, constraints, and limits such as the depth of the stack.
+        Code::State(code) => ["22", "23", "54"]
+            .iter()
+            .any(|class| code.starts_with(class)),
+    })
+}
+
 /// The database's error code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Code {

@@ -94,8 +94,8 @@ pub(crate) use self::{
     depth::{Depth, DepthLimit, exceeded as depth_exceeded},
     driver::{Foreign, Open},
     fault::{
-        Fault, Foreseen, fault, is_connection, is_down, is_missing_table, is_outdated,
-        is_read_only, is_replica, is_retryable, is_stale_statement,
+        Fault, Foreseen, fault, is_bad_value, is_connection, is_down, is_missing_table,
+        is_outdated, is_read_only, is_replica, is_retryable, is_stale_statement,
     },
     lanes::{
         COUNTED, FirstInLane, FirstInLine, Hand, KeptLane, LaneProbe, Lanes, Line, OrderedClaim,

@@ -14,12 +14,19 @@ pub(super) struct CaughtUp {
     pub(super) at: Option<Instant>,
     /// A busy source may never have a lag of 0. It has caught up with this time once it has read this many records in all.
     target: Option<(Instant, u64)>,
+    has_lag: bool,
 }
 
 impl CaughtUp {
+    /// Notes that the reader is not reading. Without a lag, only uninterrupted reading shows that it has caught up.
+    pub(super) fn interrupt(&mut self) {
+        self.target.take_if(|_| !self.has_lag);
+    }
+
     /// Takes the broker's lag, and the number of records that all relays have read.
     pub(super) fn observe(&mut self, lag: Option<u64>, records: u64) {
         let now = Instant::now();
+        self.has_lag = lag.is_some();
         match self.target {
             _ if lag == Some(0) => (self.at, self.target) = (Some(now), None),
             Some((since, target)) if records >= target && now >= since + SETTLING => {
@@ -47,9 +54,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_source_without_a_lag_catches_up_after_an_hour() {
-        let (mut source, began) = (CaughtUp::default(), Instant::now());
+    async fn a_source_without_a_lag_catches_up_after_an_hour_of_reading() {
+        let mut source = CaughtUp::default();
         source.observe(None, 0);
+        tokio::time::advance(SETTLING).await;
+        source.interrupt();
+        let began = Instant::now();
         source.observe(None, 5);
         assert_eq!(source.at, None);
         tokio::time::advance(SETTLING).await;

@@ -218,6 +218,7 @@ impl<'r, 't> Reading<'r, 't> {
     }
 
     async fn wait(&mut self, waits: &mut Backoff) -> Result<(), Interruption> {
+        self.caught_up.interrupt();
         sleep(waits.next()).await;
         Ok(guarded(self.reader.keep_alive()).await?)
     }

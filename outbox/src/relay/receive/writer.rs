@@ -12,11 +12,11 @@ use crate::{
         Record, UNROUTED,
         convert::{Converted, Converter, Form},
     },
-    store::{DbTime, Fault, ReceivedBatch, Stored, UnroutedRow},
+    store::{DbTime, ReceivedBatch, Stored, UnroutedRow, is_bad_value},
 };
 
 /// How many unrouted records are examined together.
-const UNROUTED_CHUNK: usize = 200;
+const UNROUTED_CHUNK: usize = 50;
 
 /// Upper limit on the warnings about unrouted records. Senders choose the topics, so there can be any number of reasons.
 const WARNINGS: usize = 100;
@@ -31,6 +31,8 @@ pub(in crate::relay) struct Writer<'t> {
     /// How many unrouted records this relay has examined, and when the last one that it read from the table was stored.
     examined: u64,
     examined_until: DbTime,
+    /// See [`Converter::routing`].
+    routing: i64,
     warned: HashSet<String>,
 }
 
@@ -50,6 +52,8 @@ impl From<Error> for Failure {
 #[derive(Default)]
 pub(in crate::relay) struct Pending {
     items: Vec<Item>,
+    /// How many of them the next transaction takes, once a larger one has failed.
+    limit: Option<usize>,
     /// The ids of the rows that were written so far.
     pub(in crate::relay) stored: Vec<Uuid>,
 }
@@ -68,7 +72,7 @@ impl Pending {
         });
         Self {
             items: items.collect(),
-            stored: Vec::new(),
+            ..Self::default()
         }
     }
 }
@@ -81,6 +85,7 @@ impl<'t> Writer<'t> {
             holder: None,
             records: 0,
             examined: 0,
+            routing: converter.routing(),
             examined_until: DbTime::default(),
             warned: HashSet::new(),
         }
@@ -118,7 +123,7 @@ impl<'t> Writer<'t> {
             session.source(name)
         })?;
         self.records = source.records;
-        'listing: while self.examined != source.unrouted {
+        'listing: while source.may_have_routable(self.examined, self.routing) {
             let since = self.examined_until;
             let listed = with_session!(self.connection, "listing unrouted records", |session| {
                 session.unrouted(name, UNROUTED, since)
@@ -155,6 +160,12 @@ impl<'t> Writer<'t> {
                 &row.payload,
             ) {
                 Ok(payload) => row.payload = payload,
+                // Newer records must not overtake this one.
+                Err(error) if error.is_missing_key => {
+                    return Err(Error::config(format!(
+                        "can't read the unrouted record {id}: {error}"
+                    )));
+                }
                 Err(error) => self.warn(&error.to_string()),
             }
         }
@@ -168,26 +179,31 @@ impl<'t> Writer<'t> {
             .then_some(Item { record, replaces }))
     }
 
-    /// Writes records, normally in one transaction. If the database refuses it, finds the record at fault by halving, and writes
-    /// that record in another form. Returns false if the unrouted records have changed.
+    /// Writes records, normally in one transaction. Returns false if the unrouted records have changed.
+    ///
+    /// Each failure halves the next transaction, in case it was too slow. That also finds a record whose contents the database
+    /// refuses, which is then written in another form.
     async fn write(&mut self, pending: &mut Pending) -> Result<bool, Failure> {
-        let (mut size, mut form) = (pending.items.len(), Form::Message);
+        let mut form = Form::Message;
         while !pending.items.is_empty() {
-            size = size.min(pending.items.len());
+            let size = pending.items.len().min(pending.limit.unwrap_or(usize::MAX));
             match self.transaction(&pending.items[..size], form).await {
                 Ok(None) => return Ok(false),
                 Ok(Some(stored)) => {
                     pending.stored.extend(stored);
                     pending.items.drain(..size);
-                    (size, form) = (2 * size, Form::Message);
+                    (pending.limit, form) = (Some(2 * size), Form::Message);
                 }
-                Err(Failure::Error(error)) if self.connection.fault(&error) == Fault::Refused => {
-                    match size {
-                        1 => form = form.next().ok_or(error)?,
-                        _ => size /= 2,
+                Err(Failure::Fenced) => return Err(Failure::Fenced),
+                Err(Failure::Error(error)) => {
+                    pending.limit = Some(size.div_ceil(2));
+                    if !is_bad_value(&error) {
+                        return Err(error.into());
+                    }
+                    if size == 1 {
+                        form = form.next().ok_or(error)?;
                     }
                 }
-                Err(failure) => return Err(failure),
             }
         }
         Ok(true)
@@ -223,6 +239,7 @@ impl<'t> Writer<'t> {
             records: (items.len() - replaces.len()) as u64,
             rows: converted.iter().map(|one| &one.row).collect(),
             unrouted: is_from_broker.then_some(self.examined),
+            routing: self.routing,
             replaces,
         };
         let stored = with_session!(self.connection, "storing received messages", |session| {

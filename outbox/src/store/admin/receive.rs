@@ -66,6 +66,8 @@ pub(crate) struct ReceivedBatch<'a> {
     pub(crate) replaces: Vec<Uuid>,
     /// How many unrouted records the relay has examined. If there are more, the batch could overtake one of them.
     pub(crate) unrouted: Option<u64>,
+    /// Identifies the settings that decide which records are unrouted.
+    pub(crate) routing: i64,
 }
 
 /// The result of storing a batch.
@@ -111,7 +113,7 @@ async fn store(tx: &mut Executor<'_>, batch: &ReceivedBatch<'_>) -> Result<Store
     }
     if batch
         .unrouted
-        .is_some_and(|examined| examined != source.unrouted)
+        .is_some_and(|examined| source.may_have_routable(examined, batch.routing))
     {
         return Ok(Stored::Outdated);
     }
@@ -131,6 +133,14 @@ async fn store(tx: &mut Executor<'_>, batch: &ReceivedBatch<'_>) -> Result<Store
     insert(tx, batch.source, &new).await?;
 
     let unrouted = new.iter().filter(|row| row.is_unrouted).count() as u64;
+    if unrouted > 0 && source.routing != Some(batch.routing) {
+        tx.change(
+            SQL.statement("routing")
+                .bind(batch.source)
+                .bind(batch.routing),
+        )
+        .await?;
+    }
     let advance = SQL
         .statement("advance")
         .bind(batch.source)

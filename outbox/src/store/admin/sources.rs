@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::{
     Access, Executor, one,
-    statement::{File, Statement, sql_file},
+    statement::{File, Statement, Value, sql_file},
 };
 use crate::store::{
     DbTime, Dialect, Session,
@@ -26,6 +26,9 @@ pub(crate) struct SourceRow {
     pub(crate) records: u64,
     /// How many of those were stored as unrouted.
     pub(crate) unrouted: u64,
+    /// Identifies the settings under which all unrouted records after the first `routing_since` were stored.
+    pub(super) routing: Option<i64>,
+    routing_since: u64,
 }
 
 impl SourceRow {
@@ -36,7 +39,16 @@ impl SourceRow {
             position: row.maybe_text(1)?,
             records: row.rows(2)?,
             unrouted: row.rows(3)?,
+            routing: row.maybe_big(4)?,
+            routing_since: row.rows(5)?,
         })
+    }
+
+    /// Whether a relay that has examined this many unrouted records might be able to route a later one. It cannot if a relay with
+    /// the same settings stored them.
+    pub(crate) fn may_have_routable(&self, examined: u64, routing: i64) -> bool {
+        examined != self.unrouted
+            && (self.routing != Some(routing) || examined < self.routing_since)
     }
 }
 
@@ -44,7 +56,8 @@ impl SourceRow {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Backlog {
     pub(crate) waiting: u64,
-    /// Rows that are dead, in the queue of a blocked key, or of a version that the relay cannot read.
+    /// Rows that are dead, in the queue of a blocked key, or of a version that the relay cannot read. The latter stops its whole
+    /// lane, so the rest of that lane counts too.
     pub(crate) stuck: u64,
 }
 
@@ -122,9 +135,26 @@ impl dyn Session + '_ {
         let mut db = self.executor(Access::Read).await?;
         let counts = count(&mut db, source, topics).await;
         let mut backlog = Backlog::default();
+        let mut lanes: HashMap<_, (u64, bool)> = HashMap::new();
         for row in db.end(counts).await? {
-            backlog.waiting += row.rows(0)? - row.rows(1)?;
-            backlog.stuck += row.rows(1)?;
+            let (queue, lane, version, rows) =
+                (row.queue(0)?, row.small(2)?, row.count(3)?, row.rows(5)?);
+            let is_readable = topics
+                .iter()
+                .any(|(topic, versions)| *topic == queue.topic && versions.contains(&version));
+            if row.flag(4)? || (lane == 0 && !is_readable) {
+                backlog.stuck += rows;
+            } else {
+                let (of_lane, is_stopped) = lanes.entry((queue, lane)).or_default();
+                *of_lane += rows;
+                *is_stopped |= !is_readable;
+            }
+        }
+        for (rows, is_stopped) in lanes.into_values() {
+            match is_stopped {
+                true => backlog.stuck += rows,
+                false => backlog.waiting += rows,
+            }
         }
         Ok(backlog)
     }
@@ -174,7 +204,7 @@ impl dyn Session + '_ {
     }
 }
 
-/// Returns rows with two partial sums: all undelivered rows, and the stuck ones.
+/// Returns the rows of the statement `count`.
 async fn count(
     db: &mut Executor<'_>,
     source: &str,
@@ -182,15 +212,12 @@ async fn count(
 ) -> Result<Vec<Row>, sqlx::Error> {
     let count = SQL.statement("count").bind(source);
     if db.dialect != Dialect::Mysql {
-        let topics = topics
-            .iter()
-            .map(|(topic, versions)| (topic, versions.start(), versions.end()));
-        let topics = json!(Vec::from_iter(topics)).to_string();
-        return db.rows(count.bind(&*topics)).await;
+        let topics = topics.iter().map(|(topic, _)| (*topic).to_owned());
+        return db.rows(count.bind(Value::Texts(topics.collect()))).await;
     }
     // MySQL's index also holds delivered rows, and separates the phases only within a route.
     let mut counts = Vec::new();
-    for (topic, versions) in topics {
+    for (topic, _) in topics {
         let mut routes = Vec::new();
         for route in db.routes_of_topic(topic).await? {
             let (lane, key, variant) = (
@@ -198,7 +225,6 @@ async fn count(
                 route.blocked_key_column(),
                 route.variant,
             );
-            let is_stuck = u8::from(key != 0 || !versions.contains(&variant.number()));
             let sealed = u8::from(variant.sealed);
             routes.push((
                 route.queue.subscriber,
@@ -207,7 +233,6 @@ async fn count(
                 variant.version,
                 sealed,
                 variant.share,
-                is_stuck,
             ));
         }
         if routes.is_empty() {

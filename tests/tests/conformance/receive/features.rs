@@ -24,6 +24,8 @@ on_every_database! {
         subscribers_get_sealed_copies_that_know_their_source,
         tenants_and_expiry_apply_and_no_type_decodes_a_bad_record,
         other_encodings_are_converted_at_both_edges,
+        a_bad_record_keeps_its_version_and_headers_for_a_redrive,
+        an_unrouted_record_is_not_overtaken_if_it_is_truncated_or_its_key_is_missing,
     ],
     direct: [
         a_publication_must_filter_out_received_rows,
@@ -57,6 +59,61 @@ async fn versions_are_converted_and_a_redrive_is_no_duplicate(db: Db) {
     kit.drain().await.expect("drains");
     assert_eq!((app.handled("a"), app.handled("b")), (vec![1_100], vec![4]));
     assert_eq!(db.count("state = 'pending'").await, 2);
+}
+
+async fn a_bad_record_keeps_its_version_and_headers_for_a_redrive(db: Db) {
+    let (app, body) = (
+        App::new(&Log::new("log")),
+        r#"{"account": "a", "euros": 11}"#,
+    );
+    let kit = app.kit(&db, &ROUTER, &db.outbox()).await;
+    let without_id = Record::new(body)
+        .topic("lab.booking")
+        .header("tenant", "acme");
+    let id = kit
+        .receive_record("log", without_id)
+        .await
+        .expect("stores")
+        .expect("is new");
+    assert_eq!(kit.drain().await.expect("drains").dead, 1);
+    let letters = each!(db, pool => db.outbox().dead_letters(pool));
+    assert!(letters.redrive_with_json(id, body).await.expect("redrives"));
+    kit.drain().await.expect("drains");
+    assert_eq!(app.handled("a"), [1_100]);
+    assert_eq!(
+        app.recorder.calls()[0].delivery.header("tenant"),
+        Some("acme")
+    );
+}
+
+async fn an_unrouted_record_is_not_overtaken_if_it_is_truncated_or_its_key_is_missing(db: Db) {
+    let options = Options::new("log")
+        .topic_from(Location::field("/type"))
+        .key_from(Location::field("/account"));
+    let app = App::new(&Log::new(options));
+    let record = |padding: usize| {
+        let body = serde_json::json!({"type": "lab.booking", "account": "a", "euros": 1, "note": " ".repeat(padding)});
+        Record::new(body.to_string()).id(padding.to_string())
+    };
+    let earlier = app
+        .kit(&db, &EARLIER, &Keys::named("old").outbox(&db))
+        .await;
+    earlier
+        .receive_record("log", record(1_100_000))
+        .await
+        .expect("stores");
+
+    let keys = Keys::named("new");
+    let kit = app.kit(&db, &ROUTER, &keys.outbox(&db)).await;
+    let error = kit
+        .receive_record("log", record(0))
+        .await
+        .expect_err("waits for the key");
+    assert!(error.to_string().contains("unrouted record"), "{error}");
+    keys.add("old");
+    kit.receive_record("log", record(0)).await.expect("stores");
+    let counts = kit.drain().await.expect("drains");
+    assert_eq!((counts.dead, counts.delivered), (1, 0));
 }
 
 #[outbox::handler(subscriber = "audit")]

@@ -24,6 +24,7 @@ on_every_database![
     unrouted_records_keep_their_order_through_a_rolling_deploy,
     a_full_backlog_stops_reading_and_keeps_the_reader,
     a_blocked_key_stops_the_source_only_at_its_own_limit,
+    a_lane_that_waits_for_a_newer_build_does_not_stop_the_source,
     ids_are_forgotten_only_after_the_source_has_caught_up,
     a_reader_that_lost_its_lease_stores_nothing,
 ];
@@ -268,6 +269,17 @@ async fn a_blocked_key_stops_the_source_only_at_its_own_limit(db: Db) {
         (status.state, status.backlog, status.stuck) == (SourceState::Reading, 0, 1)
     })
     .await;
+    relay.shutdown().await.expect("stops");
+}
+
+async fn a_lane_that_waits_for_a_newer_build_does_not_stop_the_source(db: Db) {
+    let log = Log::new(Options::new("log").max_backlog(5));
+    let app = App::new(&log);
+    log.append([bookings("a", [0]).remove(0).version("57").key("a")]);
+    log.append([bookings("a", 1..=10), bookings("b", [1])].concat());
+    let relay = app.spawn(&db, &ROUTER).await;
+    assert_eq!(app.recorder.started(1).await[0].name, "b");
+    status(&relay, |status| (status.backlog, status.stuck) == (0, 11)).await;
     relay.shutdown().await.expect("stops");
 }
 

@@ -5,10 +5,10 @@ INSERT INTO `outbox_sources` (name) VALUES (?1) ON DUPLICATE KEY UPDATE records 
 INSERT INTO `outbox_topics` (topic, received) VALUES (?1, TRUE) ON DUPLICATE KEY UPDATE received = TRUE;
 
 -- name: read
-SELECT holder, `position`, records, unrouted FROM `outbox_sources` WHERE name = ?1;
+SELECT holder, `position`, records, unrouted, routing, routing_since FROM `outbox_sources` WHERE name = ?1;
 
 -- name: lock
-SELECT holder, `position`, records, unrouted FROM `outbox_sources` WHERE name = ?1 FOR UPDATE;
+SELECT holder, `position`, records, unrouted, routing, routing_since FROM `outbox_sources` WHERE name = ?1 FOR UPDATE;
 
 -- name: lease
 -- Renews the lease of the holder ?2. If ?4 is true, also takes a lease that has ended.
@@ -20,6 +20,9 @@ UPDATE `outbox_sources` SET holder = NULL, held_until = NULL WHERE name = ?1 AND
 
 -- name: advance
 UPDATE `outbox_sources` SET `position` = IFNULL(?2, `position`), records = records + ?3, unrouted = unrouted + ?4 WHERE name = ?1;
+
+-- name: routing
+UPDATE `outbox_sources` SET routing = ?2, routing_since = unrouted WHERE name = ?1;
 
 -- name: known
 -- Returns the indexes of the listed ids that the source has received.
@@ -52,15 +55,16 @@ FROM JSON_TABLE(?2, '$[*]' COLUMNS (
 ORDER BY message.n;
 
 -- name: count
--- Counts the source's rows in one phase of the listed routes of a topic, and those of them that are stuck.
-SELECT COUNT(*), COUNT(IF(listed.is_stuck OR o.phase = 'dead', 1, NULL))
+-- Counts the source's rows in one phase of the listed routes of a topic. The fifth column says whether they are dead or blocked.
+SELECT o.topic, o.subscriber, o.lane, o.version, o.blocked_key <> 0 OR o.phase = 'dead' AS is_stuck, COUNT(*)
 FROM JSON_TABLE(?3, '$[*]' COLUMNS (subscriber VARCHAR(255) PATH '$[0]', lane SMALLINT PATH '$[1]', blocked_key BIGINT PATH '$[2]',
-    version INT PATH '$[3]', sealed TINYINT PATH '$[4]', m_share SMALLINT PATH '$[5]', is_stuck INT PATH '$[6]')) AS listed
+    version INT PATH '$[3]', sealed TINYINT PATH '$[4]', m_share SMALLINT PATH '$[5]')) AS listed
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (route)
     ON o.topic = ?2 AND o.subscriber = CONVERT(CONVERT(listed.subscriber USING utf8mb4) USING ascii) COLLATE ascii_bin
     AND o.lane = listed.lane AND o.blocked_key = listed.blocked_key AND o.version = listed.version AND o.sealed = listed.sealed
     AND o.share = listed.m_share AND o.phase = ?4
-WHERE o.source = ?1;
+WHERE o.source = ?1
+GROUP BY o.topic, o.subscriber, o.lane, o.version, is_stuck;
 
 -- name: unrouted
 SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', o.phase_at), o.id FROM `outbox` AS o FORCE INDEX (route)

@@ -5,10 +5,10 @@ INSERT INTO "public"."outbox_sources" (name) VALUES ($1) ON CONFLICT DO NOTHING;
 INSERT INTO "public"."outbox_topics" (topic, received) VALUES ($1, true) ON CONFLICT (topic) DO UPDATE SET received = true;
 
 -- name: read
-SELECT holder, position, records, unrouted FROM "public"."outbox_sources" WHERE name = $1;
+SELECT holder, position, records, unrouted, routing, routing_since FROM "public"."outbox_sources" WHERE name = $1;
 
 -- name: lock
-SELECT holder, position, records, unrouted FROM "public"."outbox_sources" WHERE name = $1 FOR UPDATE;
+SELECT holder, position, records, unrouted, routing, routing_since FROM "public"."outbox_sources" WHERE name = $1 FOR UPDATE;
 
 -- name: lease
 -- Renews the lease of the holder $2. If $4 is true, also takes a lease that has ended.
@@ -21,6 +21,9 @@ UPDATE "public"."outbox_sources" SET holder = NULL, held_until = NULL WHERE name
 -- name: advance
 UPDATE "public"."outbox_sources" SET position = coalesce($2, position), records = records + $3, unrouted = unrouted + $4
 WHERE name = $1;
+
+-- name: routing
+UPDATE "public"."outbox_sources" SET routing = $2, routing_since = unrouted WHERE name = $1;
 
 -- name: known
 -- Returns the indexes of the listed ids that the source has received. The source is compared outside the index, because with stale
@@ -51,30 +54,29 @@ FROM json_to_recordset($2::text::json) AS message (id uuid, topic text, version 
 RETURNING id;
 
 -- name: count
--- Binds `[[topic, oldest version, newest version], ...]`. Counts the source's undelivered rows, and those of them that are stuck.
-SELECT count(*), count(*) FILTER (WHERE o.is_stuck OR o.version NOT BETWEEN listed.oldest AND listed.newest)
-FROM (
-    SELECT (value->>0) COLLATE "C", (value->>1)::bigint, (value->>2)::bigint FROM jsonb_array_elements($2::text::jsonb) OFFSET 0
-) AS listed (topic, oldest, newest), LATERAL (
+-- Counts the source's undelivered rows of the listed topics. The fifth column says whether they are dead or blocked.
+SELECT listed.topic, queue.subscriber, o.lane, o.version, o.is_stuck, count(*)
+FROM (SELECT topic COLLATE "C" FROM unnest($2::text[]) AS topic OFFSET 0) AS listed (topic), LATERAL (
     SELECT '' UNION ALL SELECT s.subscriber FROM "public"."outbox_subscribers" AS s WHERE s.topic = listed.topic OFFSET 0
 ) AS queue (subscriber), LATERAL (
-    SELECT o.version, o.blocked_key <> 0 FROM "public"."outbox" AS o
+    SELECT o.lane, o.version, o.blocked_key <> 0 FROM "public"."outbox" AS o
     WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(listed.topic, queue.subscriber)
         AND o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL AND o.source = $1
     UNION ALL
-    SELECT o.version, o.blocked_key <> 0 FROM "public"."outbox" AS o
+    SELECT o.lane, o.version, o.blocked_key <> 0 FROM "public"."outbox" AS o
     WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(listed.topic, queue.subscriber)
         AND o.unsettled > 0 AND o.source = $1
     UNION ALL
-    SELECT o.version, false FROM "public"."outbox" AS o
+    SELECT o.lane, o.version, false FROM "public"."outbox" AS o
     WHERE o.topic COLLATE "C" = listed.topic AND o.subscriber = queue.subscriber
         AND o.state = 'pending' AND o.fencing_token IS NOT NULL AND o.source = $1
     UNION ALL
-    (SELECT o.version, true FROM "public"."outbox" AS o
+    (SELECT o.lane, o.version, true FROM "public"."outbox" AS o
         WHERE o.topic COLLATE "C" = listed.topic AND o.subscriber = queue.subscriber AND o.state = 'dead' AND o.source = $1
         ORDER BY o.lane)
     OFFSET 0
-) AS o (version, is_stuck);
+) AS o (lane, version, is_stuck)
+GROUP BY 1, 2, 3, 4, 5;
 
 -- name: unrouted
 SELECT o.available_at, o.id FROM "public"."outbox" AS o

@@ -5,11 +5,11 @@ INSERT INTO "main"."outbox_sources" (name) VALUES (?1) ON CONFLICT DO NOTHING;
 INSERT INTO "main"."outbox_topics" (topic, received) VALUES (?1, true) ON CONFLICT (topic) DO UPDATE SET received = true;
 
 -- name: read
-SELECT holder, position, records, unrouted FROM "main"."outbox_sources" WHERE name = ?1;
+SELECT holder, position, records, unrouted, routing, routing_since FROM "main"."outbox_sources" WHERE name = ?1;
 
 -- name: lock
 -- The transaction already has the file's write lock.
-SELECT holder, position, records, unrouted FROM "main"."outbox_sources" WHERE name = ?1;
+SELECT holder, position, records, unrouted, routing, routing_since FROM "main"."outbox_sources" WHERE name = ?1;
 
 -- name: lease
 -- Renews the lease of the holder ?2. If ?4 is true, also takes a lease that has ended.
@@ -21,6 +21,9 @@ UPDATE "main"."outbox_sources" SET holder = NULL, held_until = NULL WHERE name =
 
 -- name: advance
 UPDATE "main"."outbox_sources" SET position = ifnull(?2, position), records = records + ?3, unrouted = unrouted + ?4 WHERE name = ?1;
+
+-- name: routing
+UPDATE "main"."outbox_sources" SET routing = ?2, routing_since = unrouted WHERE name = ?1;
 
 -- name: known
 -- Returns the indexes of the listed ids that the source has received.
@@ -48,18 +51,17 @@ FROM json_each(?2)
 ORDER BY key;
 
 -- name: count
--- Binds `[[topic, oldest version, newest version], ...]`. Counts the source's undelivered rows, and those of them that are stuck.
-SELECT count(*), sum(o.blocked_key <> 0 OR o.version NOT BETWEEN listed.value->>1 AND listed.value->>2)
-FROM json_each(?2) AS listed CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_waiting" ON o.topic = listed.value->>0
-WHERE o.state = 'pending' AND o.unsettled = 0 AND o.source = ?1
-UNION ALL
-SELECT count(*), sum(o.blocked_key <> 0 OR o.version NOT BETWEEN listed.value->>1 AND listed.value->>2)
-FROM json_each(?2) AS listed CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_leases" ON o.topic = listed.value->>0
-WHERE o.unsettled > 0 AND o.source = ?1
-UNION ALL
-SELECT count(*), count(*)
-FROM json_each(?2) AS listed CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_dead_routes" ON o.topic = listed.value->>0
-WHERE o.state = 'dead' AND o.source = ?1;
+-- Counts the source's undelivered rows of the listed topics. The fifth column says whether they are dead or blocked.
+SELECT *, count(*) FROM (
+    SELECT topic, subscriber, lane, version, blocked_key <> 0 FROM "main"."outbox" INDEXED BY "outbox_waiting"
+    WHERE topic IN (SELECT value FROM json_each(?2)) AND state = 'pending' AND unsettled = 0 AND source = ?1
+    UNION ALL
+    SELECT topic, subscriber, lane, version, blocked_key <> 0 FROM "main"."outbox" INDEXED BY "outbox_leases"
+    WHERE topic IN (SELECT value FROM json_each(?2)) AND unsettled > 0 AND source = ?1
+    UNION ALL
+    SELECT topic, subscriber, lane, version, 1 FROM "main"."outbox" INDEXED BY "outbox_dead_routes"
+    WHERE topic IN (SELECT value FROM json_each(?2)) AND state = 'dead' AND source = ?1)
+GROUP BY 1, 2, 3, 4, 5;
 
 -- name: unrouted
 SELECT available_at, id FROM "main"."outbox" INDEXED BY "outbox_waiting"
