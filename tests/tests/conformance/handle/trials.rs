@@ -271,7 +271,13 @@ async fn a_missing_partition_costs_no_attempt_and_stops_no_other_key(db: Db) {
         }
     });
     let state = judge.broker(100).state();
-    change_all(&db, &[names("gone", 20), names("good", 60)].concat(), 3).await;
+    // The keys are mixed, as those of real partitions are. If a call has only failing keys, the relay sees a complete outage, and tries
+    // one key after each wait. Twenty failing keys in a row would then take minutes.
+    let mut accounts = names("good", 60);
+    for (n, gone) in names("gone", 20).into_iter().enumerate() {
+        accounts.insert(4 * n, gone);
+    }
+    change_all(&db, &accounts, 3).await;
     let relay = relay!(db, ACCOUNTS_LEAVE, state; max_attempts(1)).spawn();
     eventually(LONG, async || judge.count(), |done| *done == 180).await;
     change_all(&db, &names("later", 10), 1).await;
