@@ -474,7 +474,7 @@ Examples:
   outbox plain-sql --table msg.outbox")]
 pub(crate) struct PlainSql {}
 
-/// Forward messages to brokers, as configured in a file
+/// Forward messages to brokers and receive from them, as configured in a file
 ///
 /// Services in any language can publish with plain SQL, and this command forwards their messages to Kafka, NATS, RabbitMQ, Redis, SNS,
 /// SQS or webhooks. On Ctrl-C or SIGTERM, it waits for in-flight messages and then exits.
