@@ -55,6 +55,8 @@ impl Instance {
 
     async fn serve(&self, sink: AnySink, source: AnySource) {
         let db = Db::open(&self.database).await;
+        // A process that is frozen in a handler's transaction keeps its locks, which block the other relay's ordered claims.
+        let db = db.with_settings(&[("idle_in_transaction_session_timeout", "5s")]);
         let router = if self.is_receiver {
             &BOOKS
         } else {
