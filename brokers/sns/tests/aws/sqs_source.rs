@@ -13,7 +13,7 @@ use outbox_tests::{
     recorder::{OtherTask, TASK, Task, run_task},
     relay,
     sources::{self, after, batch, lags, numbers, take},
-    wait::{HARDLY_EVER, LONG, millis, secs},
+    wait::{HARDLY_EVER, LONG, SAFE_LEASE, millis, secs},
 };
 use tokio::time::sleep;
 
@@ -80,7 +80,7 @@ impl Aws {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_from_the_sinks_arrive_unchanged() {
+async fn messages_from_the_sinks_and_other_producers_are_stored() {
     let aws = Aws::start().await;
     for name in ["standard", "direct.fifo"] {
         let queue = aws.queue(name).await;
@@ -93,6 +93,7 @@ async fn messages_from_the_sinks_arrive_unchanged() {
         sources::round_trip(aws.app("", &arn).sns, source("sqs", aws.port, &queue)).await;
     }
     Box::pin(headers_change_neither_body_nor_key(&aws)).await;
+    Box::pin(duplicates_and_malformed_messages_leave_the_queue(&aws)).await;
 }
 
 async fn headers_change_neither_body_nor_key(aws: &Aws) {
@@ -126,9 +127,8 @@ async fn headers_change_neither_body_nor_key(aws: &Aws) {
     db.remove().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn duplicates_and_malformed_messages_leave_the_queue() {
-    let (db, aws) = (Db::sqlite().await, Aws::start().await);
+async fn duplicates_and_malformed_messages_leave_the_queue(aws: &Aws) {
+    let db = Db::sqlite().await;
     let (queue, task) = (aws.queue("tasks").await, r#"{"name":"a","number":1}"#);
     let event = format!(
         r#"{{"specversion":"1.0","id":"e","source":"/shop","type":"{TASK}","data":{task}}}"#
@@ -164,7 +164,7 @@ async fn duplicates_and_malformed_messages_leave_the_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_relay_waits_for_an_unreachable_queue_and_for_room_in_its_backlog() {
+async fn reading_survives_an_outage_a_full_backlog_and_a_stalled_reader() {
     let aws = Aws::start().await;
     let (queue, proxy) = (
         aws.queue("late.fifo").await,
@@ -180,6 +180,7 @@ async fn a_relay_waits_for_an_unreachable_queue_and_for_room_in_its_backlog() {
         sources::full_backlog(aws.app(&bounded, "").sqs, |options| source(
             options, aws.port, &bounded
         )),
+        Box::pin(a_message_stays_hidden_while_its_reader_lives(&aws)),
     );
     Box::pin(unsafe_queues_are_refused(&aws)).await;
 }
@@ -210,9 +211,7 @@ async fn unsafe_queues_are_refused(aws: &Aws) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_message_stays_hidden_while_its_reader_lives_and_then_returns_in_order() {
-    let aws = Aws::start().await;
+async fn a_message_stays_hidden_while_its_reader_lives(aws: &Aws) {
     let queue = aws.queue("numbers.fifo").await;
     for number in ["1", "2", "3"] {
         aws.send(&queue, &[], number).await;
@@ -221,10 +220,10 @@ async fn a_message_stays_hidden_while_its_reader_lives_and_then_returns_in_order
         let source = source("sqs", aws.port, &queue).visibility_timeout(timeout);
         source.open(after(None)).await.expect("opens")
     };
-    let (mut first, mut second) = (open(secs(3)).await, open(HARDLY_EVER).await);
+    let (mut first, mut second) = (open(SAFE_LEASE).await, open(HARDLY_EVER).await);
     assert_eq!(batch(&mut first, 1).await[0]["key"], "group");
     let received = Instant::now();
-    while received.elapsed() < secs(3) {
+    while received.elapsed() < SAFE_LEASE {
         sleep(millis(100)).await;
         first.keep_alive().await.expect("extends");
     }
@@ -243,7 +242,7 @@ async fn full_messages_cross_sqs_in_order_through_faults() {
     if let Some(instance) = crossing::instance() {
         let (port, queue) = instance.broker.split_once(' ').expect("two words");
         let port = port.parse().expect("a port");
-        let source = source("sqs", port, queue).visibility_timeout(crossing::LEASE);
+        let source = source("sqs", port, queue).visibility_timeout(SAFE_LEASE);
         return instance.run(app(port, queue, "").sqs, source).await;
     }
     let aws = Aws::start().await;
@@ -259,7 +258,7 @@ async fn full_messages_cross_sqs_in_order_through_faults() {
     .run(async {
         // Longer than the visibility timeout.
         aws.process.freeze();
-        sleep(secs(3)).await;
+        sleep(SAFE_LEASE + secs(1)).await;
         proxy.refuse();
         aws.process.thaw();
         sleep(secs(1)).await;
