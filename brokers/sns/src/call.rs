@@ -55,10 +55,15 @@ impl Failure {
 }
 
 /// Sends messages of one topic, and reports the outcome of each.
-pub(crate) async fn deliver<S: Service>(service: &S, destination: &str, messages: Vec<Outgoing>) {
+pub(crate) async fn deliver<S: Service>(
+    service: &S,
+    destination: &str,
+    messages: Vec<Outgoing>,
+    always_topic: bool,
+) {
     let entries = messages
         .into_iter()
-        .map(|message| Entry::new(message, destination, S::CALL_BYTES));
+        .map(|message| Entry::new(message, destination, S::CALL_BYTES, always_topic));
     let mut waiting = calls(entries.collect(), S::CALL_BYTES);
     while let Some(call) = waiting.pop() {
         let sent = tokio::time::timeout(TIMEOUT, service.send(destination, &call));

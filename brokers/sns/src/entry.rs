@@ -46,20 +46,27 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    pub(crate) fn new(message: Outgoing, destination: &str, call_bytes: usize) -> Self {
+    pub(crate) fn new(
+        message: Outgoing,
+        destination: &str,
+        call_bytes: usize,
+        always_topic: bool,
+    ) -> Self {
         let group = destination.ends_with(".fifo").then(|| {
             let id = message.id().to_string();
             message.key().map_or(id, group)
         });
+        // A consumer needs the topic to decode an encoded body.
+        let always_topic = always_topic || message.content_type().is_some();
         let mut entry = Self {
-            attributes: attributes(&message),
+            attributes: attributes(&message, always_topic),
             group,
             base64: message
                 .content_type()
                 .map(|_| STANDARD.encode(message.body())),
             message,
         };
-        if entry.base64.is_none() {
+        if !always_topic {
             entry.add_topic(call_bytes);
         }
         // A subscriber's copy has this attribute already, or has it in `headers`.
@@ -141,7 +148,7 @@ pub(crate) fn calls(entries: Vec<Entry>, call_bytes: usize) -> Vec<Vec<Entry>> {
     calls
 }
 
-fn attributes(message: &Outgoing) -> BTreeMap<String, String> {
+fn attributes(message: &Outgoing, always_topic: bool) -> BTreeMap<String, String> {
     let mut own = BTreeMap::from([
         ("id".to_owned(), message.id().to_string()),
         ("version".to_owned(), message.version().to_string()),
@@ -150,13 +157,12 @@ fn attributes(message: &Outgoing) -> BTreeMap<String, String> {
         own.insert("key".to_owned(), key.to_owned());
     }
     if let Some(content_type) = message.content_type() {
-        // A consumer needs all three to decode the body, so they have priority over headers.
-        let needed = [
-            ("content-type", content_type),
-            (ENCODING, BASE64),
-            (TOPIC, message.topic()),
-        ];
+        // A consumer needs both to decode the body, so they have priority over headers.
+        let needed = [("content-type", content_type), (ENCODING, BASE64)];
         own.extend(needed.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    }
+    if always_topic {
+        own.insert(TOPIC.to_owned(), message.topic().to_owned());
     }
     with_headers(own, message.headers())
 }

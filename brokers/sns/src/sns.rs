@@ -21,6 +21,7 @@ use crate::{
 pub struct Sns {
     client: Client,
     arn: Arc<dyn Fn(&str) -> String + Send + Sync>,
+    always_send_topic: bool,
 }
 
 impl Sns {
@@ -37,7 +38,16 @@ impl Sns {
         Self {
             client,
             arn: Arc::new(arn),
+            always_send_topic: false,
         }
+    }
+
+    /// Sets whether the attribute `outbox-topic` is sent even if the headers then have to share one attribute. Turn it on if an
+    /// [`SqsSource`](crate::SqsSource) receives the messages. Default: `false`, because a filter may depend on a header's attribute.
+    #[must_use]
+    pub fn always_send_topic(mut self, always: bool) -> Self {
+        self.always_send_topic = always;
+        self
     }
 }
 
@@ -112,7 +122,7 @@ impl Sink for Sns {
     async fn deliver(&self, messages: Vec<Outgoing>) {
         if let Some(first) = messages.first() {
             let destination = (self.arn)(first.topic());
-            call::deliver(self, &destination, messages).await;
+            call::deliver(self, &destination, messages, self.always_send_topic).await;
         }
     }
 }

@@ -21,6 +21,7 @@ use crate::{
 pub struct Sqs {
     client: Client,
     url: Arc<dyn Fn(&str) -> String + Send + Sync>,
+    always_send_topic: bool,
 }
 
 impl Sqs {
@@ -37,7 +38,16 @@ impl Sqs {
         Self {
             client,
             url: Arc::new(url),
+            always_send_topic: false,
         }
+    }
+
+    /// Sets whether the attribute `outbox-topic` is sent even if the headers then have to share one attribute. Turn it on if an
+    /// [`SqsSource`](crate::SqsSource) receives the messages. Default: `false`, because a filter may depend on a header's attribute.
+    #[must_use]
+    pub fn always_send_topic(mut self, always: bool) -> Self {
+        self.always_send_topic = always;
+        self
     }
 }
 
@@ -111,7 +121,7 @@ impl Sink for Sqs {
     async fn deliver(&self, messages: Vec<Outgoing>) {
         if let Some(first) = messages.first() {
             let destination = (self.url)(first.topic());
-            call::deliver(self, &destination, messages).await;
+            call::deliver(self, &destination, messages, self.always_send_topic).await;
         }
     }
 }

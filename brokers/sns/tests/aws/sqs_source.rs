@@ -124,6 +124,19 @@ async fn headers_change_neither_body_nor_key(aws: &Aws) {
     db.publish(&Task::named("empty")).await;
     relay.drain().await.expect("drains");
     assert_eq!(take(&mut reader, 1).await[0]["body"], "");
+
+    // With the id and the version, these headers would take all ten attributes.
+    let crowded = (0..8).fold(keyless.publication(), |publication, n| {
+        publication.header(format!("h{n}"), "1")
+    });
+    for always in [false, true] {
+        let mut app = aws.app(&queue, "");
+        app.sqs = app.sqs.always_send_topic(always);
+        db.publish(&crowded).await;
+        relay!(db, SENDS, app).drain().await.expect("drains");
+        let record = take(&mut reader, 1).await.remove(0).to_string();
+        assert_eq!(record.contains("lab.errand"), always, "{record}");
+    }
     db.remove().await;
 }
 

@@ -20,6 +20,8 @@ pub(super) struct Topic {
     region: Option<String>,
     /// A custom endpoint to use instead of AWS.
     endpoint: Option<String>,
+    #[serde(default)]
+    always_send_topic: bool,
 }
 
 #[derive(Deserialize)]
@@ -31,6 +33,8 @@ pub(super) struct Queue {
     region: Option<String>,
     /// A custom endpoint to use instead of AWS.
     endpoint: Option<String>,
+    #[serde(default)]
+    always_send_topic: bool,
 }
 
 impl Topic {
@@ -41,7 +45,10 @@ impl Topic {
         let region = region.ok_or("`arn` contains no region; set `region`")?;
         let config = config(region, self.endpoint).await;
         let arn = named(self.arn, self.dots);
-        Ok(Box::new(Sns::new(aws_sdk_sns::Client::new(&config), arn)))
+        Ok(Box::new(
+            Sns::new(aws_sdk_sns::Client::new(&config), arn)
+                .always_send_topic(self.always_send_topic),
+        ))
     }
 }
 
@@ -49,7 +56,9 @@ impl Queue {
     pub(super) async fn open(self) -> Result<Box<dyn AnySink>, String> {
         let client = sqs_client(&self.url.0, self.region, self.endpoint).await?;
         let url = named(self.url, self.dots);
-        Ok(Box::new(Sqs::new(client, url)))
+        Ok(Box::new(
+            Sqs::new(client, url).always_send_topic(self.always_send_topic),
+        ))
     }
 }
 
