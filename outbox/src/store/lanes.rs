@@ -215,6 +215,17 @@ pub(crate) enum Restored {
     Wait(Duration),
 }
 
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+impl Restored {
+    /// Turns the error for a locked row into a wait, during which the relay serves its other lanes.
+    pub(super) fn if_locked(error: sqlx::Error) -> Result<Self, sqlx::Error> {
+        match super::is_retryable(&error) {
+            true => Ok(Self::Wait(Duration::from_millis(500))),
+            false => Err(error),
+        }
+    }
+}
+
 /// The queue of a blocked key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Line {

@@ -55,7 +55,7 @@ impl Instance {
 
     async fn serve(&self, sink: AnySink, source: AnySource) {
         let db = Db::open(&self.database).await;
-        // A process that is frozen in a handler's transaction keeps its locks, which block the other relay's ordered claims.
+        // A process that is frozen in a handler's transaction keeps its locks, which stop its lanes and can fill the backlog.
         let db = db.with_settings(&[("idle_in_transaction_session_timeout", "5s")]);
         let router = if self.is_receiver {
             &BOOKS

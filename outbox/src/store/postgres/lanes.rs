@@ -105,7 +105,10 @@ impl Lanes for Connected {
             .bind(stored(lane))
             .bind(by.token)
             .bind(by.before);
-        let row = self.run_for_one(query).await?;
+        let row = match self.run_for_one(query).await {
+            Ok(row) => row,
+            Err(error) => return Restored::if_locked(error),
+        };
         let lasts = row.maybe_age(0)?.filter(|wait| !wait.is_zero());
         Ok(match lasts {
             Some(wait) => Restored::Wait(wait),

@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 on_every_database! {
     all: [ordered_messages_in_flight_are_not_erased],
+    servers: [a_row_that_a_frozen_handler_has_locked_stops_only_its_lane],
     postgres: [
         a_claim_does_not_return_messages_erased_concurrently,
         a_late_commit_does_not_wait_for_other_keys_in_flight,
@@ -78,6 +79,27 @@ async fn ordered_messages_in_flight_are_not_erased(db: Db) {
     eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
     assert_eq!(relay.shutdown().await.expect("stops").delivered, 1);
     assert!(starts.try_recv().is_err(), "what was erased was handled");
+}
+
+async fn a_row_that_a_frozen_handler_has_locked_stops_only_its_lane(db: Db) {
+    change(&db, &["a"], 1..=1).await;
+    let (id, expired) = (db.uuid(db.rows("1 = 1").await[0].id), db.ago(secs(1)));
+    db.execute(&format!("UPDATE outbox SET state = 'processing', attempts = 1, unsettled = 1, leased_until = {expired}")).await;
+    change(&db, &["a"], 2..=2).await;
+    change(&db, &["b"], 1..=1).await;
+    let mut frozen = db.begin().await;
+    frozen
+        .execute(&format!("DELETE FROM outbox WHERE id = {id}"))
+        .await;
+
+    let judge = Judge::content();
+    let relay = relay!(db, ACCOUNTS, judge).spawn();
+    let done = eventually(LONG, async || judge.done(), |done| !done.is_empty()).await;
+    assert_eq!(Vec::from_iter(done.keys()), ["b"]);
+    frozen.rollback().await;
+    eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
+    assert_eq!(judge.done()["a"], [1, 2]);
+    relay.shutdown().await.expect("stops");
 }
 
 /// The late message sorts before the messages in flight, whose handlers are slow.

@@ -37,6 +37,8 @@ RETURNING l.lane;
 -- All rows are locked first, so that none is renewed or settled while others are restored. Looking them up by id locks them in the
 -- same order as a settle does. The outer conditions match no index, which forces that lookup.
 --
+-- The statement does not wait for a row, because a frozen process can keep it locked in a handler's transaction indefinitely.
+--
 -- An unwritten row was in flight if the lane's row lists it in `in_flight`. The lane's lease applies to such rows, unless the caller
 -- itself held the lane with token $5 and has nothing in flight. Restored rows have no token, so a late settle matches none of them.
 WITH held AS MATERIALIZED (
@@ -54,7 +56,7 @@ WITH held AS MATERIALIZED (
                 AND (topic COLLATE "C", subscriber, lane) = ($1, $2, $3) AND unsettled > 0))
         AND o.state || '' IN ('pending', 'processing') AND (o.unsettled + 0 > 0 OR o.fencing_token IS NOT NULL)
         AND (o.topic || '', o.subscriber || '', o.lane + 0) = ($1, $2, $3)
-    FOR UPDATE
+    FOR UPDATE NOWAIT
 ), live AS MATERIALIZED (
     SELECT max(leased_until) AS until FROM left_over WHERE leased_until > statement_timestamp()
 ), restored AS (
