@@ -91,9 +91,7 @@ impl Lanes for Connected {
         lane: usize,
         _by: Restorer,
     ) -> Result<Restored, sqlx::Error> {
-        self.try_restore(queue, lane)
-            .await
-            .or_else(Restored::if_locked)
+        retry!(self.patience, "claim", self.try_restore(queue, lane))
     }
 
     async fn lines(&mut self, queue: Queue<&str>) -> Result<Vec<Line>, sqlx::Error> {
