@@ -122,7 +122,7 @@ fn sent_by_sink(attributes: &Attributes) -> Option<(Vec<u8>, Vec<u8>)> {
         .zip(attributes.get("version").cloned())
 }
 
-/// Unpacks the attribute `headers`. A publisher's header never replaces an attribute, or stands in for a topic that found no room.
+/// Unpacks the attribute `headers`. A publisher's header never replaces an attribute, and is never used as the topic.
 fn unpacked(mut attributes: Attributes) -> Attributes {
     let packed = attributes
         .get("headers")
