@@ -24,6 +24,7 @@ on_every_database! {
         subscribers_get_sealed_copies_that_know_their_source,
         tenants_and_expiry_apply_and_no_type_decodes_a_bad_record,
         other_encodings_are_converted_at_both_edges,
+        a_version_that_is_no_longer_read_becomes_a_dead_letter,
         a_bad_record_keeps_its_version_and_headers_for_a_redrive,
         an_unrouted_record_is_not_overtaken_if_it_is_truncated_or_its_key_is_missing,
     ],
@@ -192,6 +193,29 @@ async fn tenants_and_expiry_apply_and_no_type_decodes_a_bad_record(db: Db) {
     }
     let counts = kit.drain().await.expect("drains");
     assert_eq!((counts.delivered, counts.dead), (1, 3));
+}
+
+#[outbox::message(topic = "lab.renewed", version = 2, from = none)]
+struct Renewed {}
+
+async fn a_version_that_is_no_longer_read_becomes_a_dead_letter(db: Db) {
+    static RENEWED: Router<App> =
+        outbox::router![Renewed => Wire; receives Renewed from Log(forward_back)];
+    let kit = App::new(&Log::new("log"))
+        .kit(&db, &RENEWED, &db.outbox())
+        .await;
+    for version in ["1", "2"] {
+        let record = Record::new("{}")
+            .id(version)
+            .topic("lab.renewed")
+            .version(version);
+        kit.receive_record("log", record).await.expect("stores");
+    }
+    let counts = kit.drain().await.expect("drains");
+    assert_eq!((counts.dead, counts.delivered), (1, 1));
+    let dead = db.rows("source_id = '1'").await.remove(0);
+    assert_eq!(dead.version, 2);
+    assert!(dead.last_text().contains("no longer reads"), "{dead:?}");
 }
 
 fn from_byte(_: u32, body: &[u8]) -> Result<Booking, &'static str> {
