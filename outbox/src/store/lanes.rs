@@ -215,7 +215,7 @@ pub(crate) enum Restored {
     Wait(Duration),
 }
 
-#[cfg(feature = "postgres")]
+#[cfg(any(feature = "mysql", feature = "postgres"))]
 impl Restored {
     /// Turns the error for a locked row into a wait, during which the relay serves its other lanes.
     pub(super) fn if_locked(error: sqlx::Error) -> Result<Self, sqlx::Error> {

@@ -91,7 +91,9 @@ impl Lanes for Connected {
         lane: usize,
         _by: Restorer,
     ) -> Result<Restored, sqlx::Error> {
-        retry!(self.patience, "claim", self.try_restore(queue, lane))
+        self.try_restore(queue, lane)
+            .await
+            .or_else(Restored::if_locked)
     }
 
     async fn lines(&mut self, queue: Queue<&str>) -> Result<Vec<Line>, sqlx::Error> {

@@ -17,8 +17,8 @@ use uuid::Uuid;
 
 on_every_database! {
     all: [ordered_messages_in_flight_are_not_erased],
+    servers: [a_row_that_a_frozen_handler_has_locked_stops_only_its_lane],
     postgres: [
-        a_row_that_a_frozen_handler_has_locked_stops_only_its_lane,
         a_claim_does_not_return_messages_erased_concurrently,
         a_late_commit_does_not_wait_for_other_keys_in_flight,
         the_table_can_be_rewritten_while_messages_are_in_flight,

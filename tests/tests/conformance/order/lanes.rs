@@ -266,7 +266,8 @@ async fn a_lane_in_which_a_lease_is_renewed_is_not_restored(db: Db) {
     let token = left_in_hand(&db, &db.ago(secs(1))).await;
     let (ahead, by_lane) = (db.ahead(secs(60)), matches!(db, Db::Postgres(_)));
     let mut renewal = db.begin().await;
-    let relay = relay!(db, ACCOUNTS, Judge::content(); lease(secs(60)));
+    let judge = Judge::content();
+    let relay = relay!(db, ACCOUNTS, judge; lease(secs(60)));
     let relay = if by_lane {
         // Renew after the relay has taken the lane, but before it restores the lane. An earlier renewal would block taking the lane.
         let mut barrier = db.begin().await;
@@ -283,13 +284,14 @@ async fn a_lane_in_which_a_lease_is_renewed_is_not_restored(db: Db) {
         eventually(LONG, || db.scalar(waits), |waits| *waits > 0).await;
         relay
     } else {
-        let renewed = format!(
-            "UPDATE outbox SET leased_until = {ahead} \
-             WHERE available_at = (SELECT at FROM (SELECT max(available_at) AS at FROM outbox) AS last)"
-        );
+        let last = db.rows("1 = 1").await.iter().map(|row| row.id).max();
+        let last = db.uuid(last.expect("has rows"));
+        change(&db, &["b"], 1..=1).await;
+        let renewed = format!("UPDATE outbox SET leased_until = {ahead} WHERE id = {last}");
         assert_eq!(renewal.execute(&renewed).await, 1);
         let relay = relay.spawn();
-        eventually(LONG, || db.scalar(db.lock_waits()), |waits| *waits > 0).await;
+        // The relay delivers from another lane only after it has tried to restore this one.
+        eventually(LONG, async || judge.count(), |count| *count > 0).await;
         relay
     };
     renewal.commit().await;

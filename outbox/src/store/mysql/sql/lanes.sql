@@ -100,10 +100,11 @@ ORDER BY /*!80001 o.topic, o.subscriber, o.lane, */ o.blocked_key LIMIT 1;
 
 -- name: live
 -- Returns the time left on the longest lease. Locks the rows, so that none is renewed or settled while others are restored.
+-- Does not wait for a row, because a frozen process can keep it locked in a handler's transaction indefinitely.
 SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), MAX(o.leased_until))
 FROM `outbox` AS o FORCE INDEX (route)
 WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'leased'
-FOR UPDATE;
+FOR UPDATE NOWAIT;
 
 -- name: restore
 -- The UPDATEs in this file compare each column separately. With a row value, MariaDB's UPDATE reads the whole table.
