@@ -6,8 +6,8 @@
 DROP TABLE IF EXISTS temp."outbox_refused";
 
 CREATE TEMP TABLE "outbox_refused" AS
-SELECT 'this script needs tables of format 10; finish the upgrade with `outbox migrate` first' AS reason
-WHERE (SELECT max(version) FROM "main"."outbox_history") <> 10
+SELECT 'this script needs tables of format 11; finish the upgrade with `outbox migrate` first' AS reason
+WHERE (SELECT max(version) FROM "main"."outbox_history") <> 11
 UNION
 SELECT 'format 6 cannot hold a sealed message or a tenant with a version above 9999: topic ' || topic
 FROM "main"."outbox" WHERE version > 9999 AND lane = 0 AND (sealed OR share > 0)
@@ -145,6 +145,7 @@ DELETE FROM "main"."outbox_relays";
 ALTER TABLE "main"."outbox_relays" DROP COLUMN "name";
 ALTER TABLE "main"."outbox_relays" DROP COLUMN "unavailable";
 ALTER TABLE "main"."outbox_relays" DROP COLUMN "knows";
+ALTER TABLE "main"."outbox_relays" DROP COLUMN "service_file";
 ALTER TABLE "main"."outbox_discarded" DROP COLUMN "subscriber";
 ALTER TABLE "main"."outbox_discarded" DROP COLUMN "message_id";
 ALTER TABLE "main"."outbox_journal" DROP COLUMN "subscriber";

@@ -5,7 +5,7 @@
 //! history table.
 
 /// The current table format.
-pub const LATEST: i32 = 10;
+pub const LATEST: i32 = 11;
 
 /// One numbered migration.
 #[derive(Debug, Clone, Copy)]
@@ -52,6 +52,7 @@ pub const POSTGRES: Scripts = Scripts {
         migration(8, 8, include_str!("../postgres/0008_switch.sql")),
         migration(9, 8, include_str!("../postgres/0009_decode.sql")),
         migration(10, 8, include_str!("../postgres/0010_sources.sql")),
+        migration(11, 8, include_str!("../postgres/0011_service_file.sql")),
     ],
     transition_start: include_str!("../postgres/transition_start.sql"),
     transition_end: include_str!("../postgres/transition_end.sql"),
@@ -74,6 +75,7 @@ pub const MYSQL: Scripts = Scripts {
         migration(8, 8, include_str!("../mysql/0008_switch.sql")),
         migration(9, 8, include_str!("../mysql/0009_decode.sql")),
         migration(10, 8, include_str!("../mysql/0010_sources.sql")),
+        migration(11, 8, include_str!("../mysql/0011_service_file.sql")),
     ],
     transition_start: include_str!("../mysql/transition_start.sql"),
     transition_end: include_str!("../mysql/transition_end.sql"),
@@ -96,6 +98,7 @@ pub const SQLITE: Scripts = Scripts {
         migration(8, 8, include_str!("../sqlite/0008_switch.sql")),
         migration(9, 8, include_str!("../sqlite/0009_decode.sql")),
         migration(10, 8, include_str!("../sqlite/0010_sources.sql")),
+        migration(11, 8, include_str!("../sqlite/0011_service_file.sql")),
     ],
     transition_start: include_str!("../sqlite/transition_start.sql"),
     transition_end: include_str!("../sqlite/transition_end.sql"),
