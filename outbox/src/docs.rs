@@ -98,6 +98,9 @@ page!(operations, "operate/operations.md", needs ["postgres"], api
 page!(after_a_restore, "operate/after-a-restore.md", needs [], api
     "[`OutboxBuilder::environment`](crate::OutboxBuilder::environment), [`Outbox::adopt`](crate::Outbox::adopt), \
      [`Outbox::pause_all`](crate::Outbox::pause_all)");
+page!(rehearsal, "operate/rehearsal.md", needs ["postgres"], api
+    "[`Router::rehearse`](crate::Router::rehearse), [`Rehearsal`](crate::relay::Rehearsal), \
+     [`RehearsalReport`](crate::relay::RehearsalReport)");
 page!(personal_data, "operate/personal-data.md", needs ["postgres"], api
     "[`Outbox::erase`](crate::Outbox::erase), [`RelayBuilder::error_text`](crate::RelayBuilder::error_text), \
      [`Retention`](crate::Retention)");

@@ -12,6 +12,7 @@ mod correct;
 pub(crate) mod dead_letters;
 pub(crate) mod erase;
 pub(crate) mod held_up;
+mod inventory;
 pub(crate) mod journal;
 pub(crate) mod pause;
 pub(crate) mod purge;
@@ -31,6 +32,7 @@ pub use self::{
     dead_letters::DeadLetters,
     erase::{Erase, Erased},
     held_up::HeldUpKey,
+    inventory::Inventory,
     journal::Journal,
     purge::Purge,
     stats::{RouteStats, Stats, StatsQuery},
@@ -41,6 +43,6 @@ pub use crate::{
     lifecycle::MessageState,
     store::{
         Contents, DeadLetter, DeadReason, Discarded, Failure, Inspected, JournalEntry, LiveRelay,
-        MigrationScript, Paused, Unavailable,
+        MigrationScript, Paused, RunningBuild, ServedVersion, StoredVersion, Unavailable,
     },
 };

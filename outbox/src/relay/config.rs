@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::many::List;
+use super::{many::List, service_file::ServiceFile};
 use crate::{Error, Retention, lifecycle::Retry};
 
 /// The settings of a relay. The methods of `RelayBuilder` document them.
@@ -26,6 +26,7 @@ pub(super) struct Config {
     /// The outboxes to serve instead of a single one, and how many outboxes per database may have a turn at once.
     pub(super) outboxes: Option<List>,
     pub(super) outboxes_at_once: usize,
+    pub(super) service_file: Option<ServiceFile>,
 }
 
 impl Default for Config {
@@ -53,6 +54,7 @@ impl Default for Config {
             tenants: Vec::new(),
             outboxes: None,
             outboxes_at_once: 8,
+            service_file: None,
         }
     }
 }
@@ -155,6 +157,8 @@ impl Config {
                 self.concurrency
             )));
         }
-        Ok(())
+        self.service_file
+            .as_ref()
+            .map_or(Ok(()), ServiceFile::check)
     }
 }

@@ -29,11 +29,13 @@ mod ordered;
 mod polling;
 mod preflight;
 mod receive;
+mod rehearsal;
 mod report;
 mod run;
 #[cfg(feature = "schedule")]
 mod schedules;
 mod served;
+mod service_file;
 mod sink_check;
 mod state;
 #[cfg(feature = "testing")]
@@ -83,6 +85,7 @@ pub use self::{
     health::{Health, Trouble},
     many::Outboxes,
     receive::status::{SourceState, SourceStatus},
+    rehearsal::{Rehearsal, RehearsalGroup, RehearsalReport},
     state::{HasState, NeedsState, StateOf},
 };
 use crate::{

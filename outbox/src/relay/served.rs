@@ -146,6 +146,8 @@ pub(super) struct Served {
     /// The route's message version.
     pub(super) version: u32,
     pub(super) handler: &'static str,
+    /// False for a forward without a message type.
+    pub(super) is_typed: bool,
     pub(super) work: Work,
     /// The maximum number of messages in one call, and the maximum total size of their payloads in bytes.
     pub(super) batch: usize,
@@ -171,6 +173,7 @@ impl Served {
     ) -> impl Iterator<Item = Result<Self, Error>> + use<> {
         let (policy, work) = (entry.policy, entry.work);
         let (topic, handler) = (entry.promise.topic, entry.promise.name);
+        let is_typed = entry.promise.reads.is_some();
         let queue = match entry.promise.subscriber {
             Some(name) => Queue::of_subscriber(topic, name),
             None => Queue::published(topic),
@@ -217,6 +220,7 @@ impl Served {
                 told_as: name,
                 version: number,
                 handler,
+                is_typed,
                 work,
                 batch,
                 batch_bytes: policy.batch_bytes.unwrap_or(usize::MAX),

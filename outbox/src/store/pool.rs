@@ -99,7 +99,7 @@ impl Handle {
         self.0.exceeded(depth).await
     }
 
-    pub(super) fn reach(self, outbox: &Prepared) -> Result<Arc<dyn Store>, Error> {
+    pub(crate) fn reach(self, outbox: &Prepared) -> Result<Arc<dyn Store>, Error> {
         let _ = outbox;
         match self.0 {
             #[cfg(feature = "mysql")]

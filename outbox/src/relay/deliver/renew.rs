@@ -49,7 +49,7 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
         };
         health.note(Operation::Renewing, renewed);
         if heartbeat.is_due() {
-            let sent = Heartbeat::send(&run, &mut connection);
+            let sent = heartbeat.send(&run, &mut connection);
             let Some(sent) = done.run_until_cancelled(sent).await else {
                 break;
             };

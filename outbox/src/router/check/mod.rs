@@ -8,12 +8,11 @@ mod groups;
 pub(crate) mod receptions;
 mod table;
 
-#[cfg(feature = "schedule")]
-use crate::decode::Undecodable;
 #[cfg(feature = "schema")]
 use crate::message::MessageInfo;
 use crate::{
     Message,
+    decode::Undecodable,
     handler::Batched,
     lane::Order,
     router::Handler,
@@ -42,12 +41,10 @@ pub struct HandlerInfo {
     #[cfg(feature = "schema")]
     pub(crate) message: Option<MessageInfo>,
     /// Checks that the handler can decode a payload of a given version. `None` if it accepts any payload.
-    #[cfg(feature = "schedule")]
     pub(crate) reads: Option<Read>,
 }
 
 /// Decodes a payload of the given version, and returns the reason if that fails.
-#[cfg(feature = "schedule")]
 pub(crate) type Read = fn(u32, &str) -> Result<(), Undecodable>;
 
 /// Names the message type that a handler takes. The implementing type is private, because the message type may be private too.
@@ -80,7 +77,6 @@ impl HandlerInfo {
             at,
             #[cfg(feature = "schema")]
             message: Some(MessageInfo::of::<P::Message>()),
-            #[cfg(feature = "schedule")]
             reads: Some(|version, payload| {
                 crate::decode::decode::<P::Message>(version, payload).map(drop)
             }),
@@ -111,7 +107,6 @@ impl HandlerInfo {
             at,
             #[cfg(feature = "schema")]
             message: None,
-            #[cfg(feature = "schedule")]
             reads: None,
         }
     }
@@ -129,7 +124,6 @@ impl HandlerInfo {
             at: "",
             #[cfg(feature = "schema")]
             message: None,
-            #[cfg(feature = "schedule")]
             reads: None,
         }
     }

@@ -19,6 +19,7 @@ pub(super) mod purge;
 pub(super) mod receive;
 pub(super) mod register;
 pub(super) mod routes;
+pub(super) mod scan;
 #[cfg(feature = "schedule")]
 pub(super) mod schedules;
 mod settings;

@@ -1,6 +1,9 @@
 //! The register of relays: which relays are alive, which routes they serve, and which of their handlers are unavailable.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::{BTreeSet, HashSet},
+    time::{Duration, SystemTime},
+};
 
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -27,10 +30,22 @@ pub(crate) struct Registration<'a> {
     pub(crate) routes: &'a [Route],
     /// The queues that the relay serves in order.
     pub(crate) ordered: &'a [Queue],
+    /// The queues that the relay forwards without a message type.
+    pub(crate) untyped: &'a HashSet<Queue>,
     pub(crate) unavailable: &'a [Unavailable],
+    pub(crate) service_file: Option<&'a str>,
 }
 
 impl Registration<'_> {
+    fn statement(&self, name: &'static str, relay: Uuid) -> Statement {
+        SQL.statement(name)
+            .bind(relay)
+            .bind(Some(self.routes_json()))
+            .bind(LATEST)
+            .bind(self.name)
+            .bind(self.unavailable_json())
+    }
+
     /// The column `routes`: an object for each route, followed by one for each queue that is served in order.
     fn routes_json(&self) -> String {
         let routes = self.routes.iter().map(|Route { queue, variant, .. }| {
@@ -40,6 +55,7 @@ impl Registration<'_> {
                 "version": variant.version,
                 "sealed": variant.sealed,
                 "share": variant.share,
+                "typed": !self.untyped.contains(queue),
             })
         });
         let ordered = self.ordered.iter().map(
@@ -71,17 +87,10 @@ impl dyn Session + '_ {
         registration: &Registration<'_>,
         forget: Duration,
     ) -> Result<(), sqlx::Error> {
-        let heartbeat = SQL
-            .statement("heartbeat")
-            .bind(relay)
-            .bind(Some(registration.routes_json()))
-            .bind(LATEST)
-            .bind(registration.name)
-            .bind(registration.unavailable_json());
         retry!(
             self.patience(),
             "register",
-            self.try_heartbeat(heartbeat.clone(), forget)
+            self.try_heartbeat(relay, registration, forget)
         )
     }
 
@@ -96,11 +105,23 @@ impl dyn Session + '_ {
     /// Needs no transaction. On MySQL, two relays would deadlock in one, because each deletion scans the other relay's locked row.
     async fn try_heartbeat(
         &mut self,
-        heartbeat: Statement,
+        relay: Uuid,
+        registration: &Registration<'_>,
         forget: Duration,
     ) -> Result<(), sqlx::Error> {
         let mut db = self.executor(Access::Write).await?;
         let done = async {
+            // The service file can be large, so it is sent only if the row lacks it.
+            let has_file = SQL.statement("has_service_file").bind(relay);
+            let heartbeat = if let Some(file) = registration.service_file
+                && db.rows(has_file).await?.is_empty()
+            {
+                registration
+                    .statement("heartbeat_with_service_file", relay)
+                    .bind(file)
+            } else {
+                registration.statement("heartbeat", relay)
+            };
             db.change(heartbeat).await?;
             db.change(SQL.statement("forget").bind(forget)).await
         }
@@ -114,6 +135,12 @@ impl Admin {
     pub(crate) async fn relays(&self, alive: Duration) -> Result<Vec<LiveRelay>, sqlx::Error> {
         let rows = self.read(SQL.statement("relays").bind(alive)).await?;
         rows.iter().map(LiveRelay::read).collect()
+    }
+
+    /// Lists the live relays with their service files, sorted by id.
+    pub(crate) async fn running_builds(&self) -> Result<Vec<RunningBuild>, sqlx::Error> {
+        let rows = self.read(SQL.statement("builds").bind(ALIVE)).await?;
+        rows.iter().map(RunningBuild::read).collect()
     }
 }
 
@@ -188,6 +215,60 @@ impl LiveRelay {
             name: row.maybe_text(4)?,
             ordered: ordered.filter_map(queue_of).collect(),
             claims,
+        })
+    }
+}
+
+/// A live relay, with the versions that its build reads. See [`Outbox::inventory`](crate::Outbox::inventory).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RunningBuild {
+    /// The same id as [`LiveRelay::id`].
+    pub id: Uuid,
+    /// The relay's [name](crate::RelayBuilder::name).
+    pub name: Option<String>,
+    /// The relay's [service file](crate::RelayBuilder::service_file), exactly as it was given.
+    pub service_file: Option<String>,
+    /// The versions that the relay serves, sorted by topic, subscriber and version.
+    pub routes: Vec<ServedVersion>,
+}
+
+/// A version of a topic that one of a relay's handlers or forwards accepts.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct ServedVersion {
+    /// The topic of the messages.
+    pub topic: String,
+    /// The subscriber's name. `None` for an unnamed handler or forward, even if the topic has other subscribers.
+    pub subscriber: Option<String>,
+    /// The version of the payloads.
+    pub version: u32,
+    /// False for a forward without a message type, which accepts any JSON. Builds before table format 11 don't record this, so their
+    /// routes count as typed.
+    pub is_typed: bool,
+}
+
+impl RunningBuild {
+    /// Reads the columns in the order of the fields.
+    fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
+        let entries: Vec<Value> = serde_json::from_str(&row.text(3)?).unwrap_or_default();
+        let routes = entries.iter().filter_map(|entry| {
+            let Route { queue, variant, .. } = route_of(entry)?;
+            Some(ServedVersion {
+                subscriber: queue
+                    .name()
+                    .filter(|name| !name.is_empty())
+                    .map(str::to_owned),
+                topic: queue.topic,
+                version: variant.number(),
+                is_typed: entry["typed"].as_bool().unwrap_or(true),
+            })
+        });
+        Ok(Self {
+            id: row.id(0)?,
+            name: row.maybe_text(1)?,
+            service_file: row.maybe_text(2)?,
+            routes: BTreeSet::from_iter(routes).into_iter().collect(),
         })
     }
 }

@@ -3,6 +3,15 @@ INSERT INTO "main"."outbox_relays" (id, routes, knows, name, unavailable) VALUES
 ON CONFLICT (id) DO UPDATE
 SET routes = excluded.routes, seen_at = excluded.seen_at, knows = excluded.knows, unavailable = excluded.unavailable;
 
+-- name: has_service_file
+SELECT 1 FROM "main"."outbox_relays" WHERE id = ?1 AND service_file IS NOT NULL;
+
+-- name: heartbeat_with_service_file
+INSERT INTO "main"."outbox_relays" (id, routes, knows, name, unavailable, service_file) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
+ON CONFLICT (id) DO UPDATE
+SET routes = excluded.routes, seen_at = excluded.seen_at, knows = excluded.knows, unavailable = excluded.unavailable,
+    service_file = excluded.service_file;
+
 -- name: forget
 DELETE FROM "main"."outbox_relays"
 WHERE seen_at < CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - ?1;
@@ -15,3 +24,8 @@ SELECT id, routes, started_at, CAST(round((julianday('now') - 2440587.5) * 86400
 FROM "main"."outbox_relays"
 WHERE seen_at > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - ?1
 ORDER BY started_at, id;
+
+-- name: builds
+SELECT id, name, service_file, routes FROM "main"."outbox_relays"
+WHERE seen_at > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - ?1
+ORDER BY id;
