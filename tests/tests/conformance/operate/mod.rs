@@ -3,11 +3,13 @@
 mod corrections;
 mod dead_letters;
 mod erasing;
+mod inventory;
 mod journal;
 mod pauses;
 mod pauses_of_all;
 mod purges;
 mod redrives;
+mod rehearsals;
 mod statistics;
 mod stories;
 mod stories_in_combination;
