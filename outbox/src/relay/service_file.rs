@@ -23,6 +23,9 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     ///
     /// Pass the file's contents: `.service_file(include_str!("../schemas/service.json"))`. `build` fails unless the text is a JSON
     /// object with the member `x-outbox-service`, of at most 8 MiB. [`Outbox::inventory`](crate::Outbox::inventory) returns the text.
+    ///
+    /// The relay sends the text only when its row in `outbox_relays` lacks it. On MySQL and MariaDB, a row-based binary log still
+    /// records the whole row at each heartbeat, unless `binlog_row_image` is `NOBLOB` or `MINIMAL`.
     pub fn service_file(mut self, text: impl Into<String>) -> Self {
         self.config.service_file = Some(ServiceFile(text.into().into()));
         self
