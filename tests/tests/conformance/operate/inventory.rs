@@ -6,7 +6,7 @@ use outbox_tests::{
     broker::{Broker, Forwarding},
     each, eventually, on_every_database,
     recorder::{TASKS, Task},
-    relay, scaled, try_relay,
+    relay, try_relay,
     wait::{LONG, secs},
 };
 
@@ -122,10 +122,6 @@ async fn undelivered_rows_are_counted_by_version(db: Db) {
 }
 
 async fn a_heartbeat_sends_the_file_only_if_the_row_lacks_it(db: Db) {
-    // The second heartbeat comes after 10 s, so only the full suite waits for it.
-    if scaled(0, 1) == 0 {
-        return;
-    }
     let (largest, recorder) = (file_of_size(8 << 20), Recorder::succeeding());
     let mut relays = Vec::new();
     for (name, file) in [("kept", FILE), ("forgotten", &largest)] {
