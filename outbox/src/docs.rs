@@ -75,6 +75,8 @@ page!(drivers, "publish/drivers.md", of_drivers, api
      [`Driver`](crate::Driver), [`EnlistBlocking`](crate::EnlistBlocking)");
 page!(changing_a_message, "publish/changing-a-message.md", needs [], api
     "[`message`](macro@crate::message), [`DeadLetters::redrive_with`](crate::DeadLetters::redrive_with)");
+page!(contracts, "publish/contracts.md", needs ["schema"], api
+    "`schema::Service`, [`RelayBuilder::service_file`](crate::RelayBuilder::service_file)");
 page!(compile_errors, "start/compile-errors.md", needs ["postgres"], api
     "[`message`](macro@crate::message), [`handler`](macro@crate::handler), [`router!`](crate::router!), \
      [`FromRef`](derive@crate::FromRef), [`Event`](derive@crate::Event)");

@@ -125,6 +125,16 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     #[doc(hidden)]
     const KEY: &'static str = "";
 
+    /// The key, the tenant and the custom code, as in a schema file. Anything can be custom in a manual implementation.
+    #[cfg(feature = "schema")]
+    #[doc(hidden)]
+    const OUTBOX_TERMS: &'static str = r#"{"custom": [{"kind": "validate"}]}"#;
+
+    /// Runs garde's rules, without the `validate` function.
+    #[cfg(feature = "schema")]
+    #[doc(hidden)]
+    const OUTBOX_RULES: Option<CheckRules<Self>> = None;
+
     /// False for another team's message that this program only handles. Set by `role = reader`.
     #[doc(hidden)]
     const IS_PUBLISHED: bool = true;
@@ -147,7 +157,10 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     }
 }
 
-/// The properties of a message type that a catalogue lists.
+#[cfg(feature = "schema")]
+type CheckRules<M> = fn(&M) -> Result<(), Invalid>;
+
+/// The properties of a message type that schema files and catalogues list.
 #[cfg(feature = "schema")]
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MessageInfo {
@@ -160,6 +173,14 @@ pub(crate) struct MessageInfo {
     /// Whether the messages of a key are delivered in order.
     pub(crate) is_ordered: bool,
     pub(crate) json_schema: fn(schemars::SchemaGenerator) -> Option<schemars::Schema>,
+    pub(crate) lineage: Lineage,
+    /// See [`Message::OUTBOX_TERMS`].
+    pub(crate) terms: &'static str,
+    pub(crate) expires: Option<Expires>,
+    pub(crate) subscribers: bool,
+    pub(crate) has_rules: bool,
+    /// Decodes a payload, and runs garde's rules on it. Returns `None` if it can't be decoded.
+    pub(crate) probe: fn(&str) -> Option<Result<(), Invalid>>,
 }
 
 #[cfg(feature = "schema")]
@@ -172,6 +193,15 @@ impl MessageInfo {
             key: M::KEY,
             is_ordered: !matches!(M::ORDER, Order::None),
             json_schema: M::json_schema,
+            lineage: Lineage::of::<M>(),
+            terms: M::OUTBOX_TERMS,
+            expires: M::EXPIRES,
+            subscribers: M::SUBSCRIBERS,
+            has_rules: M::OUTBOX_RULES.is_some(),
+            probe: |payload| {
+                let message = serde_json::from_str(payload).ok()?;
+                Some(M::OUTBOX_RULES.map_or(Ok(()), |check| check(&message)))
+            },
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The versions of a message that a build reads, and the conversion of older payloads.
 
+#[cfg(feature = "schema")]
+use crate::message::MessageInfo;
 use crate::{
     Message,
     decode::{Undecodable, decode},
@@ -21,6 +23,8 @@ pub struct Lineage {
     /// Whether this version or an earlier one has `ordered = false`.
     pub(crate) declines_order: bool,
     earlier: Option<&'static Lineage>,
+    #[cfg(feature = "schema")]
+    message: Option<fn() -> MessageInfo>,
 }
 
 impl Lineage {
@@ -37,6 +41,8 @@ impl Lineage {
             declines_order: M::DECLINES_ORDER
                 || matches!(M::EARLIER, Some(earlier) if earlier.declines_order),
             earlier: M::EARLIER,
+            #[cfg(feature = "schema")]
+            message: Some(MessageInfo::of::<M>),
         }
     }
 
@@ -56,6 +62,8 @@ impl Lineage {
             group: "",
             declines_order: false,
             earlier: None,
+            #[cfg(feature = "schema")]
+            message: None,
         }
     }
 
@@ -66,6 +74,18 @@ impl Lineage {
             at = earlier;
         }
         at.version
+    }
+
+    /// The message type of the previous version.
+    #[cfg(feature = "schema")]
+    pub(crate) fn earlier_message(&self) -> Option<MessageInfo> {
+        self.earlier?.message()
+    }
+
+    /// The message type. `None` if its handler did not compile, or if the topic has no type.
+    #[cfg(feature = "schema")]
+    pub(crate) fn message(&self) -> Option<MessageInfo> {
+        self.message.map(|message| message())
     }
 
     /// Whether any of the versions has a tenant.

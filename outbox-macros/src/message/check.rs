@@ -31,6 +31,9 @@ pub(super) struct Message {
     pub(super) expires: Option<Expires>,
     pub(super) schema: Schema,
     pub(super) methods: bool,
+    /// False if the serde impls may be written by hand.
+    #[cfg(feature = "schema")]
+    pub(super) serde: bool,
     /// The derive whose rules run.
     pub(super) garde: Option<Path>,
     pub(super) validate: Option<ExprPath>,
@@ -96,6 +99,8 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
         expires,
         schema,
         methods,
+        #[cfg(feature = "schema")]
+        serde,
         garde,
         validate,
         key,

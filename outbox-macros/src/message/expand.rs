@@ -17,7 +17,7 @@ use crate::{
 
 /// Generates the impls. If the message has errors (`sound` is false), they are stubs, so that one mistake does not cause an
 /// error at each use of the message.
-pub(super) fn expand(message: &Message, sound: bool) -> TokenStream {
+pub(super) fn expand(message: &Message, sound: bool, terms: &TokenStream) -> TokenStream {
     let Message {
         krate,
         ident,
@@ -51,6 +51,7 @@ pub(super) fn expand(message: &Message, sound: bool) -> TokenStream {
         true => (schema::items(message), schema::test(message)),
         false => (None, None),
     };
+    let terms = sound.then_some(terms);
     let version = proc_macro2::Literal::u32_unsuffixed(message.version);
     let order = order(message);
     let subscribers = message
@@ -93,6 +94,7 @@ pub(super) fn expand(message: &Message, sound: bool) -> TokenStream {
 
             #lineage
             #schema
+            #terms
         }
         #publish
         #assertion

@@ -14,6 +14,8 @@ mod key;
 mod order;
 mod parse;
 mod schema;
+#[cfg(feature = "schema")]
+mod terms;
 
 use proc_macro2::TokenStream;
 use quote::ToTokens as _;
@@ -57,23 +59,33 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
     };
     let mut tokens = TokenStream::new();
     if let Some(message) = check::check(parsed, &mut errors) {
-        let contract = contract(&message, item, &mut errors);
-        tokens.extend(expand::expand(&message, errors.is_empty()));
+        let (terms, contract) = contract(&message, item, &mut errors);
+        tokens.extend(expand::expand(&message, errors.is_empty(), &terms));
         tokens.extend(contract);
     }
     errors.to_tokens(&mut tokens);
     tokens
 }
 
+/// Returns the items for the `Message` impl, and the checks against another team's schema.
 #[cfg(feature = "schema")]
-fn contract(message: &check::Message, item: TokenStream, errors: &mut Errors) -> TokenStream {
+fn contract(
+    message: &check::Message,
+    item: TokenStream,
+    errors: &mut Errors,
+) -> (TokenStream, TokenStream) {
     // `parse` has already parsed the item, so this can't fail.
     let item = errors.ok(syn::parse2(item));
-    item.map(|item| contract::expand(message, &item, errors))
-        .unwrap_or_default()
+    item.map(|item| {
+        (
+            terms::items(message, &item),
+            contract::expand(message, &item, errors),
+        )
+    })
+    .unwrap_or_default()
 }
 
 #[cfg(not(feature = "schema"))]
-fn contract(_: &check::Message, _: TokenStream, _: &mut Errors) -> TokenStream {
-    TokenStream::new()
+fn contract(_: &check::Message, _: TokenStream, _: &mut Errors) -> (TokenStream, TokenStream) {
+    Default::default()
 }

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use super::{Schema, compatibility::incompatibilities};
+use outbox_contracts::schema::Incompatibility;
+
+use super::Schema;
 use crate::Message;
 
 /// How a program uses a message.
@@ -42,23 +44,18 @@ fn agree<M: Message>(folder: &Path, file: &str, role: Role) -> Result<(), String
             M::PATH
         ));
     }
+    let (ours, theirs) = ours.comparable(&theirs);
     let mut told = String::new();
-    let mut tell = |what: &str, problems: Vec<super::compatibility::Incompatibility>| {
+    let mut tell = |what: &str, problems: Vec<Incompatibility>| {
         for problem in problems {
             told.push_str(&format!("  `{}` {what}: {}\n", problem.path, problem.why));
         }
     };
     if role != Role::Publisher {
-        tell(
-            "can't be read",
-            incompatibilities(ours.reads(), theirs.writes()),
-        );
+        tell("can't be read", ours.rejects(&theirs));
     }
     if role != Role::Reader {
-        tell(
-            "can't be published",
-            incompatibilities(theirs.reads(), ours.writes()),
-        );
+        tell("can't be published", theirs.rejects(&ours));
     }
     if told.is_empty() {
         return Ok(());

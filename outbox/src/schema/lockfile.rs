@@ -6,7 +6,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Change, Schema, advice, compatibility::incompatibilities, file};
+use outbox_contracts::{pretty, schema::advice};
+
+use super::{Change, Contract, Schema, file};
 use crate::{Message, decode::decode};
 
 /// The environment variable that makes the test write its files.
@@ -19,17 +21,32 @@ const ACCEPT: &str = "OUTBOX_SCHEMA";
 /// If a check fails. The panic message says what changed and what to do.
 #[track_caller]
 pub fn check<M: Message>(crate_folder: &str) {
-    let accept = match std::env::var(ACCEPT).as_deref() {
-        Ok("accept") => true,
-        Err(_) | Ok("") => false,
-        Ok(other) => panic!("{ACCEPT} is `{other}`; the only value it takes is `accept`"),
-    };
+    let accept = is_accepting();
     let Some(schema) = Schema::of::<M>() else {
         return;
     };
     if let Err(text) = Lockfile::of(&schema, crate_folder, accept).check::<M>(&schema) {
         panic!("{text}");
     }
+}
+
+/// Whether the user has asked the tests to write their files.
+#[track_caller]
+pub(super) fn is_accepting() -> bool {
+    match std::env::var(ACCEPT).as_deref() {
+        Ok("accept") => true,
+        Err(_) | Ok("") => false,
+        Ok(other) => panic!("{ACCEPT} is `{other}`; the only value it takes is `accept`"),
+    }
+}
+
+/// Replaces a file in one step, so that neither an interrupted test nor a concurrent one leaves or reads half of it.
+pub(super) fn save(path: &Path, text: &str) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let draft = path.with_extension(uuid::Uuid::new_v4().to_string());
+    let saved = fs::write(&draft, text).and_then(|()| fs::rename(&draft, path));
+    saved.inspect_err(|_| drop(fs::remove_file(&draft)))
 }
 
 /// The schema and sample files of one topic.
@@ -40,7 +57,7 @@ struct Lockfile {
     accept: bool,
 }
 
-const COMMAND: &str = "OUTBOX_SCHEMA=accept cargo test";
+pub(super) const COMMAND: &str = "OUTBOX_SCHEMA=accept cargo test";
 
 impl Lockfile {
     fn of(schema: &Schema, crate_folder: &str, accept: bool) -> Self {
@@ -71,7 +88,7 @@ impl Lockfile {
     /// Checks that the message type can read what it writes. That can fail because some serde attributes apply only to
     /// serializing or only to deserializing.
     fn read_back(schema: &Schema) -> Result<(), String> {
-        let problems = incompatibilities(schema.reads(), schema.writes());
+        let problems = schema.short.rejects(&schema.short);
         if problems.is_empty() {
             return Ok(());
         }
@@ -82,7 +99,7 @@ impl Lockfile {
         Err(format!(
             "message `{}` ({schema}) can't read the payloads that it writes; check for a missing default, or a field that \
              serde serializes and deserializes under different names:\n{}",
-            schema.title(),
+            schema.short.title(),
             told.concat()
         ))
     }
@@ -90,7 +107,7 @@ impl Lockfile {
     /// Compares the type with its schema file.
     fn hold(&self, schema: &Schema) -> Result<(), String> {
         let file = format!("v{}.json", schema.version());
-        let title = schema.title();
+        let title = schema.short.title();
         let Some(text) = self.read(&file)? else {
             if self.accept {
                 return self.write(&file, &schema.to_json());
@@ -109,10 +126,15 @@ impl Lockfile {
                 self.at(&file)
             ));
         }
-        if older == *schema {
-            return Ok(());
+        let (older, newer) = older.comparable(schema);
+        if older == newer {
+            // A file in the short form passes until the user accepts the full form.
+            return match self.accept && older.terms.is_none() {
+                true => self.write(&file, &schema.to_json()),
+                false => Ok(()),
+            };
         }
-        let mut changes = older.changes(schema);
+        let mut changes = older.changes(&newer);
         if changes.is_empty() {
             changes.push(Change::of_structure());
         }
@@ -128,16 +150,62 @@ impl Lockfile {
         if changes.iter().any(Change::is_breaking) {
             let successor = format!("v{}.json", schema.version() + 1);
             let has_successor = self.read(&successor)?.is_some();
-            let advice = advice::advice(schema, &changes, has_successor, COMMAND);
+            let advice = advice::advice(&newer, &changes, has_successor, COMMAND);
             return Err(format!("{told}\n{advice}"));
         }
+        self.hold_earlier(&newer)?;
         if self.accept {
+            if !older.fields_removed_in(&newer).is_empty() {
+                let last = self.earlier(newer.version)?.into_iter().max().unwrap_or(0);
+                self.write(
+                    &earlier(newer.version, last.saturating_add(1)),
+                    &older.to_json(),
+                )?;
+            }
             return self.write(&file, &schema.to_json());
         }
         Err(format!(
             "{told}\n{}To accept this, run `{COMMAND}`, and commit the file",
             advice::lost(&changes)
         ))
+    }
+
+    /// Compares a changed type with the schemas from before a field was removed. The field must not come back with another type.
+    fn hold_earlier(&self, newer: &Contract) -> Result<(), String> {
+        for number in self.earlier(newer.version)? {
+            let file = earlier(newer.version, number);
+            let older = Contract::from_json(&self.read(&file)?.unwrap_or_default());
+            let changes = older
+                .map_err(|error| format!("{} can't be read: {error}", self.at(&file)))?
+                .payload_changes(newer);
+            let breaking = changes.iter().filter(|change| change.is_breaking());
+            let told = String::from_iter(breaking.map(|change| format!("  {change}\n")));
+            if !told.is_empty() {
+                return Err(format!(
+                    "message `{}` ({newer}) is not compatible with {}, its schema before a field was removed:\n{told}\n\
+                     Give a new field a new name. If no message and no reader from that time is left, delete the file",
+                    newer.title(),
+                    self.at(&file)
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The numbers of a version's earlier schema files.
+    fn earlier(&self, version: u32) -> Result<Vec<u32>, String> {
+        let files = fs::read_dir(&self.folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+        let files = files.map_err(|error| format!("{} can't be read: {error}", self.shown))?;
+        let prefix = format!("v{version}.earlier-");
+        let number = |file: &fs::DirEntry| {
+            file.file_name()
+                .to_str()?
+                .strip_prefix(&prefix)?
+                .strip_suffix(".json")?
+                .parse()
+                .ok()
+        };
+        Ok(files.iter().filter_map(number).collect())
     }
 
     /// Writes a sample of the newest version if it is missing.
@@ -150,17 +218,15 @@ impl Lockfile {
             return Err(format!(
                 "message `{}` ({schema}) has no sample: {} is missing; to generate one, run `{COMMAND}`, or write a \
                  real payload there, and commit it",
-                schema.title(),
+                schema.short.title(),
                 self.at(&file)
             ));
         }
-        let mut text = String::new();
-        super::write(&mut text, &schema.sample(), 0);
-        text.push('\n');
+        let text = pretty(&schema.sample());
         if let Err(why) = decode::<M>(M::VERSION, &text) {
             return Err(format!(
                 "no sample of `{}` ({schema}) can be generated from its schema: {why}; write one by hand in {}",
-                schema.title(),
+                schema.short.title(),
                 self.at(&file)
             ));
         }
@@ -197,12 +263,15 @@ impl Lockfile {
     }
 
     fn write(&self, file: &str, text: &str) -> Result<(), String> {
-        let written =
-            fs::create_dir_all(&self.folder).and_then(|()| fs::write(self.folder.join(file), text));
+        let written = save(&self.folder.join(file), text);
         written.map_err(|error| format!("{} can't be written: {error}", self.at(file)))?;
         eprintln!("wrote {}", self.at(file));
         Ok(())
     }
+}
+
+fn earlier(version: u32, number: u32) -> String {
+    format!("v{version}.earlier-{number}.json")
 }
 
 fn sample(version: u32) -> String {

@@ -27,7 +27,7 @@ pub(crate) struct Typed {
     pub(super) expires: Option<Expires>,
     /// Returns `None` if the payload of this version cannot be decoded.
     pub(super) key_and_tenant: Option<fn(u32, &str) -> Option<KeyAndTenant>>,
-    pub(super) decode: Option<Decode>,
+    pub(crate) decode: Option<Decode>,
 }
 
 type KeyAndTenant = (Option<String>, Option<String>);

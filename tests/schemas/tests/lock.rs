@@ -379,3 +379,79 @@ pub struct Ordered {{
         ran.text
     );
 }
+
+#[test]
+fn the_full_form_guards_order_key_and_units_once_it_is_accepted() {
+    let project = Project::new("terms");
+    let code = r#"
+#[outbox::message(topic = "orders.placed", ordered)]
+#[derive(garde::Validate)]
+pub struct OrderPlaced {
+    #[outbox(key)] #[garde(skip)] pub order: i64,
+    #[garde(length(chars, max = 5))] pub shop: String,
+}
+"#;
+    project.test(code, "accept").passes();
+    let file = project.path("schemas/orders.placed/v1.json");
+    let full = fs::read_to_string(&file).expect("it was written");
+    let changed = code
+        .replace(", ordered", "")
+        .replace("#[outbox(key)]", "")
+        .replace("pub shop", "#[outbox(key)] pub shop")
+        .replace("chars, ", "");
+    insta::assert_snapshot!("terms", project.test(&changed, "accept").says());
+
+    // The form that the releases with table formats 2 and 6 write.
+    let short = r#"{
+        "$schema": "https://json-schema.org/draft/2020-12/schema", "x-outbox-topic": "orders.placed", "x-outbox-version": 1,
+        "title": "OrderPlaced", "type": "object", "required": ["order", "shop"],
+        "properties": { "order": { "type": "integer", "format": "int64" }, "shop": { "type": "string", "maxLength": 5 } }
+    }"#;
+    fs::write(&file, short).expect("a file");
+    project.test(code, "").passes();
+    assert_eq!(fs::read_to_string(&file).expect("a file"), short);
+    project.test(code, "accept").passes();
+    assert_eq!(fs::read_to_string(&file).expect("a file"), full);
+}
+
+#[test]
+fn a_removed_field_cannot_return_with_another_type_and_the_service_file_follows() {
+    let project = Project::new("returns");
+    let code = |field: &str| {
+        format!(
+            r#"
+#[outbox::message(topic = "orders.placed")]
+pub struct OrderPlaced {{ pub order: i64, {field} }}
+
+#[test]
+fn service_file() {{
+    outbox::schema::Service::new("orders").publishes::<OrderPlaced>().assert_file("schemas/service.json");
+}}
+"#
+        )
+    };
+    project
+        .test(&code("pub note: Option<String>"), "accept")
+        .passes();
+    project.test(&code(""), "accept").passes();
+    let (returned, earlier) = (
+        code("pub note: Option<u32>"),
+        "schemas/orders.placed/v1.earlier-1.json",
+    );
+    let told = project.test(&returned, "").text;
+    for part in [
+        &format!("is not compatible with {earlier}"),
+        "`note`",
+        "schemas/service.json does not match this build",
+    ] {
+        assert!(told.contains(part), "not told: {part}\n{told}");
+    }
+    fs::remove_file(project.path(earlier)).expect("it was written");
+    fs::write(
+        project.path("schemas/orders.placed/v1.sample.json"),
+        r#"{"order": 7}"#,
+    )
+    .expect("a file");
+    project.test(&returned, "accept").passes();
+    project.test(&returned, "").passes();
+}

@@ -16,7 +16,7 @@ const COPIES: [(&str, &[&str]); 6] = [
     ),
     (
         "outbox-macros/src/patch.rs",
-        &["outbox/src/schema/patch.rs"],
+        &["outbox-contracts/src/schema/patch.rs"],
     ),
     (
         "LICENSE-APACHE",

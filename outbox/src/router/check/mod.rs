@@ -8,8 +8,6 @@ mod groups;
 pub(crate) mod receptions;
 mod table;
 
-#[cfg(feature = "schema")]
-use crate::message::MessageInfo;
 use crate::{
     Message,
     decode::Undecodable,
@@ -37,9 +35,6 @@ pub struct HandlerInfo {
     pub(crate) name: &'static str,
     /// The source location, as `file:line`.
     pub(crate) at: &'static str,
-    /// The message's metadata for a catalogue. `None` if the handler did not compile, or if the topic has no message type.
-    #[cfg(feature = "schema")]
-    pub(crate) message: Option<MessageInfo>,
     /// Checks that the handler can decode a payload of a given version. `None` if it accepts any payload.
     pub(crate) reads: Option<Read>,
 }
@@ -75,8 +70,6 @@ impl HandlerInfo {
             all_have_names: <P::Message as Message>::SUBSCRIBERS,
             name,
             at,
-            #[cfg(feature = "schema")]
-            message: Some(MessageInfo::of::<P::Message>()),
             reads: Some(|version, payload| {
                 crate::decode::decode::<P::Message>(version, payload).map(drop)
             }),
@@ -105,8 +98,6 @@ impl HandlerInfo {
             all_have_names: false,
             name,
             at,
-            #[cfg(feature = "schema")]
-            message: None,
             reads: None,
         }
     }
@@ -122,8 +113,6 @@ impl HandlerInfo {
             all_have_names: false,
             name,
             at: "",
-            #[cfg(feature = "schema")]
-            message: None,
             reads: None,
         }
     }

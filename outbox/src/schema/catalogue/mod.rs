@@ -6,7 +6,7 @@ mod markdown;
 use schemars::generate::SchemaSettings;
 use serde_json::Value;
 
-use super::Schema;
+use super::{Contract, describe};
 use crate::{Message, Router, message::MessageInfo};
 
 /// A list of the messages that a service publishes and handles, which you can render as Markdown or as an AsyncAPI document.
@@ -68,8 +68,8 @@ impl Listed {
         format!("{}.v{}", self.message.topic, self.message.version)
     }
 
-    fn schema(&self) -> Option<Schema> {
-        Schema::of_message(&self.message)
+    fn schema(&self) -> Option<Contract> {
+        describe::short(&self.message)
     }
 
     /// The message's JSON Schema in draft 7, on which AsyncAPI's schemas are based.
@@ -94,7 +94,7 @@ impl Catalogue {
     #[must_use]
     pub fn router<S>(mut self, router: &Router<S>) -> Self {
         for entry in router.entries() {
-            if let Some(message) = entry.promise.message {
+            if let Some(message) = entry.promise.lineage.message() {
                 let handler = (entry.promise.name, entry.promise.subscriber);
                 self.list(message).handlers.push(handler);
             }

@@ -45,12 +45,12 @@ fn bound(schema: &Normalized, keyword: &str) -> Option<f64> {
     schema.get(keyword).and_then(Value::as_f64)
 }
 
-fn size(schema: &Normalized, keyword: &str) -> Option<usize> {
+pub(super) fn size(schema: &Normalized, keyword: &str) -> Option<usize> {
     let size = schema.get(keyword).and_then(Value::as_u64)?;
     usize::try_from(size).ok()
 }
 
-fn integer(schema: &Normalized) -> Value {
+pub(super) fn integer(schema: &Normalized) -> Value {
     let number = |keyword: &str| schema.get(keyword).and_then(Value::as_i64);
     let least = number("minimum").or_else(|| Some(number("exclusiveMinimum")?.saturating_add(1)));
     let most = number("maximum").or_else(|| Some(number("exclusiveMaximum")?.saturating_sub(1)));
@@ -67,7 +67,7 @@ fn integer(schema: &Normalized) -> Value {
     })
 }
 
-fn number(schema: &Normalized) -> Value {
+pub(super) fn number(schema: &Normalized) -> Value {
     let least = bound(schema, "minimum").or_else(|| Some(bound(schema, "exclusiveMinimum")? + 0.5));
     let most = bound(schema, "maximum").or_else(|| Some(bound(schema, "exclusiveMaximum")? - 0.5));
     let number = 1.5_f64
@@ -76,7 +76,7 @@ fn number(schema: &Normalized) -> Value {
     json!(number)
 }
 
-fn text(schema: &Normalized) -> String {
+pub(super) fn text(schema: &Normalized) -> String {
     let format = schema.get("format").and_then(Value::as_str);
     let known = match format {
         Some("uuid") => "018f6f0e-7b5c-7cc1-9d5c-2f6a1e0b4c3d",

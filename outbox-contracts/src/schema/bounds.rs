@@ -4,18 +4,26 @@ use std::fmt;
 
 use serde_json::Value;
 
-use super::{compatibility::Incompatibility, normalize::Normalized};
+use super::{
+    compatibility::Incompatibility,
+    normalize::Normalized,
+    rules::{UNIT, Unit},
+};
 
-/// Returns `schema` with its bounds narrowed to exactly this value, or to its length.
-pub(super) fn bounds_of(schema: &Normalized, value: &Value) -> Normalized {
-    let mut bounds = schema.clone();
+/// Returns the bounds that admit exactly this value, or its length in the reader's unit.
+pub(super) fn bounds_of(reader: &Normalized, value: &Value) -> Normalized {
+    let mut bounds = Normalized::new();
     let mut within = |least: &str, most: &str, size: Value| {
         bounds.insert(least.to_owned(), size.clone());
         bounds.insert(most.to_owned(), size);
     };
     match value {
         Value::Number(_) => within("minimum", "maximum", value.clone()),
-        Value::String(text) => within("minLength", "maxLength", text.chars().count().into()),
+        Value::String(text) => {
+            let (length, unit) = Unit::of(reader).unwrap_or(Unit::Characters).measure(text);
+            within("minLength", "maxLength", length.into());
+            bounds.insert(UNIT.to_owned(), unit.name().into());
+        }
         Value::Array(items) => within("minItems", "maxItems", items.len().into()),
         _ => {}
     }
@@ -43,13 +51,17 @@ pub(super) fn bounds(reader: &Normalized, writer: &Normalized, path: &str) -> Ve
         ));
     }
     let size = |schema: &Normalized, keyword: &str| schema.get(keyword).and_then(Value::as_u64);
-    for (least, most, what) in [
-        ("minLength", "maxLength", "characters"),
-        ("minItems", "maxItems", "items"),
-        ("minProperties", "maxProperties", "entries"),
+    let unit = Unit::of(reader).unwrap_or(Unit::Characters);
+    let written_unit = Unit::of(writer).unwrap_or(unit);
+    // The factors by which a length can shrink and grow when the reader measures it.
+    let of_text = (unit.longest_in(written_unit), written_unit.longest_in(unit));
+    for (least, most, what, (shrinks, grows)) in [
+        ("minLength", "maxLength", unit.name(), of_text),
+        ("minItems", "maxItems", "items", (1, 1)),
+        ("minProperties", "maxProperties", "entries", (1, 1)),
     ] {
         if let Some(read) = size(reader, least)
-            && read > size(writer, least).unwrap_or(0)
+            && read > size(writer, least).unwrap_or(0).div_ceil(shrinks)
         {
             let why = format!(
                 "the writer may produce fewer than {read} {what}, which the reader rejects"
@@ -57,7 +69,7 @@ pub(super) fn bounds(reader: &Normalized, writer: &Normalized, path: &str) -> Ve
             problems.push(Incompatibility::new(path, why));
         }
         if let Some(read) = size(reader, most)
-            && size(writer, most).is_none_or(|written| written > read)
+            && size(writer, most).is_none_or(|written| written.saturating_mul(grows) > read)
         {
             let why =
                 format!("the writer may produce more than {read} {what}, which the reader rejects");
@@ -65,6 +77,17 @@ pub(super) fn bounds(reader: &Normalized, writer: &Normalized, path: &str) -> Ve
         }
     }
     problems
+}
+
+/// The smallest and largest integer that a schema accepts, within the 64 bits that a JSON value holds.
+pub(super) fn integers(schema: &Normalized) -> (i128, i128) {
+    let (Range { least, most }, lowest, highest) =
+        (Range::of(schema), i64::MIN.into(), u64::MAX.into());
+    let whole = |bound: Bound| match bound {
+        Bound::Whole(whole) => whole.clamp(lowest, highest),
+        Bound::Float(float) => (float as i128).clamp(lowest, highest),
+    };
+    (least.map_or(lowest, whole), most.map_or(highest, whole))
 }
 
 /// The numbers that a schema accepts.

@@ -7,17 +7,18 @@ use serde_json::Value;
 use super::{
     bounds::{bounds, bounds_of},
     normalize::{
-        Normalized, is_closed, is_of, name_of, normalize, properties, property, required, requires,
-        tag, text, type_of, values,
+        Normalized, is_closed, is_of, name_of, normalize, others, properties, property, required,
+        requires, tag, text, type_of, values,
     },
 };
 
 /// A case in which the writer may produce a value that the reader can't read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Incompatibility {
+pub struct Incompatibility {
     /// The path of the field, such as `lines[].quantity`.
-    pub(super) path: String,
-    pub(super) why: String,
+    pub path: String,
+    /// The reason.
+    pub why: String,
 }
 
 impl Incompatibility {
@@ -35,22 +36,35 @@ pub(super) fn incompatibilities(reader: &Value, writer: &Value) -> Vec<Incompati
         reader,
         writer,
         open: Vec::new(),
+        steps: 0,
     };
     search.schema(reader, writer, "")
 }
+
+/// Limits of one comparison. Two recursive types can form far more pairs than either has parts.
+pub(super) const MOST_STEPS: usize = 500_000;
+pub(super) const DEEPEST: usize = 128;
 
 struct Search<'s> {
     reader: &'s Value,
     writer: &'s Value,
     /// The pairs that are currently being compared. This stops the recursion when a type contains itself.
     open: Vec<(Value, Value)>,
+    steps: usize,
 }
 
 impl Search<'_> {
     fn schema(&mut self, reader: &Value, writer: &Value, path: &str) -> Vec<Incompatibility> {
-        let pair = (reader.clone(), writer.clone());
+        let pair = (identity(reader), identity(writer));
         if self.open.contains(&pair) {
             return Vec::new();
+        }
+        self.steps += 1;
+        if self.steps > MOST_STEPS || self.open.len() > DEEPEST {
+            return vec![Incompatibility::new(
+                "",
+                "the schemas are too complex to compare".to_owned(),
+            )];
         }
         self.open.push(pair);
         let problems = self.alternatives(
@@ -71,7 +85,19 @@ impl Search<'_> {
     ) -> Vec<Incompatibility> {
         let mut all = Vec::new();
         for writer in writers {
-            let mut found = Vec::new();
+            // Different alternatives of the reader may accept the values of one list, as with documented variants.
+            let mut writer = writer.clone();
+            if let Some(Value::Array(values)) = writer.get_mut("enum") {
+                values.retain(|value| {
+                    readers
+                        .iter()
+                        .all(|reader| refused(reader, value).is_some())
+                });
+                if values.is_empty() {
+                    continue;
+                }
+            }
+            let (writer, mut found) = (&writer, Vec::new());
             for reader in readers {
                 if readers.len() == 1 || self.is_akin(reader, writer) {
                     found.push(self.alternative(reader, writer, path));
@@ -180,7 +206,11 @@ impl Search<'_> {
                 &format!("{path}[{at}]"),
             ));
         }
-        if let (Some(read), Some(written)) = (rest(reader), rest(writer)) {
+        let untyped = (type_of(writer) == Some("array")
+            && written.is_empty()
+            && writer.get("maxItems") != Some(&0.into()))
+        .then_some(any);
+        if let (Some(read), Some(written)) = (rest(reader), rest(writer).or(untyped)) {
             problems.extend(self.schema(&read, &written, &format!("{path}[]")));
         }
         problems
@@ -216,10 +246,7 @@ impl Search<'_> {
                 None => problems.extend(self.unnamed(reader, written, &at)),
             }
         }
-        if let Some(written) = writer
-            .get("additionalProperties")
-            .filter(|any| **any != false)
-        {
+        if let Some(written) = others(writer) {
             let at = below(path, "*");
             problems.extend(self.unnamed(reader, written, &at));
             for (name, read) in
@@ -247,11 +274,23 @@ impl Search<'_> {
             let why = "the writer includes this field, but the reader rejects unknown fields";
             return vec![Incompatibility::new(path, why.to_owned())];
         }
-        match reader.get("additionalProperties") {
+        match others(reader) {
             Some(read) => self.schema(read, written, path),
             None => Vec::new(),
         }
     }
+}
+
+/// The value by which a recursion recognizes a schema again. Fields of one type often differ only in their descriptions.
+pub(super) fn identity(schema: &Value) -> Value {
+    let Value::Object(keywords) = schema else {
+        return schema.clone();
+    };
+    let kept = keywords
+        .iter()
+        .filter(|(keyword, _)| !ANNOTATIONS.contains(&keyword.as_str()));
+    kept.map(|(keyword, value)| (keyword.clone(), value.clone()))
+        .collect()
 }
 
 /// The path of a field.
@@ -287,7 +326,7 @@ fn refused(reader: &Normalized, value: &Value) -> Option<String> {
         ));
     }
     let one = Normalized::from_iter([("const".to_owned(), value.clone())]);
-    bounds(reader, &bounds_of(&one, value), "")
+    bounds(reader, &bounds_of(reader, value), "")
         .into_iter()
         .chain(same(reader, &one, ""))
         .next()
@@ -356,6 +395,8 @@ fn same(reader: &Normalized, writer: &Normalized, path: &str) -> Vec<Incompatibi
                     Some(written) => format!("the writer produces {}, but the reader expects {asked}", text(written)),
                     None => format!("the writer may produce any string, but the reader accepts only {asked}"),
                 },
+                // schemars allows an exponent when a decimal number is read, but not when it is written.
+                "pattern" if writer.get("pattern") == Some(&asked.replace(r"([eE]\d+)?$", "$").into()) => return None,
                 "pattern" => format!("the writer may produce strings that do not match {asked}, which the reader rejects"),
                 other => format!(
                     "compatibility can't be determined, because the reader sets {other} to {asked}"

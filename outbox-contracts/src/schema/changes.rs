@@ -5,13 +5,14 @@ use std::fmt;
 use serde_json::Value;
 
 use super::{
-    Schema,
+    Fields, Schema,
     advice::{Part, Step},
-    compatibility::{Incompatibility, below, incompatibilities, is_annotation},
+    compatibility::{DEEPEST, Incompatibility, MOST_STEPS, below, identity, is_annotation},
     normalize::{
         Normalized, is_closed, name_of, normalize, properties, property, requires, tag, text,
         type_of,
     },
+    rules::{UNENFORCED, UNIT},
 };
 
 /// One difference between two schemas of a message.
@@ -28,18 +29,35 @@ pub struct Change {
     /// If the change is not forward compatible, the reason why the older code can't read what the newer code writes. Such a
     /// change breaks readers that have not been upgraded yet.
     pub forward: Option<String>,
-    pub(super) step: Step,
+    pub(crate) step: Step,
 }
 
 impl Change {
     /// The change to report when two schemas differ but accept the same payloads.
-    pub(super) fn of_structure() -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_structure() -> Self {
         Self {
             path: String::new(),
             what: "only the structure of the schema changed".to_owned(),
             backward: None,
             forward: None,
             step: Step::Annotation,
+        }
+    }
+
+    /// A change to the key, the order or another term.
+    pub(super) fn of_term(what: String, step: Step) -> Self {
+        let forward = match step {
+            Step::Withdrawn(why) => Some(why.to_owned()),
+            _ => None,
+        };
+        Self {
+            path: String::new(),
+            what,
+            backward: None,
+            forward,
+            step,
         }
     }
 
@@ -56,6 +74,11 @@ impl fmt::Display for Change {
             f.write_str(&self.what)?;
         } else {
             write!(f, "`{}`: {}", self.path, self.what)?;
+        }
+        match self.step {
+            Step::Withdrawn(why) => return write!(f, "\n    breaks a guarantee: {why}"),
+            Step::Caution(what) => return write!(f, "\n    {what}"),
+            _ => {}
         }
         match (&self.backward, &self.forward) {
             (None, None) => f.write_str("\n    breaks nobody"),
@@ -86,6 +109,7 @@ pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
             old,
             new,
             open: Vec::new(),
+            steps: 0,
             found: Vec::new(),
         };
         search.schema(old, new, "");
@@ -101,11 +125,22 @@ pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
             }
         }
     }
-    for problem in incompatibilities(&newer.reads, &older.writes) {
+    for problem in newer.rejects(older) {
         put(&mut changes, problem, |change| &mut change.backward);
     }
-    for problem in incompatibilities(&older.reads, &newer.writes) {
+    for problem in older.rejects(newer) {
         put(&mut changes, problem, |change| &mut change.forward);
+    }
+    let fields = Fields::of(&older.writes);
+    for (path, name) in fields.renamed(&Fields::of(&newer.writes), &fields) {
+        if !changes
+            .iter()
+            .any(|change| change.is_breaking() && is_within(&path, &change.path))
+        {
+            let problem =
+                Incompatibility::new(&path, format!("`{name}` is read as another variant"));
+            put(&mut changes, problem, |change| &mut change.backward);
+        }
     }
     changes.sort_by(|one, other| one.path.cmp(&other.path));
     changes
@@ -144,7 +179,7 @@ fn put(
 }
 
 /// Whether `path` is the field `whole` or a part of it.
-fn is_within(path: &str, whole: &str) -> bool {
+pub(crate) fn is_within(path: &str, whole: &str) -> bool {
     path.strip_prefix(whole)
         .is_some_and(|rest| whole.is_empty() || rest.is_empty() || rest.starts_with(['.', '[']))
 }
@@ -154,6 +189,7 @@ struct Search<'s> {
     new: &'s Value,
     /// The pairs that are currently being compared. This stops the recursion when a type contains itself.
     open: Vec<(Value, Value)>,
+    steps: usize,
     found: Vec<(String, String, Step)>,
 }
 
@@ -167,8 +203,14 @@ impl Search<'_> {
     }
 
     fn schema(&mut self, old: &Value, new: &Value, path: &str) {
-        let pair = (old.clone(), new.clone());
+        let pair = (identity(old), identity(new));
         if self.open.contains(&pair) {
+            return;
+        }
+        self.steps += 1;
+        if self.steps > MOST_STEPS || self.open.len() > DEEPEST {
+            self.note("", "the schemas are too complex to compare");
+            self.found.dedup();
             return;
         }
         self.open.push(pair);
@@ -305,11 +347,36 @@ impl Search<'_> {
             if was == is || STRUCTURE.contains(&keyword.as_str()) || listed {
                 continue;
             }
-            if path.is_empty() && (keyword.starts_with("x-") || keyword.starts_with('$')) {
+            if path.is_empty()
+                && (keyword.starts_with("x-") || keyword.starts_with('$'))
+                && ![UNIT, UNENFORCED].contains(&keyword.as_str())
+            {
                 continue;
             }
             let shown = |value: Option<&Value>| value.map_or_else(|| "none".to_owned(), text);
-            let (what, step) = if is_annotation(keyword) {
+            let (what, step) = if keyword == UNIT {
+                // The unit comes and goes with the limits, whose change is reported.
+                let (Some(was), Some(is)) = (was, is) else {
+                    continue;
+                };
+                (
+                    format!(
+                        "the unit of its length changed from {} to {}",
+                        text(was),
+                        text(is)
+                    ),
+                    Step::Rule,
+                )
+            } else if keyword == UNENFORCED {
+                (
+                    format!(
+                        "the rules that are not enforced changed from {} to {}",
+                        shown(was),
+                        shown(is)
+                    ),
+                    Step::Rule,
+                )
+            } else if is_annotation(keyword) {
                 (format!("{keyword} changed"), Step::Annotation)
             } else {
                 let step = match is_rule(keyword, [was, is]) {

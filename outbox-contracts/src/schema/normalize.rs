@@ -25,13 +25,15 @@ fn alternatives(schema: &Value, root: &Value, depth: u32) -> Vec<Normalized> {
     let each = |schema: &Value| alternatives(schema, root, depth + 1);
     let list = |keyword: &str| map.get(keyword).and_then(Value::as_array);
 
-    let mut own = map.clone();
-    for keyword in ["$ref", "allOf", "anyOf", "oneOf"] {
-        own.remove(keyword);
-    }
-    let mut all = vec![own];
+    let own = map.iter().filter(|(keyword, _)| {
+        !["$defs", "$ref", "allOf", "anyOf", "oneOf"].contains(&keyword.as_str())
+    });
+    let mut all = vec![
+        own.map(|(keyword, value)| (keyword.clone(), value.clone()))
+            .collect(),
+    ];
     if let Some(target) = map.get("$ref").and_then(Value::as_str) {
-        let target = target.strip_prefix('#').and_then(|at| root.pointer(at));
+        let target = super::walk::resolve(target, root);
         all = both(&all, &target.map_or_else(|| vec![Normalized::new()], each));
     }
     for part in list("allOf").into_iter().flatten() {
@@ -138,7 +140,7 @@ fn asked_of(keyword: &str) -> Option<&'static [&'static str]> {
         "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf" => {
             Some(&["integer", "number"])
         }
-        "minLength" | "maxLength" | "pattern" => Some(&["string"]),
+        "minLength" | "maxLength" | "pattern" | super::rules::UNIT => Some(&["string"]),
         "format" => Some(&["integer", "number", "string"]),
         "items" | "prefixItems" | "minItems" | "maxItems" | "uniqueItems" => Some(&["array"]),
         "properties"
@@ -215,6 +217,14 @@ pub(super) fn is_closed(schema: &Normalized) -> bool {
     ["additionalProperties", "unevaluatedProperties"]
         .iter()
         .any(|keyword| schema.get(*keyword) == Some(&Value::Bool(false)))
+}
+
+/// The schema of the fields that an alternative takes without naming them, as a map does.
+pub(super) fn others(schema: &Normalized) -> Option<&Value> {
+    let others = schema
+        .get("additionalProperties")
+        .or_else(|| schema.get("unevaluatedProperties"));
+    others.filter(|others| **others != false)
 }
 
 /// The display name of an alternative: its values, the tag of its variant, or its type.

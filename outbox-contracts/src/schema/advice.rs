@@ -4,7 +4,7 @@ use super::{Change, Schema};
 
 /// The kind of a change, which determines the suggested fix.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Step {
+pub(crate) enum Step {
     /// A field or a variant was added.
     Added(Part),
     /// A field or a variant was removed.
@@ -13,12 +13,16 @@ pub(super) enum Step {
     Rule,
     /// An annotation changed, such as a description. Payloads are not affected.
     Annotation,
+    /// A term changed in a way that withdraws a guarantee, for this reason.
+    Withdrawn(&'static str),
+    /// A term changed in a way that needs this care.
+    Caution(&'static str),
     Other,
 }
 
 /// A field or a variant.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Part {
+pub(crate) struct Part {
     /// The name of the field or variant in payloads.
     pub(super) name: String,
     /// The path of the struct or enum that it belongs to.
@@ -28,13 +32,16 @@ pub(super) struct Part {
 }
 
 /// Returns advice on how to fix breaking changes to `schema`. `has_successor` is whether the next version has a schema file.
-pub(super) fn advice(
-    schema: &Schema,
-    changes: &[Change],
-    has_successor: bool,
-    accept: &str,
-) -> String {
-    let (title, version, next) = (schema.title(), schema.version(), schema.version() + 1);
+#[must_use]
+pub fn advice(schema: &Schema, changes: &[Change], has_successor: bool, accept: &str) -> String {
+    let (title, version, next) = (schema.title(), schema.version, schema.version + 1);
+    let mut breaking = changes.iter().filter(|change| change.is_breaking());
+    if breaking.all(|change| matches!(change.step, Step::Withdrawn(_))) {
+        return format!(
+            "These changes can't be accepted, because readers may rely on the guarantee. If you mean to give it up, delete \
+             `x-outbox-contract` from the file and run `{accept}`"
+        );
+    }
     let suffix = format!("V{version}");
     let (old, new) = match title.strip_suffix(&suffix) {
         Some(new) => (title.to_owned(), new),
@@ -42,7 +49,7 @@ pub(super) fn advice(
     };
     let attribute = format!(
         "    #[outbox::message(topic = \"{}\", version = {next}, from = {old})]\n    impl From<{old}> for {new} {{ … }}",
-        schema.topic()
+        schema.topic
     );
     let unpublished = format!(
         "If no message of version {version} was ever published, delete its two files and run `{accept}`"
@@ -154,7 +161,8 @@ impl Rename<'_> {
 }
 
 /// Returns hints for optional fields that appear to be renamed. Such a rename breaks no reader, but the fields' values are lost.
-pub(super) fn lost(changes: &[Change]) -> String {
+#[must_use]
+pub fn lost(changes: &[Change]) -> String {
     let renames = renames(changes);
     renames.iter().map(Rename::remedy).collect()
 }

@@ -1,0 +1,250 @@
+//! The result of a check.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use super::Options;
+
+/// The result of a check. Serialized, it is the output of `outbox check --json`.
+#[derive(Debug, Clone, Serialize)]
+pub struct Report {
+    /// The checked service.
+    pub service: String,
+    /// The services with which it was compared.
+    pub against: BTreeSet<String>,
+    /// The worst verdict of the findings that are not allowed.
+    pub verdict: Verdict,
+    /// The services that must be changed and deployed before this build.
+    pub deploy_first: BTreeSet<String>,
+    /// The findings, worst first.
+    pub findings: Vec<Finding>,
+}
+
+/// Whether a deploy is safe. The worst verdict sorts first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// A message can fail, wait indefinitely, or lose a value or a guarantee.
+    Breaks,
+    /// The files do not suffice for a verdict.
+    Unknown,
+    /// Nothing breaks. A finding with this verdict is only a note.
+    Safe,
+}
+
+/// The subject of a finding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    /// A service or a relay has no service file.
+    MissingFile,
+    /// A reader does not read a published version.
+    Version,
+    /// A reader rejects a payload.
+    Payload,
+    /// A reader gets no value for an optional field.
+    LostField,
+    /// The key, the order, the tenant or the seal differs.
+    Delivery,
+    /// The outcome depends on custom code.
+    CustomCode,
+    /// Stored messages may have no reader any more.
+    Stored,
+    /// No service reads a topic.
+    Unread,
+    /// No service publishes or forwards a topic.
+    Unpublished,
+}
+
+/// One thing that a check has found.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Finding {
+    /// Whether the user has accepted the finding.
+    pub allowed: bool,
+    /// What the finding means for the deploy.
+    pub verdict: Verdict,
+    /// The topic.
+    pub topic: Option<String>,
+    /// The message's version.
+    pub version: Option<u32>,
+    /// The path of the field.
+    pub field: Option<String>,
+    /// The subject.
+    pub kind: Kind,
+    /// The service that is affected.
+    pub service: Option<String>,
+    /// A description.
+    pub what: String,
+    /// What to do about it.
+    pub advice: Option<String>,
+    /// The service whose deploy must come first.
+    pub deploy_first: Option<String>,
+    /// The number of stored messages that are affected.
+    pub count: Option<u64>,
+    /// The ids of some of them.
+    pub ids: Vec<String>,
+}
+
+impl Finding {
+    pub(super) fn new(verdict: Verdict, kind: Kind, what: String) -> Self {
+        Self {
+            allowed: false,
+            verdict,
+            topic: None,
+            version: None,
+            field: None,
+            kind,
+            service: None,
+            what,
+            advice: None,
+            deploy_first: None,
+            count: None,
+            ids: Vec::new(),
+        }
+    }
+
+    pub(super) fn of_version(self, version: u32) -> Self {
+        Self {
+            version: Some(version),
+            ..self
+        }
+    }
+
+    pub(super) fn at(self, field: &str) -> Self {
+        Self {
+            field: (!field.is_empty()).then(|| field.to_owned()),
+            ..self
+        }
+    }
+
+    pub(super) fn affects(self, service: &str) -> Self {
+        Self {
+            service: Some(service.to_owned()),
+            ..self
+        }
+    }
+
+    pub(super) fn advise(self, advice: impl Into<String>) -> Self {
+        Self {
+            advice: Some(advice.into()),
+            ..self
+        }
+    }
+
+    /// Advises to deploy a build of `service` that does something different first.
+    pub(super) fn after(self, service: &str, that: &str) -> Self {
+        Self {
+            deploy_first: Some(service.to_owned()),
+            ..self.advise(format!("First deploy a build of {service} that {that}."))
+        }
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let label = match self.verdict {
+            _ if self.allowed => "allowed",
+            Verdict::Breaks => "BREAKS",
+            Verdict::Unknown => "UNKNOWN",
+            Verdict::Safe => "note",
+        };
+        let mut place = self.topic.clone().unwrap_or_default();
+        place.extend(self.version.map(|version| format!(" v{version}")));
+        place.extend(self.field.as_ref().map(|field| format!(", `{field}`")));
+        let ids = (!self.ids.is_empty()).then(|| format!("For example: {}", self.ids.join(", ")));
+        let advice = self.advice.clone().filter(|_| !self.allowed);
+        let lines = [place, self.what.clone()]
+            .into_iter()
+            .chain(ids)
+            .chain(advice)
+            .filter(|line| !line.is_empty());
+        lines
+            .enumerate()
+            .map(|(n, line)| format!("{:9}{line}", if n == 0 { label } else { "" }))
+            .collect()
+    }
+}
+
+impl Report {
+    pub(super) fn new(
+        service: &str,
+        against: BTreeSet<String>,
+        mut findings: Vec<Finding>,
+        options: &Options,
+    ) -> Self {
+        for finding in &mut findings {
+            let allowed = match finding.verdict {
+                Verdict::Breaks => &options.allow_breaking,
+                Verdict::Unknown => &options.allow_unknown,
+                Verdict::Safe => continue,
+            };
+            finding.allowed = finding
+                .topic
+                .as_ref()
+                .is_some_and(|topic| allowed.contains(topic));
+        }
+        // Several builds of one service often give the same finding.
+        findings.sort();
+        findings.dedup();
+        let counted = || findings.iter().filter(|finding| !finding.allowed);
+        Self {
+            service: service.to_owned(),
+            against,
+            verdict: counted()
+                .map(|finding| finding.verdict)
+                .min()
+                .unwrap_or(Verdict::Safe),
+            deploy_first: counted()
+                .filter_map(|finding| finding.deploy_first.clone())
+                .collect(),
+            findings,
+        }
+    }
+
+    /// Adds the finding that a place which should have service files has none.
+    pub fn lacks_files(&mut self, place: &str) {
+        let finding = Finding::new(
+            Verdict::Unknown,
+            Kind::MissingFile,
+            format!("`{place}` matches no file of a deployed service"),
+        );
+        self.findings
+            .push(finding.advise("Correct the path after --against."));
+        self.findings.sort();
+        self.verdict = self.verdict.min(Verdict::Unknown);
+    }
+
+    /// Formats the report for a person. A line can contain any character from a service file, so escape it for a terminal.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        let list =
+            |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(String::as_str)).join(", ");
+        let mut lines: Vec<_> = self.findings.iter().flat_map(Finding::lines).collect();
+        lines.extend((!lines.is_empty()).then(String::new));
+        lines.extend((!self.against.is_empty()).then(|| {
+            format!(
+                "Compared with the deployed builds of {}.",
+                list(&self.against)
+            )
+        }));
+        let service = &self.service;
+        lines.push(match self.verdict {
+            Verdict::Safe if self.findings.iter().any(|finding| finding.allowed) => {
+                format!(
+                    "This build of {service} is safe to deploy, apart from the allowed findings."
+                )
+            }
+            Verdict::Safe => format!("This build of {service} is safe to deploy."),
+            Verdict::Unknown => {
+                format!("It is unknown whether this build of {service} is safe to deploy.")
+            }
+            Verdict::Breaks if self.deploy_first.is_empty() => {
+                format!("This build of {service} is not safe to deploy.")
+            }
+            Verdict::Breaks => format!(
+                "This build of {service} is not safe to deploy. Change and deploy {} first.",
+                list(&self.deploy_first)
+            ),
+        });
+        lines
+    }
+}

@@ -1,0 +1,277 @@
+//! Checks the new build against its database: the messages that are stored, and the relays that have no service file.
+
+use super::{
+    Finding, Kind, Verdict,
+    topic::{Topic, new, replaced},
+};
+use crate::{
+    schema::{Code, Fields},
+    service::{Reader, Service},
+};
+
+/// The state of the checked service's database.
+#[derive(Debug, Clone, Default)]
+pub struct Live {
+    /// The relays that are running.
+    pub relays: Vec<Relay>,
+    /// The undelivered messages.
+    pub stored: Vec<Stored>,
+}
+
+/// A running relay.
+#[derive(Debug, Clone)]
+pub struct Relay {
+    /// Its name, or else its id.
+    pub name: String,
+    /// Its service file, or the reason why there is none, such as "it has registered no service file".
+    pub service: Result<Service, String>,
+    /// The routes that it serves, and whether it decodes their payloads.
+    pub routes: Vec<(Route, bool)>,
+}
+
+/// One version of a topic's published messages, or of one subscriber's copies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Route {
+    /// The topic.
+    pub topic: String,
+    /// The subscriber. It is empty for the stored copies of the handler without a name.
+    pub subscriber: Option<String>,
+    /// The version.
+    pub version: u32,
+}
+
+/// The undelivered messages of a route.
+#[derive(Debug, Clone)]
+pub struct Stored {
+    /// The route.
+    pub route: Route,
+    /// Their number.
+    pub count: u64,
+    /// The ids of some of them.
+    pub ids: Vec<String>,
+}
+
+pub(super) fn findings(topic: &Topic<'_>, live: Option<&Live>) -> Vec<Finding> {
+    let mut findings = narrowed_versions(topic, live);
+    match live {
+        Some(live) => {
+            findings.extend(unread_rows(topic, live));
+            findings.extend(
+                live.relays
+                    .iter()
+                    .filter_map(|relay| unknown_relay(topic, relay)),
+            );
+        }
+        None => findings.extend(dropped_routes(topic)),
+    }
+    findings
+}
+
+/// Whether a reader takes the rows of a subscriber. Every reader takes part in delivering the rows that have none yet.
+fn serves(reader: &Reader, subscriber: Option<&String>) -> bool {
+    subscriber.is_none()
+        || reader
+            .entries()
+            .any(|entry| entry.subscriber.as_ref() == named(subscriber))
+}
+
+fn named(subscriber: Option<&String>) -> Option<&String> {
+    subscriber.filter(|name| !name.is_empty())
+}
+
+fn of_subscriber(subscriber: Option<&String>) -> String {
+    named(subscriber)
+        .map(|name| format!(" for the subscriber `{name}`"))
+        .unwrap_or_default()
+}
+
+/// Without the database, nothing shows whether rows are left for the versions and subscribers that the new build drops.
+fn dropped_routes(topic: &Topic<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for before in replaced(&topic.readers) {
+        for entry in before.entries() {
+            let successors = || {
+                new(&topic.readers).filter(|reader| {
+                    reader
+                        .entries()
+                        .any(|new| new.subscriber == entry.subscriber)
+                })
+            };
+            let dropped = before
+                .versions
+                .iter()
+                .filter(|old| successors().all(|reader| reader.version(old.version).is_none()));
+            findings.extend(dropped.map(|old| {
+                let what = format!(
+                    "this build no longer reads v{}{}, and such messages may still be stored",
+                    old.version,
+                    of_subscriber(entry.subscriber.as_ref())
+                );
+                topic
+                    .finding(Verdict::Unknown, Kind::Stored, what)
+                    .of_version(old.version)
+                    .affects(topic.service)
+                    .advise("Check again with --live.")
+            }));
+        }
+    }
+    findings
+}
+
+/// Stored rows can come from a build that has no file any more, so it is not enough that a reader accepts the present writers.
+fn narrowed_versions(topic: &Topic<'_>, live: Option<&Live>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for read in new(&topic.readers).flat_map(|reader| &reader.versions) {
+        let is_stored = |stored: &Stored| {
+            stored.route.topic == topic.name && stored.route.version == read.version
+        };
+        if live.is_some_and(|live| !live.stored.iter().any(is_stored)) {
+            continue;
+        }
+        let before = replaced(&topic.readers).filter_map(|before| before.version(read.version));
+        if before.clone().any(|before| before == read) {
+            continue;
+        }
+        let problems = before.map(|before| {
+            let declared = Fields::of(&before.reads);
+            let mut accepted = before.clone();
+            accepted.writes.clone_from(&before.reads);
+            let added = read.terms().custom.iter().filter(|custom| {
+                !before.terms().custom.contains(custom)
+                    && custom.kind != Code::Serialize
+                    && declared.includes(&custom.field)
+            });
+            let rejected = read
+                .rejects(&accepted)
+                .into_iter()
+                .map(|problem| problem.path);
+            Vec::from_iter(rejected.chain(added.map(|custom| custom.field.clone())))
+        });
+        findings.extend(problems.min_by_key(Vec::len).into_iter().flatten().map(|field| {
+            let what = "this build may accept less than the deployed build, and such messages may still be stored".to_owned();
+            let advice = format!("Rehearse the stored messages with this build, then pass --allow-unknown {}.", topic.name);
+            topic.finding(Verdict::Unknown, Kind::Stored, what).of_version(read.version).at(&field).affects(topic.service).advise(advice)
+        }));
+    }
+    findings
+}
+
+fn unread_rows(topic: &Topic<'_>, live: &Live) -> Vec<Finding> {
+    let is_unread = |Stored { route, .. }: &&Stored| {
+        let takes = |reader: &&Reader| serves(reader, route.subscriber.as_ref());
+        let is_of_another = |relay: &Relay| {
+            relay
+                .service
+                .as_ref()
+                .is_ok_and(|service| service.name != topic.service)
+                && relay.routes.iter().any(|(served, _)| {
+                    (&served.topic, served.subscriber.as_ref(), served.version)
+                        == (
+                            &route.topic,
+                            named(route.subscriber.as_ref()),
+                            route.version,
+                        )
+                })
+        };
+        match new(&topic.readers).find(takes) {
+            Some(_) => new(&topic.readers)
+                .filter(takes)
+                .any(|reader| reader.version(route.version).is_none()),
+            None => {
+                replaced(&topic.readers).find(takes).is_some()
+                    && !live.relays.iter().any(is_of_another)
+            }
+        }
+    };
+    let finding = |Stored { route, count, ids }: &Stored| {
+        let messages = if *count == 1 {
+            "message is"
+        } else {
+            "messages are"
+        };
+        let what = format!(
+            "{count} {messages} stored{}, which this build does not read",
+            of_subscriber(route.subscriber.as_ref())
+        );
+        let advice = format!(
+            "Keep reading v{} until these messages are delivered, cancelled or discarded.",
+            route.version
+        );
+        let finding = topic
+            .finding(Verdict::Breaks, Kind::Stored, what)
+            .of_version(route.version)
+            .affects(topic.service)
+            .advise(advice);
+        Finding {
+            count: Some(*count),
+            ids: ids.clone(),
+            ..finding
+        }
+    };
+    live.stored
+        .iter()
+        .filter(|stored| stored.route.topic == topic.name)
+        .filter(is_unread)
+        .map(finding)
+        .collect()
+}
+
+/// Reports a relay that gets the new build's messages, unless it is known to forward them without decoding them.
+fn unknown_relay(topic: &Topic<'_>, relay: &Relay) -> Option<Finding> {
+    new(&topic.writers).next()?;
+    let routes: Vec<_> = relay
+        .routes
+        .iter()
+        .filter(|(route, _)| route.topic == topic.name)
+        .collect();
+    let is_listed = |service: &Service, route: &Route| {
+        service.reads.iter().any(|reader| {
+            reader.topic == route.topic
+                && serves(reader, route.subscriber.as_ref())
+                && reader.version(route.version).is_some()
+        })
+    };
+    let unlisted: Vec<_> = routes
+        .iter()
+        .filter(|(route, _)| {
+            !relay
+                .service
+                .as_ref()
+                .is_ok_and(|service| is_listed(service, route))
+        })
+        .collect();
+    unlisted.first()?;
+    let (what, advice) = if unlisted.iter().any(|(_, is_typed)| *is_typed) {
+        let why = relay
+            .service
+            .as_ref()
+            .err()
+            .map_or("its service file does not say so", String::as_str);
+        (
+            format!("reads it, but {why}"),
+            "Give the relay its build's file with `service_file`.".to_owned(),
+        )
+    } else {
+        let missing = new(&topic.writers).find(|written| {
+            routes
+                .iter()
+                .all(|(route, _)| route.version != written.version)
+        })?;
+        (
+            format!("forwards it, but not yet v{}", missing.version),
+            format!(
+                "If its configuration covers that version, pass --allow-unknown {}.",
+                topic.name
+            ),
+        )
+    };
+    Some(
+        topic
+            .finding(
+                Verdict::Unknown,
+                Kind::MissingFile,
+                format!("the running relay {} {what}", relay.name),
+            )
+            .advise(advice),
+    )
+}

@@ -1,0 +1,94 @@
+//! Parses JSON with errors that name the place, and writes it in a fixed order.
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+/// Parses a file. A caller that reads the file itself may leave the byte-order mark in the text.
+pub(crate) fn parse(text: &str) -> Result<Value, String> {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    serde_json::from_str(text).map_err(|error| {
+        let text = error.to_string();
+        text.replace(
+            "recursion limit exceeded",
+            "nested more than 127 levels deep",
+        )
+    })
+}
+
+/// Converts a parsed value. The error begins with the path of the offending member.
+pub(crate) fn convert<T: DeserializeOwned>(value: Value) -> Result<T, String> {
+    serde_path_to_error::deserialize(value).map_err(|error| error.to_string())
+}
+
+/// Formats a value as a file. Equal values give equal text.
+#[must_use]
+pub fn pretty(value: &Value) -> String {
+    let mut text = String::new();
+    write(&mut text, value, 0);
+    text.push('\n');
+    text
+}
+
+/// The order of the known keywords in each object. Other keywords are sorted by name, after `items`.
+const ORDER: [&str; 16] = [
+    "x-outbox-service",
+    "$schema",
+    "x-outbox-topic",
+    "x-outbox-version",
+    "x-outbox-contract",
+    "title",
+    "description",
+    "type",
+    "format",
+    "const",
+    "enum",
+    "properties",
+    "required",
+    "items",
+    "$defs",
+    "x-outbox-reads",
+];
+
+/// Writes JSON in a fixed order. A list of plain values stays on one line.
+fn write(text: &mut String, value: &Value, depth: usize) {
+    let line = |text: &mut String, depth: usize| {
+        text.push('\n');
+        text.push_str(&"  ".repeat(depth));
+    };
+    match value {
+        Value::Object(map) if !map.is_empty() => {
+            let place = |key: &str| ORDER.iter().position(|known| *known == key);
+            let mut keys: Vec<_> = map.keys().collect();
+            keys.sort_by_key(|key| (place(key).unwrap_or(ORDER.len() - 2), (*key).clone()));
+            text.push('{');
+            for (n, key) in keys.into_iter().enumerate() {
+                if n > 0 {
+                    text.push(',');
+                }
+                line(text, depth + 1);
+                text.push_str(&Value::from(key.clone()).to_string());
+                text.push_str(": ");
+                write(text, &map[key], depth + 1);
+            }
+            line(text, depth);
+            text.push('}');
+        }
+        Value::Array(items) if items.iter().any(|item| item.is_object() || item.is_array()) => {
+            text.push('[');
+            for (n, item) in items.iter().enumerate() {
+                if n > 0 {
+                    text.push(',');
+                }
+                line(text, depth + 1);
+                write(text, item, depth + 1);
+            }
+            line(text, depth);
+            text.push(']');
+        }
+        Value::Array(items) => {
+            let items: Vec<_> = items.iter().map(Value::to_string).collect();
+            text.push_str(&format!("[{}]", items.join(", ")));
+        }
+        plain => text.push_str(&plain.to_string()),
+    }
+}

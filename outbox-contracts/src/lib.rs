@@ -1,0 +1,13 @@
+//! Reads and compares the schema files and service files of the `outbox` crate.
+//!
+//! This crate is an implementation detail without a stable API. Use `outbox::schema` and the commands `outbox check` and
+//! `outbox catalogue` instead. It is separate because the library's feature `schema` affects every message of a build, so the
+//! command can't turn that feature on.
+
+pub mod catalogue;
+pub mod check;
+mod json;
+pub mod schema;
+pub mod service;
+
+pub use self::json::pretty;

@@ -1,0 +1,153 @@
+//! The fields that a schema declares. A reader can decode a payload and still miss an optional field that it relies on.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::{
+    Schema,
+    compatibility::{DEEPEST, MOST_STEPS, below, identity},
+    is_within,
+    normalize::{normalize, properties, tag, type_of, values},
+};
+
+/// A path, and the tags of the variants in which it exists.
+type Place = (String, Vec<String>);
+
+#[derive(Debug, Default)]
+pub(crate) struct Fields {
+    /// The path of each field, and the place of the object that has it.
+    fields: BTreeSet<(String, Place)>,
+    objects: BTreeSet<Place>,
+    /// The paths of values whose contents are not listed: maps, arbitrary JSON, and types that contain themselves.
+    open: BTreeSet<String>,
+    /// The path of each enum, with each of its names.
+    names: BTreeSet<(String, String)>,
+    steps: usize,
+}
+
+impl Schema {
+    /// Lists the fields that this schema writes and a newer one does not. The fields of a removed variant do not count.
+    #[must_use]
+    pub fn fields_removed_in(&self, newer: &Self) -> Vec<String> {
+        let fields = Fields::of(&self.writes);
+        fields.lost(&Fields::of(&newer.writes), &fields)
+    }
+}
+
+impl Fields {
+    pub(crate) fn of(root: &Value) -> Self {
+        let mut fields = Self::default();
+        fields.add(root, root, "", &[], &mut Vec::new());
+        fields
+    }
+
+    /// The fields that `reader` declares, that these fields include, and that `newer` lacks although it has their object.
+    pub(crate) fn lost(&self, newer: &Self, reader: &Self) -> Vec<String> {
+        let has = |fields: &Self, path: &String, tags: &[String]| {
+            let from = fields.fields.range((path.clone(), Place::default())..);
+            from.take_while(|field| field.0 == *path)
+                .any(|(_, (_, theirs))| overlap(theirs, tags))
+        };
+        let lost = self
+            .fields
+            .difference(&newer.fields)
+            .filter(|(path, (parent, tags))| {
+                let mut objects = newer
+                    .objects
+                    .iter()
+                    .filter(|(theirs, their_tags)| theirs == parent && overlap(their_tags, tags));
+                has(reader, path, tags)
+                    && objects.any(|object| !newer.fields.contains(&(path.clone(), object.clone())))
+            });
+        let mut lost: Vec<_> = lost.map(|(path, _)| path.clone()).collect();
+        lost.dedup();
+        lost
+    }
+
+    /// The enums in which `newer` replaces a name that `reader` knows by one that it does not, with the old name. A reader with
+    /// `#[serde(other)]` accepts the new name, but as another variant.
+    pub(crate) fn renamed(&self, newer: &Self, reader: &Self) -> Vec<(String, String)> {
+        let gained = newer
+            .names
+            .difference(&self.names)
+            .filter(|name| !reader.names.contains(name));
+        let gained = BTreeSet::from_iter(gained.map(|(path, _)| path));
+        self.names
+            .difference(&newer.names)
+            .filter(|name| reader.names.contains(name) && gained.contains(&name.0))
+            .cloned()
+            .collect()
+    }
+
+    /// Whether the value at this path reaches the type, instead of being skipped.
+    pub(crate) fn includes(&self, path: &str) -> bool {
+        let mut field = path;
+        while let Some((list, _)) = field.rsplit_once('[').filter(|_| field.ends_with(']')) {
+            field = list;
+        }
+        // An entry of the writer's map, or of its tuple, may be any field or item of the reader.
+        let is_vague = field.contains('*') || field.replace("[]", "").contains('[');
+        field.is_empty()
+            || is_vague
+            || self.fields.iter().any(|(declared, _)| declared == field)
+            || self.open.iter().any(|open| is_within(path, open))
+    }
+
+    fn add(
+        &mut self,
+        schema: &Value,
+        root: &Value,
+        path: &str,
+        tags: &[String],
+        open: &mut Vec<Value>,
+    ) {
+        self.steps += 1;
+        let identity = identity(schema);
+        if open.contains(&identity) || open.len() > DEEPEST || self.steps > MOST_STEPS {
+            self.open.insert(path.to_owned());
+            return;
+        }
+        open.push(identity);
+        for one in normalize(schema, root) {
+            let tags: Vec<_> = tags.iter().cloned().chain(tag(&one, root)).collect();
+            let place = (path.to_owned(), tags.clone());
+            for (name, field) in properties(&one) {
+                self.fields.insert((below(path, name), place.clone()));
+                self.add(field, root, &below(path, name), &tags, open);
+            }
+            if let Some(item) = one.get("items") {
+                self.add(item, root, &format!("{path}[]"), &tags, open);
+            }
+            for (at, item) in one
+                .get("prefixItems")
+                .and_then(Value::as_array)
+                .into_iter()
+                .flatten()
+                .enumerate()
+            {
+                self.add(item, root, &format!("{path}[{at}]"), &tags, open);
+            }
+            let patterns = one.get("patternProperties").and_then(Value::as_object);
+            let entries = patterns.into_iter().flat_map(|patterns| patterns.values());
+            for entry in entries.chain(super::normalize::others(&one)) {
+                self.open.insert(path.to_owned());
+                self.add(entry, root, &below(path, "*"), &tags, open);
+            }
+            let names = values(&one).into_iter().flatten().filter_map(Value::as_str);
+            self.names
+                .extend(names.map(|name| (path.to_owned(), name.to_owned())));
+            match type_of(&one) {
+                Some("object") => drop(self.objects.insert(place)),
+                None if values(&one).is_none() => drop(self.open.insert(path.to_owned())),
+                _ => {}
+            }
+        }
+        open.pop();
+    }
+}
+
+/// Whether a value can be in both lists of variants. A struct, which has no tag, can read any variant.
+fn overlap(some: &[String], others: &[String]) -> bool {
+    some.iter().all(|tag| others.contains(tag)) || others.iter().all(|tag| some.contains(tag))
+}

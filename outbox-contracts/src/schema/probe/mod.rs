@@ -1,0 +1,370 @@
+//! Finds out how a type really applies its JSON Schema, by decoding generated payloads with it.
+//!
+//! schemars does not record the unit of a length, whether a nested type's rules run, or what a custom `Deserialize` rejects, and
+//! our macro does not see nested types. So each value of a valid payload is replaced in turn by values at and beyond its limits.
+//! A rejected value that the schema allows reveals custom code. An accepted value that it forbids reveals an unenforced rule.
+
+mod values;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::{
+    Code, Custom, Schema, Terms,
+    compatibility::{below, identity},
+    is_within,
+    normalize::{Normalized, normalize, others, properties, type_of},
+    rules::{UNENFORCED, UNIT, Unit},
+    sample::size,
+    walk,
+};
+
+/// Decodes a payload and returns the messages of the rules that it violates, or `None` if it can't be decoded.
+type Decode<'d> = &'d dyn Fn(&Value) -> Option<Vec<String>>;
+
+/// The keywords whose enforcement is probed.
+const RULES: [&str; 10] = [
+    "const",
+    "enum",
+    "format",
+    "maxItems",
+    "maxLength",
+    "maximum",
+    "minItems",
+    "minLength",
+    "minimum",
+    "pattern",
+];
+/// Any further values of a message count as custom code.
+const MOST_VALUES: usize = 5000;
+
+impl Schema {
+    /// Returns the full form of the schema: with these terms, and with everything that decoding generated payloads reveals.
+    #[must_use]
+    pub fn probed(mut self, mut terms: Terms, decode: Decode<'_>) -> Self {
+        probe(&mut self.writes, false, decode);
+        for found in probe(&mut self.reads, true, decode) {
+            if !terms
+                .custom
+                .iter()
+                .any(|known| known.kind == found.kind && is_within(&found.field, &known.field))
+            {
+                terms.custom.push(found);
+            }
+        }
+        terms.custom.sort();
+        terms.custom.dedup();
+        self.terms = Some(terms);
+        self
+    }
+}
+
+/// Adds the units and the unenforced rules to a schema, and returns the custom code that it found.
+fn probe(schema: &mut Value, is_read: bool, decode: Decode<'_>) -> BTreeSet<Custom> {
+    // Normalizing merges the parts of a schema, so each rule gets a label with the number of its part.
+    let (mut root, mut part) = (schema.clone(), 0);
+    walk::each(&mut root, &mut |keywords| {
+        for rule in RULES {
+            if let Some(value) = keywords.get(rule).cloned() {
+                keywords.insert(format!("x-probe-{rule}-{part}"), value);
+            }
+        }
+        part += 1;
+    });
+    let mut prober = Prober {
+        root: &root,
+        is_read,
+        open: Vec::new(),
+        visited: 0,
+        enforced: BTreeMap::new(),
+        skipped: Vec::new(),
+        units: BTreeMap::new(),
+        custom: BTreeSet::new(),
+    };
+    prober.value(
+        &root,
+        &Site {
+            path: String::new(),
+            decode,
+            violated: &[],
+        },
+    );
+    let mut part = 0;
+    walk::each(schema, &mut |keywords| {
+        let unenforced: Vec<_> = RULES
+            .into_iter()
+            .filter(|rule| prober.enforced.get(&(part, *rule)) == Some(&false))
+            .collect();
+        if !unenforced.is_empty() {
+            keywords.insert(UNENFORCED.to_owned(), unenforced.into());
+        }
+        if let Some(unit) = prober.units.get(&part) {
+            keywords.insert(UNIT.to_owned(), unit.name().into());
+        }
+        part += 1;
+    });
+    // A type can be validated in one field and not in another, which its one definition can't show.
+    for (part, rule, path) in std::mem::take(&mut prober.skipped) {
+        if prober.enforced[&(part, rule)] {
+            prober.found(&path, Code::Unprobed);
+        }
+    }
+    prober.custom
+}
+
+/// The place of one value in an otherwise fixed payload.
+struct Site<'s> {
+    path: String,
+    /// Decodes the payload with the given value in this place.
+    decode: Decode<'s>,
+    /// The rules that the payload violates anyway. Generated text rarely matches a pattern, for example.
+    violated: &'s [String],
+}
+
+impl Site<'_> {
+    /// Returns the kind of code that rejects a value. Only violations whose message passes `counts` are considered.
+    fn rejection(&self, value: &Value, counts: fn(&str) -> bool) -> Option<Code> {
+        let count = |messages: &[String]| messages.iter().filter(|message| counts(message)).count();
+        match (self.decode)(value) {
+            None => Some(Code::Deserialize),
+            Some(messages) => (count(&messages) > count(self.violated)).then_some(Code::Rule),
+        }
+    }
+}
+
+/// These recognize garde's messages. The tests of units and of patterns fail if its wording changes.
+fn is_length(message: &str) -> bool {
+    message.starts_with("length is")
+}
+
+fn is_no_pattern(message: &str) -> bool {
+    !message.starts_with("does not match pattern")
+}
+
+struct Prober<'s> {
+    root: &'s Value,
+    is_read: bool,
+    /// The schemas that are being probed. This stops the recursion when a type contains itself.
+    open: Vec<Value>,
+    visited: usize,
+    enforced: BTreeMap<(usize, &'static str), bool>,
+    /// The paths at which a rule of a part is not enforced.
+    skipped: Vec<(usize, &'static str, String)>,
+    units: BTreeMap<usize, Unit>,
+    custom: BTreeSet<Custom>,
+}
+
+impl Prober<'_> {
+    fn value(&mut self, schema: &Value, site: &Site<'_>) {
+        if self.open.contains(&identity(schema)) {
+            return;
+        }
+        self.visited += 1;
+        if self.visited > MOST_VALUES {
+            return self.found("", Code::Unprobed);
+        }
+        self.open.push(identity(schema));
+        let alternatives = normalize(schema, self.root);
+        let only_text = alternatives
+            .iter()
+            .all(|one| matches!(type_of(one), Some("string" | "null")));
+        for one in &alternatives {
+            let decoded = values::smallest(one, self.root)
+                .find_map(|value| Some(((site.decode)(&value)?, value)));
+            let Some((violated, value)) = decoded else {
+                self.found(&site.path, Code::Unprobed);
+                continue;
+            };
+            self.expect_valid(&value, site);
+            let site = Site {
+                path: site.path.clone(),
+                decode: site.decode,
+                violated: &violated,
+            };
+            for valid in values::valid(one, &value, self.root) {
+                self.expect_valid(&valid, &site);
+            }
+            self.rules(one, &value, &site);
+            self.unit(one, &site);
+            self.unknown_variant(
+                one,
+                only_text && (alternatives.len() > 1 || one.contains_key("enum")),
+                &site,
+            );
+            self.contents(one, &value, &site);
+        }
+        self.open.pop();
+    }
+
+    /// Probes the fields or the items of `whole`.
+    fn contents(&mut self, schema: &Normalized, whole: &Value, site: &Site<'_>) {
+        let mut part = |schema: &Value, path: String, put: &dyn Fn(&mut Value, Value)| {
+            let decode = |value: &Value| {
+                let mut whole = whole.clone();
+                put(&mut whole, value.clone());
+                (site.decode)(&whole)
+            };
+            self.value(
+                schema,
+                &Site {
+                    path,
+                    decode: &decode,
+                    violated: site.violated,
+                },
+            );
+        };
+        if whole.is_object() {
+            for (name, field) in properties(schema) {
+                part(field, below(&site.path, name), &|whole, value| {
+                    whole[name] = value
+                });
+            }
+            let patterns = schema.get("patternProperties").and_then(Value::as_object);
+            let numbered = patterns
+                .into_iter()
+                .flatten()
+                .map(|(_, entry)| ("1", entry));
+            for (key, entry) in numbered.chain(others(schema).map(|entry| ("any key", entry))) {
+                part(entry, below(&site.path, "*"), &|whole, value| {
+                    whole[key] = value
+                });
+            }
+        } else if let Value::Array(items) = whole {
+            let first = schema
+                .get("prefixItems")
+                .and_then(Value::as_array)
+                .map_or(&[][..], Vec::as_slice);
+            for (at, item) in first.iter().enumerate().take(items.len()) {
+                part(item, format!("{}[{at}]", site.path), &|whole, value| {
+                    whole[at] = value
+                });
+            }
+            if let Some(item) = schema
+                .get("items")
+                .filter(|_| first.is_empty() && size(schema, "maxItems") != Some(0))
+            {
+                part(
+                    item,
+                    format!("{}[]", site.path),
+                    &|whole, value| match whole.get_mut(0) {
+                        Some(first) => *first = value,
+                        None => *whole = json!([value]),
+                    },
+                );
+            }
+        }
+    }
+
+    fn expect_valid(&mut self, value: &Value, site: &Site<'_>) {
+        if let Some(code) = site.rejection(value, is_no_pattern) {
+            self.found(&site.path, code);
+        }
+    }
+
+    fn rules(&mut self, schema: &Normalized, valid: &Value, site: &Site<'_>) {
+        // A rule that the payload violates anyway would look as if it were not enforced.
+        let is_clean = !site.violated.iter().any(|message| is_length(message));
+        for (rule, invalid) in values::invalid(schema, valid, self.root) {
+            let is_rejected = site.rejection(&invalid, is_no_pattern).is_some();
+            self.record(schema, rule, is_rejected || !is_clean, site);
+        }
+        if let Some(pattern) = schema.get("pattern").and_then(Value::as_str) {
+            let is_rejected = values::unusual_texts().iter().any(|text| {
+                (site.decode)(text)
+                    .is_none_or(|messages| messages.iter().any(|message| message.contains(pattern)))
+            });
+            self.record(schema, "pattern", is_rejected, site);
+        }
+    }
+
+    /// Finds the unit of a text's length. Each ending is longer than 1 in one more unit than the previous ending.
+    fn unit(&mut self, schema: &Normalized, site: &Site<'_>) {
+        let limit = size(schema, "maxLength").or_else(|| size(schema, "minLength")?.checked_sub(1));
+        let Some(limit) = limit.filter(|limit| (1..=values::LONGEST).contains(limit)) else {
+            return;
+        };
+        let is_rejected = |ending: &str| {
+            site.rejection(&("a".repeat(limit - 1) + ending).into(), is_length)
+                .is_some()
+        };
+        let at_limit = is_rejected("a");
+        let endings = [
+            ("é", Unit::Bytes),
+            ("🦀", Unit::Utf16),
+            ("e\u{301}", Unit::Characters),
+            ("aa", Unit::Graphemes),
+        ];
+        if let Some((_, unit)) = endings
+            .into_iter()
+            .find(|(ending, _)| is_rejected(ending) != at_limit)
+        {
+            let parts = parts_with(schema, "maxLength")
+                .into_iter()
+                .chain(parts_with(schema, "minLength"));
+            self.units.extend(parts.map(|part| (part, unit)));
+        }
+    }
+
+    /// Detects `#[serde(other)]`. An enum of plain names then reads any text. A schema can't express what another enum reads.
+    fn unknown_variant(&mut self, schema: &Normalized, has_plain_names: bool, site: &Site<'_>) {
+        let rule = ["enum", "const"]
+            .into_iter()
+            .find(|rule| schema.contains_key(*rule));
+        let Some(rule) = rule.filter(|_| self.is_read && type_of(schema) == Some("string")) else {
+            return;
+        };
+        let is_rejected = site
+            .rejection(&json!("an unknown variant"), is_no_pattern)
+            .is_some();
+        if has_plain_names {
+            self.record(schema, rule, is_rejected, site);
+        } else if !is_rejected {
+            // A constant is the tag of the enclosing enum.
+            let enclosing = site
+                .path
+                .rsplit_once('.')
+                .map_or("", |(enclosing, _)| enclosing);
+            self.found(
+                if rule == "const" {
+                    enclosing
+                } else {
+                    &site.path
+                },
+                Code::Deserialize,
+            );
+        }
+    }
+
+    fn record(
+        &mut self,
+        schema: &Normalized,
+        rule: &'static str,
+        is_enforced: bool,
+        site: &Site<'_>,
+    ) {
+        for part in parts_with(schema, rule) {
+            *self.enforced.entry((part, rule)).or_default() |= is_enforced;
+            self.skipped
+                .extend((!is_enforced).then(|| (part, rule, site.path.clone())));
+        }
+    }
+
+    fn found(&mut self, path: &str, kind: Code) {
+        self.custom.insert(Custom {
+            field: path.to_owned(),
+            kind,
+        });
+    }
+}
+
+/// The numbers of the parts from which a normalized schema has a rule.
+fn parts_with(schema: &Normalized, rule: &str) -> Vec<usize> {
+    let prefix = format!("x-probe-{rule}-");
+    let labels = schema
+        .iter()
+        .filter(|(_, value)| schema.get(rule) == Some(value));
+    labels
+        .filter_map(|(label, _)| label.strip_prefix(&prefix)?.parse().ok())
+        .collect()
+}

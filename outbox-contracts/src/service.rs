@@ -1,0 +1,153 @@
+//! The service file: what one build of a service publishes, handles, forwards and receives.
+
+use std::ops::Not;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{json, schema::Schema};
+
+/// The member that marks a service file, and holds the number of its format.
+const MARK: &str = "x-outbox-service";
+const FORMAT: u64 = 1;
+
+/// One build of a service.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Service {
+    /// The name, which all builds of the service share.
+    pub name: String,
+    /// The messages that it may publish.
+    pub publishes: Vec<Schema>,
+    /// The messages that it handles or forwards.
+    pub reads: Vec<Reader>,
+}
+
+/// One type as which a service reads a topic, and the router entries that use it.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Reader {
+    /// The topic.
+    pub topic: String,
+    /// The handlers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub handlers: Vec<Entry>,
+    /// The sinks to which the messages are forwarded.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forwards: Vec<Entry>,
+    /// The sources from which the messages are received. Without one, the publisher uses the reader's database.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sources: Vec<Entry>,
+    /// The versions that it reads, oldest first.
+    pub versions: Vec<Schema>,
+}
+
+/// A handler, a forward or a source.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Entry {
+    /// The name of the function, the sink or the source.
+    pub name: String,
+    /// The subscriber, if the entry gets its own copy of each message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subscriber: Option<String>,
+    /// Whether the entry has an `encode` or `decode` function.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub converts: bool,
+}
+
+impl Service {
+    /// Returns the contents of the service file.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let mut file = serde_json::json!(self);
+        file[MARK] = FORMAT.into();
+        json::pretty(&file)
+    }
+
+    /// Parses a service file, or says what is wrong with it and where.
+    pub fn from_json(text: &str) -> Result<Self, String> {
+        let mut file = json::parse(text).map_err(|error| format!("not valid JSON: {error}"))?;
+        match file
+            .as_object_mut()
+            .and_then(|file| file.remove(MARK)?.as_u64())
+        {
+            Some(FORMAT) => {}
+            Some(newer) if newer > FORMAT => {
+                return Err(format!(
+                    "`{MARK}` is {newer}, but this version of outbox reads only format {FORMAT}; upgrade it"
+                ));
+            }
+            _ => {
+                return Err(format!(
+                    "not a service file, because `\"{MARK}\": {FORMAT}` is missing at the top level; use the file that \
+                     `outbox::schema::Service` writes"
+                ));
+            }
+        }
+        let service: Self = json::convert(file)?;
+        service.verify()?;
+        Ok(service)
+    }
+
+    fn verify(&self) -> Result<(), String> {
+        if self.name.trim().is_empty() {
+            return Err("name: is empty".to_owned());
+        }
+        for (at, schema) in self.publishes.iter().enumerate() {
+            schema
+                .verify()
+                .map_err(|what| format!("publishes[{at}]: {what}"))?;
+        }
+        for (
+            at,
+            Reader {
+                topic, versions, ..
+            },
+        ) in self.reads.iter().enumerate()
+        {
+            let is_sorted = versions.is_sorted_by(|one, next| one.version < next.version);
+            if versions.is_empty()
+                || !is_sorted
+                || versions.iter().any(|schema| schema.topic != *topic)
+            {
+                return Err(format!(
+                    "reads[{at}].versions: expected at least one version of `{topic}`, oldest first"
+                ));
+            }
+            for schema in versions {
+                schema
+                    .verify()
+                    .map_err(|what| format!("reads[{at}]: {what}"))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Reader {
+    pub(crate) fn version(&self, version: u32) -> Option<&Schema> {
+        self.versions
+            .iter()
+            .find(|schema| schema.version == version)
+    }
+
+    /// Names the versions, as in "v1 and v2".
+    pub(crate) fn versions_name(&self) -> String {
+        Vec::from_iter(
+            self.versions
+                .iter()
+                .map(|schema| format!("v{}", schema.version)),
+        )
+        .join(" and ")
+    }
+
+    /// The handlers and the forwards.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.handlers.iter().chain(&self.forwards)
+    }
+
+    /// False if the service only passes its own database's messages on to a broker.
+    pub(crate) fn consumes(&self) -> bool {
+        !self.handlers.is_empty() || !self.sources.is_empty()
+    }
+}

@@ -1,0 +1,182 @@
+//! Writes the service file.
+
+use std::{collections::BTreeMap, io::ErrorKind, path::Path};
+
+use outbox_contracts::{
+    schema::Terms,
+    service::{self, Entry, Reader},
+};
+
+use super::{
+    describe, file,
+    lockfile::{COMMAND, is_accepting, save},
+};
+use crate::{
+    Message, Router,
+    message::MessageInfo,
+    router::{AnyEntry, Callee, Work},
+    source::entry::AnyReception,
+};
+
+/// Describes what one build of a service publishes, handles, forwards and receives, for `outbox check` and `outbox catalogue`.
+///
+/// See [Contracts between services](crate::docs::contracts).
+///
+/// ```no_run
+/// # #[outbox::message(topic = "orders.placed")]
+/// # pub struct OrderPlaced { pub order: i64 }
+/// # fn example(router: &outbox::Router) {
+/// outbox::schema::Service::new("orders")
+///     .router(router)
+///     .publishes::<OrderPlaced>()
+///     .assert_file("schemas/service.json");
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+#[must_use = "call `assert_file` to check or write the service file"]
+pub struct Service {
+    name: String,
+    published: Vec<MessageInfo>,
+    entries: Vec<&'static AnyEntry>,
+    receptions: Vec<&'static AnyReception>,
+}
+
+impl Service {
+    /// Begins the description. All builds of a service must use the same name.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            published: Vec::new(),
+            entries: Vec::new(),
+            receptions: Vec::new(),
+        }
+    }
+
+    /// Adds the handlers, forwards and sources of a router, including those of the routers that it joins.
+    pub fn router<S>(mut self, router: &Router<S>) -> Self {
+        self.entries.extend(router.entries());
+        self.receptions.extend(router.receptions());
+        self
+    }
+
+    /// Adds a message that the service publishes. The compiler can't find these for you, so list every one.
+    pub fn publishes<M: Message>(mut self) -> Self {
+        self.published.push(MessageInfo::of::<M>());
+        self
+    }
+
+    /// Returns the contents of the service file. The same description always produces the same text.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let mut publishes: Vec<_> = self.published.iter().map(describe::full).collect();
+        publishes
+            .sort_by_cached_key(|schema| (schema.topic.clone(), schema.version, schema.to_json()));
+        publishes.dedup();
+        service::Service {
+            name: self.name.clone(),
+            publishes,
+            reads: self.readers(),
+        }
+        .to_json()
+    }
+
+    /// Checks that the service file is up to date. With `OUTBOX_SCHEMA=accept` in the environment, writes the file instead.
+    ///
+    /// Call it in a test. Cargo runs tests in the folder of the package's `Cargo.toml`, so a relative path starts there.
+    ///
+    /// # Panics
+    ///
+    /// If the file is missing or out of date, or can't be read or written.
+    #[track_caller]
+    pub fn assert_file(&self, path: impl AsRef<Path>) {
+        if let Err(why) = self.compare(path.as_ref(), is_accepting()) {
+            panic!("{} {why}", path.as_ref().display());
+        }
+    }
+
+    fn compare(&self, path: &Path, accept: bool) -> Result<(), String> {
+        let text = self.to_json();
+        let present = service::Service::from_json(&text)
+            .map_err(|why| format!("can't be generated: {why}"))?;
+        let state = match file::read(path).map(|saved| service::Service::from_json(&saved)) {
+            Ok(Ok(saved)) if saved == present => return Ok(()),
+            Ok(Ok(_)) => "does not match this build",
+            // The path may be a mistake, and the file something else.
+            Ok(Err(why)) => {
+                return Err(format!(
+                    "can't be read: {why}. To replace the file, delete it and run `{COMMAND}`"
+                ));
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => "is missing",
+            Err(error) => return Err(format!("can't be read: {error}")),
+        };
+        match accept {
+            true => save(path, &text).map_err(|error| format!("can't be written: {error}")),
+            false => Err(format!(
+                "{state}; to write it, run `{COMMAND}`, and commit it"
+            )),
+        }
+    }
+
+    /// Groups the routers' entries by their message type.
+    fn readers(&self) -> Vec<Reader> {
+        let mut readers = BTreeMap::new();
+        for AnyEntry { promise, work, .. } in &self.entries {
+            let reader = readers
+                .entry((promise.topic, promise.lineage.version, promise.lineage.path))
+                .or_insert_with(|| Reader {
+                    topic: promise.topic.to_owned(),
+                    versions: match promise.lineage.message() {
+                        Some(message) => describe::versions(message),
+                        None => vec![describe::of_any_payload(
+                            promise.topic,
+                            promise.lineage.version,
+                            Terms::default(),
+                        )],
+                    },
+                    ..Reader::default()
+                });
+            match work {
+                Work::Many(Callee::Sink(exit)) => reader.forwards.push(entry(
+                    promise.name,
+                    promise.subscriber,
+                    exit.encoder.is_some(),
+                )),
+                _ => reader
+                    .handlers
+                    .push(entry(promise.name, promise.subscriber, false)),
+            }
+        }
+        for reader in readers.values_mut() {
+            let sources = self
+                .receptions
+                .iter()
+                .filter(|source| source.topic == reader.topic);
+            reader.sources = sources
+                .map(|source| entry(source.name, None, source.message.decode.is_some()))
+                .collect();
+            for entries in [
+                &mut reader.handlers,
+                &mut reader.forwards,
+                &mut reader.sources,
+            ] {
+                entries.sort();
+                entries.dedup();
+            }
+        }
+        readers.into_values().collect()
+    }
+}
+
+/// `text` is the entry as it is written in the router: a handler's name, `Message => Sink` or `Message from Source`.
+fn entry(text: &str, subscriber: Option<&str>, converts: bool) -> Entry {
+    let name = text
+        .rsplit_once(" => ")
+        .or_else(|| text.rsplit_once(" from "))
+        .map_or(text, |(_, name)| name);
+    Entry {
+        name: name.to_owned(),
+        subscriber: subscriber.map(str::to_owned),
+        converts,
+    }
+}

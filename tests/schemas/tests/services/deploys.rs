@@ -1,0 +1,429 @@
+//! Verdicts that depend on versions, terms, custom code, missing files and stored messages.
+
+use outbox::{Router, schema::Service};
+use outbox_contracts::check::{
+    Live, Options, Route, Stored,
+    Verdict::{Breaks, Safe, Unknown},
+};
+
+use crate::{
+    File, assert_says, check, check_with, file,
+    shop::{self, Broker},
+};
+
+/// The file of `orders`, which publishes a message, and perhaps forwards it.
+macro_rules! orders {
+    ($message:ident) => {
+        file(&Service::new("orders").publishes::<$message>())
+    };
+    ($message:ident => $($sink:tt)*) => {{
+        static ROUTER: Router<Broker> = outbox::router![$message => $($sink)*];
+        file(&Service::new("orders").publishes::<$message>().router(&ROUTER))
+    }};
+}
+
+/// The file of `billing`, which handles a message from the same table or from a broker.
+macro_rules! billing {
+    ($message:ident $(from $source:ident)?) => {{
+        #[outbox::handler]
+        async fn bill(_: $message) {}
+        static ROUTER: Router<Broker> = outbox::router![bill $(; receives $message from $source)?];
+        file(&Service::new("billing").router(&ROUTER))
+    }};
+}
+
+fn same_code() -> Options {
+    Options {
+        is_code_unchanged: true,
+        ..Options::default()
+    }
+}
+
+#[test]
+fn a_new_version_is_rolled_out_reader_first_and_the_old_one_is_dropped_last() {
+    #[outbox::message(topic = "t")]
+    struct First {
+        euros: u32,
+    }
+    #[outbox::message(topic = "t", version = 2, from = First)]
+    struct Second {
+        cents: u64,
+    }
+    #[outbox::message(topic = "t", version = 2, from = none)]
+    struct Alone {
+        cents: u64,
+    }
+    impl From<First> for Second {
+        fn from(first: First) -> Self {
+            Self {
+                cents: 100 * u64::from(first.euros),
+            }
+        }
+    }
+    let (orders_1, orders_2) = (orders!(First => Broker), orders!(Second => Broker));
+    let (billing_1, billing_2, alone) = (
+        billing!(First from Broker),
+        billing!(Second from Broker),
+        billing!(Alone from Broker),
+    );
+
+    assert_says(
+        &check(&orders_2, &[&orders_1, &billing_1]),
+        Breaks,
+        &["billing reads only v1", "deploy billing first"],
+    );
+    assert_says(
+        &check(&alone, &[&orders_1, &billing_1]),
+        Breaks,
+        &["deploy orders first"],
+    );
+    assert_says(&check(&billing_2, &[&orders_1, &billing_1]), Safe, &[]);
+    // Both builds of billing are running.
+    assert_says(
+        &check(&orders_2, &[&orders_1, &billing_1, &billing_2]),
+        Breaks,
+        &["billing reads only v1"],
+    );
+    assert_says(
+        &check(&orders_2, &[&orders_1, &billing_2]),
+        Safe,
+        &["wait for a relay of this build"],
+    );
+    // A rollback.
+    assert_says(
+        &check(&billing_1, &[&orders_2, &billing_2]),
+        Breaks,
+        &["orders publishes v2, but this build reads only v1"],
+    );
+
+    assert_says(
+        &check(&alone, &[&orders_2, &billing_2]),
+        Unknown,
+        &["no longer reads v1", "--live"],
+    );
+    let with_stored = |version| {
+        let stored = Stored {
+            route: Route {
+                topic: "t".to_owned(),
+                subscriber: None,
+                version,
+            },
+            count: 3,
+            ids: vec!["an id".to_owned()],
+        };
+        let live = Live {
+            relays: Vec::new(),
+            stored: vec![stored],
+        };
+        check::check(
+            &alone,
+            &[orders_2.clone(), billing_2.clone()],
+            Some(&live),
+            &Options::default(),
+        )
+    };
+    assert_says(&with_stored(1), Breaks, &["3 messages are stored", "an id"]);
+    assert_says(&with_stored(2), Safe, &[]);
+    assert_says(
+        &check(&orders!(Second), &[&orders_2, &billing_2]),
+        Breaks,
+        &["no longer forwards it"],
+    );
+}
+
+#[test]
+fn changes_of_order_key_tenant_and_seal_are_reported() {
+    #[outbox::message(topic = "t")]
+    struct Plain {
+        #[outbox(key)]
+        order: i64,
+        shop: i64,
+    }
+    #[outbox::message(topic = "t", ordered)]
+    struct Ordered {
+        #[outbox(key)]
+        order: i64,
+        shop: i64,
+    }
+    #[outbox::message(topic = "t", ordered)]
+    struct Renamed {
+        #[outbox(key)]
+        #[serde(rename = "order")]
+        id: i64,
+        shop: i64,
+    }
+    #[outbox::message(topic = "t", ordered)]
+    struct Moved {
+        order: i64,
+        #[outbox(key)]
+        shop: i64,
+    }
+    #[outbox::message(topic = "t")]
+    struct WithTenant {
+        #[outbox(key)]
+        order: i64,
+        #[outbox(tenant)]
+        shop: i64,
+    }
+    #[outbox::message(topic = "t", sealed)]
+    struct Sealed {
+        #[outbox(key)]
+        order: i64,
+        shop: i64,
+    }
+
+    let (plain, ordered, local, remote) = (
+        orders!(Plain),
+        orders!(Ordered),
+        billing!(Plain),
+        billing!(Plain from Broker),
+    );
+    let in_order = billing!(Ordered from Broker);
+    assert_says(
+        &check(&plain, &[&ordered, &in_order]),
+        Breaks,
+        &["from ordered to unordered, which affects billing"],
+    );
+    assert_says(
+        &check(&orders!(Moved), &[&ordered, &in_order]),
+        Breaks,
+        &["the key changed from `order` to `shop`"],
+    );
+    assert_says(&check(&orders!(Renamed), &[&ordered, &in_order]), Safe, &[]);
+    assert_says(
+        &check(&remote, &[&ordered, &in_order]),
+        Breaks,
+        &["to unordered in the received type"],
+    );
+    for (new, verdict) in [
+        (&ordered, Breaks),
+        (&orders!(WithTenant), Breaks),
+        (&orders!(Sealed), Unknown),
+    ] {
+        assert_says(
+            &check(new, &[&plain, &local]),
+            verdict,
+            &["First deploy a build of billing that declares"],
+        );
+        assert_says(&check(new, &[&plain, &remote]), Safe, &[]);
+    }
+    let topics = vec!["t".to_owned()];
+    assert_says(
+        &check_with(
+            &plain,
+            &[&ordered, &in_order],
+            &Options {
+                allow_unknown: topics.clone(),
+                ..Options::default()
+            },
+        ),
+        Breaks,
+        &[],
+    );
+    assert_says(
+        &check_with(
+            &plain,
+            &[&ordered, &in_order],
+            &Options {
+                allow_breaking: topics,
+                ..Options::default()
+            },
+        ),
+        Safe,
+        &["allowed"],
+    );
+}
+
+#[test]
+fn a_change_that_reaches_custom_code_is_unknown() {
+    fn is_small(order: &Validated) -> Result<(), &'static str> {
+        (order.cents < 1000).then_some(()).ok_or("is too large")
+    }
+    fn any_number<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+        serde::Deserialize::deserialize(from)
+    }
+    #[outbox::message(topic = "t")]
+    struct Small {
+        cents: u8,
+    }
+    #[outbox::message(topic = "t")]
+    struct Large {
+        cents: u64,
+    }
+    #[outbox::message(topic = "t")]
+    struct Extended {
+        cents: u8,
+        note: Option<String>,
+    }
+    #[outbox::message(topic = "t", validate = is_small)]
+    struct Validated {
+        cents: u64,
+    }
+    #[outbox::message(topic = "t")]
+    struct Custom {
+        #[serde(deserialize_with = "any_number")]
+        cents: u64,
+    }
+    #[outbox::message(topic = "t", schema = false)]
+    struct Opaque {
+        cents: u8,
+    }
+
+    let (small, plain) = (orders!(Small), billing!(Large));
+    for (billing, code) in [
+        (billing!(Validated), "a `validate` function"),
+        (billing!(Custom), "custom decoding for `cents`"),
+    ] {
+        assert_says(
+            &check_with(&orders!(Large), &[&small, &billing], &same_code()),
+            Unknown,
+            &[code],
+        );
+        assert_says(
+            &check_with(&billing, &[&small, &plain], &same_code()),
+            Unknown,
+            &[code],
+        );
+        assert_says(&check(&orders!(Extended), &[&small, &billing]), Safe, &[]);
+        // The body of the function may have changed.
+        assert_says(
+            &check(&billing, &[&small, &billing]),
+            Unknown,
+            &["--assume-unchanged-code"],
+        );
+        assert_says(
+            &check_with(&billing, &[&small, &billing], &same_code()),
+            Safe,
+            &[],
+        );
+    }
+    assert_says(
+        &check(&orders!(Opaque), &[&orders!(Opaque), &plain]),
+        Unknown,
+        &["custom encoding"],
+    );
+}
+
+#[test]
+fn a_missing_file_is_never_a_pass() {
+    let (orders, billing) = (shop::orders().file, shop::billing().file);
+    assert_says(
+        &check(&orders, &[&billing]),
+        Unknown,
+        &["no file of the deployed build of orders"],
+    );
+    let expected = Options {
+        expected: vec!["billing".to_owned(), "mailer".to_owned()],
+        ..Options::default()
+    };
+    assert_says(
+        &check_with(&orders, &[&orders, &billing], &expected),
+        Unknown,
+        &["no file of the deployed build of mailer"],
+    );
+    let idle = |file: &File| crate::file(&Service::new(&file.name));
+    assert_says(
+        &check(&orders, &[&idle(&orders)]),
+        Unknown,
+        &["orders publishes it, but no service reads it"],
+    );
+    assert_says(
+        &check(&billing, &[&idle(&billing)]),
+        Unknown,
+        &["billing reads it, but no service publishes it"],
+    );
+    assert_says(
+        &check(&idle(&orders), &[&orders, &billing]),
+        Unknown,
+        &["billing reads it, but no service publishes it"],
+    );
+    // A topic that the build does not change can't break a service whose file is missing.
+    assert_says(&check(&orders, &[&orders]), Safe, &["no service reads it"]);
+}
+
+#[test]
+fn a_reader_that_may_break_itself_gets_no_pass() {
+    #[outbox::message(topic = "t")]
+    struct Required {
+        note: String,
+    }
+    #[outbox::message(topic = "t")]
+    struct Optional {
+        note: Option<String>,
+    }
+    #[outbox::message(topic = "t")]
+    struct Renamed {
+        remark: Option<String>,
+    }
+
+    let deployed = [
+        &orders!(Required => Broker),
+        &billing!(Optional from Broker),
+    ];
+    assert_says(
+        &check(&billing!(Required from Broker), &deployed),
+        Unknown,
+        &["Rehearse the stored messages"],
+    );
+    assert_says(
+        &check(&billing!(Renamed from Broker), &deployed),
+        Unknown,
+        &["`note` under a new name"],
+    );
+    assert_says(
+        &check(&billing!(Optional), &deployed),
+        Unknown,
+        &["no longer uses `Broker`", "no service receives it"],
+    );
+}
+
+#[test]
+fn a_fallback_variant_allows_a_new_variant_but_not_a_renamed_one() {
+    #[outbox::message(topic = "t")]
+    enum Old {
+        Card,
+        #[serde(other)]
+        Other,
+    }
+    #[outbox::message(topic = "t")]
+    enum Added {
+        Card,
+        Cash,
+        #[serde(other)]
+        Other,
+    }
+    #[outbox::message(topic = "t")]
+    enum Renamed {
+        CreditCard,
+        #[serde(other)]
+        Other,
+    }
+
+    let deployed = [&orders!(Old), &billing!(Old)];
+    for (new, verdict) in [(orders!(Added), Safe), (orders!(Renamed), Breaks)] {
+        assert_says(&check(&new, &deployed), verdict, &[]);
+        let changes = deployed[0].publishes[0].changes(&new.publishes[0]);
+        assert_eq!(
+            changes.iter().any(|change| change.is_breaking()),
+            verdict == Breaks,
+            "{changes:?}"
+        );
+    }
+}
+
+#[test]
+fn a_field_with_custom_encoding_breaks_a_reader_that_denies_unknown_fields() {
+    #[outbox::message(topic = "t")]
+    #[serde(deny_unknown_fields)]
+    struct Strict {}
+    #[outbox::message(topic = "t")]
+    struct Added {
+        #[serde(serialize_with = "serde::Serialize::serialize")]
+        at: Option<u64>,
+    }
+    assert_says(
+        &check(&orders!(Added), &[&orders!(Strict), &billing!(Strict)]),
+        Breaks,
+        &["rejects unknown fields"],
+    );
+}

@@ -1,0 +1,106 @@
+//! The contents of a service file, and the errors for files that are not valid.
+
+use outbox::{Router, schema::Service};
+use serde_json::{Map, Value, json};
+
+use crate::{File, shop::Broker};
+
+#[test]
+fn a_service_file_describes_the_whole_contract() {
+    #[outbox::message(
+        topic = "invoices.sent",
+        ordered(group = "invoices"),
+        sealed,
+        subscribers
+    )]
+    #[derive(garde::Validate)]
+    #[serde(rename_all = "camelCase")]
+    struct Sent {
+        #[outbox(key)]
+        #[garde(length(max = 20))]
+        invoice_number: String,
+    }
+    #[outbox::message(topic = "orders.placed", expires = "10m", then = "delete")]
+    struct Placed {
+        #[outbox(tenant)]
+        shop: String,
+    }
+    #[outbox::handler(subscriber = "billing")]
+    async fn bill(_: Placed) {}
+    static ROUTER: Router<Broker> =
+        outbox::router![bill, "audit.logged" => Broker; receives Placed from Broker];
+    insta::assert_snapshot!(
+        Service::new("billing")
+            .router(&ROUTER)
+            .publishes::<Sent>()
+            .to_json()
+    );
+}
+
+fn publishing(mut schema: Value) -> String {
+    schema["x-outbox-topic"] = "t".into();
+    schema["x-outbox-version"] = 1.into();
+    json!({ "x-outbox-service": 1, "name": "orders", "publishes": [schema], "reads": [] })
+        .to_string()
+}
+
+/// A schema in which each of `count` definitions has the next one in these fields.
+fn chain(count: usize, fields: &[&str]) -> Value {
+    let next = |n: usize| {
+        if n < count {
+            json!({ "$ref": format!("#/$defs/{n}") })
+        } else {
+            json!(true)
+        }
+    };
+    let definition = |n: usize| json!({ "properties": Value::from_iter(fields.iter().map(|field| (*field, next(n + 1)))) });
+    json!({ "$ref": "#/$defs/0", "$defs": Map::from_iter((0..count).map(|n| (n.to_string(), definition(n)))) })
+}
+
+#[test]
+fn an_invalid_file_is_refused_with_the_place() {
+    for (text, error) in [
+        (
+            "{\n,".to_owned(),
+            "not valid JSON: key must be a string at line 2 column 1",
+        ),
+        (
+            "[".repeat(100_000),
+            "nested more than 127 levels deep at line 1 column 128",
+        ),
+        ("[]".to_owned(), "not a service file"),
+        (
+            json!({ "x-outbox-service": 2, "more": 1 }).to_string(),
+            "`x-outbox-service` is 2, but this version of outbox reads only format 1",
+        ),
+        (
+            json!({ "x-outbox-service": 1, "name": "a", "publishes": [] }).to_string(),
+            "missing field `reads`",
+        ),
+        (
+            publishing(json!({ "x-outbox-contract": { "orderd": {} } })),
+            "publishes[0]: `x-outbox-contract`: orderd: unknown field",
+        ),
+        (
+            publishing(json!({ "properties": { "a": { "type": "int" } } })),
+            "at `#/properties/a`: the value of `type`",
+        ),
+        (
+            publishing(json!({ "$ref": "other.json" })),
+            "`other.json` is not defined",
+        ),
+        (
+            publishing(json!({ "anyOf": [{ "$ref": "#" }, { "$ref": "#" }] })),
+            "leads back to itself",
+        ),
+        (publishing(chain(1000, &["a"])), "the limit is 64 levels"),
+        (publishing(chain(30, &["a", "b"])), "more than 100000 parts"),
+        (
+            publishing(json!({ "allOf": vec![json!({ "anyOf": [true, true] }); 60] })),
+            "more than 100000 parts",
+        ),
+    ] {
+        let refusal = File::from_json(&text).expect_err(error);
+        assert!(refusal.contains(error), "expected `{error}` in: {refusal}");
+    }
+}
