@@ -1,5 +1,6 @@
 //! The command-line arguments. Clap shows the doc comments in this module as help.
 
+mod contracts;
 mod dead;
 mod id;
 mod look;
@@ -11,6 +12,7 @@ use clap::{Args as Group, Parser, Subcommand};
 use uuid::Uuid;
 
 pub(crate) use self::{
+    contracts::{Catalogue, Check},
     dead::{Add, Dead, Discard, Filter, List, Reasons, Redrive, Show},
     look::{Erase, Find, Journal, Story},
 };
@@ -41,7 +43,9 @@ Exit codes:
   0  success
   1  database error, or missing or incompatible tables
   2  invalid arguments, or the change was not confirmed
-  3  no matching message, or the message is not in the required state"
+  3  no matching message, or the message is not in the required state
+  4  `check` found that the deploy would break something
+  5  `check` could not determine whether the deploy is safe"
 )]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -103,6 +107,8 @@ pub(crate) enum Command {
     Replay(Replay),
     Journal(Journal),
     Erase(Erase),
+    Check(Check),
+    Catalogue(Catalogue),
     Web(Web),
     PlainSql(PlainSql),
     Relay(Relay),

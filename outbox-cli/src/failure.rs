@@ -20,6 +20,10 @@ pub(crate) enum Failure {
     Usage(String),
     /// Nothing matches the request.
     Nothing(String),
+    /// `check` has reported that the deploy would break something.
+    Breaks,
+    /// `check` has reported that it cannot decide.
+    Unknown,
     /// Standard output was closed by its reader.
     Closed,
 }
@@ -30,6 +34,8 @@ impl Failure {
             Self::Failed(_) => 1,
             Self::Usage(_) => 2,
             Self::Nothing(_) => 3,
+            Self::Breaks => 4,
+            Self::Unknown => 5,
             Self::Closed => 0,
         }
     }
@@ -43,11 +49,11 @@ impl Failure {
         self
     }
 
-    /// The error text; empty for `Closed`.
+    /// The error text; empty for the variants that have none.
     pub(crate) fn text(&self) -> &str {
         match self {
             Self::Failed(text) | Self::Usage(text) | Self::Nothing(text) => text,
-            Self::Closed => "",
+            Self::Breaks | Self::Unknown | Self::Closed => "",
         }
     }
 

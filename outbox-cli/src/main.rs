@@ -42,6 +42,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         // A closed pipe, as with `| head`, is not an error.
         Err(Failure::Closed) => ExitCode::SUCCESS,
+        Err(verdict @ (Failure::Breaks | Failure::Unknown)) => verdict.code().into(),
         Err(failure) => {
             failure.tell();
             failure.code().into()

@@ -2,6 +2,7 @@
 
 mod adopt;
 mod amend;
+mod contracts;
 mod dead;
 mod erase;
 mod journal;
@@ -26,6 +27,11 @@ use crate::{
 
 /// Runs the subcommand that the arguments name.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
+    match &args.command {
+        Command::Check(args) if !args.live => return contracts::check(None, args).await,
+        Command::Catalogue(args) => return contracts::catalogue(args),
+        _ => {}
+    }
     let migrates =
         matches!(&args.command, Command::Migrate(args) if !args.check && !args.end_transition);
     let database = Database::find(&args.database, migrates)?.used_by(&args.who);
@@ -59,6 +65,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         Command::Replay(args) => subscribers::replay(&database, &args).await,
         Command::Journal(args) => journal::journal(&database, &args).await,
         Command::Erase(args) => erase::erase(&database, &args).await,
+        Command::Check(args) => contracts::check(Some(&database), &args).await,
+        Command::Catalogue(_) => unreachable!("it has run without a database"),
         Command::Web(args) => web::web(&database, &args).await,
         Command::PlainSql(_) => plain_sql::plain_sql(&database),
         #[cfg(feature = "relay")]

@@ -7,6 +7,7 @@ mod alerts;
 mod bad_input;
 mod by_id;
 mod connecting;
+mod contracts;
 mod dead;
 mod journal;
 mod lost;

@@ -1,0 +1,72 @@
+//! The arguments of the commands that read service files.
+
+use std::path::PathBuf;
+
+use clap::Args as Group;
+
+/// Check whether a build can be deployed without breaking other services
+///
+/// Compares the build's service file with the files of the deployed builds, including the service's own. A test writes the file with
+/// `outbox::schema::Service`. Only --live needs a database.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  outbox check schemas/service.json --against ../deployed
+  outbox check schemas/service.json --against ../deployed --expect billing,mailer --live
+
+Exit codes:
+  0  the deploy is safe
+  1  database error
+  2  invalid arguments, or an invalid file
+  4  the deploy would break something
+  5  unknown, for example because a file is missing")]
+pub(crate) struct Check {
+    /// Service file of the build that you want to deploy
+    pub(crate) file: PathBuf,
+    /// Service files of the deployed builds, or folders that contain them
+    #[arg(long, value_name = "PATH", num_args = 0..)]
+    pub(crate) against: Option<Vec<PathBuf>>,
+    /// Also check against the running relays and the stored messages in the service's database
+    #[arg(long)]
+    pub(crate) live: bool,
+    /// Services that must have a file; without one, the verdict is unknown
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub(crate) expect: Vec<String>,
+    /// The service has no deployed build yet
+    #[arg(long)]
+    pub(crate) first_deploy: bool,
+    /// The build's `validate` functions, custom serde code and conversions are the same as in the deployed build
+    #[arg(long)]
+    pub(crate) assume_unchanged_code: bool,
+    /// Accept the unknown findings of these topics
+    #[arg(long, value_name = "TOPICS", value_delimiter = ',')]
+    pub(crate) allow_unknown: Vec<String>,
+    /// Accept the breaking findings of these topics
+    #[arg(long, value_name = "TOPICS", value_delimiter = ',')]
+    pub(crate) allow_breaking: Vec<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Write a catalogue of the messages of all services
+///
+/// Writes index.html, a static page with a diagram of each topic's publishers and readers, and asyncapi.json. Needs no database.
+#[derive(Debug, Group)]
+#[command(after_help = "\
+Examples:
+  outbox catalogue ../deployed --out site --title Shop")]
+pub(crate) struct Catalogue {
+    /// Service files, or folders that contain them
+    #[arg(required = true, value_name = "PATH")]
+    pub(crate) files: Vec<PathBuf>,
+    /// Folder in which to write the two files
+    #[arg(long, value_name = "FOLDER")]
+    pub(crate) out: PathBuf,
+    /// Title of the page and of the document
+    #[arg(long, default_value = "Messages")]
+    pub(crate) title: String,
+    /// Version in the AsyncAPI document's `info`
+    #[arg(long, value_name = "VERSION", default_value = "1.0.0")]
+    pub(crate) api_version: String,
+}

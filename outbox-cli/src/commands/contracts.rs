@@ -1,0 +1,188 @@
+//! `outbox check` and `outbox catalogue`, which read service files.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use outbox_contracts::{
+    catalogue::Catalogue,
+    check::{self, Live, Options, Relay, Route, Stored, Verdict},
+    service::Service,
+};
+
+use crate::{
+    args,
+    database::{Database, each},
+    failure::Failure,
+    file,
+    show::{print, print_json, safe},
+};
+
+pub(super) async fn check(database: Option<&Database>, args: &args::Check) -> Result<(), Failure> {
+    let new = read(&args.file)?;
+    let (mut deployed, mut empty) = (Vec::new(), Vec::new());
+    for place in args.against.iter().flatten() {
+        let files = files_in(place)?;
+        // The folder is still empty for the very first service.
+        let is_missing = files.is_empty() && !(args.first_deploy && place.is_dir());
+        empty.extend(is_missing.then(|| place.display().to_string()));
+        // The checked file must not pass for its own deployed build.
+        let is_other = |file: &&PathBuf| file.canonicalize().ok() != args.file.canonicalize().ok();
+        for file in files.iter().filter(is_other) {
+            deployed.push(read(file)?);
+        }
+    }
+    // A shell can expand a pattern to nothing.
+    empty.extend(
+        args.against
+            .as_ref()
+            .is_some_and(Vec::is_empty)
+            .then(|| "--against".to_owned()),
+    );
+    let live = match database {
+        Some(database) => Some(live(database).await?),
+        None => None,
+    };
+    let options = Options {
+        expected: args.expect.clone(),
+        is_first_deploy: args.first_deploy,
+        is_code_unchanged: args.assume_unchanged_code,
+        allow_unknown: args.allow_unknown.clone(),
+        allow_breaking: args.allow_breaking.clone(),
+    };
+    let mut report = check::check(&new, &deployed, live.as_ref(), &options);
+    empty.iter().for_each(|place| report.lacks_files(place));
+    let printed = match args.json {
+        true => print_json(&serde_json::json!(report)),
+        false => print(&Vec::from_iter(report.lines().iter().map(|line| safe(line))).join("\n")),
+    };
+    // A closed pipe must not turn a bad verdict into a success.
+    match report.verdict {
+        Verdict::Breaks => Err(Failure::Breaks),
+        Verdict::Unknown => Err(Failure::Unknown),
+        Verdict::Safe => printed,
+    }
+}
+
+async fn live(database: &Database) -> Result<Live, Failure> {
+    let inventory = each!(database, pool => database.outbox.inventory(pool).await)?;
+    let relays = inventory.relays.into_iter().map(|relay| Relay {
+        name: relay.name.unwrap_or_else(|| relay.id.to_string()),
+        service: match relay.service_file {
+            Some(text) => Service::from_json(&text)
+                .map_err(|why| format!("its service file can't be read: {why}")),
+            None => Err("it has registered no service file".to_owned()),
+        },
+        routes: Vec::from_iter(relay.routes.into_iter().map(|served| {
+            (
+                Route {
+                    topic: served.topic,
+                    subscriber: served.subscriber,
+                    version: served.version,
+                },
+                served.is_typed,
+            )
+        })),
+    });
+    let stored = inventory.stored.into_iter().map(|stored| Stored {
+        route: Route {
+            topic: stored.topic,
+            subscriber: stored.subscriber,
+            version: stored.version,
+        },
+        count: stored.count,
+        ids: stored.ids.iter().map(ToString::to_string).collect(),
+    });
+    Ok(Live {
+        relays: relays.collect(),
+        stored: stored.collect(),
+    })
+}
+
+pub(super) fn catalogue(args: &args::Catalogue) -> Result<(), Failure> {
+    let mut services = Vec::new();
+    for place in &args.files {
+        let files = files_in(place)?;
+        if files.is_empty() {
+            return Err(Failure::Usage(format!(
+                "`{}` matches no service file; correct the path",
+                place.display()
+            )));
+        }
+        for file in files {
+            services.push(read(&file)?);
+        }
+    }
+    let catalogue = Catalogue::new(&args.title, &services);
+    for (name, text) in [
+        ("index.html", catalogue.page()),
+        (
+            "asyncapi.json",
+            format!("{:#}\n", catalogue.asyncapi(&args.api_version)),
+        ),
+    ] {
+        // A web server that serves the folder never sees half a file.
+        let (draft, path) = (
+            args.out.join(format!(".{name}.{}", std::process::id())),
+            args.out.join(name),
+        );
+        let written = fs::create_dir_all(&args.out)
+            .and_then(|()| fs::write(&draft, text))
+            .and_then(|()| fs::rename(&draft, &path));
+        if let Err(error) = written {
+            let _ = fs::remove_file(&draft);
+            return Err(Failure::Failed(format!(
+                "cannot write {}: {error}",
+                path.display()
+            )));
+        }
+    }
+    print(&safe(&format!(
+        "wrote index.html and asyncapi.json to {}",
+        args.out.display()
+    )))
+}
+
+fn read(path: &Path) -> Result<Service, Failure> {
+    let service = file::read(path)
+        .map_err(|error| error.to_string())
+        .and_then(|text| Service::from_json(&text));
+    service.map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))
+}
+
+/// Returns a file itself, or the JSON files in a folder and its subfolders, except hidden ones. A missing path has no files.
+fn files_in(place: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let unreadable = |error: io::Error| Failure::Usage(format!("{}: {error}", place.display()));
+    if !place.is_dir() {
+        return Ok(Vec::from_iter(
+            place
+                .try_exists()
+                .map_err(unreadable)?
+                .then(|| place.to_owned()),
+        ));
+    }
+    let mut files = Vec::new();
+    for entry in fs::read_dir(place).map_err(unreadable)? {
+        let entry = entry.map_err(unreadable)?;
+        let path = entry.path();
+        if entry.file_name().as_encoded_bytes().starts_with(b".") {
+            continue;
+        }
+        // An error here also ends a cycle of links.
+        if path
+            .metadata()
+            .map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))?
+            .is_dir()
+        {
+            files.extend(files_in(&path)?);
+        } else if path
+            .extension()
+            .is_some_and(|extension| extension.eq_ignore_ascii_case("json"))
+        {
+            files.push(path);
+        }
+    }
+    files.sort();
+    Ok(files)
+}
