@@ -124,8 +124,8 @@ WHERE tick.`name` LIKE '/schedule/%/%';
 REPLACE INTO `outbox_locks` (`name`, `holder`, `held_until`)
 SELECT `name`, `holder`, `held_until` FROM `outbox_old_duties` WHERE INSTR(`name`, '/') = 0;
 
--- These relays cannot work any more, and their routes are in the old format.
-DELETE FROM `outbox_relays` WHERE `knows` IS NULL;
+-- These relays cannot work any more, and their routes are in the old format. Live ones stay, so that the transition cannot end yet.
+DELETE FROM `outbox_relays` WHERE `knows` IS NULL AND `seen_at` <= UTC_TIMESTAMP(6) - INTERVAL 30 SECOND;
 
 COMMIT;
 
