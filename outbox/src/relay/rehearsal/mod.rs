@@ -79,7 +79,7 @@ impl Rehearsal {
     }
 
     async fn run(mut self) -> Result<RehearsalReport, Error> {
-        const READING: &str = "reading messages for a rehearsal";
+        const READING: &str = "reading the stored messages for a rehearsal";
         let store = self.pool.reach(self.outbox.prepared())?;
         // Tables that row-level security hides would look empty, and pass.
         store.check_access(Uses::default()).await?;
