@@ -79,7 +79,7 @@ impl Service {
             }
             _ => {
                 return Err(format!(
-                    "not a service file, because `\"{MARK}\": {FORMAT}` is missing at the top level; use the file that \
+                    "not a service file, because the top level has no integer `{MARK}`; use the file that \
                      `outbox::schema::Service` writes"
                 ));
             }

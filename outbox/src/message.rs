@@ -181,6 +181,8 @@ pub(crate) struct MessageInfo {
     pub(crate) has_rules: bool,
     /// Decodes a payload, and runs garde's rules on it. Returns `None` if it can't be decoded.
     pub(crate) probe: fn(&str) -> Option<Result<(), Invalid>>,
+    /// Decodes a payload, and serializes it again.
+    pub(crate) rewrite: fn(&str) -> Option<String>,
 }
 
 #[cfg(feature = "schema")]
@@ -198,6 +200,9 @@ impl MessageInfo {
             expires: M::EXPIRES,
             subscribers: M::SUBSCRIBERS,
             has_rules: M::OUTBOX_RULES.is_some(),
+            rewrite: |payload| {
+                serde_json::to_string(&serde_json::from_str::<M>(payload).ok()?).ok()
+            },
             probe: |payload| {
                 let message = serde_json::from_str(payload).ok()?;
                 Some(M::OUTBOX_RULES.map_or(Ok(()), |check| check(&message)))

@@ -21,7 +21,7 @@ use crate::{
 
 pub(super) async fn check(database: Option<&Database>, args: &args::Check) -> Result<(), Failure> {
     let new = read(&args.file)?;
-    let (mut deployed, mut empty) = (Vec::new(), Vec::new());
+    let (mut deployed, mut names, mut empty) = (Vec::new(), Vec::new(), Vec::new());
     for place in args.against.iter().flatten() {
         let files = files_in(place)?;
         // The folder is still empty for the very first service.
@@ -31,6 +31,7 @@ pub(super) async fn check(database: Option<&Database>, args: &args::Check) -> Re
         let is_other = |file: &&PathBuf| file.canonicalize().ok() != args.file.canonicalize().ok();
         for file in files.iter().filter(is_other) {
             deployed.push(read(file)?);
+            names.push(file.display().to_string());
         }
     }
     // A shell can expand a pattern to nothing.
@@ -45,6 +46,7 @@ pub(super) async fn check(database: Option<&Database>, args: &args::Check) -> Re
         None => None,
     };
     let options = Options {
+        files: names,
         expected: args.expect.clone(),
         is_first_deploy: args.first_deploy,
         is_code_unchanged: args.assume_unchanged_code,

@@ -6,6 +6,7 @@
 mod code;
 mod pair;
 mod report;
+mod routing;
 mod stored;
 mod topic;
 
@@ -21,6 +22,8 @@ use crate::service::Service;
 /// What the user knows beyond the files.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
+    /// The names of the deployed builds' files, in the order of those builds.
+    pub files: Vec<String>,
     /// The services that must have a file.
     pub expected: Vec<String>,
     /// Whether the checked service has never been deployed.
@@ -41,26 +44,39 @@ pub fn check(
     live: Option<&Live>,
     options: &Options,
 ) -> Report {
-    let running = live
+    let files = deployed
         .iter()
-        .flat_map(|live| &live.relays)
-        .filter_map(|relay| relay.service.as_ref().ok());
-    let mut builds: Vec<&Service> = Vec::new();
-    for build in deployed.iter().chain(running) {
+        .enumerate()
+        .map(|(at, build)| (build, options.files.get(at).cloned()));
+    let relays = live.iter().flat_map(|live| &live.relays);
+    let running = relays.filter_map(|relay| {
+        Some((
+            relay.service.as_ref().ok()?,
+            Some(format!("the running relay {}", relay.name)),
+        ))
+    });
+    let (mut builds, mut origins) = (Vec::new(), Vec::new());
+    for (build, origin) in files.chain(running) {
         if !builds.contains(&build) {
             builds.push(build);
+            origins.push(origin);
         }
     }
     let mut findings = missing_files(new, &builds, options);
     let mut topics: BTreeMap<&str, Topic<'_>> = BTreeMap::new();
-    for (build, is_new) in builds
-        .iter()
-        .map(|build| (*build, false))
-        .chain([(new, true)])
-    {
+    for (at, build) in builds.iter().copied().chain([new]).enumerate() {
+        let has_several = builds
+            .iter()
+            .filter(|other| other.name == build.name)
+            .count()
+            > 1;
         let party = Party {
             name: &build.name,
-            is_new,
+            origin: origins
+                .get(at)
+                .and_then(Option::as_deref)
+                .filter(|_| has_several),
+            is_new: at == builds.len(),
             is_ours: build.name == new.name,
         };
         for schema in &build.publishes {
@@ -80,12 +96,11 @@ pub fn check(
         findings.extend(topic.findings(options));
         findings.extend(stored::findings(topic, live));
     }
-    Report::new(
-        &new.name,
-        builds.iter().map(|build| build.name.clone()).collect(),
-        findings,
-        options,
-    )
+    let against = builds.iter().map(|build| build.name.clone()).collect();
+    Report {
+        relays: live.map(|live| live.relays.len()),
+        ..Report::new(&new.name, against, findings, options)
+    }
 }
 
 fn missing_files(new: &Service, builds: &[&Service], options: &Options) -> Vec<Finding> {

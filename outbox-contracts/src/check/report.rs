@@ -13,6 +13,9 @@ pub struct Report {
     pub service: String,
     /// The services with which it was compared.
     pub against: BTreeSet<String>,
+    /// The number of running relays, in a live check.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub relays: Option<usize>,
     /// The worst verdict of the findings that are not allowed.
     pub verdict: Verdict,
     /// The services that must be changed and deployed before this build.
@@ -136,7 +139,9 @@ impl Finding {
     pub(super) fn after(self, service: &str, that: &str) -> Self {
         Self {
             deploy_first: Some(service.to_owned()),
-            ..self.advise(format!("First deploy a build of {service} that {that}."))
+            ..self.advise(format!(
+                "Undo the change, or first deploy a build of {service} that {that}."
+            ))
         }
     }
 
@@ -189,6 +194,7 @@ impl Report {
         Self {
             service: service.to_owned(),
             against,
+            relays: None,
             verdict: counted()
                 .map(|finding| finding.verdict)
                 .min()
@@ -225,6 +231,9 @@ impl Report {
                 "Compared with the deployed builds of {}.",
                 list(&self.against)
             )
+        }));
+        lines.extend(self.relays.map(|relays| {
+            format!("Compared with the stored messages, and with the running relays ({relays}).")
         }));
         let service = &self.service;
         lines.push(match self.verdict {

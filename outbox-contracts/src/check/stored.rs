@@ -5,7 +5,7 @@ use super::{
     topic::{Topic, new, replaced},
 };
 use crate::{
-    schema::{Code, Fields},
+    schema::{Code, Fields, advice::Step},
     service::{Reader, Service},
 };
 
@@ -145,10 +145,20 @@ fn narrowed_versions(topic: &Topic<'_>, live: Option<&Live>) -> Vec<Finding> {
                 .rejects(&accepted)
                 .into_iter()
                 .map(|problem| problem.path);
+            // Old rows can have fields that no schema mentions any more, and a lane or a tenant that this build does not claim.
+            let closed = before
+                .payload_changes(read)
+                .into_iter()
+                .filter(|change| change.step == Step::Closed)
+                .map(|change| change.path);
+            let (was, is) = (before.terms(), read.terms());
+            let claims_less = was.ordered.is_some() && is.ordered.is_none()
+                || !was.tenant.is_empty() && is.tenant.is_empty();
+            let rejected = rejected.chain(closed).chain(claims_less.then(String::new));
             Vec::from_iter(rejected.chain(added.map(|custom| custom.field.clone())))
         });
         findings.extend(problems.min_by_key(Vec::len).into_iter().flatten().map(|field| {
-            let what = "this build may accept less than the deployed build, and such messages may still be stored".to_owned();
+            let what = "this build may accept or claim less than the deployed build, and such messages may still be stored".to_owned();
             let advice = format!("Rehearse the stored messages with this build, then pass --allow-unknown {}.", topic.name);
             topic.finding(Verdict::Unknown, Kind::Stored, what).of_version(read.version).at(&field).affects(topic.service).advise(advice)
         }));
@@ -240,13 +250,33 @@ fn unknown_relay(topic: &Topic<'_>, relay: &Relay) -> Option<Finding> {
                 .is_ok_and(|service| is_listed(service, route))
         })
         .collect();
-    unlisted.first()?;
-    let (what, advice) = if unlisted.iter().any(|(_, is_typed)| *is_typed) {
+    // A file can cover several routers, so it may list more topics than one relay serves, but not more versions of them.
+    let overstates = |(route, _): &&(Route, bool)| {
+        let readers = relay.service.iter().flat_map(|service| &service.reads);
+        let mut readers = readers.filter(|reader| {
+            reader.topic == route.topic
+                && reader
+                    .entries()
+                    .any(|entry| entry.subscriber == route.subscriber)
+        });
+        readers.any(|reader| {
+            reader.versions.iter().any(|read| {
+                routes
+                    .iter()
+                    .all(|(served, _)| served.version != read.version)
+            })
+        })
+    };
+    let is_overstated = routes.iter().any(overstates);
+    if unlisted.is_empty() && !is_overstated {
+        return None;
+    }
+    let (what, advice) = if is_overstated || unlisted.iter().any(|(_, is_typed)| *is_typed) {
         let why = relay
             .service
             .as_ref()
             .err()
-            .map_or("its service file does not say so", String::as_str);
+            .map_or("its service file does not match its router", String::as_str);
         (
             format!("reads it, but {why}"),
             "Give the relay its build's file with `service_file`.".to_owned(),

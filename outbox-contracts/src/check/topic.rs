@@ -12,6 +12,8 @@ use crate::{
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Party<'s> {
     pub(super) name: &'s str,
+    /// The build's file or relay, if its service has several deployed builds.
+    pub(super) origin: Option<&'s str>,
     /// Whether it is the checked build.
     pub(super) is_new: bool,
     /// Whether it is any build of the checked service.
@@ -31,7 +33,9 @@ impl fmt::Display for Party<'_> {
             (true, _) => f.write_str("this build"),
             (false, true) => write!(f, "the deployed build of {}", self.name),
             (false, false) => f.write_str(self.name),
-        }
+        }?;
+        self.origin
+            .map_or(Ok(()), |origin| write!(f, " ({origin})"))
     }
 }
 
@@ -58,7 +62,10 @@ pub(super) fn replaced<'s, T>(all: &[(Party<'s>, &'s T)]) -> impl Iterator<Item 
 }
 
 /// The services that have a matching writer or reader after the deploy.
-fn remaining<'s, T>(all: &[(Party<'s>, &'s T)], matches: impl Fn(&T) -> bool) -> BTreeSet<&'s str> {
+pub(super) fn remaining<'s, T>(
+    all: &[(Party<'s>, &'s T)],
+    matches: impl Fn(&T) -> bool,
+) -> BTreeSet<&'s str> {
     let remaining = all
         .iter()
         .filter(|(party, one)| !party.is_replaced() && matches(one));
@@ -85,8 +92,7 @@ impl<'s> Topic<'s> {
     pub(super) fn findings(&self, options: &Options) -> Vec<Finding> {
         let mut findings = [
             self.loose_ends(),
-            self.lost_forward(),
-            self.changed_readers(),
+            self.routing(),
             self.withdrawn_guarantees(),
         ]
         .concat();
@@ -177,98 +183,6 @@ impl<'s> Topic<'s> {
             replaced(&self.readers).flat_map(versions).collect(),
         ) || new(&self.readers).any(Reader::consumes)
             != replaced(&self.readers).any(Reader::consumes)
-    }
-
-    /// Reports the services that receive a topic which the new build stops forwarding.
-    fn lost_forward(&self) -> Vec<Finding> {
-        let forwards = |reader: &Reader| !reader.forwards.is_empty();
-        if !replaced(&self.readers).any(forwards) || new(&self.readers).any(forwards) {
-            return Vec::new();
-        }
-        // Another service may have taken over, but the files don't say which database and broker it uses.
-        let others = remaining(&self.readers, |reader| {
-            forwards(reader) && reader.sources.is_empty()
-        });
-        let verdict = if others.is_empty() {
-            Verdict::Breaks
-        } else {
-            Verdict::Unknown
-        };
-        let finding = |service: &str| {
-            let what = format!(
-                "{service} receives it from a broker, but this build no longer forwards it"
-            );
-            self.finding(verdict, Kind::Unpublished, what)
-                .affects(service)
-                .after(service, "does not receive it")
-        };
-        let receivers = remaining(&self.readers, |reader| !reader.sources.is_empty());
-        receivers
-            .into_iter()
-            .filter(|service| *service != self.service)
-            .map(finding)
-            .collect()
-    }
-
-    /// Reports the sinks and sources that the new build replaces, and the guarantees that a received message's own type withdraws.
-    fn changed_readers(&self) -> Vec<Finding> {
-        let mut findings = Vec::new();
-        for before in replaced(&self.readers) {
-            let sinks = Vec::from_iter(
-                new(&self.readers)
-                    .flat_map(|reader| &reader.forwards)
-                    .map(|sink| &sink.name),
-            );
-            let sources = Vec::from_iter(
-                new(&self.readers)
-                    .flat_map(|reader| &reader.sources)
-                    .map(|source| &source.name),
-            );
-            let gone = before
-                .forwards
-                .iter()
-                .filter(|sink| !sinks.is_empty() && !sinks.contains(&&sink.name));
-            let gone = gone.chain(before.sources.iter().filter(|source| {
-                new(&self.readers).count() > 0 && !sources.contains(&&source.name)
-            }));
-            findings.extend(gone.map(|entry| {
-                let advice = format!(
-                    "If the messages still reach their readers, pass --allow-unknown {}.",
-                    self.name
-                );
-                self.finding(
-                    Verdict::Unknown,
-                    Kind::Unpublished,
-                    format!("this build no longer uses `{}` for it", entry.name),
-                )
-                .advise(advice)
-            }));
-            let successors = new(&self.readers).filter(|reader| !reader.sources.is_empty());
-            let changes = successors.filter_map(|reader| {
-                Some(
-                    before
-                        .versions
-                        .last()?
-                        .terms()
-                        .changes(reader.versions.last()?.terms()),
-                )
-            });
-            for change in changes.min_by_key(Vec::len).into_iter().flatten() {
-                let Step::Withdrawn(why) = change.step else {
-                    continue;
-                };
-                let finding = self.finding(
-                    Verdict::Breaks,
-                    Kind::Delivery,
-                    format!("{} in the received type: {why}", change.what),
-                );
-                findings.push(finding.affects(self.service).advise(format!(
-                    "Undo the change, or pass --allow-breaking {}.",
-                    self.name
-                )));
-            }
-        }
-        findings
     }
 
     /// Reports the guarantees that the published messages lose, also if they get a new version.

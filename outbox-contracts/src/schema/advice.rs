@@ -11,6 +11,8 @@ pub(crate) enum Step {
     Removed(Part),
     /// A validation rule changed, such as `minimum`.
     Rule,
+    /// An object now rejects unknown fields.
+    Closed,
     /// An annotation changed, such as a description. Payloads are not affected.
     Annotation,
     /// A term changed in a way that withdraws a guarantee, for this reason.

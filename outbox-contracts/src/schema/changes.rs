@@ -323,8 +323,16 @@ impl Search<'_> {
     /// Compares everything but fields and items.
     fn keywords(&mut self, old: &Normalized, new: &Normalized, path: &str) {
         if is_closed(old) != is_closed(new) {
-            let verb = if is_closed(new) { "refused" } else { "ignored" };
-            self.note(path, format!("unknown fields are {verb} by the new schema"));
+            let (verb, step) = if is_closed(new) {
+                ("refused", Step::Closed)
+            } else {
+                ("ignored", Step::Other)
+            };
+            self.step(
+                path,
+                format!("unknown fields are {verb} by the new schema"),
+                step,
+            );
         }
         if let (Some(was), Some(is)) = (listed(old), listed(new)) {
             for value in was.iter().filter(|value| !is.contains(value)) {

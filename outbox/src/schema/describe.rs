@@ -30,7 +30,7 @@ pub(super) fn full(message: &MessageInfo) -> Contract {
         terms.custom = Vec::from([Code::Deserialize, Code::Serialize].map(whole));
         return of_any_payload(message.topic, message.version, terms);
     };
-    short.probed(terms, &|payload: &Value| {
+    let decode = |payload: &Value| {
         let rules =
             catch_unwind(AssertUnwindSafe(|| (message.probe)(&payload.to_string()))).ok()??;
         Some(
@@ -41,7 +41,11 @@ pub(super) fn full(message: &MessageInfo) -> Contract {
                 .map(|(_, reason)| reason.to_owned())
                 .collect(),
         )
-    })
+    };
+    let rewrite = |payload: &str| {
+        serde_json::from_str(&catch_unwind(|| (message.rewrite)(payload)).ok()??).ok()
+    };
+    short.probed(terms, &decode, &rewrite)
 }
 
 /// Describes every version that a message type reads, oldest first.

@@ -4,9 +4,13 @@
 //! our macro does not see nested types. So each value of a valid payload is replaced in turn by values at and beyond its limits.
 //! A rejected value that the schema allows reveals custom code. An accepted value that it forbids reveals an unenforced rule.
 
+mod output;
 mod values;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use serde_json::{Value, json};
 
@@ -38,13 +42,37 @@ const RULES: [&str; 10] = [
 ];
 /// Any further values of a message count as custom code.
 const MOST_VALUES: usize = 5000;
+/// Longer payloads probe the limits of lengths, and have no structure that shorter ones lack.
+const LONGEST_REWRITTEN: usize = 4000;
 
 impl Schema {
     /// Returns the full form of the schema: with these terms, and with everything that decoding generated payloads reveals.
+    /// `rewrite` decodes a payload and serializes it again.
     #[must_use]
-    pub fn probed(mut self, mut terms: Terms, decode: Decode<'_>) -> Self {
+    pub fn probed(
+        mut self,
+        mut terms: Terms,
+        decode: Decode<'_>,
+        rewrite: &dyn Fn(&str) -> Option<Value>,
+    ) -> Self {
         probe(&mut self.writes, false, decode);
-        for found in probe(&mut self.reads, true, decode) {
+        let miswritten = RefCell::new(BTreeSet::new());
+        let mut custom =
+            probe(&mut self.reads, true, &|payload| {
+                let text = payload.to_string();
+                let written = (text.len() <= LONGEST_REWRITTEN)
+                    .then(|| rewrite(&text))
+                    .flatten();
+                miswritten.borrow_mut().extend(written.and_then(|written| {
+                    output::mismatch(&written, &self.writes, &self.writes, "")
+                }));
+                decode(payload)
+            });
+        custom.extend(miswritten.into_inner().into_iter().map(|field| Custom {
+            field,
+            kind: Code::Serialize,
+        }));
+        for found in custom {
             if !terms
                 .custom
                 .iter()

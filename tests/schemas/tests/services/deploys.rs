@@ -2,7 +2,7 @@
 
 use outbox::{Router, schema::Service};
 use outbox_contracts::check::{
-    Live, Options, Route, Stored,
+    Live, Options, Relay, Route, Stored,
     Verdict::{Breaks, Safe, Unknown},
 };
 
@@ -203,7 +203,7 @@ fn changes_of_order_key_tenant_and_seal_are_reported() {
         assert_says(
             &check(new, &[&plain, &local]),
             verdict,
-            &["First deploy a build of billing that declares"],
+            &["Undo the change, or first deploy a build of billing that declares"],
         );
         assert_says(&check(new, &[&plain, &remote]), Safe, &[]);
     }
@@ -372,7 +372,7 @@ fn a_reader_that_may_break_itself_gets_no_pass() {
     );
     assert_says(
         &check(&billing!(Optional), &deployed),
-        Unknown,
+        Breaks,
         &["no longer uses `Broker`", "no service receives it"],
     );
 }
@@ -426,4 +426,96 @@ fn a_field_with_custom_encoding_breaks_a_reader_that_denies_unknown_fields() {
         Breaks,
         &["rejects unknown fields"],
     );
+}
+
+#[test]
+fn a_second_service_on_the_same_copy_of_a_message_breaks_the_first() {
+    #[outbox::message(topic = "t")]
+    struct Refunded {}
+    let (orders, billing) = (orders!(Refunded), billing!(Refunded));
+    let mailer = File {
+        name: "mailer".to_owned(),
+        ..billing.clone()
+    };
+    let idle = file(&Service::new("mailer"));
+    assert_says(
+        &check(&mailer, &[&orders, &billing, &idle]),
+        Breaks,
+        &["only some of the messages"],
+    );
+    assert_says(
+        &check(&mailer, &[&orders, &billing!(Refunded from Broker), &idle]),
+        Safe,
+        &[],
+    );
+}
+
+#[test]
+fn a_reader_that_fits_the_present_writer_may_still_strand_older_rows() {
+    #[outbox::message(topic = "t")]
+    struct Plain {
+        #[outbox(key)]
+        order: i64,
+    }
+    #[outbox::message(topic = "t", ordered)]
+    struct Ordered {
+        #[outbox(key)]
+        order: i64,
+    }
+    #[outbox::message(topic = "t")]
+    #[serde(deny_unknown_fields)]
+    struct Strict {
+        order: i64,
+    }
+    for (old, new) in [
+        (billing!(Ordered), billing!(Plain)),
+        (billing!(Plain), billing!(Strict)),
+    ] {
+        assert_says(
+            &check(&new, &[&orders!(Plain), &old]),
+            Unknown,
+            &["Rehearse the stored messages"],
+        );
+    }
+}
+
+#[test]
+fn a_relay_whose_file_claims_more_versions_than_it_serves_is_unknown() {
+    #[outbox::message(topic = "t")]
+    struct First {}
+    #[outbox::message(topic = "t", version = 2, from = First)]
+    struct Second {}
+    impl From<First> for Second {
+        fn from(_: First) -> Self {
+            Self {}
+        }
+    }
+    for (registered, verdict, text) in [
+        (billing!(Second), Unknown, "does not match its router"),
+        (billing!(First), Breaks, "billing (the running relay old)"),
+    ] {
+        let routes = vec![(
+            Route {
+                topic: "t".to_owned(),
+                subscriber: None,
+                version: 1,
+            },
+            true,
+        )];
+        let live = Live {
+            relays: vec![Relay {
+                name: "old".to_owned(),
+                service: Ok(registered),
+                routes,
+            }],
+            stored: Vec::new(),
+        };
+        let report = check::check(
+            &orders!(Second),
+            &[orders!(First), billing!(Second)],
+            Some(&live),
+            &Options::default(),
+        );
+        assert_says(&report, verdict, &[text]);
+    }
 }

@@ -98,6 +98,17 @@ struct Whole {
     second: Bytes,
 }
 
+/// Its schema says text, but it writes a number.
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct Counted {
+    #[serde(serialize_with = "as_length")]
+    s: String,
+}
+
+fn as_length<S: serde::Serializer>(text: &str, to: S) -> Result<S::Ok, S::Error> {
+    text.len().serialize(to)
+}
+
 macro_rules! nested {
     ($($name:ident: $rule:meta;)*) => {$(
         #[derive(Serialize, Deserialize, JsonSchema, Validate)]
@@ -147,7 +158,7 @@ fn inexact() -> Vec<(&'static str, Build)> {
     types! {
         [skip] Uuid; [email] String; [contains("a")] String; [dive] Ascii; [skip] Currency; [skip] TolerantTagged;
         [skip] BTreeMap<Uuid, String>; [skip] BTreeMap<u8, String>; [skip] BTreeMap<u64, String>;
-        [length(max = 1)] BTreeMap<String, String>; [inner(range(max = 5))] Option<u8>; [dive] Priced; [dive] Half; [dive] Whole;
+        [length(max = 1)] BTreeMap<String, String>; [inner(range(max = 5))] Option<u8>; [dive] Priced; [dive] Half; [dive] Whole; [skip] Counted;
     }
 }
 
