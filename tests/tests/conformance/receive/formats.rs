@@ -185,18 +185,22 @@ async fn every_randomly_damaged_record_gets_a_row(db: Db) {
             .id_from(Location::Position),
     );
     let records = scaled(600, 9_000);
-    log.append((0..records).map(|n| {
+    let mut record = |n: usize| {
         Record::new(damaged(&bodies[n % 3]))
             .channel(damaged("lab.booking"))
             .key(damaged("\"k\""))
             .header("version", damaged("2"))
             .header("headers", damaged(r#"{"name": "value"}"#))
             .header(String::from_utf8_lossy(&damaged("ce-id")), damaged(ID))
-    }));
+    };
     db.execute("INSERT INTO outbox_pauses (topic) VALUES ('*')")
         .await;
     let relay = App::new(&log).spawn(&db, &ROUTER).await;
-    log.all_acknowledged().await;
+    // The time limit of a wait must not depend on the size of the test.
+    for _ in 0..records / 600 {
+        log.append((0..600).map(&mut record));
+        log.all_acknowledged().await;
+    }
     relay.shutdown().await.expect("stops");
     assert_eq!(db.count("source = 'log'").await as usize, records);
 }
