@@ -5,7 +5,7 @@ use super::{
     topic::{Party, Topic, replaced},
 };
 use crate::{
-    schema::{Fields, Schema, Terms, key_name, same_key},
+    schema::{Fields, Incompatibility, Schema, Terms, key_name, same_key},
     service::Reader,
 };
 
@@ -28,8 +28,9 @@ impl Pair<'_, '_> {
         };
         match read {
             Some(read) => {
-                findings.extend(self.payloads(read));
-                findings.extend(self.lost_fields(read));
+                let rejected = read.rejects(self.written);
+                findings.extend(self.payloads(read, &rejected));
+                findings.extend(self.lost_fields(read, &rejected));
                 findings.extend(self.custom_code(read, options));
             }
             None => findings.push(self.unread_version()),
@@ -82,11 +83,10 @@ impl Pair<'_, '_> {
         )
     }
 
-    fn payloads(&self, read: &Schema) -> Vec<Finding> {
+    fn payloads(&self, read: &Schema, rejected: &[Incompatibility]) -> Vec<Finding> {
         let Self { from, to, .. } = self;
-        let problems = read
-            .rejects(self.written)
-            .into_iter()
+        let problems = rejected
+            .iter()
             .filter(|problem| !self.is_opaque(read, &problem.path));
         let findings = problems.map(|problem| {
             let what = format!("{to} can't read what {from} publishes: {}", problem.why);
@@ -103,13 +103,12 @@ impl Pair<'_, '_> {
     }
 
     /// Reports the optional fields that a reader would no longer get, and those that it starts to read in vain.
-    fn lost_fields(&self, read: &Schema) -> Vec<Finding> {
+    fn lost_fields(&self, read: &Schema, rejected: &[Incompatibility]) -> Vec<Finding> {
         let Self { from, to, .. } = self;
         if self.reader.handlers.is_empty() || read == self.written {
             return Vec::new();
         }
         let (wanted, written) = (Fields::of(&read.reads), Fields::of(&self.written.writes));
-        let rejected = read.rejects(self.written);
         let is_silent = |field: &String| {
             rejected.iter().all(|problem| problem.path != *field) && !self.is_opaque(read, field)
         };

@@ -178,7 +178,7 @@ impl Topic<'_> {
     }
 }
 
-fn has_subscriber_of(reader: &Reader, entry: &Entry) -> bool {
+pub(super) fn has_subscriber_of(reader: &Reader, entry: &Entry) -> bool {
     reader
         .entries()
         .any(|other| other.subscriber == entry.subscriber)

@@ -2,6 +2,7 @@
 
 use super::{
     Finding, Kind, Verdict,
+    routing::has_subscriber_of,
     topic::{Topic, new, replaced},
 };
 use crate::{
@@ -90,13 +91,8 @@ fn dropped_routes(topic: &Topic<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for before in replaced(&topic.readers) {
         for entry in before.entries() {
-            let successors = || {
-                new(&topic.readers).filter(|reader| {
-                    reader
-                        .entries()
-                        .any(|new| new.subscriber == entry.subscriber)
-                })
-            };
+            let successors =
+                || new(&topic.readers).filter(|reader| has_subscriber_of(reader, entry));
             let dropped = before
                 .versions
                 .iter()
