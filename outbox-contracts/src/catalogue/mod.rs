@@ -76,7 +76,7 @@ impl<'s> Topic<'s> {
             .collect()
     }
 
-    /// The distinct messages, newest first. A reader's schema stands in for a version that no service publishes.
+    /// The distinct messages, newest first. For a version that no service publishes, a reader's schema is used.
     fn messages(&self) -> Vec<&'s Schema> {
         let mut messages = Vec::new();
         self.writers

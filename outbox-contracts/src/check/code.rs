@@ -1,6 +1,6 @@
 //! Decides when custom code makes a verdict unknown.
 //!
-//! A schema can't show what a function accepts. But a pair that is deployed already works as well as it did, as long as neither the
+//! A schema can't show what a function accepts. But a deploy can't break a writer and a reader as long as neither their
 //! code nor the values that reach it change. Other services' code is deployed and can't change. Only the user knows whether the
 //! checked build's code has.
 

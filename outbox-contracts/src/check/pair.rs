@@ -102,7 +102,7 @@ impl Pair<'_, '_> {
         findings.collect()
     }
 
-    /// Reports the optional fields that a reader would no longer get, and those that it starts to read in vain.
+    /// Reports the optional fields that a reader would no longer get, and those that it reads although the writer lacks them.
     fn lost_fields(&self, read: &Schema, rejected: &[Incompatibility]) -> Vec<Finding> {
         let Self { from, to, .. } = self;
         if self.reader.handlers.is_empty() || read == self.written {

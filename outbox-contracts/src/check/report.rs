@@ -135,7 +135,7 @@ impl Finding {
         }
     }
 
-    /// Advises to deploy a build of `service` that does something different first.
+    /// Advises to deploy `service` first. `that` says what its next build must do.
     pub(super) fn after(self, service: &str, that: &str) -> Self {
         Self {
             deploy_first: Some(service.to_owned()),

@@ -1,4 +1,4 @@
-//! Three services. `orders` forwards its messages to a broker, and `billing` and `mailer` receive them with narrower types.
+//! Three services. `orders` publishes a message, and `billing` and `mailer` receive it from a broker with narrower types.
 
 use outbox::{
     Message, Router,
