@@ -11,7 +11,10 @@ use crate::{
     encode::{Encoded, Encoder},
     handler::{Answering, AnyState, Handed, IntoOutcome as _, Outcome, Raw, Said},
 };
-pub use crate::{encode::SendsBytes, router::forwards::Forwards};
+pub use crate::{
+    encode::SendsBytes,
+    router::{forward::Forward, forwards::Forwards},
+};
 
 /// Sends messages to a destination outside the process, such as a broker or another service.
 ///
@@ -295,14 +298,18 @@ impl fmt::Debug for Outgoing {
 pub(crate) struct Exit {
     pub(crate) broker: &'static str,
     pub(crate) encoder: Option<Encoder>,
-    /// Returns the batch size for a topic.
-    pub(crate) batch: fn(&AnyState, &'static str) -> usize,
-    pub(crate) check: fn(&AnyState, &'static str) -> BoxFuture<'static, Result<(), HandlerError>>,
+    /// Selects one of the sinks of [`Forwards`], and is passed to the functions below. A router selects its sinks by their type.
+    pub(crate) slot: usize,
+    /// Returns the sink's batch size.
+    pub(crate) batch: fn(&AnyState, usize) -> usize,
+    pub(crate) check: fn(&AnyState, usize, &'static str) -> Checking,
     /// Returns the sink's type, and its destination for a topic.
-    pub(crate) destination: fn(&AnyState, &'static str) -> (&'static str, String),
+    pub(crate) destination: fn(&AnyState, usize, &'static str) -> (&'static str, String),
     pub(crate) examine: fn(Raw<'_>) -> Result<(), Undecodable>,
-    pub(crate) deliver: fn(&AnyState, Vec<Outgoing>) -> BoxFuture<'static, ()>,
+    pub(crate) deliver: fn(&AnyState, usize, Vec<Outgoing>) -> BoxFuture<'static, ()>,
 }
+
+type Checking = BoxFuture<'static, Result<(), HandlerError>>;
 
 impl Exit {
     /// Calls the sink.
@@ -320,7 +327,7 @@ impl Exit {
         if outgoing.is_empty() {
             return Box::pin(async {});
         }
-        (self.deliver)(state, outgoing)
+        (self.deliver)(state, self.slot, outgoing)
     }
 
     pub(crate) const fn of<K: Sink + FromRef<S>, S: 'static>(
@@ -330,19 +337,20 @@ impl Exit {
         Self {
             broker: K::BROKER,
             encoder,
+            slot: 0,
             batch: |state, _| K::from_ref(state.get()).batch(),
-            check: |state, topic| {
+            check: |state, _, topic| {
                 let sink = K::from_ref(state.get());
                 Box::pin(async move { sink.check(topic).await })
             },
-            destination: |state, topic| {
+            destination: |state, _, topic| {
                 (
                     std::any::type_name::<K>(),
                     K::destination(&K::from_ref(state.get()), topic),
                 )
             },
             examine,
-            deliver: |state, messages| {
+            deliver: |state, _, messages| {
                 let sink = K::from_ref(state.get());
                 Box::pin(async move { sink.deliver(messages).await })
             },

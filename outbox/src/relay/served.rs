@@ -194,7 +194,7 @@ impl Served {
         let most = policy.batch.map(|most| most as usize);
         let (limiter, batch) = match work {
             Work::Many(Callee::Sink(exit)) => {
-                let batch = (exit.batch)(state, topic).clamp(1, most.unwrap_or(usize::MAX));
+                let batch = (exit.batch)(state, exit.slot).clamp(1, most.unwrap_or(usize::MAX));
                 let of_relay = [config.concurrency, prefetch];
                 let limiter = Limiter::of_sink(policy.concurrency, policy.rate, of_relay, batch);
                 (limiter, batch)

@@ -39,7 +39,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
 impl Setup {
     /// Fails if a sink reports that a topic cannot be forwarded. An unreachable or unresponsive broker is only logged.
     pub(super) async fn check_sinks(&self) -> Result<(), Error> {
-        let topics = self.served.chunk_by(|one, next| one.topic == next.topic);
+        let topics = self.served.chunk_by(|one, next| one.name == next.name);
         // The unnamed subscriber's route has the same sink as the topic itself, so it needs no second check.
         let topics = topics.filter(|versions| versions[0].route.queue.name() != Some(""));
         let checks = topics.map(|versions| self.check_sink(&versions[0]));
@@ -54,7 +54,8 @@ impl Setup {
         let timeout = config
             .sink_check_timeout
             .unwrap_or(DEFAULT_TIMEOUT.min(config.store_timeout));
-        let error = match tokio::time::timeout(timeout, (exit.check)(&self.state, topic)).await {
+        let check = (exit.check)(&self.state, exit.slot, topic);
+        let error = match tokio::time::timeout(timeout, check).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => error,
             Err(_) => HandlerError::unavailable(format!(

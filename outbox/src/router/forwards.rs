@@ -1,14 +1,14 @@
 //! Forwards for topics that are known only at run time.
 
 use std::{
-    collections::{HashMap, HashSet, hash_map},
+    collections::{BTreeSet, HashSet},
     fmt,
     ops::RangeInclusive,
     sync::{Mutex, PoisonError},
 };
 
-use super::{AnyEntry, check::HandlerInfo};
-use crate::{Error, Sink, decode::is_json, handler::Policy, lane::Order, sink::Exit};
+use super::{AnyEntry, forward::Forward};
+use crate::{Error, Sink, decode::is_json, sink::Exit};
 
 /// Maps topics to sinks, for a program that knows its topics only at run time, for example from a configuration file or from
 /// [`Outbox::stats`](crate::Outbox::stats).
@@ -28,7 +28,9 @@ use crate::{Error, Sink, decode::is_json, handler::Policy, lane::Order, sink::Ex
 /// ```
 pub struct Forwards<K: 'static> {
     pub(crate) entries: Vec<AnyEntry>,
-    sinks: HashMap<&'static str, K>,
+    /// Indexed by `Exit::slot`.
+    sinks: Vec<K>,
+    queues: BTreeSet<String>,
 }
 
 impl<K: Sink> Forwards<K> {
@@ -37,7 +39,8 @@ impl<K: Sink> Forwards<K> {
     pub fn new() -> Self {
         Self {
             entries: Vec::new(),
-            sinks: HashMap::new(),
+            sinks: Vec::new(),
+            queues: BTreeSet::new(),
         }
     }
 
@@ -48,18 +51,12 @@ impl<K: Sink> Forwards<K> {
     ///
     /// [`Error::is_config`] if `topic` is not a valid topic name, or if the topic already has a sink.
     pub fn topic(
-        mut self,
+        self,
         topic: &str,
         versions: impl IntoIterator<Item = u32>,
         sink: K,
     ) -> Result<Self, Error> {
-        let (topic, name) = self.add(topic, sink)?;
-        let entries = versions.into_iter().map(|version| {
-            let info = HandlerInfo::of_topic(topic, version, name, "");
-            AnyEntry::forward(info, Policy::DEFAULT, Self::EXIT)
-        });
-        self.entries.extend(entries);
-        Ok(self)
+        self.forward(Forward::topic(topic, versions), sink)
     }
 
     /// Like [`topic`](Self::topic), for an ordered topic. The sink receives the messages of each key one at a time and in order,
@@ -75,67 +72,65 @@ impl<K: Sink> Forwards<K> {
     /// # }
     /// ```
     pub fn ordered(
-        mut self,
+        self,
         topic: &str,
         versions: RangeInclusive<u32>,
         sink: K,
     ) -> Result<Self, Error> {
-        let (topic, name) = self.add(topic, sink)?;
-        let (oldest, newest) = versions.into_inner();
-        if newest.checked_sub(oldest).is_none_or(|more| more >= 100) {
-            return Err(Error::config(format!(
-                "invalid version range {oldest} to {newest} for topic `{topic}`: the range must contain 1 to 100 versions"
-            )));
+        self.forward(Forward::ordered(topic, versions), sink)
+    }
+
+    /// Adds a forward with its own settings. A topic can go to several sinks, if their forwards have different subscriber names.
+    ///
+    /// ```
+    /// # fn example<K: outbox::sink::Sink>(ledger: K, search: K) -> Result<outbox::sink::Forwards<K>, outbox::Error> {
+    /// use outbox::sink::{Forward, Forwards};
+    ///
+    /// let orders = Forward::topic("orders.placed", [1]);
+    /// Forwards::new()
+    ///     .forward(orders.clone().subscriber("ledger"), ledger)?
+    ///     .forward(orders.subscriber("search").concurrency(2), search)
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_config`] if a name is invalid, a setting is out of range, the subscriber already has a sink, or only some forwards
+    /// of the topic are ordered.
+    pub fn forward(mut self, forward: Forward, sink: K) -> Result<Self, Error> {
+        if let Some(queue) = self.queues.replace(forward.queue()) {
+            return Err(Error::config(format!("topic `{queue}` already has a sink")));
         }
-        let info = HandlerInfo {
-            order: Order::Hold,
-            ..HandlerInfo::of_topic(topic, newest, name, "")
-        };
-        self.entries.push(AnyEntry {
-            oldest,
-            ..AnyEntry::forward(info, Policy::DEFAULT, Self::EXIT)
-        });
+        forward.check(&self.entries)?;
+        let exit = Self::exit(self.sinks.len());
+        self.entries.extend(forward.entries(&sink.name(), exit));
+        self.sinks.push(sink);
         Ok(self)
     }
 
-    fn add(&mut self, topic: &str, sink: K) -> Result<(&'static str, &'static str), Error> {
-        Error::check_topic(topic)?;
-        let (topic, name) = (kept(topic), kept(&sink.name()));
-        match self.sinks.entry(topic) {
-            hash_map::Entry::Vacant(entry) => entry.insert(sink),
-            hash_map::Entry::Occupied(_) => {
-                return Err(Error::config(format!("topic `{topic}` already has a sink")));
-            }
-        };
-        Ok((topic, name))
+    fn exit(slot: usize) -> Exit {
+        Exit {
+            broker: K::BROKER,
+            encoder: None,
+            slot,
+            batch: |state, slot| state.get::<Self>().sinks[slot].batch(),
+            check: |state, slot, topic| {
+                let sink = state.get::<Self>().sinks[slot].clone();
+                Box::pin(async move { sink.check(topic).await })
+            },
+            destination: |state, slot, topic| {
+                (
+                    std::any::type_name::<K>(),
+                    state.get::<Self>().sinks[slot].destination(topic),
+                )
+            },
+            examine: is_json,
+            deliver: |state, slot, messages| {
+                let sink = state.get::<Self>().sinks[slot].clone();
+                Box::pin(async move { sink.deliver(messages).await })
+            },
+        }
     }
-
-    const EXIT: Exit = Exit {
-        broker: K::BROKER,
-        encoder: None,
-        batch: |state, topic| state.get::<Self>().sinks[topic].batch(),
-        check: |state, topic| {
-            let sink = state.get::<Self>().sinks[topic].clone();
-            Box::pin(async move { sink.check(topic).await })
-        },
-        destination: |state, topic| {
-            (
-                std::any::type_name::<K>(),
-                state.get::<Self>().sinks[topic].destination(topic),
-            )
-        },
-        examine: is_json,
-        deliver: |state, messages| {
-            let sink = messages
-                .first()
-                .map(|message| state.get::<Self>().sinks[message.topic()].clone());
-            Box::pin(async move {
-                if let Some(sink) = sink {
-                    sink.deliver(messages).await;
-                }
-            })
-        },
-    };
 }
 
 /// Interns a string: each distinct value is leaked once and reused afterwards.
@@ -159,6 +154,6 @@ impl<K: Sink> Default for Forwards<K> {
 
 impl<K> fmt::Debug for Forwards<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.sinks.keys()).finish()
+        f.debug_list().entries(&self.queues).finish()
     }
 }

@@ -1,6 +1,7 @@
 //! The router: which handler serves which topic, decided at compile time.
 
 pub(crate) mod check;
+pub(crate) mod forward;
 pub(crate) mod forwards;
 pub(crate) mod leaves;
 

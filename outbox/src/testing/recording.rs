@@ -94,7 +94,7 @@ impl Recording {
         for entry in entries {
             if let Work::Many(Callee::Sink(exit)) = entry.work {
                 entry.work = Work::Many(Callee::Sink(Exit {
-                    check: |_, _| Box::pin(async { Ok(()) }),
+                    check: |_, _, _| Box::pin(async { Ok(()) }),
                     deliver: record,
                     encoder: None,
                     ..exit
@@ -108,7 +108,7 @@ impl Recording {
 /// pointers, which can't capture a recording.
 static RECORDINGS: LazyLock<Mutex<HashMap<usize, Recording>>> = LazyLock::new(Mutex::default);
 
-fn record(state: &AnyState, messages: Vec<Outgoing>) -> BoxFuture<'static, ()> {
+fn record(state: &AnyState, _: usize, messages: Vec<Outgoing>) -> BoxFuture<'static, ()> {
     let recording = locked(&RECORDINGS).get(&state.address()).cloned();
     Box::pin(async move {
         if let Some(recording) = recording {

@@ -21,7 +21,7 @@ pub(in crate::relay) fn warn(entries: &[AnyEntry], state: &AnyState) {
             );
         }
         if let (Work::Many(Callee::Sink(exit)), false) = (work, lineage.group.is_empty()) {
-            let (sink, destination) = (exit.destination)(state, promise.topic);
+            let (sink, destination) = (exit.destination)(state, exit.slot, promise.topic);
             let of_group = destinations.entry((lineage.group, promise.subscriber));
             of_group
                 .or_default()
