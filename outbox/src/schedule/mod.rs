@@ -17,7 +17,7 @@ use crate::{
     fnv::hash_64,
     publish::check_json,
     route::Variant,
-    router::check::HandlerInfo,
+    router::{check::HandlerInfo, forwards::kept},
     store::{DbTime, Envelope, ScheduleId},
 };
 
@@ -36,7 +36,7 @@ pub struct Recurring {
     zone: &'static str,
     /// Whether all missed ticks are published, instead of only the latest.
     all: bool,
-    /// The entry's source location, as `file:line`.
+    /// The entry's source location, as `file:line`, or its quoted pattern if it was added at run time.
     at: &'static str,
 }
 
@@ -66,6 +66,44 @@ impl Schedule {
     #[doc(hidden)]
     pub fn of(entries: impl Into<Vec<Recurring>>) -> Self {
         Self(entries.into())
+    }
+
+    /// Adds an entry that is known only at run time, like `"TOPIC" at "PATTERN" in "ZONE"` in [`schedule!`](crate::schedule!). The
+    /// three strings stay in memory until the program exits.
+    ///
+    /// ```
+    /// let schedule = outbox::Schedule::default().topic("reports.daily", "0 6 * * *", "Europe/Berlin")?;
+    /// # Ok::<(), outbox::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_config`] if the topic, the pattern or the time zone is invalid, or if the schedule already has this entry.
+    pub fn topic(self, topic: &str, pattern: &str, zone: &str) -> Result<Self, Error> {
+        self.with(topic, pattern, zone, false)
+    }
+
+    /// Like [`topic`](Self::topic) with `catch_up = "all"`: the relay publishes every missed tick, instead of only the latest.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`topic`](Self::topic).
+    pub fn topic_catching_up(self, topic: &str, pattern: &str, zone: &str) -> Result<Self, Error> {
+        self.with(topic, pattern, zone, true)
+    }
+
+    fn with(mut self, topic: &str, pattern: &str, zone: &str, all: bool) -> Result<Self, Error> {
+        Error::check_topic(topic)?;
+        let at = kept(&format!("{pattern:?}"));
+        self.0.push(Recurring::topic(
+            kept(topic),
+            kept(pattern),
+            kept(zone),
+            all,
+            at,
+        ));
+        self.read()?;
+        Ok(self)
     }
 
     pub(crate) fn add(&mut self, other: Self) {
