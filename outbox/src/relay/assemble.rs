@@ -26,12 +26,28 @@ impl AnyBuilder {
         Box::pin(self.checked(state))
     }
 
-    async fn checked(self, state: AnyState) -> Result<Relay, Error> {
+    pub(super) fn dry_run(self, state: AnyState) -> BoxFuture<'static, Result<(), Error>> {
+        Box::pin(async move {
+            let setup = self.checked_setup(state).await?;
+            match &self.config.outboxes {
+                None => setup.check_database().await.map(drop),
+                Some(outboxes) => outboxes.check(&setup),
+            }
+        })
+    }
+
+    /// Checks the settings and the sinks.
+    async fn checked_setup(&self, state: AnyState) -> Result<Setup, Error> {
         self.config.check()?;
         self.check_tenants()?;
         let setup = self.setup(state, self.outbox.clone(), &*self.pool)?;
         setup.check_sinks().await?;
         ordered::warnings::warn(&self.entries, &setup.state);
+        Ok(setup)
+    }
+
+    async fn checked(self, state: AnyState) -> Result<Relay, Error> {
+        let setup = self.checked_setup(state).await?;
         match &self.config.outboxes {
             None => setup.preflight().await?,
             Some(outboxes) => outboxes.check(&setup)?,

@@ -527,10 +527,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     where
         G: StateOf<S>,
     {
-        let (builder, state): (AnyBuilder, _) = self.with(());
-        let state = AnyState::new(state.into_state());
-        #[cfg(feature = "testing")]
-        let builder = builder.rewired(&state);
+        let (builder, state) = self.erased();
         Box::pin(async {
             let Relay { setup, many, .. } = builder.assemble(state).await?;
             Ok(Relay {
@@ -539,6 +536,31 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
                 state_type: PhantomData,
             })
         })
+    }
+
+    /// Checks the settings, the sinks, the tables and the privileges as [`build`](Self::build) does, but changes nothing. `build` would
+    /// register the relay's subscribers, for which copies are kept from then on.
+    ///
+    /// # Errors
+    ///
+    /// The same as for `build`, except that order groups are not compared with those in the database.
+    pub fn check(self) -> Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>
+    where
+        G: StateOf<S>,
+    {
+        let (builder, state) = self.erased();
+        builder.dry_run(state)
+    }
+
+    fn erased(self) -> (AnyBuilder, AnyState)
+    where
+        G: StateOf<S>,
+    {
+        let (builder, state): (AnyBuilder, _) = self.with(());
+        let state = AnyState::new(state.into_state());
+        #[cfg(feature = "testing")]
+        let builder = builder.rewired(&state);
+        (builder, state)
     }
 
     /// Replaces the typestate, and returns the previous one.

@@ -9,7 +9,6 @@ use super::{
     Setup,
     config::Config,
     connection::{Connection, with_session, within},
-    fan_out::subscribed::Subscribed,
 };
 use crate::{
     Error,
@@ -18,12 +17,7 @@ use crate::{
 
 /// Runs all checks. Returns false if the database is unreachable, which is not an error because the server may still be starting.
 /// The relay then checks the tables before its first claim.
-async fn check(
-    store: &Arc<dyn Store>,
-    config: &Config,
-    uses: Uses,
-    subscribed: &Subscribed,
-) -> Result<bool, Error> {
+async fn check(store: &Arc<dyn Store>, config: &Config, uses: Uses) -> Result<bool, Error> {
     // Try a direct connection first. It fails immediately if no server is listening, whereas a pool keeps retrying.
     match try_writing(store, config).await {
         Err(error) if error.is_down() => {
@@ -45,7 +39,6 @@ async fn check(
     }
     check_rights(&**store, uses).await?;
     store::compatible(&versions?)?;
-    subscribed.join(&**store).await?;
     Ok(true)
 }
 
@@ -73,7 +66,18 @@ async fn check_rights(store: &dyn Store, uses: Uses) -> Result<(), Error> {
 }
 
 impl Setup {
+    /// Checks the database, and registers the relay's topics and subscribers.
     pub(super) async fn preflight(&self) -> Result<(), Error> {
+        let is_reachable = self.check_database().await?;
+        if is_reachable {
+            self.subscribed.join(&*self.store).await?;
+        }
+        self.checked.store(is_reachable, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Changes nothing. Returns false if the database is unreachable.
+    pub(super) async fn check_database(&self) -> Result<bool, Error> {
         let uses = Uses {
             // Holding lanes needs the same privileges as purging.
             purges: !self.ordered.is_empty() || self.config.retention.purges(),
@@ -81,9 +85,7 @@ impl Setup {
             publishes: self.has_schedule(),
             receives: !self.sources.is_empty(),
         };
-        let checked = check(&self.store, &self.config, uses, &self.subscribed);
-        self.checked.store(checked.await?, Ordering::Relaxed);
-        Ok(())
+        check(&self.store, &self.config, uses).await
     }
 
     pub(super) fn has_schedule(&self) -> bool {

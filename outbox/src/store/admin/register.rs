@@ -180,6 +180,12 @@ impl LiveRelay {
         self.name.as_deref() == Some(name)
     }
 
+    /// The relay's [name](crate::RelayBuilder::name), if it has one.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
     /// Whether this relay claims the rows of a route, or fans them out.
     pub(crate) fn serves(&self, route: &Route<String>) -> bool {
         // A subscriber's relay also fans out the published messages of its topic.
