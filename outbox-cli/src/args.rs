@@ -501,7 +501,7 @@ pub(crate) struct Relay {
     /// TOML file that maps topics to destinations
     #[arg(long, value_name = "FILE")]
     pub(crate) config: PathBuf,
-    /// Print each topic's destination without sending anything
+    /// Make the checks of a start and print each topic's destination, but send no messages
     #[arg(long)]
     pub(crate) dry_run: bool,
 }

@@ -52,8 +52,7 @@ impl<T> Patterns<T> {
 
     /// Whether no entry has a destination.
     pub(crate) fn is_empty(&self) -> bool {
-        let mut targets = self.exact.values().chain(self.prefixes.values());
-        targets.all(Option::is_none)
+        self.targets().next().is_none()
     }
 
     /// Whether any prefix has a destination.
@@ -65,6 +64,19 @@ impl<T> Patterns<T> {
     pub(crate) fn topics(&self) -> impl Iterator<Item = &str> {
         let named = self.exact.iter().filter(|(_, target)| target.is_some());
         named.map(|(topic, _)| topic.as_str())
+    }
+
+    /// The targets of all entries.
+    pub(crate) fn targets(&self) -> impl Iterator<Item = &T> {
+        self.exact.values().chain(self.prefixes.values()).flatten()
+    }
+
+    /// The target of a topic, if it is forwarded.
+    pub(crate) fn target(&self, topic: &str) -> Option<&T> {
+        match self.of(topic) {
+            Found::Exact(target) | Found::Prefix(_, target) => Some(target),
+            Found::Stays | Found::Nothing => None,
+        }
     }
 
     /// Looks up a topic. An exact entry wins, then the longest prefix. An invalid topic name matches nothing.
@@ -84,6 +96,12 @@ impl<T> Patterns<T> {
             None => Found::Nothing,
         }
     }
+}
+
+/// Splits a name from the statistics, such as `orders.placed@mailer`, into the topic and the subscriber. The subscriber is empty for
+/// published messages and for the unnamed subscriber's copies.
+pub(crate) fn split_queue(queue: &str) -> (&str, &str) {
+    queue.split_once('@').unwrap_or((queue, ""))
 }
 
 /// Whether the text is a valid topic name.

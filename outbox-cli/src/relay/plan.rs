@@ -4,11 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use outbox::{LiveRelay, Stats, source::UNROUTED};
 
-use super::patterns::{Found, Patterns};
+use super::{
+    config::{Config, Target},
+    patterns::{Found, Patterns, split_queue},
+};
 use crate::{
     commands::topics,
     database::{Database, each},
     failure::Failure,
+    show::word,
 };
 
 /// The topics that a scan found in the database.
@@ -38,19 +42,17 @@ impl Scan {
 }
 
 /// The topics to forward, and the matching topics that are left to another relay.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Plan<'c, T> {
+pub(crate) struct Plan<'c> {
     /// Keyed by topic.
-    pub(crate) forwards: BTreeMap<String, Forward<'c, T>>,
+    pub(crate) forwards: BTreeMap<String, Forward<'c>>,
     pub(crate) taken: Vec<Taken>,
 }
 
 /// Where the messages of a topic go.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Forward<'c, T> {
+pub(crate) struct Forward<'c> {
     pub(crate) versions: BTreeSet<u32>,
-    pub(crate) line: &'c T,
-    /// Whether the configuration names this topic exactly.
+    pub(crate) line: &'c Target,
+    /// Whether the configuration names this topic exactly, in an entry or a schedule.
     pub(crate) is_named: bool,
     /// Whether the topic's messages were published as ordered.
     pub(crate) is_ordered: bool,
@@ -78,34 +80,48 @@ impl std::fmt::Display for Taken {
         write!(
             f,
             "\"{pattern}*\" matches the topic {topic}, which relay {relay} already delivers; add \"{topic}\" = false to [forward], \
-             or set it to a destination; if that relay runs another version of this file, give both the same `name` in [relay]"
+             or set it to a destination; if that relay runs another version of this file, keep its `name` in [relay] or, if it has \
+             none, the table of one of its destinations"
         )
     }
 }
 
-/// Builds the plan for the relays called `name`. A topic that a relay with a different name delivers is left to that relay, unless an
-/// entry names the topic exactly.
-pub(crate) fn plan<'c, T>(patterns: &'c Patterns<T>, name: &str, scan: &Scan) -> Plan<'c, T> {
+/// Builds the plan. A topic that a relay other than a replica delivers is left to that relay, unless the configuration names the topic
+/// exactly. Relays that serve different subscribers of a topic do not conflict.
+pub(crate) fn plan<'c>(config: &'c Config, scan: &Scan) -> Plan<'c> {
+    let (patterns, scheduled) = (&config.patterns, &config.schedules.topics);
     let Scan { stats, received } = scan;
-    let others = stats.relays.iter().filter(|relay| !relay.is_named(name));
-    let others: Vec<&LiveRelay> = others.collect();
-    let found = stats
-        .routes
+    let others = stats
+        .relays
         .iter()
-        .map(|route| (&*route.topic, route.version, route.ordered, route.tenants));
+        .filter(|relay| !config.identity.is_replica(relay));
+    let others: Vec<&LiveRelay> = others.collect();
+    // After the fan-out, a topic may have only subscribers' copies.
+    let found = stats.routes.iter().filter_map(|route| {
+        let (topic, subscriber) = split_queue(&route.topic);
+        let is_ours = topic == route.topic || patterns.target(topic)?.serves(subscriber);
+        is_ours.then_some((topic, route.version, route.ordered, route.tenants))
+    });
     // A message that is published by plain SQL without a version has version 1.
-    let named = patterns.topics().map(|topic| (topic, 1, false, false));
+    let named = patterns
+        .topics()
+        .chain(scheduled.iter().map(String::as_str))
+        .map(|topic| (topic, 1, false, false));
     let mut plan = Plan {
-        forwards: BTreeMap::<_, Forward<'c, T>>::new(),
+        forwards: BTreeMap::<_, Forward<'c>>::new(),
         taken: Vec::new(),
     };
     let routes = named.chain(found).filter(|(_, version, ..)| *version > 0);
     for (topic, version, is_ordered, has_tenants) in routes {
         let (line, is_named) = match patterns.of(topic) {
             Found::Exact(line) => (line, true),
+            Found::Prefix(_, line) if scheduled.contains(topic) => (line, true),
             Found::Prefix(..) if topic == UNROUTED || received.contains(topic) => continue,
             Found::Prefix(pattern, line) => {
-                let delivers = |relay: &&&LiveRelay| relay.routes.iter().any(|(of, _)| of == topic);
+                let delivers = |relay: &&&LiveRelay| {
+                    let mut queues = relay.routes.iter().map(|(queue, _)| split_queue(queue));
+                    queues.any(|(of, subscriber)| of == topic && line.serves(subscriber))
+                };
                 if let Some(relay) = others.iter().find(delivers) {
                     plan.taken.push(Taken {
                         topic: topic.to_owned(),
@@ -133,4 +149,20 @@ pub(crate) fn plan<'c, T>(patterns: &'c Patterns<T>, name: &str, scan: &Scan) ->
     // A topic appears once for each of its versions.
     plan.taken.dedup();
     plan
+}
+
+/// Describes the subscribers of forwarded topics whose copies no relay delivers. An edit of a list of destinations leaves them behind.
+pub(crate) fn abandoned(config: &Config, stats: &Stats) -> BTreeSet<String> {
+    let queues = stats.routes.iter().filter(|route| route.unrouted);
+    let described = queues.filter_map(|route| {
+        let (topic, subscriber) = route.topic.split_once('@')?;
+        let queue = word(&route.topic);
+        (!config.patterns.target(topic)?.serves(subscriber)).then(|| {
+            format!(
+                "messages are waiting for the subscriber {queue}, which no relay serves; if you removed or renamed it, run \
+                 `outbox unsubscribe {queue}`, with `--to NAME` to keep the messages"
+            )
+        })
+    });
+    described.collect()
 }

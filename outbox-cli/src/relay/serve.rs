@@ -2,47 +2,29 @@
 //! relay while the previous one finishes its in-flight messages.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use outbox::{Forwards, Relay, RelayHandle, Retention, Stats, source::UNROUTED};
+use outbox::{RelayHandle, Stats, source::UNROUTED};
 use tokio::task::JoinSet;
 
 use super::{
-    config::{Config, Target, Time},
-    destination::Destination,
+    assemble::{self, Served, Topics},
+    config::Config,
     patterns::Found,
-    plan::{Plan, Scan, plan},
+    plan::{Plan, Scan, abandoned, plan},
     status::Status,
 };
-use crate::{
-    database::{Database, Pool, each},
-    failure::Failure,
-};
+use crate::{database::Database, failure::Failure};
 
 /// The minimum interval between scans for new topics.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// The maximum number of versions of a topic that [`Forwards::ordered`] accepts.
-const MOST_VERSIONS: u32 = 100;
-
 /// The wait after a scan is at least this many times the scan's duration, which limits the load of slow scans.
 const PART: u32 = 20;
-
-/// The topics that a relay forwards.
-type Topics = BTreeMap<String, Served>;
-
-/// How one topic is forwarded.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Served {
-    versions: BTreeSet<u32>,
-    /// Whether to send one message of a key at a time, because the configuration says so or the messages were published as ordered.
-    is_ordered: bool,
-    has_tenants: bool,
-}
 
 pub(crate) struct Server<'c> {
     database: &'c Database,
@@ -58,6 +40,8 @@ pub(crate) struct Server<'c> {
     received: BTreeSet<String>,
     /// Topics that match no entry and that no relay delivers. Each is logged once.
     nobodys: BTreeSet<String>,
+    /// The warnings about abandoned subscribers that applied at the last scan.
+    abandoned: BTreeSet<String>,
 }
 
 impl<'c> Server<'c> {
@@ -71,6 +55,7 @@ impl<'c> Server<'c> {
             left: BTreeSet::new(),
             received: BTreeSet::new(),
             nobodys: BTreeSet::new(),
+            abandoned: BTreeSet::new(),
         }
     }
 
@@ -80,6 +65,9 @@ impl<'c> Server<'c> {
         let plan = self.scan().await?;
         if let Some(taken) = plan.taken.first() {
             return Err(Failure::Usage(taken.to_string()));
+        }
+        if plan.forwards.is_empty() {
+            assemble::check_without_topics(self.database, self.config).await?;
         }
         self.follow(&plan).await
     }
@@ -122,7 +110,16 @@ impl<'c> Server<'c> {
 
     /// Warns once for each topic that has pending messages and no relay to deliver them, because its name may be misspelled.
     fn warn_of_left(&mut self, stats: &Stats) {
-        for route in stats.routes.iter().filter(|route| route.unrouted) {
+        let abandoned = abandoned(self.config, stats);
+        for warning in abandoned.difference(&self.abandoned) {
+            tracing::warn!("{warning}");
+        }
+        self.abandoned = abandoned;
+        let published = stats
+            .routes
+            .iter()
+            .filter(|route| !route.topic.contains('@'));
+        for route in published.filter(|route| route.unrouted) {
             let found = self.config.patterns.of(&route.topic);
             if route.topic == UNROUTED {
                 if !self.config.sources.is_empty() && self.nobodys.insert(route.topic.clone()) {
@@ -136,7 +133,7 @@ impl<'c> Server<'c> {
         }
     }
 
-    async fn scan(&mut self) -> Result<Plan<'c, Target>, Failure> {
+    async fn scan(&mut self) -> Result<Plan<'c>, Failure> {
         let scan = Scan::of(self.database, &self.config.patterns).await?;
         self.status.counted(&scan.stats);
         self.warn_of_left(&scan.stats);
@@ -146,7 +143,7 @@ impl<'c> Server<'c> {
                 "a `*` pattern does not forward a received topic; to forward the topic, name it in [forward]"
             );
         }
-        let mut plan = plan(&self.config.patterns, &self.config.name, &scan);
+        let mut plan = plan(self.config, &scan);
         self.received = scan.received;
         let left = &self.left;
         plan.forwards
@@ -156,21 +153,12 @@ impl<'c> Server<'c> {
 
     /// Starts a new relay if the plan changes the forwarded topics. Topics that are already forwarded are kept even if they have no
     /// rows, because they may get more.
-    async fn follow(&mut self, plan: &Plan<'c, Target>) -> Result<(), Failure> {
+    async fn follow(&mut self, plan: &Plan<'c>) -> Result<(), Failure> {
         let before = self.current.as_ref().map(|(_, topics)| topics);
         let mut topics = before.cloned().unwrap_or_default();
         topics.retain(|topic, _| !self.left.contains(topic) || plan.forwards.contains_key(topic));
         topics.retain(|topic, _| !self.received.contains(topic));
-        for (topic, forward) in &plan.forwards {
-            if !forward.is_named {
-                // A prefix matches many topics, and a missing destination for one of them must not stop the others.
-                forward.line.to.trust(topic);
-            }
-            let served = topics.entry(topic.clone()).or_default();
-            served.versions.extend(&forward.versions);
-            served.is_ordered |= forward.is_ordered || forward.line.is_ordered;
-            served.has_tenants |= forward.has_tenants;
-        }
+        assemble::extend(&mut topics, plan);
         if topics.is_empty() {
             // If a relay is running, its last topic has just been excluded.
             self.status.runs(None);
@@ -182,7 +170,9 @@ impl<'c> Server<'c> {
         if before == Some(&topics) {
             return Ok(());
         }
-        let relay = self.relay(&topics).await?;
+        let builder = assemble::builder(self.database, self.config, &topics)?;
+        let relay = builder.error_text(self.status.hider()).build().await;
+        let relay = relay.map_err(assemble::refusal)?;
         for (topic, served) in &topics {
             if before.and_then(|before| before.get(topic)) != Some(served) {
                 let Served {
@@ -198,78 +188,6 @@ impl<'c> Server<'c> {
             self.ending.spawn(end(before));
         }
         Ok(())
-    }
-
-    async fn relay(&self, topics: &Topics) -> Result<Relay<Forwards<Destination>>, Failure> {
-        let mut forwards = Forwards::new();
-        for (topic, served) in topics {
-            let (Found::Exact(line) | Found::Prefix(_, line)) = self.config.patterns.of(topic)
-            else {
-                continue;
-            };
-            let (versions, to) = (&served.versions, line.to.clone());
-            forwards = match (versions.first(), versions.last()) {
-                (Some(&oldest), Some(&newest)) if served.is_ordered => {
-                    // Plain SQL can insert a version far from the others, and that must not stop the relay.
-                    let newest = newest.min(oldest.saturating_add(MOST_VERSIONS - 1));
-                    forwards.ordered(topic, oldest..=newest, to)?
-                }
-                _ => forwards.topic(topic, versions.iter().copied(), to)?,
-            };
-        }
-        let settings = &self.config.relay;
-        let database = self.database;
-        let mut builder = each!(database, pool => Relay::forwarding(pool, forwards))
-            .outbox(&database.outbox)
-            .name(&self.config.name)
-            .error_text(self.status.hider());
-        builder = self.config.sources.add_to(builder);
-        for (topic, _) in topics.iter().filter(|(_, served)| served.has_tenants) {
-            builder = builder.tenants(topic);
-        }
-        match (&settings.listener, &database.pool) {
-            (Some(url), _) => builder = builder.listener(url.as_str()),
-            // A pooler does not pass on notifications.
-            (None, Pool::Postgres(pool)) if !database.is_pooled => {
-                builder = builder.listener((*pool.connect_options()).clone());
-            }
-            (None, Pool::Replicated(_, url)) if !database.is_pooled => {
-                builder = builder.listener(url)
-            }
-            _ => {}
-        }
-        if let Some(calls) = settings.concurrency {
-            builder = builder.concurrency(calls);
-        }
-        if let Some(attempts) = settings.max_attempts {
-            builder = builder.max_attempts(attempts);
-        }
-        if let Some(Time(timeout)) = settings.timeout {
-            builder = builder.handler_timeout(timeout);
-        }
-        if let Some(Time(lease)) = settings.lease {
-            builder = builder.lease(lease);
-        }
-        if let Some(Time(grace)) = settings.grace {
-            builder = builder.grace(grace);
-        }
-        if let Some(Time(interval)) = settings.poll_interval {
-            builder = builder.poll_interval(interval);
-        }
-        if let Some(Time(delay)) = settings.max_delay {
-            builder = builder.max_delay(delay);
-        }
-        if let Some(Time(timeout)) = settings.sink_check_timeout {
-            builder = builder.sink_check_timeout(timeout);
-        }
-        let mut retention = Retention::new();
-        if let Some(Time(age)) = settings.keep_delivered {
-            retention = retention.delivered(age);
-        }
-        if let Some(Time(age)) = settings.keep_dead {
-            retention = retention.dead(age);
-        }
-        Ok(builder.retention(retention).build().await?)
     }
 }
 

@@ -24,6 +24,10 @@ mod relay_brokers;
 #[cfg(feature = "brokers")]
 mod relay_config;
 #[cfg(feature = "brokers")]
+mod relay_dry_run;
+#[cfg(feature = "brokers")]
+mod relay_forwards;
+#[cfg(feature = "brokers")]
 mod relay_receiving;
 #[cfg(feature = "brokers")]
 mod relay_webhooks;

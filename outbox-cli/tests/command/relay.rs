@@ -263,7 +263,7 @@ async fn a_dry_run_prints_the_destinations(db: Db) {
         "invoices.sent" = "http.hooks"
 
         [http.hooks]
-        url = "https://hooks.example/"
+        url = "https://127.0.0.1:1/"
         "#,
     );
     let path = config.path().to_str().expect("a path");

@@ -92,17 +92,22 @@ impl Common {
                 "{topic:?} is not a valid topic to receive; use lowercase ASCII letters, digits, `-`, `_` and `.`, and no `*`"
             ));
         }
-        let Found::Exact(Target { to, .. }) = patterns.of(topic) else {
+        let Found::Exact(Target { outputs, .. }) = patterns.of(topic) else {
             return Err(format!(
                 "the received topic {topic} needs its own entry with a destination in [forward]; `*` does not match a received topic"
             ));
         };
-        let may_loop = match kind {
-            "http" => false,
-            "sqs" => matches!(to.kind(), "sns" | "sqs"),
-            _ => to.kind() == kind,
-        };
-        if may_loop && !self.forward_back {
+        let looping = outputs
+            .iter()
+            .map(|output| &output.to)
+            .find(|to| match kind {
+                "http" => false,
+                "sqs" => matches!(to.kind(), "sns" | "sqs"),
+                _ => to.kind() == kind,
+            });
+        if let Some(to) = looping
+            && !self.forward_back
+        {
             return Err(format!(
                 "{topic} is received from {kind} and forwarded to {to}, which could create a loop; if the source does not read from \
                  that destination, set `forward_back = true` for the source"

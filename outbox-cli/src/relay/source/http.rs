@@ -84,6 +84,10 @@ impl Settings {
 }
 
 impl Webhooks {
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &SocketAddr> {
+        self.0.keys()
+    }
+
     /// Starts a server on each address. The servers keep running when a relay is replaced.
     pub(crate) async fn listen(&self) -> Result<(), Failure> {
         for (address, paths) in &self.0 {

@@ -15,17 +15,14 @@ mod redis;
 #[cfg(feature = "sns")]
 mod sqs;
 
-use outbox::{
-    Forwards, RelayBuilder,
-    relay::HasState,
-    source::{Options, Source},
-};
+use outbox::source::{Options, Source};
 use toml::{Spanned, de::DeValue};
 
 use self::common::Common;
 use super::{
+    assemble::Builder,
     config::{Target, Wrong, settings},
-    destination::{Destination, unsupported},
+    destination::unsupported,
     patterns::Patterns,
 };
 use crate::show::table;
@@ -34,8 +31,6 @@ use crate::show::table;
 const KINDS: [&str; 6] = ["http", "kafka", "nats", "rabbitmq", "redis", "sqs"];
 
 const UNNAMED: &str = "give the source a name: [receive.NAME]";
-
-type Builder = RelayBuilder<Forwards<Destination>, HasState<Forwards<Destination>>>;
 
 /// The table `[receive]`.
 #[derive(Default)]
@@ -106,6 +101,11 @@ impl Sources {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// The topics of all sources.
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &String> {
+        self.entries.iter().flat_map(|entry| &entry.topics)
     }
 
     /// Makes a relay receive from all sources.

@@ -16,6 +16,8 @@ async fn check(db: &Db, sources: &str) -> Ran {
         [forward]
         '*' = 'redis.out'
         a = {{ to = 'redis.out', ordered = true }}
+        [relay]
+        sink_check_timeout = '100ms'
         [redis.out]
         url = 'redis://HOST'"
     );

@@ -17,7 +17,7 @@ use crate::{
     run_with, waiting,
 };
 
-const SECRET: &str = "whsec_MDEyMzQ1Njc4OWFiY2RlZmdoaWprbG1u";
+pub(crate) const SECRET: &str = "whsec_MDEyMzQ1Njc4OWFiY2RlZmdoaWprbG1u";
 const OTHER_SECRET: &str = "whsec_bm1sa2ppaGdmZWRjYmE5ODc2NTQzMjEw";
 
 #[tokio::test]
@@ -127,7 +127,7 @@ outbox.unrouted  1        1        none: records of topics that their source doe
     assert_eq!(dry_run(&db, &wildcard).await.ok(), expected);
 }
 
-async fn dry_run(db: &Db, text: &str) -> Ran {
+pub(crate) async fn dry_run(db: &Db, text: &str) -> Ran {
     let file = config(text);
     let path = file.path().to_str().expect("a path");
     let args = ["relay", "--config", path, "--dry-run"];
@@ -140,12 +140,12 @@ async fn health(relay: &Running, condition: impl Fn(&Value) -> bool) -> Value {
     eventually(LONG, page, condition).await
 }
 
-async fn arrived(received: &Received, requests: usize) {
+pub(crate) async fn arrived(received: &Received, requests: usize) {
     eventually(LONG, async || topics(received), |got| got.len() >= requests).await;
 }
 
 /// The numbers in an account's messages, in the order of their arrival.
-fn numbers(received: &Received, account: &str) -> Vec<u64> {
+pub(crate) fn numbers(received: &Received, account: &str) -> Vec<u64> {
     let received = received.lock().expect("not poisoned");
     let payloads = received
         .iter()

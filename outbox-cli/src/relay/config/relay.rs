@@ -1,0 +1,105 @@
+//! The table `[relay]`: the settings of the relay as a whole.
+
+use outbox::Retention;
+use serde::Deserialize;
+
+use super::values::{Backoff, Time};
+use crate::relay::assemble::Builder;
+
+/// The table `[relay]`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct Settings {
+    pub(crate) name: Option<String>,
+    /// Where health and metrics are served.
+    pub(crate) listen: Listen,
+    /// Where to listen for commits; Postgres only.
+    pub(crate) listener: Option<String>,
+    concurrency: Option<usize>,
+    max_attempts: Option<u32>,
+    prefetch: Option<usize>,
+    backoff: Option<Backoff>,
+    jitter: Option<f64>,
+    store_timeout: Option<Time>,
+    timeout: Option<Time>,
+    lease: Option<Time>,
+    grace: Option<Time>,
+    poll_interval: Option<Time>,
+    max_delay: Option<Time>,
+    pub(crate) sink_check_timeout: Option<Time>,
+    keep_delivered: Option<Time>,
+    keep_dead: Option<Time>,
+}
+
+impl Settings {
+    /// Passes the limits and timeouts on to the library, which checks their ranges.
+    pub(crate) fn apply(&self, mut builder: Builder) -> Builder {
+        if let Some(rows) = self.prefetch {
+            builder = builder.prefetch(rows);
+        }
+        if let Some(Backoff(base, cap)) = self.backoff {
+            builder = builder.backoff(base, cap);
+        }
+        if let Some(jitter) = self.jitter {
+            builder = builder.jitter(jitter);
+        }
+        if let Some(Time(timeout)) = self.store_timeout {
+            builder = builder.store_timeout(timeout);
+        }
+        if let Some(calls) = self.concurrency {
+            builder = builder.concurrency(calls);
+        }
+        if let Some(attempts) = self.max_attempts {
+            builder = builder.max_attempts(attempts);
+        }
+        if let Some(Time(timeout)) = self.timeout {
+            builder = builder.handler_timeout(timeout);
+        }
+        if let Some(Time(lease)) = self.lease {
+            builder = builder.lease(lease);
+        }
+        if let Some(Time(grace)) = self.grace {
+            builder = builder.grace(grace);
+        }
+        if let Some(Time(interval)) = self.poll_interval {
+            builder = builder.poll_interval(interval);
+        }
+        if let Some(Time(delay)) = self.max_delay {
+            builder = builder.max_delay(delay);
+        }
+        if let Some(Time(timeout)) = self.sink_check_timeout {
+            builder = builder.sink_check_timeout(timeout);
+        }
+        let mut retention = Retention::new();
+        if let Some(Time(age)) = self.keep_delivered {
+            retention = retention.delivered(age);
+        }
+        if let Some(Time(age)) = self.keep_dead {
+            retention = retention.dead(age);
+        }
+        builder.retention(retention)
+    }
+}
+
+/// A listen address, or `false` to disable the server.
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "toml::Value")]
+pub(crate) struct Listen(pub(crate) Option<String>);
+
+impl TryFrom<toml::Value> for Listen {
+    type Error = &'static str;
+
+    fn try_from(value: toml::Value) -> Result<Self, &'static str> {
+        match value {
+            toml::Value::String(address) => Ok(Self(Some(address))),
+            toml::Value::Boolean(false) => Ok(Self(None)),
+            _ => Err("expected an address such as \"127.0.0.1:9464\", or false"),
+        }
+    }
+}
+
+impl Default for Listen {
+    fn default() -> Self {
+        Self(Some("127.0.0.1:9464".to_owned()))
+    }
+}
