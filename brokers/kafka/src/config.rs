@@ -2,7 +2,7 @@
 
 use rdkafka::{ClientConfig, producer::FutureProducer};
 
-use crate::InvalidConfig;
+use crate::{InvalidConfig, context::Context};
 
 // librdkafka has two names for each of these settings.
 const ACKS: [&str; 2] = ["acks", "request.required.acks"];
@@ -14,7 +14,8 @@ const IDEMPOTENCE: &str = "enable.idempotence";
 /// Adds the defaults to the application's configuration, and creates the first producer with the result.
 pub(crate) fn complete(
     mut config: ClientConfig,
-) -> Result<(ClientConfig, FutureProducer), InvalidConfig> {
+    context: &Context,
+) -> Result<(ClientConfig, FutureProducer<Context>), InvalidConfig> {
     if let Some(acks) = values(&config, ACKS).find(|acks| is_zero(acks)) {
         return Err(InvalidConfig::Unacknowledged(acks.to_owned()));
     }
@@ -27,14 +28,14 @@ pub(crate) fn complete(
     if config.get(IDEMPOTENCE).is_none() {
         let mut idempotent = config.clone();
         idempotent.set(IDEMPOTENCE, "true");
-        match idempotent.create() {
+        match idempotent.create_with_context(context.clone()) {
             Ok(producer) => return Ok((idempotent, producer)),
             // An application that sets `acks` may use settings that are incompatible with idempotence, such as `acks=1`.
             Err(_) if values(&config, ACKS).next().is_some() => {}
             Err(error) => return Err(error.into()),
         }
     }
-    let producer = config.create()?;
+    let producer = config.create_with_context(context.clone())?;
     Ok((config, producer))
 }
 

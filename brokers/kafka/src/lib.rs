@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod config;
+mod context;
 mod producer;
 mod record;
 mod source;
@@ -10,13 +11,14 @@ use std::{fmt, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
 use rdkafka::{
-    ClientConfig,
+    ClientConfig, ClientContext,
+    client::DefaultClientContext,
     error::{KafkaError, RDKafkaErrorCode as Code},
     producer::Producer as _,
 };
 
-use self::producer::Producer;
 pub use self::source::{KafkaReader, KafkaSource};
+use self::{context::Context, producer::Producer};
 
 const BROKER: &str = "Kafka";
 
@@ -34,12 +36,16 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const TOPIC_RECHECKS: u32 = 12;
 const TOPIC_RECHECK_PAUSE: Duration = Duration::from_millis(250);
 
+/// How often the startup check looks for a refused connection, which would otherwise show only as a timeout.
+const REFUSAL_POLL: Duration = Duration::from_millis(250);
+
 /// A sink that sends messages to Kafka. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct Kafka {
     batching: Arc<Producer>,
     /// Sends each record in its own batch, so that a rejection can be attributed to that record.
     unbatched: Arc<Producer>,
+    context: Context,
     topic: Arc<dyn Fn(&str) -> String + Send + Sync>,
     /// The CloudEvents `source`, if CloudEvents are enabled.
     source: Option<Arc<str>>,
@@ -100,12 +106,27 @@ impl Kafka {
     ///
     /// Fails if `acks` is zero, or if librdkafka rejects the configuration.
     pub fn new(config: ClientConfig) -> Result<Self, InvalidConfig> {
-        let (config, first) = config::complete(config)?;
+        Self::with_context(config, DefaultClientContext)
+    }
+
+    /// Like [`new`](Self::new), with a context that receives the client's logs, statistics and errors, and generates its OAuth tokens.
+    /// Amazon MSK's IAM authentication needs one; see [TLS and authentication](crate#tls-and-authentication).
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`new`](Self::new).
+    pub fn with_context(
+        config: ClientConfig,
+        context: impl ClientContext + 'static,
+    ) -> Result<Self, InvalidConfig> {
+        let context = Context::new(context);
+        let (config, first) = config::complete(config, &context)?;
         let mut unbatched = config.clone();
         unbatched.set("batch.num.messages", "1");
         Ok(Self {
-            batching: Arc::new(Producer::new(config, Some(first))),
-            unbatched: Arc::new(Producer::new(unbatched, None)),
+            batching: Arc::new(Producer::new(config, context.clone(), Some(first))),
+            unbatched: Arc::new(Producer::new(unbatched, context.clone(), None)),
+            context,
             topic: Arc::new(str::to_owned),
             source: None,
         })
@@ -191,12 +212,20 @@ impl Kafka {
     async fn is_unknown(&self, name: &str) -> Result<bool, HandlerError> {
         let producer = self.batching.current().map_err(HandlerError::unavailable)?;
         let name = name.to_owned();
-        let asked = tokio::task::spawn_blocking(move || {
+        let mut asked = tokio::task::spawn_blocking(move || {
             let metadata = producer.client().fetch_metadata(Some(&name), TIMEOUT)?;
             let found = metadata.topics().iter().find(|topic| topic.name() == name);
             Ok::<_, KafkaError>(found.and_then(|topic| topic.error()).map(Code::from))
         });
-        match asked.await.map_err(HandlerError::unavailable)? {
+        let answer = loop {
+            if let Ok(answer) = tokio::time::timeout(REFUSAL_POLL, &mut asked).await {
+                break answer;
+            }
+            if let Some(refusal) = self.context.refusal() {
+                return Err(HandlerError::unavailable(refusal));
+            }
+        };
+        match answer.map_err(HandlerError::unavailable)? {
             Ok(code) => Ok(matches!(
                 code,
                 Some(Code::UnknownTopicOrPartition | Code::UnknownTopic)
@@ -227,7 +256,10 @@ impl Kafka {
                 if producer::is_over(&error) || producer.client().fatal_error().is_some() {
                     by.discard(&producer);
                 }
-                message.unavailable(error);
+                match self.context.refusal() {
+                    Some(refusal) => message.unavailable(format!("{error}; {refusal}")),
+                    None => message.unavailable(error),
+                }
             }
         }
         None

@@ -5,19 +5,28 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use rdkafka::{
     ClientConfig,
     error::{KafkaError, RDKafkaErrorCode as Code},
-    producer::FutureProducer,
 };
+
+use crate::context::Context;
+
+type FutureProducer = rdkafka::producer::FutureProducer<Context>;
 
 pub(crate) struct Producer {
     config: ClientConfig,
+    context: Context,
     /// `None` until the producer is needed, and again after a fatal error.
     current: Mutex<Option<Arc<FutureProducer>>>,
 }
 
 impl Producer {
-    pub(crate) fn new(config: ClientConfig, first: Option<FutureProducer>) -> Self {
+    pub(crate) fn new(
+        config: ClientConfig,
+        context: Context,
+        first: Option<FutureProducer>,
+    ) -> Self {
         Self {
             config,
+            context,
             current: Mutex::new(first.map(Arc::new)),
         }
     }
@@ -27,7 +36,7 @@ impl Producer {
         if let Some(producer) = &*current {
             return Ok(Arc::clone(producer));
         }
-        let producer = Arc::new(self.config.create()?);
+        let producer = Arc::new(self.config.create_with_context(self.context.clone())?);
         Ok(Arc::clone(current.insert(producer)))
     }
 

@@ -9,22 +9,30 @@ use rdkafka::{
     error::RDKafkaErrorCode as Code,
 };
 
-use crate::InvalidConfig;
+use crate::{InvalidConfig, context::Context};
 
 /// Timeout for one request for metadata or offsets.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A client that never joins the group. On the member's connections, each of its requests would wait behind a long poll.
 pub(super) struct Observer {
-    consumer: BaseConsumer,
+    consumer: BaseConsumer<Context>,
     topics: Vec<String>,
 }
 
 impl Observer {
     /// Fails unless the brokers are reachable and have all the topics.
-    pub(super) fn connect(config: &ClientConfig, topics: Vec<String>) -> Result<Self, SourceError> {
-        let consumer = config.create().map_err(InvalidConfig::from)?;
+    pub(super) fn connect(
+        config: &ClientConfig,
+        context: Context,
+        topics: Vec<String>,
+    ) -> Result<Self, SourceError> {
+        let consumer = config
+            .create_with_context(context)
+            .map_err(InvalidConfig::from)?;
         let observer = Self { consumer, topics };
+        // The first OAuth token is requested by an event.
+        observer.drain_events();
         observer.partitions()?;
         Ok(observer)
     }
@@ -69,7 +77,7 @@ impl Observer {
                 .consumer
                 .fetch_metadata(Some(name), TIMEOUT)
                 .map_err(|error| match self.drain_events() {
-                    Some(refusal) => format!("Kafka refused the connection: {refusal}"),
+                    Some(refusal) => refusal,
                     None => format!("Kafka is unreachable: {error}"),
                 })?;
             for topic in metadata.topics() {
@@ -85,11 +93,8 @@ impl Observer {
     }
 
     /// Logs and errors accumulate until they are polled. Returns a failure of the login or of TLS, which only they report.
-    fn drain_events(&self) -> Option<Code> {
-        let events = std::iter::from_fn(|| self.consumer.poll(Duration::from_millis(5)));
-        let codes = events.filter_map(|event| event.err()?.rdkafka_error_code());
-        codes
-            .filter(|code| matches!(code, Code::Authentication | Code::SSL))
-            .last()
+    fn drain_events(&self) -> Option<String> {
+        while self.consumer.poll(Duration::from_millis(5)).is_some() {}
+        self.consumer.context().refusal()
     }
 }

@@ -14,7 +14,7 @@ use rdkafka::{
 };
 
 use super::{lag::TIMEOUT, record};
-use crate::InvalidConfig;
+use crate::{InvalidConfig, context::Context};
 
 /// How long a read waits for its first record, and how often it checks meanwhile whether it was cancelled.
 const READ_WAIT: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ const PROBE_AFTER: Duration = Duration::from_secs(10);
 type Offsets = HashMap<(String, i32), Offset>;
 
 pub(super) struct Member {
-    consumer: BaseConsumer,
+    consumer: BaseConsumer<Context>,
     probed_topic: Option<String>,
     /// The positions at the last successful commit.
     committed: Offsets,
@@ -45,8 +45,14 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn join(config: &ClientConfig, topics: &[String]) -> Result<Self, SourceError> {
-        let consumer: BaseConsumer = config.create().map_err(InvalidConfig::from)?;
+    pub(super) fn join(
+        config: &ClientConfig,
+        context: Context,
+        topics: &[String],
+    ) -> Result<Self, SourceError> {
+        let consumer: BaseConsumer<Context> = config
+            .create_with_context(context)
+            .map_err(InvalidConfig::from)?;
         consumer.subscribe(&topics.iter().map(String::as_str).collect::<Vec<_>>())?;
         Ok(Self {
             consumer,
@@ -163,7 +169,8 @@ fn tolerate(error: &KafkaError) -> Result<(), SourceError> {
         ) => Ok(()),
         KafkaError::MessageConsumption(_) if is_rebalance(error) => Ok(()),
         KafkaError::MessageConsumption(code @ (Code::NotImplemented | Code::BadCompression)) => Err(format!(
-            "cannot decompress records from Kafka: {code}; gzip needs the feature `libz` of `rdkafka`, and zstd needs `zstd`"
+            "cannot decompress records from Kafka: {code}; enable the features `gzip` and `zstd` of `outbox-kafka`, or \
+             `kafka-compression` of the command"
         )
         .into()),
         _ => Err(format!("cannot read from Kafka: {error}").into()),

@@ -12,14 +12,14 @@ mod worker;
 use std::{fmt, sync::Arc, time::Duration};
 
 use outbox::source::{Options, Reader, Record, Source, SourceError, Start};
-use rdkafka::ClientConfig;
+use rdkafka::{ClientConfig, ClientContext, client::DefaultClientContext};
 
 use self::{
     lag::Observer,
     member::Member,
     worker::{Reply, Worker},
 };
-use crate::{BROKER, InvalidConfig, check_name};
+use crate::{BROKER, InvalidConfig, check_name, context::Context};
 
 /// How long reading waits for a measurement of the lag. A partition without a leader must not delay the others for long.
 const LAG_WAIT: Duration = Duration::from_millis(500);
@@ -29,6 +29,7 @@ const LAG_WAIT: Duration = Duration::from_millis(500);
 pub struct KafkaSource {
     options: Options,
     config: ClientConfig,
+    context: Context,
     subscription: Subscription,
 }
 
@@ -53,7 +54,21 @@ impl KafkaSource {
     ///
     /// Fails if `group.id` is missing, if a setting could lose records, or if librdkafka rejects a setting.
     pub fn new(options: impl Into<Options>, config: ClientConfig) -> Result<Self, InvalidConfig> {
+        Self::with_context(options, config, DefaultClientContext)
+    }
+
+    /// Like [`new`](Self::new), with a client context as in [`Kafka::with_context`](crate::Kafka::with_context).
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`new`](Self::new).
+    pub fn with_context(
+        options: impl Into<Options>,
+        config: ClientConfig,
+        context: impl ClientContext + 'static,
+    ) -> Result<Self, InvalidConfig> {
         Ok(Self {
+            context: Context::new(context),
             options: options.into(),
             config: config::complete(config)?,
             subscription: Subscription::Mapped(Arc::new(str::to_owned)),
@@ -101,13 +116,14 @@ impl Source for KafkaSource {
 
     async fn open(&self, start: Start) -> Result<KafkaReader, SourceError> {
         let (config, topics) = (self.config.clone(), self.kafka_topics(&start)?);
+        let context = self.context.clone();
         // The observer goes first, because it finds an outage or a missing topic without making the group rebalance.
         let observer = {
-            let (config, topics) = (config.clone(), topics.clone());
-            Worker::start(move || Observer::connect(&config, topics)).await?
+            let (config, context, topics) = (config.clone(), context.clone(), topics.clone());
+            Worker::start(move || Observer::connect(&config, context, topics)).await?
         };
         Ok(KafkaReader {
-            member: Worker::start(move || Member::join(&config, &topics)).await?,
+            member: Worker::start(move || Member::join(&config, context, &topics)).await?,
             observer,
             measuring: None,
         })

@@ -1,5 +1,6 @@
 //! Tests that forward messages from a database to a Kafka broker, which each test starts itself.
 
+mod context;
 mod kafka_source;
 
 use std::{

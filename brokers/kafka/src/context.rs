@@ -1,0 +1,99 @@
+//! The client context of all producers and consumers. It wraps the application's context, so that the sink and the source need no type
+//! parameter, and remembers why a broker refused a connection, which librdkafka reports only to the context.
+
+use std::{
+    error::Error,
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+use rdkafka::{
+    ClientContext,
+    client::OAuthToken,
+    config::RDKafkaLogLevel,
+    consumer::ConsumerContext,
+    error::{KafkaError, RDKafkaErrorCode as Code},
+};
+
+/// How long a refusal explains other errors. librdkafka repeats a persistent error about every 30 s.
+const RECENT: Duration = Duration::from_secs(60);
+
+#[derive(Clone)]
+pub(crate) struct Context {
+    application: Arc<dyn AnyContext>,
+    refusal: Arc<Mutex<Option<(Instant, String)>>>,
+}
+
+/// A type-erased [`ClientContext`].
+trait AnyContext: Send + Sync {
+    fn on_log(&self, level: RDKafkaLogLevel, facility: &str, message: &str);
+    fn on_stats(&self, statistics: &[u8]);
+    fn on_error(&self, error: KafkaError, reason: &str);
+    fn token(&self, config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>>;
+}
+
+impl<C: ClientContext> AnyContext for C {
+    fn on_log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
+        self.log(level, facility, message);
+    }
+
+    fn on_stats(&self, statistics: &[u8]) {
+        self.stats_raw(statistics);
+    }
+
+    fn on_error(&self, error: KafkaError, reason: &str) {
+        self.error(error, reason);
+    }
+
+    fn token(&self, config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
+        if !C::ENABLE_REFRESH_OAUTH_TOKEN {
+            return Err("OAUTHBEARER needs tokens; pass a context with `ENABLE_REFRESH_OAUTH_TOKEN` to `with_context`".into());
+        }
+        self.generate_oauth_token(config)
+    }
+}
+
+impl Context {
+    pub(crate) fn new(application: impl ClientContext + 'static) -> Self {
+        Self {
+            application: Arc::new(application),
+            refusal: Arc::default(),
+        }
+    }
+
+    /// Describes a recent failure of TLS or of the login.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        let refusal = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
+        let (at, reason) = refusal.as_ref()?;
+        (at.elapsed() < RECENT).then(|| format!("Kafka refused the connection: {reason}"))
+    }
+}
+
+impl ClientContext for Context {
+    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
+
+    fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
+        self.application.on_log(level, facility, message);
+    }
+
+    fn stats_raw(&self, statistics: &[u8]) {
+        self.application.on_stats(statistics);
+    }
+
+    fn error(&self, error: KafkaError, reason: &str) {
+        // TLS 1.3 rejects a client certificate after the handshake, which librdkafka reports as a transport failure.
+        if let Some(code) = error.rdkafka_error_code()
+            && (matches!(code, Code::Authentication | Code::SSL) || reason.contains("SSL alert"))
+        {
+            let mut refusal = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
+            *refusal = Some((Instant::now(), format!("{code}: {reason}")));
+        }
+        self.application.on_error(error, reason);
+    }
+
+    fn generate_oauth_token(&self, config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
+        self.application.token(config)
+    }
+}
+
+impl ConsumerContext for Context {}
