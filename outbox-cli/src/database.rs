@@ -27,6 +27,9 @@ pub(crate) struct Database {
     /// Whether the URL points to a pooler.
     #[cfg(feature = "relay")]
     pub(crate) is_pooled: bool,
+    /// May contain a password.
+    #[cfg(feature = "relay")]
+    pub(crate) url: String,
     /// The outbox's table, if one was given.
     table: Option<String>,
     /// The connection parameters parsed from the URL, for error messages.
@@ -84,6 +87,8 @@ impl Database {
             operator: None,
             #[cfg(feature = "relay")]
             is_pooled: args.pooler,
+            #[cfg(feature = "relay")]
+            url,
             table: args.table.clone(),
         })
     }

@@ -43,6 +43,7 @@ page!(receiving, "brokers/receiving.md", needs ["sqlite", "testing"], api
     "[`source`](crate::source), [`router!`](crate::router!), [`Relay::sources`](crate::Relay::sources)");
 page!(ready_made_relay, "brokers/ready-made-relay.md", needs [], api
     "[`Forwards`](crate::Forwards), [`Relay::forwarding`](crate::Relay::forwarding), for a program of your own");
+page!(tls, "brokers/tls.md", needs [], api "[`sink`](crate::sink), [`source`](crate::source)");
 page!(publishing, "publish/publishing.md", needs ["postgres", "garde"], api
     "[`message`](macro@crate::message), [`Publication`](crate::Publication), [`Published`](crate::Published), \
      [`Event`](derive@crate::Event), [`Outbox`](crate::Outbox), [`Error`](crate::Error)");

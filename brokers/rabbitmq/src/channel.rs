@@ -3,16 +3,18 @@
 use std::{collections::HashSet, time::Duration};
 
 use lapin::{
-    BasicProperties, Confirmation, Connection, ConnectionProperties, Error, ErrorKind,
-    ExchangeKind,
+    BasicProperties, Confirmation, Connection, Error, ErrorKind, ExchangeKind,
     options::{
         BasicPublishOptions, ConfirmSelectOptions, ExchangeDeclareOptions, QueueDeclareOptions,
     },
     protocol::{AMQPErrorKind, AMQPSoftError, basic::gen_properties},
     types::{FieldTable, ShortString},
+    uri::AMQPUri,
 };
 use outbox::{HandlerError, Outgoing};
 use tokio::time::{Instant, timeout_at};
+
+use crate::server::Server;
 
 /// Timeout for connecting. A server that is starting may accept a connection and never respond on it.
 const TO_CONNECT: Duration = Duration::from_secs(10);
@@ -47,14 +49,15 @@ pub(crate) struct Channel {
 }
 
 impl Channel {
-    pub(crate) async fn open(address: &str) -> Result<Self, HandlerError> {
-        connecting(Self::connect(address))
+    pub(crate) async fn open(server: &Server) -> Result<Self, HandlerError> {
+        let uri = server.uri().map_err(HandlerError::unavailable)?;
+        connecting(Self::connect(server, uri))
             .await
             .map_err(HandlerError::unavailable)
     }
 
-    async fn connect(address: &str) -> Result<Self, Error> {
-        let connection = Connection::connect(address, ConnectionProperties::default()).await?;
+    async fn connect(server: &Server, uri: AMQPUri) -> Result<Self, Error> {
+        let connection = server.connect(uri).await?;
         let channel = connection.create_channel().await?;
         channel
             .confirm_select(ConfirmSelectOptions::default())
@@ -184,9 +187,9 @@ fn is_about_a_message(error: &Error) -> bool {
 }
 
 /// Checks that the exchange exists or, for the default exchange, that the queue exists.
-pub(crate) async fn check(address: &str, route: &Route) -> Result<(), HandlerError> {
+pub(crate) async fn check(server: &Server, route: &Route) -> Result<(), HandlerError> {
     let (exchange, key) = (route.exchange.as_str(), route.key.as_str());
-    let open = Channel::open(address).await?;
+    let open = Channel::open(server).await?;
     let channel = &open.channel;
     let asked = if exchange.is_empty() {
         let options = QueueDeclareOptions {

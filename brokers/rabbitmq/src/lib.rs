@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod channel;
+mod server;
 mod source;
 
 use std::{fmt, sync::Arc, time::UNIX_EPOCH};
@@ -12,8 +13,11 @@ use lapin::{
 use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
 use tokio::sync::Mutex;
 
-use self::channel::{Channel, Route, Sent};
 pub use self::source::{RabbitMqReader, RabbitMqSource};
+use self::{
+    channel::{Channel, Route, Sent},
+    server::Server,
+};
 
 const BROKER: &str = "RabbitMQ";
 
@@ -29,7 +33,7 @@ const LONGEST_NAME: usize = 255;
 /// A sink that sends messages to RabbitMQ. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
 pub struct RabbitMq {
-    address: Arc<str>,
+    server: Server,
     exchange: Arc<str>,
     routing_key: Arc<dyn Fn(&str) -> String + Send + Sync>,
     largest: usize,
@@ -46,7 +50,7 @@ impl RabbitMq {
     /// ```
     pub fn new(address: impl Into<String>) -> Self {
         Self {
-            address: address.into().into(),
+            server: Server::new(address.into()),
             exchange: "".into(),
             routing_key: Arc::new(str::to_owned),
             largest: LARGEST,
@@ -89,6 +93,15 @@ impl RabbitMq {
         self
     }
 
+    /// Sets the TLS configuration for an `amqps://` address, such as a private CA or a client certificate. Default: the system's CAs,
+    /// and no client certificate.
+    #[cfg(feature = "tls-rustls")]
+    #[must_use]
+    pub fn tls(mut self, config: rustls::ClientConfig) -> Self {
+        self.server.tls = Some(config.into());
+        self
+    }
+
     fn route(&self, topic: &str) -> Result<Route, String> {
         let short = |what: &str, text: &str| {
             ShortString::try_new(text).map_err(|_| {
@@ -116,7 +129,7 @@ impl Sink for RabbitMq {
 
     async fn check(&self, topic: &str) -> Result<(), HandlerError> {
         let route = self.route(topic).map_err(HandlerError::dead_letter)?;
-        channel::check(&self.address, &route).await
+        channel::check(&self.server, &route).await
     }
 
     async fn deliver(&self, messages: Vec<Outgoing>) {
@@ -150,7 +163,7 @@ impl Sink for RabbitMq {
             // confirmations.
             let open = match held.take() {
                 Some(channel) if channel.is_open() => Ok(channel),
-                _ => Channel::open(&self.address).await,
+                _ => Channel::open(&self.server).await,
             };
             let channel = match open {
                 Ok(channel) => channel,

@@ -11,6 +11,7 @@ mod plan;
 mod serve;
 mod source;
 mod status;
+mod tls;
 mod variables;
 
 use std::sync::Arc;
@@ -30,9 +31,15 @@ pub(crate) async fn relay(database: &Database, args: &Relay) -> Result<(), Failu
     let path = args.config.display();
     let text = file::read(&args.config);
     let text = text.map_err(|error| Failure::Usage(format!("cannot read {path}: {error}")))?;
+    // The clients panic if the build has several crypto providers and none is installed.
+    let _ = rustls::crypto::ring::default_provider().install_default();
     let mut secrets = Variables::default();
     let config = Config::read(&text, &mut secrets).await;
-    let config = config.map_err(|error| Failure::Usage(format!("{path}, {error}")))?;
+    let mut config = config.map_err(|error| Failure::Usage(format!("{path}, {error}")))?;
+    config.ignored_tls.extend(tls::ignored::in_database_url(
+        &database.url,
+        "the database URL",
+    ));
     let secrets = Arc::new(secrets);
     let served = match args.dry_run {
         true => dry_run::run(database, &config, &secrets).await,
@@ -47,6 +54,9 @@ async fn serve(
     secrets: Arc<Variables>,
 ) -> Result<(), Failure> {
     logs::begin(Arc::clone(&secrets))?;
+    for option in &config.ignored_tls {
+        tracing::warn!("{option}");
+    }
     let status = Arc::new(Status::new(secrets)?);
     if let Listen(Some(address)) = &config.relay.listen {
         let listener = TcpListener::bind(address).await.map_err(|error| {

@@ -13,7 +13,7 @@ use outbox::{Forwards, Health, Relay, Stats};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use super::{destination::Destination, variables::Variables};
+use super::{destination::Destination, tls, variables::Variables};
 use crate::failure::Failure;
 
 /// The upper bounds of the histogram buckets, in seconds.
@@ -45,10 +45,10 @@ impl Status {
         })
     }
 
-    /// Returns a function that redacts secrets from an error text before it is stored.
+    /// Returns a function that redacts secrets from an error text before it is stored, and explains failures of TLS.
     pub(crate) fn hider(&self) -> impl Fn(&str) -> String + Send + Sync + use<> {
         let secrets = Arc::clone(&self.secrets);
-        move |text| secrets.hidden_in(text)
+        move |text| secrets.hidden_in(tls::explained(text).as_deref().unwrap_or(text))
     }
 
     /// Sets the relay whose health is reported.

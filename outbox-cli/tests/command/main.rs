@@ -30,6 +30,8 @@ mod relay_forwards;
 #[cfg(feature = "brokers")]
 mod relay_receiving;
 #[cfg(feature = "brokers")]
+mod relay_tls;
+#[cfg(feature = "brokers")]
 mod relay_webhooks;
 mod show;
 mod story;

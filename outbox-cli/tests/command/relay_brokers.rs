@@ -205,6 +205,11 @@ pub(crate) fn with_aws(db: &Db, args: &[&str]) -> tokio::process::Command {
     let mut command = command(db, args);
     // Keep the AWS client from looking for credentials anywhere else.
     command
+        .env("AWS_CONFIG_FILE", "/dev/null")
+        .env("AWS_SHARED_CREDENTIALS_FILE", "/dev/null")
+        .env_remove("AWS_CA_BUNDLE")
+        .env_remove("AWS_REGION")
+        .env_remove("AWS_DEFAULT_REGION")
         .env("AWS_ACCESS_KEY_ID", "test")
         .env("AWS_SECRET_ACCESS_KEY", "test")
         .env("AWS_EC2_METADATA_DISABLED", "true");

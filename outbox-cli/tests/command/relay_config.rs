@@ -2,7 +2,7 @@
 
 use outbox_tests::Db;
 
-use crate::{assert_shown, command, relay::config, run_with};
+use crate::{assert_shown, relay::config, relay_brokers::with_aws, run_with};
 
 #[tokio::test]
 async fn configuration_errors_include_their_line() {
@@ -47,7 +47,7 @@ async fn configuration_errors_include_their_line() {
         let file = config(&text);
         let path = file.path().to_str().expect("a path");
         let args = ["relay", "--config", path, "--dry-run"];
-        let mut command = command(&db, &args);
+        let mut command = with_aws(&db, &args);
         command.env("SECRET", "hunter2").env_remove("MISSING");
         let ran = run_with(command, &args, "").await;
         let error = ran.fails(2).replace(path, "outbox.toml");

@@ -8,12 +8,13 @@ use std::fmt;
 use outbox::source::{Options, Source, SourceError, Start};
 
 pub use self::reader::RabbitMqReader;
+use crate::server::Server;
 
 /// A source that reads a classic queue or a quorum queue. See [Receive](crate#receive).
 #[derive(Clone)]
 pub struct RabbitMqSource {
     options: Options,
-    address: String,
+    server: Server,
     queue: String,
     prefetch: u16,
 }
@@ -27,10 +28,19 @@ impl RabbitMqSource {
     ) -> Self {
         Self {
             options: options.into(),
-            address: address.into(),
+            server: Server::new(address.into()),
             queue: queue.into(),
             prefetch: 250,
         }
+    }
+
+    /// Sets the TLS configuration for an `amqps://` address, such as a private CA or a client certificate. Default: the system's CAs,
+    /// and no client certificate.
+    #[cfg(feature = "tls-rustls")]
+    #[must_use]
+    pub fn tls(mut self, config: rustls::ClientConfig) -> Self {
+        self.server.tls = Some(config.into());
+        self
     }
 
     /// Sets how many unacknowledged messages the source holds in memory, at least 1. Default: 250.

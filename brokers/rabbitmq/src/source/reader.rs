@@ -8,12 +8,11 @@ use std::{collections::VecDeque, fmt, time::Duration};
 
 use futures_util::{FutureExt as _, StreamExt as _};
 use lapin::{
-    Channel, Connection, ConnectionProperties, Consumer, Queue,
+    Channel, Connection, Consumer, Queue,
     message::Delivery,
     options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions, QueueDeclareOptions},
     protocol::AMQPSoftError,
     types::{AMQPValue, FieldTable, ShortString},
-    uri::AMQPUri,
 };
 use outbox::source::{Reader, Record, SourceError};
 use tokio::time::timeout;
@@ -68,17 +67,9 @@ impl RabbitMqReader {
         if source.prefetch == 0 {
             return Err("`prefetch` must be at least 1".into());
         }
-        // The parser's error can quote the address, including its password.
-        let mut uri: AMQPUri = source
-            .address
-            .parse()
-            .map_err(|_| "the address is not a valid AMQP URL")?;
+        let mut uri = source.server.uri()?;
         uri.query.heartbeat.get_or_insert(HEARTBEAT);
-        let connection = connecting(Connection::connect_uri(
-            uri,
-            ConnectionProperties::default(),
-        ))
-        .await?;
+        let connection = connecting(source.server.connect(uri)).await?;
         let channel = connection.create_channel().await?;
         channel
             .basic_qos(source.prefetch, BasicQosOptions::default())

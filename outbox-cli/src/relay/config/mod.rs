@@ -23,6 +23,7 @@ use super::{
     identity::Identity,
     patterns::Patterns,
     source::Sources,
+    tls::ignored,
     variables::Variables,
 };
 
@@ -36,6 +37,8 @@ pub(crate) struct Config {
     pub(crate) lines: BTreeMap<String, usize>,
     pub(crate) sources: Sources,
     pub(crate) schedules: Schedules,
+    /// Describes each TLS option that has no effect.
+    pub(crate) ignored_tls: Vec<String>,
 }
 
 /// A configuration error and its position in the file.
@@ -92,6 +95,10 @@ impl Config {
     async fn parse(text: &str, variables: &mut Variables) -> Result<Self, Wrong> {
         let mut table = DeTable::parse(text)?;
         variables.put_into(table.get_mut())?;
+        let ignored_tls = ignored::in_file(table.get_ref()).into_iter();
+        let mut ignored_tls = Vec::from_iter(
+            ignored_tls.map(|(at, what)| format!("line {}: {what}", line_at(text, at))),
+        );
         let (mut relay, mut forward, mut receive) = (Settings::default(), None, None);
         let (mut destinations, mut schedules) = (BTreeMap::new(), None);
         for (key, value) in table.into_inner() {
@@ -139,6 +146,9 @@ impl Config {
             Some(table) => Sources::parse(table, &patterns).await?,
             None => Sources::default(),
         };
+        if let Some(url) = &relay.listener {
+            ignored_tls.extend(ignored::in_database_url(url, "`listener`"));
+        }
         Ok(Self {
             identity: Identity::new(relay.name.clone(), destinations.keys()),
             relay,
@@ -147,6 +157,7 @@ impl Config {
             lines,
             sources,
             schedules,
+            ignored_tls,
         })
     }
 }

@@ -1,15 +1,16 @@
 //! `[sns.NAME]` and `[sqs.NAME]`. Credentials come from the standard AWS sources: the environment, a profile, or the role of the
 //! container or machine.
 
-use aws_config::{BehaviorVersion, Region, SdkConfig};
-use aws_smithy_http_client::{
-    Builder,
-    tls::{Provider, rustls_provider::CryptoMode},
+use aws_config::{
+    BehaviorVersion, Region, SdkConfig,
+    profile::{ProfileFileCredentialsProvider, ProfileSet},
+    provider_config::ProviderConfig,
 };
 use outbox_sns::{Sns, Sqs};
 use serde::Deserialize;
 
-use super::{AnySink, template::Template};
+use super::{AnySink, aws_http, template::Template};
+use crate::relay::tls::Tls;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -22,6 +23,8 @@ pub(super) struct Topic {
     endpoint: Option<String>,
     #[serde(default)]
     always_send_topic: bool,
+    profile: Option<String>,
+    tls: Option<Tls>,
 }
 
 #[derive(Deserialize)]
@@ -35,15 +38,20 @@ pub(super) struct Queue {
     endpoint: Option<String>,
     #[serde(default)]
     always_send_topic: bool,
+    profile: Option<String>,
+    tls: Option<Tls>,
 }
 
 impl Topic {
     pub(super) async fn open(self) -> Result<Box<dyn AnySink>, String> {
+        let access = Access {
+            region: self.region,
+            endpoint: self.endpoint,
+            profile: self.profile,
+            tls: self.tls,
+        };
         // arn:aws:sns:REGION:ACCOUNT:NAME
-        let region = self.region.or_else(|| part(&self.arn.0, ':', 3));
-        let region = region.or_else(environment);
-        let region = region.ok_or("`arn` contains no region; set `region`")?;
-        let config = config(region, self.endpoint).await;
+        let config = access.config("arn", part(&self.arn.0, ':', 3)).await?;
         let arn = named(self.arn, self.dots);
         Ok(Box::new(
             Sns::new(aws_sdk_sns::Client::new(&config), arn)
@@ -54,7 +62,13 @@ impl Topic {
 
 impl Queue {
     pub(super) async fn open(self) -> Result<Box<dyn AnySink>, String> {
-        let client = sqs_client(&self.url.0, self.region, self.endpoint).await?;
+        let access = Access {
+            region: self.region,
+            endpoint: self.endpoint,
+            profile: self.profile,
+            tls: self.tls,
+        };
+        let client = access.sqs_client(&self.url.0).await?;
         let url = named(self.url, self.dots);
         Ok(Box::new(
             Sqs::new(client, url).always_send_topic(self.always_send_topic),
@@ -62,22 +76,92 @@ impl Queue {
     }
 }
 
-/// Creates a client for the queue at this URL.
-pub(crate) async fn sqs_client(
-    url: &str,
-    region: Option<String>,
-    endpoint: Option<String>,
-) -> Result<aws_sdk_sqs::Client, String> {
-    // https://sqs.REGION.amazonaws.com/ACCOUNT/NAME
-    let is_aws = url.starts_with("https://sqs.");
-    let found = part(url, '.', 1).filter(|_| is_aws);
-    let region = region.or(found);
-    let region = region.or_else(environment);
-    let region = region.ok_or("`url` contains no region; set `region`")?;
-    // For a queue outside AWS, the endpoint is the origin of the queue's URL.
-    let own = (!url.contains(".amazonaws.com")).then(|| origin(url));
-    let config = config(region, endpoint.or(own)).await;
-    Ok(aws_sdk_sqs::Client::new(&config))
+/// The settings that destinations and sources share.
+pub(crate) struct Access {
+    pub(crate) region: Option<String>,
+    pub(crate) endpoint: Option<String>,
+    pub(crate) profile: Option<String>,
+    pub(crate) tls: Option<Tls>,
+}
+
+impl Access {
+    /// Creates a client for the queue at this URL.
+    pub(crate) async fn sqs_client(mut self, url: &str) -> Result<aws_sdk_sqs::Client, String> {
+        // https://sqs.REGION.amazonaws.com/ACCOUNT/NAME
+        let region = part(url, '.', 1).filter(|_| url.starts_with("https://sqs."));
+        // For a queue outside AWS, the endpoint is the origin of the queue's URL.
+        let own = (!url.contains(".amazonaws.com")).then(|| origin(url));
+        self.endpoint = self.endpoint.or(own);
+        Ok(aws_sdk_sqs::Client::new(&self.config("url", region).await?))
+    }
+
+    /// `found` is the region in the value of `setting`.
+    async fn config(self, setting: &str, found: Option<String>) -> Result<SdkConfig, String> {
+        let profiles = self.profiles().await?;
+        let of_profile = |name| Some(profiles.as_ref()?.get(name)?.to_owned());
+        let region = self
+            .region
+            .or(found)
+            .or_else(|| variable("AWS_REGION"))
+            .or_else(|| variable("AWS_DEFAULT_REGION"))
+            .or_else(|| of_profile("region"));
+        let region = Region::new(
+            region.ok_or_else(|| format!("`{setting}` contains no region; set `region`"))?,
+        );
+
+        // AWS's command line reads the bundle, but the SDK for Rust does not.
+        let (mut tls, mut ca_setting) = (self.tls.unwrap_or_default(), "`tls.ca_file`");
+        if tls.ca_file.is_none() {
+            tls.ca_file = variable("AWS_CA_BUNDLE")
+                .or_else(|| of_profile("ca_bundle"))
+                .map(Into::into);
+            ca_setting = "AWS_CA_BUNDLE or the profile's `ca_bundle`";
+        }
+        let client = aws_http::client(
+            tls.client()
+                .map_err(|error| error.replace("`tls.ca_file`", ca_setting))?,
+        );
+
+        let mut config = aws_config::defaults(BehaviorVersion::latest())
+            .http_client(client.clone())
+            .region(region.clone());
+        if let Some(name) = self.profile {
+            // Like `aws --profile`, the setting takes precedence over keys in the environment.
+            let provider = ProviderConfig::without_region()
+                .with_behavior_version(Some(BehaviorVersion::latest()))
+                .with_http_client(client)
+                .with_region(Some(region));
+            let credentials = ProfileFileCredentialsProvider::builder()
+                .configure(&provider)
+                .profile_name(&name);
+            config = config
+                .profile_name(name)
+                .credentials_provider(credentials.build());
+        }
+        if let Some(endpoint) = self.endpoint {
+            config = config.endpoint_url(endpoint);
+        }
+        Ok(config.load().await)
+    }
+
+    /// Reads AWS's configuration files. They need not be valid, unless `profile` is set.
+    async fn profiles(&self) -> Result<Option<ProfileSet>, String> {
+        let (system, environment, files) = Default::default();
+        let selected = self.profile.clone().map(Into::into);
+        let profiles = aws_config::profile::load(&system, &environment, &files, selected)
+            .await
+            .ok();
+        if let Some(name) = &self.profile
+            && profiles
+                .as_ref()
+                .is_none_or(|all| all.get_profile(name).is_none())
+        {
+            return Err(format!(
+                "cannot find the AWS profile {name:?}; check ~/.aws/config, or the file in AWS_CONFIG_FILE"
+            ));
+        }
+        Ok(profiles)
+    }
 }
 
 /// The scheme, host and port of a URL, such as `https://queues.example:9324`.
@@ -92,9 +176,8 @@ fn part(text: &str, separator: char, n: usize) -> Option<String> {
     part.filter(|part| !part.is_empty()).map(str::to_owned)
 }
 
-/// The region from the standard AWS environment variable.
-fn environment() -> Option<String> {
-    std::env::var("AWS_REGION").ok()
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 fn named(template: Template, dots: Option<String>) -> impl Fn(&str) -> String + Send + Sync {
@@ -102,15 +185,4 @@ fn named(template: Template, dots: Option<String>) -> impl Fn(&str) -> String + 
         Some(dots) => template.of(&topic.replace('.', dots)),
         None => template.of(topic),
     }
-}
-
-async fn config(region: String, endpoint: Option<String>) -> SdkConfig {
-    let tls = Provider::Rustls(CryptoMode::Ring);
-    let mut config = aws_config::defaults(BehaviorVersion::latest())
-        .http_client(Builder::new().tls_provider(tls).build_https())
-        .region(Region::new(region));
-    if let Some(endpoint) = endpoint {
-        config = config.endpoint_url(endpoint);
-    }
-    config.load().await
 }

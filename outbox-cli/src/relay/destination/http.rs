@@ -2,11 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
+use outbox::{HandlerError, Outgoing};
 use outbox_http::{Http, StatusAction};
+use reqwest::{ClientBuilder, Method, Url, redirect::Policy};
 use serde::Deserialize;
 
 use super::AnySink;
-use crate::relay::config::Time;
+use crate::relay::{
+    config::Time,
+    tls::{Tls, root_cause},
+};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -26,6 +32,14 @@ pub(super) struct Settings {
     on_status: BTreeMap<Status, Action>,
     #[serde(default)]
     keep_error_body: bool,
+    tls: Option<Tls>,
+}
+
+/// The sink, with the settings for a dry run's probe.
+struct Webhook {
+    http: Http,
+    url: String,
+    tls: Tls,
 }
 
 /// A key of `on_status`. TOML's keys are strings.
@@ -71,7 +85,10 @@ impl From<Action> for StatusAction {
 
 impl Settings {
     pub(super) fn open(self) -> Result<Box<dyn AnySink>, String> {
-        let mut http = Http::builder().url(self.url);
+        let mut http = Http::builder().url(&self.url);
+        if let Some(tls) = &self.tls {
+            http = http.client(client(tls)?);
+        }
         for secret in self.secrets {
             http = http.secret(secret);
         }
@@ -94,6 +111,52 @@ impl Settings {
             http = http.keep_error_body();
         }
         let http = http.build().map_err(|error| error.to_string())?;
-        Ok(Box::new(http))
+        Ok(Box::new(Webhook {
+            http,
+            url: self.url,
+            tls: self.tls.unwrap_or_default(),
+        }))
+    }
+}
+
+fn client(tls: &Tls) -> Result<ClientBuilder, String> {
+    let client = ClientBuilder::new().user_agent(concat!("outbox/", env!("CARGO_PKG_VERSION")));
+    Ok(client.tls_backend_preconfigured(tls.client()?))
+}
+
+impl Webhook {
+    /// Sends `OPTIONS /`, and accepts any response. A bare handshake would bypass a proxy, and TLS 1.3 rejects a client certificate only
+    /// after the handshake.
+    async fn try_tls(&self) -> Result<(), String> {
+        let Some(url) = Url::parse(&self.url)
+            .ok()
+            .filter(|url| url.scheme() == "https")
+        else {
+            return Ok(());
+        };
+        let client = client(&self.tls)?
+            .redirect(Policy::none())
+            .build()
+            .map_err(root_cause)?;
+        let request = client.request(Method::OPTIONS, url.origin().ascii_serialization());
+        request.send().await.map(drop).map_err(root_cause)
+    }
+}
+
+impl AnySink for Webhook {
+    fn batch(&self) -> usize {
+        self.http.batch()
+    }
+
+    fn check<'s>(&'s self, topic: &'s str) -> BoxFuture<'s, Result<(), HandlerError>> {
+        self.http.check(topic)
+    }
+
+    fn deliver(&self, messages: Vec<Outgoing>) -> BoxFuture<'_, ()> {
+        self.http.deliver(messages)
+    }
+
+    fn probe(&self) -> BoxFuture<'_, Result<(), HandlerError>> {
+        Box::pin(async { self.try_tls().await.map_err(HandlerError::unavailable) })
     }
 }

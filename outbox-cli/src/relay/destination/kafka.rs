@@ -5,6 +5,7 @@ use rdkafka::ClientConfig;
 use serde::Deserialize;
 
 use super::{AnySink, template::Template};
+use crate::relay::tls::Tls;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -15,11 +16,12 @@ pub(super) struct Settings {
     topic: Option<Template>,
     /// The CloudEvents `source` attribute.
     cloud_events: Option<String>,
+    tls: Option<Tls>,
 }
 
 impl Settings {
     pub(super) fn open(self) -> Result<Box<dyn AnySink>, String> {
-        let mut kafka = with_config(self.config, Kafka::new)?;
+        let mut kafka = with_config(self.config, self.tls, Kafka::new)?;
         if let Some(topic) = self.topic {
             kafka = kafka.topic(move |of| topic.of(of));
         }
@@ -33,6 +35,7 @@ impl Settings {
 /// Creates a sink or a source from the table `config`.
 pub(crate) fn with_config<T>(
     table: toml::Table,
+    tls: Option<Tls>,
     new: impl FnOnce(ClientConfig) -> Result<T, InvalidConfig>,
 ) -> Result<T, String> {
     let mut config = ClientConfig::new();
@@ -40,15 +43,60 @@ pub(crate) fn with_config<T>(
     if config.get("bootstrap.servers").is_none() {
         return Err("`config.bootstrap.servers` is missing".to_owned());
     }
+    if let Some(tls) = tls {
+        set_tls(&mut config, &tls)?;
+    }
+    // A statically linked OpenSSL knows only where the system that built it keeps its CAs.
+    let has_ca = ["ssl.ca.location", "ssl.ca.pem"]
+        .iter()
+        .any(|name| config.get(name).is_some())
+        || ["SSL_CERT_FILE", "SSL_CERT_DIR"]
+            .iter()
+            .any(|name| std::env::var_os(name).is_some());
+    if cfg!(all(feature = "kafka-ssl", target_os = "linux")) && !has_ca {
+        config.set("ssl.ca.location", "probe");
+    }
     let wants_tls = ["security.protocol", "sasl.mechanism", "sasl.mechanisms"]
         .into_iter()
         .any(|name| config.get(name).is_some());
     new(config).map_err(|error| match wants_tls {
+_ if !cfg!(feature = "kafka-compression") && error.to_string().contains("compression.") => {
+format!("{error}; for gzip and zstd, reinstall the command with `--features kafka-compression`") }
         true if !cfg!(feature = "kafka-ssl") => {
             format!("{error}; for TLS and SASL, reinstall the command with `--features kafka-ssl`")
         }
         _ => error.to_string(),
     })
+}
+
+fn set_tls(config: &mut ClientConfig, tls: &Tls) -> Result<(), String> {
+    let certificates = tls.read()?;
+    let (chain, key) = certificates.identity.unzip();
+    for (name, pem) in [
+        ("ca", certificates.ca),
+        ("certificate", chain),
+        ("key", key),
+    ] {
+        let Some(pem) = pem else { continue };
+        let names = ["pem", "location"].map(|form| format!("ssl.{name}.{form}"));
+        if let Some(twice) = names.iter().find(|name| config.get(name).is_some()) {
+            return Err(format!(
+                "`tls` and `config.{twice}` set the same thing; remove one"
+            ));
+        }
+        config.set(&names[0], pem);
+    }
+    if config.get("security.protocol").is_none() {
+        let logs_in = config
+            .config_map()
+            .keys()
+            .any(|name| name.starts_with("sasl."));
+        config.set(
+            "security.protocol",
+            if logs_in { "sasl_ssl" } else { "ssl" },
+        );
+    }
+    Ok(())
 }
 
 fn set(config: &mut ClientConfig, before: &str, table: toml::Table) -> Result<(), String> {

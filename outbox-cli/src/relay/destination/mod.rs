@@ -2,6 +2,8 @@
 
 #[cfg(feature = "sns")]
 pub(super) mod aws;
+#[cfg(feature = "sns")]
+mod aws_http;
 #[cfg(feature = "http")]
 mod http;
 #[cfg(feature = "kafka")]
@@ -53,6 +55,11 @@ trait AnySink: Send + Sync {
     fn batch(&self) -> usize;
     fn check<'s>(&'s self, topic: &'s str) -> BoxFuture<'s, Result<(), HandlerError>>;
     fn deliver(&self, messages: Vec<Outgoing>) -> BoxFuture<'_, ()>;
+
+    /// Tries the connection without a topic. Only an `unavailable` error has a meaning.
+    fn probe(&self) -> BoxFuture<'_, Result<(), HandlerError>> {
+        self.check("outbox-probe")
+    }
 }
 
 impl<K: Sink> AnySink for K {
@@ -122,6 +129,15 @@ impl Destination {
     /// One of [`KINDS`].
     pub(crate) fn kind(&self) -> &str {
         self.0.name.split('.').next().unwrap_or_default()
+    }
+
+    /// Tries the connection for a dry run.
+    pub(crate) async fn probe(&self) -> Result<(), HandlerError> {
+        match self.kind() {
+            // A broker may create the topic that it is asked about.
+            "kafka" => Err(HandlerError::unavailable("none of its topics is known yet")),
+            _ => self.0.sink.probe().await,
+        }
     }
 
     /// Skips the startup check for this topic. If its destination is missing, its messages wait and `/health` reports why.

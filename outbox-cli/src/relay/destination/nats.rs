@@ -1,10 +1,16 @@
 //! `[nats.NAME]`.
 
-use async_nats::{Client, ConnectOptions};
+use std::pin::pin;
+
+use async_nats::{Client, ConnectOptions, Event, ServerAddr, connection::State};
+use outbox::{HandlerError, Outgoing, Sink};
 use outbox_nats::Nats;
+use percent_encoding::percent_decode_str;
 use serde::Deserialize;
+use tokio::sync::watch;
 
 use super::{AnySink, template::Template};
+use crate::relay::tls::Tls;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -19,6 +25,7 @@ pub(super) struct Settings {
     credentials_file: Option<String>,
     /// Whether to check at startup that a stream stores each subject.
     check_stream: Option<bool>,
+    tls: Option<Tls>,
 }
 
 impl Settings {
@@ -29,15 +36,17 @@ impl Settings {
             password: self.password,
             token: self.token,
             credentials_file: self.credentials_file,
+            tls: self.tls,
         };
-        let mut nats = Nats::new(connection.client().await?);
+        let link = connection.open().await?;
+        let mut nats = Nats::new(link.client.clone());
         if let Some(subject) = self.subject {
             nats = nats.subject(move |topic| subject.of(topic));
         }
         if let Some(check) = self.check_stream {
             nats = nats.check_stream(check);
         }
-        Ok(Box::new(nats))
+        Ok(Box::new(Explained(nats, link)))
     }
 }
 
@@ -49,15 +58,34 @@ pub(crate) struct Connection {
     pub(crate) password: Option<String>,
     pub(crate) token: Option<String>,
     pub(crate) credentials_file: Option<String>,
+    pub(crate) tls: Option<Tls>,
 }
 
 impl Connection {
     /// Creates a client, which connects in the background.
-    pub(crate) async fn client(self) -> Result<Client, String> {
+    pub(crate) async fn open(mut self) -> Result<Link, String> {
+        // Drop the client's errors: they may quote the URL, which may contain a password.
+        const INVALID: &str =
+            "`url` is invalid; expected an address such as \"nats://nats.example:4222\"";
+        let servers = self.url.split(',').map(|url| url.trim().parse());
+        let servers: Vec<ServerAddr> = servers.collect::<Result<_, _>>().map_err(|_| INVALID)?;
+        self.take_login(&servers)?;
+        let (report, failure) = watch::channel(None);
         let mut options = ConnectOptions::new()
             .name("outbox relay")
             .retry_on_initial_connect()
-            .max_reconnects(None);
+            .max_reconnects(None)
+            .event_callback(move |event| {
+                match event {
+                    Event::ClientError(error) => drop(report.send_replace(Some(error.to_string()))),
+                    Event::Connected => drop(report.send_replace(None)),
+                    _ => {}
+                }
+                async {}
+            });
+        if let Some(tls) = self.tls {
+            options = options.require_tls(true).tls_client_config(tls.client()?);
+        }
         match (self.user, self.password) {
             (Some(user), Some(password)) => options = options.user_and_password(user, password),
             (None, None) => {}
@@ -71,11 +99,80 @@ impl Connection {
             options =
                 read.map_err(|error| format!("cannot use the credentials file {path:?}: {error}"))?;
         }
-        let servers: Vec<_> = self.url.split(',').map(str::trim).collect();
-        let client = options.connect(servers).await;
-        // Drop the client's error: it may quote the URL, which may contain a password.
-        client.map_err(|_| {
-            "`url` is invalid; expected an address such as \"nats://nats.example:4222\"".to_owned()
-        })
+        let client = options.connect(servers).await.map_err(|_| INVALID)?;
+        Ok(Link { client, failure })
+    }
+
+    /// Uses `user:password@` or `token@` from the URL, which the client would ignore, unless the settings have a login.
+    fn take_login(&mut self, servers: &[ServerAddr]) -> Result<(), String> {
+        if self.user.is_some() || self.token.is_some() || self.credentials_file.is_some() {
+            return Ok(());
+        }
+        let mut logins = servers
+            .iter()
+            .filter_map(|server| Some((server.username()?, server.password())));
+        let Some((user, password)) = logins.next() else {
+            return Ok(());
+        };
+        if logins.any(|other| other != (user, password)) {
+            return Err(
+                "the addresses in `url` have different logins; use one login for the cluster"
+                    .to_owned(),
+            );
+        }
+        let decoded = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        self.password = self.password.take().or(password.map(decoded));
+        match self.password {
+            Some(_) => self.user = Some(decoded(user)),
+            None => self.token = Some(decoded(user)),
+        }
+        Ok(())
+    }
+}
+
+/// A client, and why it cannot connect. The client reports that only as an event, while its requests time out.
+#[derive(Clone)]
+pub(crate) struct Link {
+    pub(crate) client: Client,
+    failure: watch::Receiver<Option<String>>,
+}
+
+impl Link {
+    pub(crate) fn failure(&self) -> Option<String> {
+        let why = self.failure.borrow().clone()?;
+        (self.client.connection_state() != State::Connected)
+            .then(|| format!("cannot connect to NATS: {why}"))
+    }
+}
+
+/// A sink that reports the failure of its connection.
+#[derive(Clone)]
+struct Explained(Nats, Link);
+
+impl Sink for Explained {
+    fn batch(&self) -> usize {
+        Sink::batch(&self.0)
+    }
+
+    async fn check(&self, topic: &str) -> Result<(), HandlerError> {
+        let (mut check, mut failures) = (pin!(Sink::check(&self.0, topic)), self.1.failure.clone());
+        loop {
+            if let Some(why) = self.1.failure() {
+                return Err(HandlerError::unavailable(why));
+            }
+            tokio::select! {
+                checked = &mut check => return checked,
+                Ok(()) = failures.changed() => {}
+            }
+        }
+    }
+
+    async fn deliver(&self, messages: Vec<Outgoing>) {
+        match self.1.failure() {
+            Some(why) => messages
+                .into_iter()
+                .for_each(|message| message.unavailable(&why)),
+            None => Sink::deliver(&self.0, messages).await,
+        }
     }
 }

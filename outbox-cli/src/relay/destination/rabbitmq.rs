@@ -4,6 +4,7 @@ use outbox_rabbitmq::RabbitMq;
 use serde::Deserialize;
 
 use super::{AnySink, template::Template};
+use crate::relay::tls::Tls;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -13,12 +14,16 @@ pub(super) struct Settings {
     routing_key: Option<Template>,
     /// The largest payload that the server accepts, in bytes.
     max_size: Option<usize>,
+    tls: Option<Tls>,
 }
 
 impl Settings {
     pub(super) fn open(self) -> Result<Box<dyn AnySink>, String> {
         check_url(&self.url)?;
         let mut rabbitmq = RabbitMq::new(self.url);
+        if let Some(tls) = self.tls {
+            rabbitmq = rabbitmq.tls(tls.client()?);
+        }
         if let Some(exchange) = self.exchange {
             rabbitmq = rabbitmq.exchange(exchange);
         }

@@ -1,9 +1,11 @@
 //! `[redis.NAME]`.
 
 use outbox_redis::Redis;
+use redis::{Client, ClientTlsConfig, ConnectionAddr, TlsCertificates};
 use serde::Deserialize;
 
 use super::{AnySink, template::Template};
+use crate::relay::tls::Tls;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -15,11 +17,12 @@ pub(super) struct Settings {
     /// Whether to send to a server whose eviction policy can delete streams.
     #[serde(default)]
     allow_eviction: bool,
+    tls: Option<Tls>,
 }
 
 impl Settings {
     pub(super) fn open(self) -> Result<Box<dyn AnySink>, String> {
-        let mut redis = Redis::new(client(self.url)?).allow_eviction(self.allow_eviction);
+        let mut redis = Redis::new(client(self.url, self.tls)?).allow_eviction(self.allow_eviction);
         if let Some(stream) = self.stream {
             redis = redis.stream(move |topic| stream.of(topic));
         }
@@ -30,9 +33,23 @@ impl Settings {
     }
 }
 
-pub(crate) fn client(url: String) -> Result<redis::Client, String> {
+pub(crate) fn client(url: String, tls: Option<Tls>) -> Result<Client, String> {
     // Drop the client's error: it may quote the URL, which may contain a password.
-    redis::Client::open(url).map_err(|_| {
+    let client = Client::open(url).map_err(|_| {
         "`url` is invalid; expected an address such as \"redis://redis.example:6379\"".to_owned()
-    })
+    })?;
+    let server = client.get_connection_info();
+    let (Some(tls), ConnectionAddr::TcpTls { .. }) = (tls, server.addr()) else {
+        return Ok(client);
+    };
+    let files = tls.read()?;
+    let certificates = TlsCertificates {
+        root_cert: files.ca.map(String::into_bytes),
+        client_tls: files.identity.map(|(chain, key)| ClientTlsConfig {
+            client_cert: chain.into_bytes(),
+            client_key: key.into_bytes(),
+        }),
+    };
+    Client::build_with_tls(server.clone(), certificates)
+        .map_err(|error| format!("cannot use `tls`: {error}"))
 }

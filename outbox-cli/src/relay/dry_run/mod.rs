@@ -2,7 +2,12 @@
 
 mod report;
 
-use std::{collections::BTreeSet, io::ErrorKind, net::SocketAddr, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::ErrorKind,
+    net::SocketAddr,
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use outbox::{HandlerError, Sink as _};
@@ -11,7 +16,9 @@ use tokio::net::{TcpListener, lookup_host};
 use super::{
     assemble::{self, Topics},
     config::{Config, Time},
+    destination::Destination,
     plan::{Plan, Scan, abandoned, plan},
+    tls,
     variables::Variables,
 };
 use crate::{
@@ -29,6 +36,9 @@ pub(super) async fn run(
     secrets: &Variables,
 ) -> Result<(), Failure> {
     let warn = |text: &str| tell(&format!("warning: {}", safe(&secrets.hidden_in(text))));
+    if !config.ignored_tls.is_empty() {
+        return Err(Failure::Usage(config.ignored_tls.join("; ")));
+    }
     let scan = Scan::of(database, &config.patterns).await?;
     let plan = plan(config, &scan);
     let mut warnings = check_addresses(config).await?;
@@ -98,42 +108,75 @@ fn overlap(one: &SocketAddr, other: &SocketAddr) -> bool {
     one.port() != 0 && one.port() == other.port() && (is_any || one.ip() == other.ip())
 }
 
-/// Asks the destinations about all planned topics. Problems that do not prevent a start are returned as warnings.
+/// Asks the destinations about all planned topics. Problems that can pass by themselves are returned as warnings.
 async fn check_destinations(config: &Config, plan: &Plan<'_>) -> Result<BTreeSet<String>, Failure> {
     let limit = config
         .relay
         .sink_check_timeout
         .map_or(CHECK_TIMEOUT, |Time(limit)| limit);
-    let checks = plan.forwards.iter().flat_map(|(topic, forward)| {
-        forward.line.outputs.iter().map(move |output| async move {
-            let checked = tokio::time::timeout(limit, output.to.check(topic)).await;
-            let silent = |_| {
-                Err(HandlerError::unavailable(format!(
-                    "no answer within {limit:?}"
-                )))
-            };
-            (
-                topic,
-                forward.is_named,
-                &output.to,
-                checked.unwrap_or_else(silent),
-            )
-        })
-    });
-    let mut warnings = BTreeSet::new();
-    for (topic, is_named, to, checked) in join_all(checks).await {
-        // The library's checks follow, and need not wait for the same answer again.
-        to.trust(topic);
-        let Err(error) = checked else { continue };
-        if error.is_unavailable() {
-            warnings.insert(format!("{to} could not be checked: {error}"));
-            continue;
+    let (mut checks, mut planned) = (Vec::new(), BTreeSet::new());
+    for (topic, forward) in &plan.forwards {
+        for to in forward.line.outputs.iter().map(|output| &output.to) {
+            planned.insert(to.name());
+            checks.push(check_topic(to, topic, forward.is_named, limit));
         }
-        let text = format!("messages of topic `{topic}` can't be forwarded to {to}: {error}");
-        if is_named {
-            return Err(Failure::Usage(text));
-        }
-        warnings.insert(text);
     }
-    Ok(warnings)
+    // A webhook's check makes no connection.
+    let outputs = config.patterns.targets().flat_map(|target| &target.outputs);
+    let mut unchecked = BTreeMap::from_iter(outputs.map(|output| (output.to.name(), &output.to)));
+    unchecked.retain(|name, to| to.kind() == "http" || !planned.contains(name));
+    let probes = unchecked
+        .into_values()
+        .map(async |to| match within(limit, to.probe()).await {
+            Err(error) if error.is_unavailable() => unreachable(to, &error),
+            _ => Ok(None),
+        });
+    let (checked, probed) = tokio::join!(join_all(checks), join_all(probes));
+    checked
+        .into_iter()
+        .chain(probed)
+        .filter_map(Result::transpose)
+        .collect()
+}
+
+async fn check_topic(
+    to: &Destination,
+    topic: &str,
+    is_named: bool,
+    limit: Duration,
+) -> Result<Option<String>, Failure> {
+    let Err(error) = within(limit, to.check(topic)).await else {
+        return Ok(None);
+    };
+    // The library's checks follow, and need not wait for the same answer again.
+    to.trust(topic);
+    if error.is_unavailable() {
+        return unreachable(to, &error);
+    }
+    let text = format!("messages of topic `{topic}` can't be forwarded to {to}: {error}");
+    if is_named {
+        Err(Failure::Usage(text))
+    } else {
+        Ok(Some(text))
+    }
+}
+
+/// A relay starts despite a refused certificate, so that its other destinations work, but would never deliver to this one.
+fn unreachable(to: &Destination, error: &HandlerError) -> Result<Option<String>, Failure> {
+    match tls::explained(&error.to_string()) {
+        Some(text) => Err(Failure::Usage(format!("{to}: {text}"))),
+        None => Ok(Some(format!("{to} could not be checked: {error}"))),
+    }
+}
+
+async fn within(
+    limit: Duration,
+    check: impl Future<Output = Result<(), HandlerError>>,
+) -> Result<(), HandlerError> {
+    let checked = tokio::time::timeout(limit, check).await;
+    checked.unwrap_or_else(|_| {
+        Err(HandlerError::unavailable(format!(
+            "no answer within {limit:?}"
+        )))
+    })
 }

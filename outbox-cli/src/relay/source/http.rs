@@ -7,9 +7,16 @@ use outbox::source::Options;
 use outbox_http::WebhookSource;
 use serde::Deserialize;
 use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
 
 use super::AnySource;
-use crate::{failure::Failure, relay::config::Time};
+use crate::{
+    failure::Failure,
+    relay::{
+        config::Time,
+        tls::{Tls, server::TlsListener},
+    },
+};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -26,11 +33,19 @@ pub(super) struct Settings {
     drop_headers: Vec<String>,
     #[serde(default)]
     keep_headers: Vec<String>,
+    tls: Option<Tls>,
 }
 
 /// The webhook sources, by address and path. They do not share the server of `/health` and `/metrics`, which senders must not reach.
 #[derive(Default)]
-pub(crate) struct Webhooks(BTreeMap<SocketAddr, BTreeMap<String, WebhookSource>>);
+pub(crate) struct Webhooks(BTreeMap<SocketAddr, Server>);
+
+#[derive(Default)]
+struct Server {
+    paths: BTreeMap<String, WebhookSource>,
+    tls: Option<Tls>,
+    acceptor: Option<TlsAcceptor>,
+}
 
 impl Settings {
     pub(super) fn open(
@@ -73,8 +88,13 @@ impl Settings {
             source = source.drop_header(name);
         }
         let source = source.build().map_err(|error| error.to_string())?;
-        let paths = webhooks.0.entry(address).or_default();
-        if paths.insert(path, source.clone()).is_some() {
+        let server = webhooks.0.entry(address).or_default();
+        if !server.paths.is_empty() && server.tls != self.tls {
+            return Err("another source has the same `listen` but different `tls` settings; use the same, or another port".to_owned());
+        }
+        server.acceptor = self.tls.as_ref().map(Tls::acceptor).transpose()?;
+        server.tls = self.tls;
+        if server.paths.insert(path, source.clone()).is_some() {
             return Err(
                 "another source has the same `listen` and `path`; change one of them".to_owned(),
             );
@@ -90,7 +110,7 @@ impl Webhooks {
 
     /// Starts a server on each address. The servers keep running when a relay is replaced.
     pub(crate) async fn listen(&self) -> Result<(), Failure> {
-        for (address, paths) in &self.0 {
+        for (address, server) in &self.0 {
             let listener = TcpListener::bind(address).await.map_err(|error| {
                 Failure::Failed(format!(
                     "cannot receive webhooks at {address}: {error}; set `http.listen` to another address"
@@ -98,12 +118,18 @@ impl Webhooks {
             })?;
             let address = listener.local_addr()?;
             let mut routes = Router::new();
-            for (path, source) in paths {
-                tracing::info!("receiving webhooks: http://{address}{path}");
+            let acceptor = server.acceptor.clone();
+            let scheme = if acceptor.is_some() { "https" } else { "http" };
+            for (path, source) in &server.paths {
+                tracing::info!("receiving webhooks: {scheme}://{address}{path}");
                 routes = routes.route(path, source.route());
             }
             tokio::spawn(async {
-                if let Err(error) = axum::serve(listener, routes).await {
+                let served = match acceptor {
+                    Some(tls) => axum::serve(TlsListener::new(listener, tls), routes).await,
+                    None => axum::serve(listener, routes).await,
+                };
+                if let Err(error) = served {
                     tracing::error!("the webhook server failed: {error}");
                 }
             });

@@ -5,7 +5,10 @@ use outbox_kafka::KafkaSource;
 use serde::Deserialize;
 
 use super::AnySource;
-use crate::relay::destination::{kafka::with_config, template::Template};
+use crate::relay::{
+    destination::{kafka::with_config, template::Template},
+    tls::Tls,
+};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -16,11 +19,14 @@ pub(super) struct Settings {
     topic: Option<Template>,
     /// The Kafka topics to read, instead of `topic`.
     subscribe: Option<Vec<String>>,
+    tls: Option<Tls>,
 }
 
 impl Settings {
     pub(super) fn open(self, options: Options) -> Result<Box<dyn AnySource>, String> {
-        let source = with_config(self.config, |config| KafkaSource::new(options, config))?;
+        let source = with_config(self.config, self.tls, |config| {
+            KafkaSource::new(options, config)
+        })?;
         let source = match (self.topic, self.subscribe) {
             (None, None) => source,
             (Some(topic), None) => source.topic(move |of| topic.of(of)),

@@ -1,11 +1,14 @@
 //! `[receive.NAME.nats]`.
 
-use outbox::source::Options;
+use outbox::source::{Options, Source, SourceError, Start};
 use outbox_nats::NatsSource;
 use serde::Deserialize;
 
 use super::AnySource;
-use crate::relay::destination::nats::Connection;
+use crate::relay::{
+    destination::nats::{Connection, Link},
+    tls::Tls,
+};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -20,6 +23,7 @@ pub(super) struct Settings {
     password: Option<String>,
     token: Option<String>,
     credentials_file: Option<String>,
+    tls: Option<Tls>,
 }
 
 impl Settings {
@@ -30,12 +34,40 @@ impl Settings {
             password: self.password,
             token: self.token,
             credentials_file: self.credentials_file,
+            tls: self.tls,
         };
-        let client = connection.client().await?;
-        let mut source = NatsSource::new(options, client, self.stream, self.consumer);
+        let link = connection.open().await?;
+        let mut source = NatsSource::new(options, link.client.clone(), self.stream, self.consumer);
         if let Some(subject) = self.filter {
             source = source.filter(subject);
         }
-        Ok(Box::new(source))
+        Ok(Box::new(Explained(source, link)))
+    }
+}
+
+/// A source that reports the failure of its connection.
+#[derive(Clone)]
+struct Explained(NatsSource, Link);
+
+impl Source for Explained {
+    type Reader = <NatsSource as Source>::Reader;
+
+    const BROKER: &'static str = NatsSource::BROKER;
+
+    fn options(&self) -> Options {
+        self.0.options()
+    }
+
+    fn is_exclusive(&self) -> bool {
+        self.0.is_exclusive()
+    }
+
+    fn order_warning(&self) -> Option<String> {
+        self.0.order_warning()
+    }
+
+    async fn open(&self, start: Start) -> Result<Self::Reader, SourceError> {
+        let opened = self.0.open(start).await;
+        opened.map_err(|error| self.1.failure().map_or(error, Into::into))
     }
 }

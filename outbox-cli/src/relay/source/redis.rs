@@ -5,7 +5,7 @@ use outbox_redis::RedisSource;
 use serde::Deserialize;
 
 use super::AnySource;
-use crate::relay::destination::redis::client;
+use crate::relay::{destination::redis::client, tls::Tls};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -20,11 +20,12 @@ pub(super) struct Settings {
     /// Whether to read from a server whose eviction policy can delete streams.
     #[serde(default)]
     allow_eviction: bool,
+    tls: Option<Tls>,
 }
 
 impl Settings {
     pub(super) fn open(self, options: Options) -> Result<Box<dyn AnySource>, String> {
-        let mut source = RedisSource::new(options, client(self.url)?, self.group)
+        let mut source = RedisSource::new(options, client(self.url, self.tls)?, self.group)
             .allow_eviction(self.allow_eviction);
         if let Some(streams) = self.streams {
             if streams.is_empty() {

@@ -5,7 +5,7 @@ use outbox_sns::SqsSource;
 use serde::Deserialize;
 
 use super::AnySource;
-use crate::relay::{config::Time, destination::aws::sqs_client};
+use crate::relay::{config::Time, destination::aws::Access, tls::Tls};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -15,11 +15,19 @@ pub(super) struct Settings {
     /// A custom endpoint to use instead of AWS.
     endpoint: Option<String>,
     visibility_timeout: Option<Time>,
+    profile: Option<String>,
+    tls: Option<Tls>,
 }
 
 impl Settings {
     pub(super) async fn open(self, options: Options) -> Result<Box<dyn AnySource>, String> {
-        let client = sqs_client(&self.url, self.region, self.endpoint).await?;
+        let access = Access {
+            region: self.region,
+            endpoint: self.endpoint,
+            profile: self.profile,
+            tls: self.tls,
+        };
+        let client = access.sqs_client(&self.url).await?;
         let mut source = SqsSource::new(options, client, self.url);
         if let Some(Time(timeout)) = self.visibility_timeout {
             // The source checks this only when it connects, which a dry run never does.
