@@ -3,6 +3,7 @@
 mod contracts;
 mod dead;
 mod id;
+mod install;
 mod look;
 mod time;
 
@@ -14,6 +15,7 @@ use uuid::Uuid;
 pub(crate) use self::{
     contracts::{Catalogue, Check},
     dead::{Add, Dead, Discard, Filter, List, Reasons, Redrive, Show},
+    install::{Completions, ManPages},
     look::{Erase, Find, Journal, Story},
 };
 
@@ -112,6 +114,9 @@ pub(crate) enum Command {
     Web(Web),
     PlainSql(PlainSql),
     Relay(Relay),
+    Completions(Completions),
+    #[command(hide = true)]
+    ManPages(ManPages),
 }
 
 /// Create or update the outbox's tables

@@ -28,6 +28,7 @@ macro_rules! page {
 page!(getting_started, "start/getting-started.md", needs ["sqlite", "garde"], api
     "[`message`](macro@crate::message), [`handler`](macro@crate::handler), [`router!`](crate::router!), \
      [`Relay`](crate::Relay)");
+page!(install, "start/install.md", needs [], api "the [crate root](crate)");
 page!(axum, "start/axum.md", needs [], api
     "[`Relay::spawn`](crate::Relay::spawn), [`Relay::health`](crate::Relay::health), \
      [`Error::invalid`](crate::Error::invalid)");

@@ -5,6 +5,7 @@ mod amend;
 mod contracts;
 mod dead;
 mod erase;
+mod install;
 mod journal;
 mod migrate;
 mod order;
@@ -28,6 +29,8 @@ use crate::{
 /// Runs the subcommand that the arguments name.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     match &args.command {
+        Command::Completions(args) => return install::completions(args),
+        Command::ManPages(args) => return install::man_pages(args),
         Command::Check(args) if !args.live => return contracts::check(None, args).await,
         Command::Catalogue(args) => return contracts::catalogue(args),
         _ => {}
@@ -66,7 +69,9 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         Command::Journal(args) => journal::journal(&database, &args).await,
         Command::Erase(args) => erase::erase(&database, &args).await,
         Command::Check(args) => contracts::check(Some(&database), &args).await,
-        Command::Catalogue(_) => unreachable!("it has run without a database"),
+        Command::Catalogue(_) | Command::Completions(_) | Command::ManPages(_) => {
+            unreachable!("it has run without a database")
+        }
         Command::Web(args) => web::web(&database, &args).await,
         Command::PlainSql(_) => plain_sql::plain_sql(&database),
         #[cfg(feature = "relay")]

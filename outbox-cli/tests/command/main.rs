@@ -9,11 +9,14 @@ mod by_id;
 mod connecting;
 mod contracts;
 mod dead;
+mod install;
 mod journal;
 mod lost;
 mod mysql_login;
 mod order;
 mod others;
+#[cfg(feature = "brokers")]
+mod packaged;
 mod pause;
 mod prometheus;
 mod reasons;
