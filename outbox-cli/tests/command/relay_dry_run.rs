@@ -130,6 +130,7 @@ warning: no entry in [forward] uses [http.a\u{a0}“b”]
 ";
     for text in [
         clean.clone(),
+        format!("{clean}```\n"),
         format!("\u{feff}{}\u{1a}", clean.replace('\n', "\r\n")),
         clean.replace('\n', "\r"),
         clean

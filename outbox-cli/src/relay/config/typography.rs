@@ -16,6 +16,8 @@ pub(super) fn repaired(text: &str) -> Cow<'_, str> {
         let mut length = first.len_utf8();
         match first {
             '#' => length = line().len(),
+            // The fence of a Markdown code block.
+            '`' if rest.starts_with("```") => length = line().len(),
             '"' | '\'' => {
                 length = string_length(rest);
                 repaired.push_str(&rest[..length]);
