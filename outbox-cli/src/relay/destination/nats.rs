@@ -1,8 +1,8 @@
 //! `[nats.NAME]`.
 
-use std::pin::pin;
+use std::{pin::pin, time::Duration};
 
-use async_nats::{Client, ConnectOptions, Event, ServerAddr, connection::State};
+use async_nats::{Client, ConnectErrorKind, ConnectOptions, Event, ServerAddr, connection::State};
 use outbox::{HandlerError, Outgoing, Sink};
 use outbox_nats::Nats;
 use percent_encoding::percent_decode_str;
@@ -10,7 +10,10 @@ use serde::Deserialize;
 use tokio::sync::watch;
 
 use super::{AnySink, template::Template};
-use crate::relay::tls::Tls;
+use crate::relay::tls::{self, Tls};
+
+/// The minimum time between two connections that only look for the cause of a failure.
+const DIAGNOSIS_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -70,19 +73,7 @@ impl Connection {
         let servers = self.url.split(',').map(|url| url.trim().parse());
         let servers: Vec<ServerAddr> = servers.collect::<Result<_, _>>().map_err(|_| INVALID)?;
         self.take_login(&servers)?;
-        let (report, failure) = watch::channel(None);
-        let mut options = ConnectOptions::new()
-            .name("outbox relay")
-            .retry_on_initial_connect()
-            .max_reconnects(None)
-            .event_callback(move |event| {
-                match event {
-                    Event::ClientError(error) => drop(report.send_replace(Some(error.to_string()))),
-                    Event::Connected => drop(report.send_replace(None)),
-                    _ => {}
-                }
-                async {}
-            });
+        let mut options = ConnectOptions::new().name("outbox relay");
         if let Some(tls) = self.tls {
             options = options.require_tls(true).tls_client_config(tls.client()?);
         }
@@ -99,6 +90,24 @@ impl Connection {
             options =
                 read.map_err(|error| format!("cannot use the credentials file {path:?}: {error}"))?;
         }
+        let ((failed, failures), (report, failure)) = (watch::channel(()), watch::channel(None));
+        tokio::spawn(diagnose(
+            options.clone(),
+            servers.clone(),
+            failures,
+            report.clone(),
+        ));
+        let options = options
+            .retry_on_initial_connect()
+            .max_reconnects(None)
+            .event_callback(move |event| {
+                match event {
+                    Event::ClientError(_) => failed.send_replace(()),
+                    Event::Connected => drop(report.send_replace(None)),
+                    _ => {}
+                }
+                async {}
+            });
         let client = options.connect(servers).await.map_err(|_| INVALID)?;
         Ok(Link { client, failure })
     }
@@ -130,7 +139,25 @@ impl Connection {
     }
 }
 
-/// A client, and why it cannot connect. The client reports that only as an event, while its requests time out.
+/// Repeats a failed connection to get its error. A client that reconnects by itself reports a rejected certificate as just "IO error".
+async fn diagnose(
+    options: ConnectOptions,
+    servers: Vec<ServerAddr>,
+    mut failures: watch::Receiver<()>,
+    report: watch::Sender<Option<String>>,
+) {
+    while failures.changed().await.is_ok() {
+        let error = options.clone().connect(servers.clone()).await.err();
+        // The texts of other errors can quote whatever the server sent.
+        report.send_replace(error.map(|error| match error.kind() {
+            ConnectErrorKind::Tls => error.to_string(),
+            kind => tls::explained(&error.to_string()).unwrap_or_else(|| kind.to_string()),
+        }));
+        tokio::time::sleep(DIAGNOSIS_PAUSE).await;
+    }
+}
+
+/// A client, and why it cannot connect. Its requests would only time out.
 #[derive(Clone)]
 pub(crate) struct Link {
     pub(crate) client: Client,
