@@ -61,6 +61,11 @@ impl Context {
         }
     }
 
+    fn refused(&self, reason: &str) {
+        let mut refusal = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
+        *refusal = Some((Instant::now(), reason.to_owned()));
+    }
+
     /// Describes a recent failure of TLS or of the login.
     pub(crate) fn refusal(&self) -> Option<String> {
         let refusal = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
@@ -73,6 +78,11 @@ impl ClientContext for Context {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
+        // Logs are polled before errors, so a consumer's short poll may never get as far as the error.
+        let signs = ["SSL handshake failed", "SSL alert", "SASL"];
+        if facility == "FAIL" && signs.iter().any(|sign| message.contains(sign)) {
+            self.refused(message);
+        }
         self.application.on_log(level, facility, message);
     }
 
@@ -85,8 +95,7 @@ impl ClientContext for Context {
         if let Some(code) = error.rdkafka_error_code()
             && (matches!(code, Code::Authentication | Code::SSL) || reason.contains("SSL alert"))
         {
-            let mut refusal = self.refusal.lock().unwrap_or_else(PoisonError::into_inner);
-            *refusal = Some((Instant::now(), format!("{code}: {reason}")));
+            self.refused(reason);
         }
         self.application.on_error(error, reason);
     }

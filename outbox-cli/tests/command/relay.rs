@@ -40,6 +40,8 @@ on_every_database! {
 /// A relay process with a test configuration.
 pub(crate) struct Running {
     process: Child,
+    /// Read all the time, because a full pipe would block the relay.
+    log: tokio::task::JoinHandle<String>,
     port: u16,
     _config: tempfile::NamedTempFile,
 }
@@ -63,8 +65,16 @@ impl Running {
         let config = config(&format!("[relay]\nlisten = \"127.0.0.1:{port}\"\n{text}"));
         let path = config.path().to_str().expect("a path");
         let process = command(&["relay", "--config", path]).spawn();
+        let mut process = process.expect("starts");
+        let mut stderr = process.stderr.take().expect("a pipe");
+        let log = tokio::spawn(async move {
+            let mut log = String::new();
+            stderr.read_to_string(&mut log).await.expect("a text");
+            log
+        });
         Self {
-            process: process.expect("starts"),
+            process,
+            log,
             port,
             _config: config,
         }
@@ -93,9 +103,7 @@ impl Running {
     /// Waits for the relay to exit with this code, and returns its log.
     pub(crate) async fn ended(&mut self, code: i32) -> String {
         let status = within(LONG, self.process.wait()).await.expect("ends");
-        let mut log = String::new();
-        let mut stderr = self.process.stderr.take().expect("a pipe");
-        stderr.read_to_string(&mut log).await.expect("a text");
+        let log = (&mut self.log).await.expect("a log");
         assert_eq!(status.code(), Some(code), "{log}");
         log
     }
