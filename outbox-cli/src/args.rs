@@ -2,6 +2,7 @@
 
 mod contracts;
 mod dead;
+pub(crate) mod generate;
 mod id;
 mod install;
 mod look;
@@ -111,6 +112,7 @@ pub(crate) enum Command {
     Erase(Erase),
     Check(Check),
     Catalogue(Catalogue),
+    Generate(generate::Generate),
     Web(Web),
     PlainSql(PlainSql),
     Relay(Relay),

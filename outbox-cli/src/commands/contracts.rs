@@ -154,7 +154,7 @@ fn read(path: &Path) -> Result<Service, Failure> {
 }
 
 /// Returns a file itself, or the JSON files in a folder and its subfolders, except hidden ones. A missing path has no files.
-fn files_in(place: &Path) -> Result<Vec<PathBuf>, Failure> {
+pub(super) fn files_in(place: &Path) -> Result<Vec<PathBuf>, Failure> {
     let unreadable = |error: io::Error| Failure::Usage(format!("{}: {error}", place.display()));
     if !place.is_dir() {
         return Ok(Vec::from_iter(

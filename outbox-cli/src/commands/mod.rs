@@ -5,6 +5,7 @@ mod amend;
 mod contracts;
 mod dead;
 mod erase;
+mod generate;
 mod install;
 mod journal;
 mod migrate;
@@ -14,6 +15,7 @@ mod plain_sql;
 mod purge;
 #[cfg(not(feature = "relay"))]
 mod relay;
+pub(crate) mod schema_files;
 mod stats;
 mod story;
 mod subscribers;
@@ -33,6 +35,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         Command::ManPages(args) => return install::man_pages(args),
         Command::Check(args) if !args.live => return contracts::check(None, args).await,
         Command::Catalogue(args) => return contracts::catalogue(args),
+        Command::Generate(own) => return generate::generate(own, args.database.table.as_deref()),
         _ => {}
     }
     let migrates =
@@ -69,7 +72,10 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         Command::Journal(args) => journal::journal(&database, &args).await,
         Command::Erase(args) => erase::erase(&database, &args).await,
         Command::Check(args) => contracts::check(Some(&database), &args).await,
-        Command::Catalogue(_) | Command::Completions(_) | Command::ManPages(_) => {
+        Command::Catalogue(_)
+        | Command::Completions(_)
+        | Command::Generate(_)
+        | Command::ManPages(_) => {
             unreachable!("it has run without a database")
         }
         Command::Web(args) => web::web(&database, &args).await,

@@ -99,6 +99,7 @@ async fn help_has_examples_and_no_password() {
         &["purge", "--help"],
         &["pause", "--help"],
         &["resume", "--help"],
+        &["generate", "--help"],
     ];
     let mut all = String::new();
     for args in cases {

@@ -1,0 +1,1 @@
+"""The modules that `outbox generate python` joins into one file."""

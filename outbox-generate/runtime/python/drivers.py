@@ -1,0 +1,224 @@
+"""Database drivers, and the check that a transaction is open. No driver is imported: each is recognized by its attributes."""
+
+from __future__ import annotations
+
+import inspect
+import re
+import typing
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, Literal, Protocol, TypeAlias, TypeVar
+
+from .settings import _SQL
+from .validate import OutboxError, _write_json
+
+_T = TypeVar("_T")
+# An operation yields statements with their parameters and is sent their answers, so that it serves blocking and async drivers alike.
+_Steps: TypeAlias = Generator[tuple[str, tuple[str, ...]], list[str], _T]
+_PLACEHOLDER = re.compile(r"\?|\$1")
+
+
+class NotInTransaction(OutboxError):
+    """The statement would have committed by itself, so nothing was written."""
+
+    def __str__(self) -> str:
+        return "no transaction is open; begin one, and pass its connection or session instead of a pool or an engine"
+
+
+@dataclass(frozen=True)
+class OutboxDriver:
+    """Adapts the open transaction of any blocking driver. `run` executes a statement, and returns its rows, if it has any."""
+
+    dialect: Literal["postgres", "mysql", "sqlite"]
+    run: Callable[[str, tuple[str, ...]], Iterable[object]]
+    #: The driver's marker for a parameter. The default is `?` on SQLite, and `%s` elsewhere.
+    placeholder: str | None = None
+
+
+@dataclass(frozen=True)
+class AsyncOutboxDriver:
+    """Like `OutboxDriver`, for an async driver."""
+
+    dialect: Literal["postgres", "mysql", "sqlite"]
+    run: Callable[[str, tuple[str, ...]], Awaitable[Iterable[object]]]
+    placeholder: str | None = None
+
+
+class _Commits(Protocol):
+    def commit(self) -> None: ...
+
+
+class _CommitsAsync(Protocol):
+    def commit(self) -> Awaitable[None]: ...
+
+
+class _Asyncpg(Protocol):
+    def is_in_transaction(self) -> bool: ...
+
+
+#: A connection of psycopg, psycopg2, SQLAlchemy or Django, a session of SQLAlchemy, or an adapter.
+OutboxTransaction: TypeAlias = _Commits | OutboxDriver
+#: An async connection of psycopg, asyncpg or SQLAlchemy, an async session of SQLAlchemy, or an adapter.
+AsyncOutboxTransaction: TypeAlias = _CommitsAsync | _Asyncpg | AsyncOutboxDriver
+
+
+@dataclass
+class _Link:
+    """A driver, as the operations use it."""
+
+    dialect: str
+    run: Callable[[str, tuple[str, ...]], Any]
+    placeholder: str | None = None
+    # Whether the driver guarantees a transaction, so that the database need not be asked.
+    is_open: bool = False
+
+    def ask(self, name: str, parameter: object) -> _Steps[list[str]]:
+        """Runs a named statement. Its parameter is bound as text, so that no driver encodes the JSON a second time."""
+        if f"{self.dialect}.{name}" not in _SQL:
+            raise OutboxError(f"this file has no statements for {self.dialect}; generate it with --dialect {self.dialect}")
+        sql, count = _PLACEHOLDER.subn(self.placeholder or ("?" if self.dialect == "sqlite" else "%s"), _SQL[f"{self.dialect}.{name}"])
+        return (yield sql, (_write_json(parameter),) * count)
+
+    def enlist(self, earlier: str | None = None) -> _Steps[str | None]:
+        """Raises unless a transaction is open. On Postgres it returns the transaction's id, which a later statement compares."""
+        if self.is_open:
+            return None
+        if self.dialect == "postgres":
+            found = yield "SELECT pg_current_xact_id()::text AS answer", ()
+            if not found:
+                raise OutboxError("the adapter's `run` returned no rows for a SELECT; return the driver's rows")
+            if earlier not in (None, found[0]):
+                raise NotInTransaction
+            return found[0]
+        if self.dialect == "mysql":
+            # Outside a transaction, a savepoint ends with its statement.
+            yield "SAVEPOINT outbox_in_transaction", ()
+            if (yield from _fails("RELEASE SAVEPOINT outbox_in_transaction", "does not exist")):
+                raise NotInTransaction
+        elif not (yield from _fails("BEGIN", "within a transaction")):
+            yield "ROLLBACK", ()
+            raise NotInTransaction
+        return None
+
+
+def _fails(sql: str, expected: str) -> _Steps[bool]:
+    try:
+        yield sql, ()
+    except Exception as error:
+        if expected not in str(error):
+            raise
+        return True
+    return False
+
+
+def _dialect(name: str) -> str:
+    return {"postgresql": "postgres", "mariadb": "mysql"}.get(name, name)
+
+
+def _unsupported(tx: object) -> OutboxError:
+    if any(hasattr(tx, name) for name in ("getconn", "acquire", "raw_connection")):
+        return NotInTransaction()
+    return OutboxError(
+        f"can't use a {type(tx).__name__} here; pass a connection or session, call the methods that end in `_async` exactly if it is "
+        "async, and wrap other drivers in OutboxDriver or AsyncOutboxDriver"
+    )
+
+
+def _sqlalchemy(connection: Any) -> _Link:
+    def run(sql: str, parameters: tuple[str, ...]) -> Any:
+        result = connection.exec_driver_sql(sql, parameters)
+        return result.all() if result.returns_rows else ()
+
+    dialect, raw = _dialect(connection.dialect.name), connection.connection.dbapi_connection
+    autocommit = getattr(raw, "autocommit", None)
+    # By default, sqlite3 begins a transaction only at the first INSERT.
+    is_open = autocommit is False or (dialect == "sqlite" and autocommit is not True and raw.isolation_level is not None)
+    return _Link(dialect, run, {"numeric_dollar": "$1", "qmark": "?"}.get(connection.dialect.paramstyle), is_open)
+
+
+def _link(tx: Any) -> _Link:
+    def by_cursor(sql: str, parameters: tuple[str, ...]) -> Any:
+        with tx.cursor() as cursor:
+            cursor.execute(sql, parameters)
+            return cursor.fetchall() if cursor.description else ()
+
+    def by_psycopg(sql: str, parameters: tuple[str, ...]) -> Any:
+        # A plan that was prepared while the table was empty would scan the whole table.
+        with tx.cursor(row_factory=lambda _: tuple) as cursor:
+            return cursor.execute(sql, parameters, prepare=False).fetchall()
+
+    if isinstance(tx, OutboxDriver):
+        return _Link(tx.dialect, tx.run, tx.placeholder)
+    if inspect.iscoroutinefunction(getattr(tx, "commit", None)):
+        raise _unsupported(tx)
+    if hasattr(tx, "in_atomic_block"):
+        if not tx.in_atomic_block and tx.get_autocommit():
+            raise NotInTransaction
+        return _Link(_dialect(tx.vendor), by_cursor, "%s", is_open=tx.vendor != "mysql" and tx.in_atomic_block)
+    if hasattr(tx, "get_bind"):
+        # The ORM's pending changes take their row locks first, on which the order of a key's messages depends.
+        if tx.autoflush and not getattr(tx, "_flushing", False):
+            tx.flush()
+        return _sqlalchemy(tx.connection())
+    if hasattr(tx, "exec_driver_sql"):
+        return _sqlalchemy(tx)
+    if hasattr(tx, "pgconn") or hasattr(tx, "pgconn_ptr"):
+        return _Link("postgres", by_psycopg if hasattr(tx, "pgconn") else by_cursor, is_open=not tx.autocommit)
+    raise _unsupported(tx)
+
+
+def _link_async(tx: Any) -> _Link:
+    async def by_asyncpg(sql: str, parameters: tuple[str, ...]) -> Any:
+        # The unnamed statement is not cached, for the same reason as in `_link`.
+        return await (await tx.prepare(sql, name="")).fetch(*parameters)
+
+    async def by_psycopg(sql: str, parameters: tuple[str, ...]) -> Any:
+        async with tx.cursor(row_factory=lambda _: tuple) as cursor:
+            return await (await cursor.execute(sql, parameters, prepare=False)).fetchall()
+
+    if isinstance(tx, AsyncOutboxDriver):
+        return _Link(tx.dialect, tx.run, tx.placeholder)
+    if hasattr(tx, "is_in_transaction"):
+        return _Link("postgres", by_asyncpg, "$1", is_open=tx.is_in_transaction())
+    if hasattr(tx, "pgconn") and inspect.iscoroutinefunction(tx.commit):
+        return _Link("postgres", by_psycopg, is_open=not tx.autocommit)
+    raise _unsupported(tx)
+
+
+def _answers(rows: Iterable[Any]) -> list[str]:
+    values = (row if isinstance(row, str) else row["answer"] if isinstance(row, Mapping) else row[0] for row in rows)
+    return [value if isinstance(value, str) else value.decode() for value in values]
+
+
+def _run(tx: object, operation: Callable[[_Link], _Steps[_T]]) -> _T:
+    link = _link(tx)
+    steps = operation(link)
+    try:
+        statement = next(steps)
+        while True:
+            try:
+                answers = _answers(link.run(*statement))
+            except Exception as error:  # noqa: BLE001 - the operation raises it again, unless it expects it
+                statement = steps.throw(error)
+            else:
+                statement = steps.send(answers)
+    except StopIteration as end:
+        return typing.cast(_T, end.value)
+
+
+async def _run_async(tx: object, operation: Callable[[_Link], _Steps[_T]]) -> _T:
+    if hasattr(tx, "run_sync"):
+        return typing.cast(_T, await tx.run_sync(_run, operation))
+    link = _link_async(tx)
+    steps = operation(link)
+    try:
+        statement = next(steps)
+        while True:
+            try:
+                answers = _answers(await link.run(*statement))
+            except Exception as error:  # noqa: BLE001 - as above
+                statement = steps.throw(error)
+            else:
+                statement = steps.send(answers)
+    except StopIteration as end:
+        return typing.cast(_T, end.value)

@@ -1,0 +1,289 @@
+"""Publishing, which writes the same rows as the Rust library."""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+import typing
+import uuid
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Any, Generic, TypedDict, TypeVar
+
+from .drivers import AsyncOutboxTransaction, OutboxTransaction, _Link, _run, _run_async, _Steps
+from .settings import _MAX_PAYLOAD, Json
+from .validate import InvalidMessage, OutboxError, _canonical_uuid, _ensure, _parse_json, _Place, _Reference, _storable, _Tag, _write_json
+
+_M = TypeVar("_M")
+_LONGEST_KEY = 1024
+_LONGEST_HEADERS = 1024 * 1024
+_LONGEST_TIME = timedelta(days=100 * 365)
+_MILLISECOND = timedelta(milliseconds=1)
+
+
+class SharedOptions(TypedDict, total=False):
+    """The options that several messages can share."""
+
+    #: Replaces the key that the message's key field gives.
+    key: str | None
+    #: How long until the message is due. Not for ordered topics.
+    delay: timedelta | None
+    #: When the message is due, with a time zone. Not for ordered topics.
+    at: datetime | None
+    #: How long after it is due the message expires. The default comes from the schema.
+    expires_in: timedelta | None
+    headers: Mapping[str, str] | None
+    #: The W3C trace context, as OpenTelemetry's `propagate.inject` writes it.
+    trace: Mapping[str, str] | None
+
+
+class PublishOptions(SharedOptions, total=False):
+    """The options of one message."""
+
+    #: A second message with the same id is skipped. The default is a new UUIDv7.
+    id: uuid.UUID | str | None
+    #: A second message with the same topic and dedup key is skipped while the first one is in the table.
+    dedup_key: str | None
+    #: How long the id and the dedup key are remembered after the delivery.
+    dedup_window: timedelta | None
+
+
+@dataclass(frozen=True)
+class Published:
+    """The result of publishing a message."""
+
+    #: The id that you passed, or a new one.
+    id: uuid.UUID
+    #: Whether nothing was written, because the id or the dedup key was taken.
+    duplicate: bool
+
+
+@dataclass
+class _KeyPath:
+    steps: Sequence[str]
+    tag: _Tag | None = None
+
+
+@dataclass
+class _Contract:
+    topic: str
+    version: int
+    shape: str
+    key: Sequence[_KeyPath] = ()
+    tenant: Sequence[_KeyPath] = ()
+    ordered: bool = False
+    expires_ms: int | None = None
+    deletes: bool = False
+
+
+class Topic(Generic[_M]):
+    """One version of a message."""
+
+    def __init__(self, contract: _Contract) -> None:
+        self.topic = contract.topic
+        self.version = contract.version
+        self._contract = contract
+        self._shape = _Reference(contract.shape)
+
+    def publish(self, tx: OutboxTransaction, message: _M, **options: typing.Unpack[PublishOptions]) -> Published:
+        """Validates a message, and inserts it in your transaction. It is delivered only if you commit."""
+        return publish_all(tx, [self.prepare(message, **options)])[0]
+
+    async def publish_async(self, tx: AsyncOutboxTransaction, message: _M, **options: typing.Unpack[PublishOptions]) -> Published:
+        """Like `publish`, for an async driver."""
+        return (await publish_all_async(tx, [self.prepare(message, **options)]))[0]
+
+    def publish_all(self, tx: OutboxTransaction, messages: Iterable[_M], **options: typing.Unpack[SharedOptions]) -> list[Published]:
+        """Publishes messages in this order, with the same options. If one is invalid, none is written."""
+        return publish_all(tx, self._prepare_all(messages, options))
+
+    async def publish_all_async(
+        self, tx: AsyncOutboxTransaction, messages: Iterable[_M], **options: typing.Unpack[SharedOptions]
+    ) -> list[Published]:
+        """Like `publish_all`, for an async driver."""
+        return await publish_all_async(tx, self._prepare_all(messages, options))
+
+    def prepare(self, message: _M, **options: typing.Unpack[PublishOptions]) -> Prepared:
+        """Validates a message and its options, without any I/O."""
+        return Prepared(self._contract, _Place().checked(self._shape, message), options)
+
+    def dumps(self, message: _M) -> str:
+        """Validates a message, and returns its payload."""
+        return _write_json(_Place().checked(self._shape, message))
+
+    def parse(self, payload: str | bytes) -> _M:
+        """Parses and validates a payload."""
+        if not isinstance(payload, str | bytes | bytearray):
+            raise OutboxError("`parse` needs the raw body, as a string or as bytes")
+        try:
+            value = _parse_json(payload if isinstance(payload, str) else payload.decode())
+        except (ValueError, RecursionError):
+            # The parser's own error contains the payload.
+            raise InvalidMessage("", "is not JSON in UTF-8") from None
+        return typing.cast(_M, _Place(writing=False).checked(self._shape, value))
+
+    def _prepare_all(self, messages: Iterable[_M], options: SharedOptions) -> list[Prepared]:
+        prepared = [self.prepare(message, **options) for message in messages]
+        reason = "can't give several messages one id or dedup key; use `prepare` for each"
+        _ensure(all(message.is_fresh for message in prepared), "options", reason)
+        return prepared
+
+
+class Prepared:
+    """A valid message with its options, for `publish_all`. Get one from a topic's `prepare`."""
+
+    def __init__(self, contract: _Contract, message: Json, options: PublishOptions) -> None:
+        known = PublishOptions.__optional_keys__
+        for name in options.keys() - known:
+            raise InvalidMessage(name, f"is not an option; use one of {', '.join(sorted(known))}")
+        payload = _write_json(message)
+        size = len(payload.encode())
+        _ensure(size <= _MAX_PAYLOAD, "", f"has {size} bytes, and the limit is {_MAX_PAYLOAD}; publish less, or raise --max-payload")
+
+        key, dedup_key, own_id = options.get("key"), options.get("dedup_key"), options.get("id")
+        key = _key_of(contract.key, message) if key is None else key
+        key = None if key is None else _storable(key, "key", _LONGEST_KEY)
+        self._dedup_key = None if dedup_key is None else _storable(dedup_key, "dedup_key", _LONGEST_KEY)
+        _ensure(own_id is None or _canonical_uuid(str(own_id)) is not None, "id", "must be a UUID")
+        self.id = None if own_id is None else uuid.UUID(str(own_id).lower())
+        #: Whether the message can't be a duplicate.
+        self.is_fresh = own_id is None and dedup_key is None
+        window = _milliseconds(options.get("dedup_window"), "dedup_window", 1)
+        _ensure(window is None or not self.is_fresh, "dedup_window", "needs `dedup_key` or `id`")
+
+        self._due = _due(options, contract.ordered)
+        _ensure(key is not None or not contract.ordered, "key", "is required, because the topic is ordered")
+        expires = _milliseconds(options.get("expires_in"), "expires_in", 1) or contract.expires_ms
+        on_expiry = None if expires is None else "delete" if contract.deletes else "dead"
+        lane, share = _lane_of(key if contract.ordered else None), _lane_of(_key_of(contract.tenant, message))
+        headers = _headers_of(options)
+        self.size = size + sum(len(text.encode()) for text in (headers, key, dedup_key) if text)
+        self._contents = (contract.topic, contract.version, key, payload, headers)
+        self._delivery = (lane, 0, share, expires, on_expiry, None, window)
+
+    def row(self, row_id: str, token: str | None, dialect: str) -> list[object]:
+        """The values of the INSERT. Times are rounded up to the database's unit."""
+        unit = _MILLISECOND if dialect == "sqlite" else timedelta(microseconds=1)
+        due = [None if span is None else -(-span // unit) for span in self._due]
+        return [row_id, *self._contents, *due, self._dedup_key, token, *self._delivery]
+
+
+def _milliseconds(span: timedelta | None, name: str, least: int) -> int | None:
+    if span is None:
+        return None
+    is_valid = isinstance(span, timedelta) and least * _MILLISECOND <= span <= _LONGEST_TIME
+    _ensure(is_valid, name, f"must be a timedelta between {least} ms and 100 years")
+    return -(-span // _MILLISECOND)
+
+
+def _due(options: PublishOptions, ordered: bool) -> tuple[timedelta | None, timedelta | None]:
+    """Returns either the delay or the time since 1970."""
+    delay, at = options.get("delay"), options.get("at")
+    _milliseconds(delay, "delay", 0)
+    _ensure(not (ordered and (delay or at)), "delay" if delay else "at", "can't be used, because the topic is ordered")
+    if at is None:
+        return delay or timedelta(), None
+    _ensure(not delay, "at", "can't be combined with `delay`")
+    _ensure(isinstance(at, datetime) and at.utcoffset() is not None, "at", "must be a datetime with a time zone")
+    _ensure(at - datetime.now(UTC) <= _LONGEST_TIME, "at", "must be at most 100 years from now")
+    return None, max(timedelta(), at - datetime(1970, 1, 1, tzinfo=UTC))
+
+
+def _headers_of(options: PublishOptions) -> str | None:
+    headers = {**(options.get("trace") or {}), **(options.get("headers") or {})}
+    for name, value in headers.items():
+        path = f"headers.{_storable(name, 'headers.(name)', _LONGEST_HEADERS)}"
+        _storable(value, path, _LONGEST_HEADERS)
+        _ensure(name not in ("outbox-expires", "outbox-replaces"), path, "is reserved; remove it")
+    # A consumer that passes on its headers also passes on these, which describe the message that it received.
+    headers.pop("outbox-message-id", None)
+    headers.pop("outbox-position", None)
+    return _storable(_write_json(headers), "headers", _LONGEST_HEADERS) if headers else None
+
+
+def _key_of(paths: Sequence[_KeyPath], message: Json) -> str | None:
+    for path in paths:
+        if path.tag is None or path.tag.matches(message):
+            value: Any = message
+            for step in path.steps:
+                value = value[int(step)] if isinstance(value, tuple) else (value or {}).get(step)
+            return None if value is None else str(value)
+    return None
+
+
+def _lane_of(key: str | None) -> int:
+    """The lane of a key or the share of a tenant, from 1 to 16, by its FNV-1a hash."""
+    if key is None:
+        return 0
+    hashed = 0xCBF29CE484222325
+    for byte in key.encode():
+        hashed = (hashed ^ byte) * 0x100000001B3 % 2**64
+    return ((hashed >> 32) ^ hashed) % 16 + 1
+
+
+def _new_id() -> uuid.UUID:
+    """A UUIDv7."""
+    octets = bytearray((time.time_ns() // 1_000_000).to_bytes(6) + os.urandom(10))
+    octets[6] = 0x70 | octets[6] & 0x0F
+    octets[8] = 0x80 | octets[8] & 0x3F
+    return uuid.UUID(bytes=bytes(octets))
+
+
+def _chunks(messages: Iterable[Prepared]) -> list[dict[uuid.UUID, Prepared]]:
+    """Groups messages for one INSERT each, by id. A repeated id starts a new chunk, so that each message gets its own result."""
+    chunks: list[dict[uuid.UUID, Prepared]] = []
+    size = 0
+    for message in messages:
+        row_id = message.id or _new_id()
+        size += message.size
+        if not chunks or len(chunks[-1]) == 1000 or size > 1024 * 1024 or row_id in chunks[-1]:
+            chunks.append({})
+            size = message.size
+        chunks[-1][row_id] = message
+    return chunks
+
+
+def publish_all(tx: OutboxTransaction, messages: Iterable[Prepared]) -> list[Published]:
+    """Publishes messages of any topics in this order, each with its own options."""
+    chunks = _chunks(messages)
+    return _run(tx, lambda link: _insert(link, chunks))
+
+
+async def publish_all_async(tx: AsyncOutboxTransaction, messages: Iterable[Prepared]) -> list[Published]:
+    """Like `publish_all`, for an async driver."""
+    chunks = _chunks(messages)
+    return await _run_async(tx, lambda link: _insert(link, chunks))
+
+
+def _insert(link: _Link, chunks: list[dict[uuid.UUID, Prepared]]) -> _Steps[list[Published]]:
+    transaction = yield from link.enlist()
+    results: list[Published] = []
+    for chunk in chunks:
+        if link.dialect == "mysql":
+            ids = yield from _insert_on_mysql(link, chunk)
+        else:
+            ids = yield from link.ask("insert", [message.row(str(row_id), transaction, link.dialect) for row_id, message in chunk.items()])
+        # In another transaction than this one, the INSERT writes nothing.
+        if transaction is not None and not ids:
+            yield from link.enlist(transaction)
+        written = set(map(uuid.UUID, ids))
+        if any(message.is_fresh and row_id not in written for row_id, message in chunk.items()):
+            raise OutboxError("the INSERT skipped a message; check the table's triggers, and that the adapter returns all rows")
+        results.extend(Published(row_id, duplicate=row_id not in written) for row_id in chunk)
+    return results
+
+
+def _insert_on_mysql(link: _Link, chunk: dict[uuid.UUID, Prepared]) -> _Steps[list[str]]:
+    """MySQL has no RETURNING. The new rows are found by a temporary token, which is then removed."""
+    token = os.urandom(16).hex()
+    rows = {row_id.hex: message for row_id, message in chunk.items()}
+    # A message is also a duplicate if a subscriber still has a copy of it.
+    if own := [[row_id] for row_id, message in rows.items() if message.id]:
+        for copy in (yield from link.ask("existing_copies", own)):
+            rows.pop(json.loads(copy)[0], None)
+    yield from link.ask("insert", [message.row(row_id, token, link.dialect) for row_id, message in rows.items()])
+    written = yield from link.ask("written", [[row_id, token] for row_id in rows])
+    yield from link.ask("untoken", [[row_id, token] for row_id in written])
+    return written
