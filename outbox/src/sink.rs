@@ -278,6 +278,18 @@ impl Outgoing {
         self.0.answer(Said::Silence(why.to_string()));
     }
 
+    /// Dead-letters a message that you did not send, because its payload is invalid. Unlike [`fail`](Self::fail), this does not count as
+    /// an answer of the destination, so it does not disturb the detection of an outage. Don't quote the payload in `why`.
+    ///
+    /// ```
+    /// fn refuse(message: outbox::sink::Outgoing) {
+    ///     message.invalid("`order` is missing");
+    /// }
+    /// ```
+    pub fn invalid(self, why: impl fmt::Display) {
+        self.0.answer(Said::Undecodable(why.to_string()));
+    }
+
     fn answer(self, result: Result<(), HandlerError>) {
         self.0.answer(Said::Handled(result.into_outcome()));
     }
