@@ -508,6 +508,9 @@ pub(crate) struct Relay {
     /// TOML file that maps topics to destinations
     #[arg(long, value_name = "FILE")]
     pub(crate) config: PathBuf,
+    /// Dead-letter messages that break their schema file in this folder; can be repeated
+    #[arg(long, value_name = "DIR")]
+    pub(crate) schemas: Vec<PathBuf>,
     /// Make the checks of a start and print each topic's destination, but send no messages
     #[arg(long)]
     pub(crate) dry_run: bool,

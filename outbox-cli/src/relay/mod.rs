@@ -8,6 +8,7 @@ mod identity;
 mod logs;
 mod patterns;
 mod plan;
+mod schemas;
 mod serve;
 mod source;
 mod status;
@@ -41,6 +42,7 @@ pub(crate) async fn relay(database: &Database, args: &Relay) -> Result<(), Failu
         "the database URL",
     ));
     let secrets = Arc::new(secrets);
+    schemas::apply(&args.schemas, config.destinations.values())?;
     let served = match args.dry_run {
         true => dry_run::run(database, &config, &secrets).await,
         false => serve(database, &config, Arc::clone(&secrets)).await,

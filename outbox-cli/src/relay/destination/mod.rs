@@ -26,14 +26,14 @@ pub(super) mod template;
 use std::{
     collections::HashSet,
     fmt,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
 use futures_util::future::BoxFuture;
 use outbox::{HandlerError, Outgoing, Sink};
 use toml::{Spanned, de::DeValue};
 
-use super::config::Wrong;
+use super::{config::Wrong, schemas::Schemas};
 
 /// All kinds of destination, including those that this build does not support.
 pub(crate) const KINDS: [&str; 7] = ["http", "kafka", "nats", "rabbitmq", "redis", "sns", "sqs"];
@@ -48,6 +48,7 @@ struct Inner {
     /// Topics whose destination needs no further check. A replacement relay must not fail to start because the destination of one of
     /// them has since disappeared.
     checked: Mutex<HashSet<String>>,
+    schemas: OnceLock<Arc<Schemas>>,
 }
 
 /// A type-erased [`Sink`].
@@ -116,6 +117,7 @@ pub(crate) async fn open(
         name: name.to_owned(),
         sink: sink.map_err(|what| Wrong::new(at, what))?,
         checked: Mutex::default(),
+        schemas: OnceLock::new(),
     })))
 }
 
@@ -145,6 +147,11 @@ impl Destination {
         self.checked().insert(topic.to_owned());
     }
 
+    /// Dead-letters the messages that break these schemas, instead of sending them.
+    pub(super) fn validate_with(&self, schemas: Arc<Schemas>) {
+        self.0.schemas.get_or_init(|| schemas);
+    }
+
     fn checked(&self) -> std::sync::MutexGuard<'_, HashSet<String>> {
         self.0
             .checked
@@ -171,8 +178,16 @@ impl Sink for Destination {
         Ok(())
     }
 
-    async fn deliver(&self, messages: Vec<Outgoing>) {
-        self.0.sink.deliver(messages).await;
+    async fn deliver(&self, mut messages: Vec<Outgoing>) {
+        if let Some(schemas) = self.0.schemas.get() {
+            messages = messages
+                .into_iter()
+                .filter_map(|message| schemas.admit(message))
+                .collect();
+        }
+        if !messages.is_empty() {
+            self.0.sink.deliver(messages).await;
+        }
     }
 }
 

@@ -1,0 +1,76 @@
+//! `outbox relay --schemas`: dead-letters messages that break their schema, instead of forwarding them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::{Arc, Mutex},
+};
+
+use outbox::Outgoing;
+use outbox_generate::Message;
+
+use super::destination::Destination;
+use crate::{commands::schema_files, failure::Failure};
+
+#[derive(Default)]
+pub(super) struct Schemas {
+    /// By topic and version.
+    messages: BTreeMap<String, BTreeMap<u32, Message>>,
+    /// The topics and versions that have been seen, so that each warning is logged once.
+    seen: Mutex<BTreeSet<(&'static str, u32)>>,
+}
+
+/// Reads the schema files, if any are named, and makes the destinations validate against them.
+pub(super) fn apply<'d>(
+    places: &[PathBuf],
+    destinations: impl Iterator<Item = &'d Destination>,
+) -> Result<(), Failure> {
+    if places.is_empty() {
+        return Ok(());
+    }
+    let mut schemas = Schemas::default();
+    for message in schema_files::read(places, &[])? {
+        schemas
+            .messages
+            .entry(message.topic().to_owned())
+            .or_default()
+            .insert(message.version(), message);
+    }
+    let schemas = Arc::new(schemas);
+    destinations.for_each(|destination| destination.validate_with(Arc::clone(&schemas)));
+    Ok(())
+}
+
+impl Schemas {
+    /// Returns the message, or dead-letters it. A message without a schema passes, because its publisher may be deployed before the
+    /// relay gets the new file.
+    pub(super) fn admit(&self, message: Outgoing) -> Option<Outgoing> {
+        let (topic, version) = (message.topic(), message.version());
+        let schema = self
+            .messages
+            .get(topic)
+            .and_then(|versions| versions.get(&version));
+        if self
+            .seen
+            .lock()
+            .is_ok_and(|mut seen| seen.insert((topic, version)))
+        {
+            match schema {
+                Some(schema) => schema
+                    .unchecked()
+                    .iter()
+                    .for_each(|rule| tracing::warn!("not checked in {schema}: {rule}")),
+                None => tracing::warn!(
+                    "{topic} version {version} has no schema, and is forwarded unchecked; add its file to --schemas, and restart the relay"
+                ),
+            }
+        }
+        let Some(Err(why)) = schema.map(|schema| schema.validate(message.payload())) else {
+            return Some(message);
+        };
+        message.invalid(format!(
+            "the payload breaks the schema of {topic} version {version}: {why}"
+        ));
+        None
+    }
+}
