@@ -121,6 +121,9 @@ page!(databases, "reference/databases.md", needs ["postgres", "sqlite"], api
     "[`DatabasePool`](crate::DatabasePool), [`OutboxBuilder`](crate::OutboxBuilder)");
 page!(tables, "reference/tables.md", needs [], api "[`migrate`](crate::migrate()), [`Outbox::stats`](crate::Outbox::stats)");
 page!(plain_sql, "publish/plain-sql.md", needs [], api "[`Outbox::plain_sql`](crate::Outbox::plain_sql)");
+page!(typescript, "languages/typescript.md", needs [], api "[`Publication`](crate::Publication), [`Inbox`](crate::Inbox)");
+page!(python, "languages/python.md", needs [], api "[`Publication`](crate::Publication), [`Inbox`](crate::Inbox)");
+page!(generated_code, "languages/generated-code.md", needs [], api "[`Publication`](crate::Publication), [`Inbox`](crate::Inbox)");
 page!(change_data_capture, "brokers/change-data-capture.md", needs ["postgres"], api
     "[`OutboxBuilder::captured`](crate::OutboxBuilder::captured), [`Outbox::purge`](crate::Outbox::purge)");
 
