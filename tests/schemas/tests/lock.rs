@@ -1,5 +1,9 @@
 //! The life of a message's schema file, in a package whose user runs `cargo test`.
 
+// Each of these types has a generated test, which guards its file in `schemas/`.
+#[path = "../../languages/messages.rs"]
+mod languages;
+
 use std::{
     fs,
     path::{Path, PathBuf},

@@ -1,0 +1,94 @@
+// Transactions, duplicates and the inbox, with each driver of the test's database.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { connect, url } from "./connect.js";
+import { Inbox, InvalidMessage, ledgerPosted, NotInTransaction, type OutboxTransaction, publishAll } from "./outbox.js";
+
+const { tx, execute } = await connect();
+const message = (by: string) => ({ account: 2n ** 64n - 1n, by });
+const KEPT = "kept: é🦀 '\"\\ ? $1 %s";
+const BATCH = Array.from({ length: 1001 }, (_, n) => String(n));
+
+/** Checks the committed messages and their order, and empties the tables. */
+async function expectStored(expected: string[]): Promise<void> {
+    const text = url.startsWith("mysql") ? "CHAR" : "text";
+    const rows = (await execute(`SELECT CAST(payload AS ${text}) AS body FROM outbox ORDER BY available_at, seq`)) as { body: string }[];
+    assert.deepEqual(
+        rows.map((row) => ledgerPosted.parse(row.body)),
+        expected.map(message),
+    );
+    assert.equal((await execute("SELECT 1 FROM outbox_inbox")).length, expected.length ? 2 : 0);
+    await execute("DELETE FROM outbox");
+    await execute("DELETE FROM outbox_inbox");
+}
+
+async function work(tx: OutboxTransaction): Promise<void> {
+    const [id, inbox] = [randomUUID(), new Inbox("ledger")];
+    await assert.rejects(ledgerPosted.publishAll(tx, [message("valid"), message("\0")]), InvalidMessage);
+    const options = [{ id, dedupKey: "é" }, { id }, { dedupKey: "é" }];
+    const results = await publishAll(
+        tx,
+        options.map((options) => ledgerPosted.prepare(message(KEPT), options)),
+    );
+    assert.deepEqual(
+        results.map((result) => result.duplicate),
+        [false, true, true],
+    );
+    assert.deepEqual(await ledgerPosted.publishAll(tx, []), []);
+    await ledgerPosted.publishAll(tx, BATCH.map(message));
+    assert.deepEqual([await inbox.receive(tx, id), await inbox.receive(tx, id.toUpperCase())], [true, false]);
+    for (const [position, newer] of [
+        ["2", true],
+        ["1", false],
+        ["3", true],
+    ] as const)
+        assert.equal(await inbox.receiveNewer(tx, "k", position), newer);
+}
+
+async function expectRefused(tx: OutboxTransaction): Promise<void> {
+    await assert.rejects(ledgerPosted.publish(tx, message("refused")), NotInTransaction);
+    await assert.rejects(ledgerPosted.publish(tx, message("refused"), { dedupKey: "a" }), NotInTransaction);
+    await assert.rejects(new Inbox("ledger").receive(tx, "refused"), NotInTransaction);
+    await expectStored([]);
+}
+
+await expectRefused(tx);
+for (const end of ["ROLLBACK", "COMMIT"]) {
+    await execute("BEGIN");
+    await execute("SAVEPOINT own");
+    await ledgerPosted.publish(tx, message("undone"));
+    await execute("ROLLBACK TO SAVEPOINT own");
+    await work(tx);
+    await execute(end);
+    await expectStored(end === "COMMIT" ? [KEPT, ...BATCH] : []);
+}
+
+if (url.startsWith("postgres")) {
+    const pool = new (await import("pg")).Pool({ connectionString: url });
+    // @ts-expect-error: a pool is not a transaction
+    await expectRefused(pool);
+    await expectRefused({ dialect: "postgres", run: async (sql, parameters) => (await pool.query(sql, parameters)).rows });
+
+    // Without `await`, the ROLLBACK overtakes the INSERT.
+    const client = await pool.connect();
+    await client.query("BEGIN");
+    await Promise.all([assert.rejects(ledgerPosted.publish(client, message("late")), NotInTransaction), client.query("ROLLBACK")]);
+    await expectStored([]);
+
+    const { default: postgres } = await import("postgres");
+    const sql = postgres(url, { transform: postgres.pascal, prepare: false });
+    // @ts-expect-error: a pool is not a transaction
+    await expectRefused(sql);
+    const fail = async (tx: OutboxTransaction) => {
+        await ledgerPosted.publish(tx, message("undone"));
+        throw new RangeError();
+    };
+    await assert.rejects(sql.begin(fail), RangeError);
+    await sql.begin(async (tx) => {
+        await assert.rejects(tx.savepoint(fail), RangeError);
+        await work(tx);
+    });
+    await expectStored([KEPT, ...BATCH]);
+}
+process.exit(0);

@@ -1,0 +1,189 @@
+"""Transactions, duplicates and the inbox, with each driver of the test's database."""
+
+import asyncio
+import uuid
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
+from unittest import TestCase
+
+from connect import PARTS, URL, connect
+from outbox import (
+    AsyncOutboxDriver,
+    AsyncOutboxTransaction,
+    Inbox,
+    InvalidMessage,
+    NotInTransaction,
+    OutboxError,
+    OutboxTransaction,
+    Posted,
+    ledger_posted,
+    publish_all,
+)
+
+KEPT = "kept: é🦀 '\"\\ ? $1 %s :name"
+INBOX = Inbox("ledger")
+raises = TestCase().assertRaises
+plain, execute = connect()
+
+
+class Undo(Exception):
+    """Rolls back a transaction or a savepoint."""
+
+
+def message(by: str) -> Posted:
+    return {"account": 2**64 - 1, "by": by}
+
+
+def expect_stored(*expected: str) -> None:
+    """Checks the committed messages and their order, and empties the tables."""
+    rows = execute(f"SELECT CAST(payload AS {'CHAR' if PARTS.scheme == 'mysql' else 'text'}) FROM outbox ORDER BY available_at, seq")
+    TestCase().assertEqual([ledger_posted.parse(row[0]) for row in rows], list(map(message, expected)))
+    assert len(list(execute("SELECT 1 FROM outbox_inbox"))) == (2 if expected else 0)
+    execute("DELETE FROM outbox")
+    execute("DELETE FROM outbox_inbox")
+
+
+def work(tx: OutboxTransaction) -> None:
+    own, prepare = uuid.uuid4(), ledger_posted.prepare
+    raises(InvalidMessage, ledger_posted.publish_all, tx, [message("valid"), message("\0")])
+    messages = [prepare(message(KEPT), id=own, dedup_key="é"), prepare(message(""), id=own), prepare(message(""), dedup_key="é")]
+    assert [result.duplicate for result in publish_all(tx, messages)] == [False, True, True]
+    assert [INBOX.receive(tx, own), INBOX.receive(tx, own.hex.upper())] == [True, False]
+    assert [INBOX.receive_newer(tx, "k", position) for position in "213"] == [True, False, True]
+
+
+def expect_refused(tx: OutboxTransaction) -> None:
+    raises(NotInTransaction, ledger_posted.publish, tx, message("refused"))
+    raises(NotInTransaction, ledger_posted.publish, tx, message("refused"), dedup_key="a")
+    raises(NotInTransaction, INBOX.receive, tx, "refused")
+    expect_stored()
+
+
+async def expect_refused_async(tx: AsyncOutboxTransaction) -> None:
+    with raises(NotInTransaction):
+        await ledger_posted.publish_async(tx, message("refused"))
+    expect_stored()
+
+
+Begin = Callable[[], AbstractContextManager[object]]
+AsyncBegin = Callable[[], AbstractAsyncContextManager[object]]
+
+
+def expect_atomic(tx: OutboxTransaction, begin: Begin, savepoint: Begin) -> None:
+    with suppress(Undo), begin():
+        work(tx)
+        raise Undo
+    expect_stored()
+    with begin():
+        work(tx)
+        with suppress(Undo), savepoint():
+            ledger_posted.publish(tx, message("undone"))
+            raise Undo
+    expect_stored(KEPT)
+
+
+async def expect_atomic_async(tx: AsyncOutboxTransaction, begin: AsyncBegin, savepoint: AsyncBegin) -> None:
+    async def undone(begin: AsyncBegin) -> None:
+        with suppress(Undo):
+            async with begin():
+                await ledger_posted.publish_async(tx, message("undone"))
+                raise Undo
+
+    await undone(begin)
+    async with begin():
+        raises(OutboxError, ledger_posted.publish, tx, message("blocking"))
+        await ledger_posted.publish_all_async(tx, [message(KEPT)])
+        assert [await INBOX.receive_async(tx, "a"), await INBOX.receive_async(tx, "a")] == [True, False]
+        assert await INBOX.receive_newer_async(tx, "k", "1")
+        await undone(savepoint)
+    expect_stored(KEPT)
+
+
+def with_statements() -> None:
+    expect_refused(plain)
+    batch = list(map(str, range(1001)))
+    for end, stored in ("ROLLBACK", []), ("COMMIT", [KEPT, *batch]):
+        execute("BEGIN")
+        work(plain)
+        assert ledger_posted.publish_all(plain, map(message, batch))[1000].id.version == 7
+        execute(end)
+        expect_stored(*stored)
+
+
+def with_sqlalchemy() -> None:
+    from sqlalchemy import create_engine, orm
+
+    scheme = {"postgres": "postgresql+psycopg://", "mysql": "mysql+pymysql://", "sqlite": "sqlite:///"}[PARTS.scheme]
+    engine = create_engine(scheme + URL.partition("://")[2])
+    expect_refused(engine)  # type: ignore[arg-type]
+    with engine.connect() as connection:
+        expect_atomic(connection, connection.begin, connection.begin_nested)
+        expect_refused(connection.execution_options(isolation_level="AUTOCOMMIT"))
+    with orm.Session(engine) as session:
+        expect_atomic(session, session.begin, session.begin_nested)
+    scoped = orm.scoped_session(orm.sessionmaker(engine))
+    expect_atomic(scoped, scoped.begin, scoped.begin_nested)
+
+
+def with_django() -> None:
+    from django.conf import settings
+    from django.db import connection, transaction
+
+    if PARTS.scheme == "mysql":
+        import pymysql
+
+        pymysql.install_as_MySQLdb()
+    backend = {"postgres": "postgresql", "mysql": "mysql", "sqlite": "sqlite3"}[PARTS.scheme]
+    server = {"HOST": PARTS.hostname, "PORT": PARTS.port, "USER": PARTS.username, "PASSWORD": PARTS.password}
+    name = PARTS.path[1:] if PARTS.hostname else PARTS.path
+    settings.configure(DEBUG=True, DATABASES={"default": {"ENGINE": f"django.db.backends.{backend}", "NAME": name, **server}})
+    expect_refused(connection)
+    expect_atomic(connection, transaction.atomic, transaction.atomic)
+
+
+def with_psycopg() -> None:
+    import psycopg
+    import psycopg2.extras
+    import psycopg_pool
+
+    expect_refused(psycopg_pool.ConnectionPool(URL, open=False))  # type: ignore[arg-type]
+    with psycopg.connect(URL, row_factory=psycopg.rows.dict_row) as connection:
+        expect_atomic(connection, connection.transaction, connection.transaction)
+    older = psycopg2.connect(URL, cursor_factory=psycopg2.extras.RealDictCursor)
+    for end, stored in (older.rollback, []), (older.commit, [KEPT]):
+        work(older)
+        end()
+        expect_stored(*stored)
+    older.autocommit = True
+    expect_refused(older)
+
+
+async def with_async_drivers() -> None:
+    import asyncpg
+    import psycopg
+    from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+
+    async with await psycopg.AsyncConnection.connect(URL) as connection:
+        await expect_atomic_async(connection, connection.transaction, connection.transaction)
+        await connection.set_autocommit(True)
+        await expect_refused_async(connection)
+    async with asyncpg.create_pool(URL, min_size=1) as pool, pool.acquire() as pooled:
+        await expect_refused_async(pool)
+        for tx in pooled, AsyncOutboxDriver("postgres", lambda sql, parameters: pooled.fetch(sql, *parameters), "$1"):
+            await expect_refused_async(tx)
+            await expect_atomic_async(tx, pooled.transaction, pooled.transaction)
+    engine = create_async_engine(URL.replace("postgres", "postgresql+asyncpg", 1))
+    await expect_refused_async(engine)  # type: ignore[arg-type]
+    async with AsyncSession(engine) as session:
+        await expect_atomic_async(session, session.begin, session.begin_nested)
+    async with engine.execution_options(isolation_level="AUTOCOMMIT").connect() as autocommit:
+        await expect_refused_async(autocommit)
+    await engine.dispose()
+
+
+with_statements()
+with_sqlalchemy()
+with_django()
+if PARTS.scheme == "postgres":
+    with_psycopg()
+    asyncio.run(with_async_drivers())
