@@ -124,6 +124,11 @@ def _unsupported(tx: object) -> OutboxError:
     )
 
 
+def _unscoped(tx: Any) -> object:
+    """Returns the current session of SQLAlchemy's scoped sessions, which forward only some of its attributes."""
+    return tx() if hasattr(tx, "session_factory") and hasattr(tx, "get_bind") else tx
+
+
 def _sqlalchemy(connection: Any) -> _Link:
     def run(sql: str, parameters: tuple[str, ...]) -> Any:
         result = connection.exec_driver_sql(sql, parameters)
@@ -191,7 +196,7 @@ def _answers(rows: Iterable[Any]) -> list[str]:
 
 
 def _run(tx: object, operation: Callable[[_Link], _Steps[_T]]) -> _T:
-    link = _link(tx)
+    link = _link(_unscoped(tx))
     steps = operation(link)
     try:
         statement = next(steps)
@@ -207,6 +212,7 @@ def _run(tx: object, operation: Callable[[_Link], _Steps[_T]]) -> _T:
 
 
 async def _run_async(tx: object, operation: Callable[[_Link], _Steps[_T]]) -> _T:
+    tx = _unscoped(tx)
     if hasattr(tx, "run_sync"):
         return typing.cast(_T, await tx.run_sync(_run, operation))
     link = _link_async(tx)

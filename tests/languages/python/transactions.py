@@ -111,7 +111,7 @@ def with_statements() -> None:
 
 
 def with_sqlalchemy() -> None:
-    from sqlalchemy import create_engine, orm
+    from sqlalchemy import create_engine, event, orm
 
     scheme = {"postgres": "postgresql+psycopg://", "mysql": "mysql+pymysql://", "sqlite": "sqlite:///"}[PARTS.scheme]
     engine = create_engine(scheme + URL.partition("://")[2])
@@ -123,6 +123,19 @@ def with_sqlalchemy() -> None:
         expect_atomic(session, session.begin, session.begin_nested)
     scoped = orm.scoped_session(orm.sessionmaker(engine))
     expect_atomic(scoped, scoped.begin, scoped.begin_nested)
+
+    class Base(orm.DeclarativeBase):
+        pass
+
+    class Account(Base):
+        __tablename__ = "flushed_accounts"
+        id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+
+    Base.metadata.create_all(engine)
+    event.listen(Account, "after_insert", lambda *_: work(scoped))
+    with scoped.begin():
+        scoped.add(Account())
+    expect_stored(KEPT)
 
 
 def with_django() -> None:
@@ -161,7 +174,7 @@ def with_psycopg() -> None:
 async def with_async_drivers() -> None:
     import asyncpg
     import psycopg
-    from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+    from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker, create_async_engine
 
     async with await psycopg.AsyncConnection.connect(URL) as connection:
         await expect_atomic_async(connection, connection.transaction, connection.transaction)
@@ -176,6 +189,8 @@ async def with_async_drivers() -> None:
     await expect_refused_async(engine)  # type: ignore[arg-type]
     async with AsyncSession(engine) as session:
         await expect_atomic_async(session, session.begin, session.begin_nested)
+    scoped = async_scoped_session(async_sessionmaker(engine), asyncio.current_task)
+    await expect_atomic_async(scoped, scoped.begin, scoped.begin_nested)
     async with engine.execution_options(isolation_level="AUTOCOMMIT").connect() as autocommit:
         await expect_refused_async(autocommit)
     await engine.dispose()
