@@ -273,8 +273,10 @@ class _Object(_Bounded):
     tag: _Tag | None = None
 
     def check(self, value: object, at: _Place) -> Json:
-        if not isinstance(value, Mapping) or (self.tag and not self.tag.matches(value)):
+        if not isinstance(value, Mapping):
             raise _WrongKind("must be an object")
+        if self.tag and not self.tag.matches(value):
+            raise _WrongKind(f"must be the variant `{self.tag.value or self.tag.field}`")
         self.ensure_within(len(value), at, "members")
         result: dict[str, Json] = {}
         for field in self.fields:

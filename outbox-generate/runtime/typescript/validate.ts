@@ -224,7 +224,7 @@ function checkObject(shape: ObjectShape, value: unknown, at: JsonPlace): Json | 
         value instanceof JsonObject ? value : new JsonObject(Object.entries(value as object).filter(([, item]) => item !== undefined));
     const { tag, rest } = shape;
     if (tag && (tag.value === undefined ? !members.has(tag.field) : members.get(tag.field) !== tag.value))
-        return new WrongKind("is another variant");
+        return new WrongKind(`must be the variant \`${tag.value ?? tag.field}\``);
     ensureWithin(members.size, shape, at.path, "members");
     const result = new Map<string, Json>();
     for (const field of shape.fields) {

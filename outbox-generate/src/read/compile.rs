@@ -55,7 +55,41 @@ pub(super) fn compile(root: &Value) -> Result<Compiled, String> {
     for definition in compiler.compiled.definitions.values_mut() {
         require_without_default(&mut definition.shape, &definitions);
     }
+    tag_referenced_variants(&mut compiler.compiled.definitions);
     Ok(compiler.compiled)
+}
+
+/// Hand-written unions usually name their variants by `$ref`. Without tags, every error would describe the first variant.
+fn tag_referenced_variants(definitions: &mut Definitions) {
+    let mut pending = Vec::from_iter(definitions.values().map(|definition| &definition.shape));
+    let mut variants = BTreeSet::new();
+    while let Some(shape) = pending.pop() {
+        pending.extend(shape.children());
+        if let Shape::Union(shapes) = shape
+            && has_variants(shapes)
+        {
+            variants.extend(shapes.iter().filter_map(|shape| match shape {
+                Shape::Reference(name) => Some(name.clone()),
+                _ => None,
+            }));
+        }
+    }
+    for (name, definition) in definitions {
+        if let Shape::Object(object) = &mut definition.shape
+            && variants.contains(name)
+        {
+            object.tag = tag(object).filter(|tag| tag.value.is_some());
+        }
+    }
+}
+
+/// Whether a union is more than a nullable value.
+fn has_variants(shapes: &[Shape]) -> bool {
+    shapes
+        .iter()
+        .filter(|shape| !matches!(shape, Shape::Null))
+        .count()
+        > 1
 }
 
 /// garde also applies its rules to a default, so a field whose default breaks them can't be omitted.
@@ -122,12 +156,7 @@ impl Compiler<'_> {
                 )
             });
         }
-        if shapes
-            .iter()
-            .filter(|shape| !matches!(shape, Shape::Null))
-            .count()
-            > 1
-        {
+        if has_variants(&shapes) {
             for shape in &mut shapes {
                 if let Shape::Object(object) = shape {
                     object.tag = tag(object);
@@ -224,6 +253,12 @@ impl Compiler<'_> {
                 place(path)
             ));
         }
+        if schema["uniqueItems"] == true {
+            return Err(format!(
+                "{}: `uniqueItems` is not supported for a tuple; remove it, or use `items`",
+                place(path)
+            ));
+        }
         let items = items
             .iter()
             .enumerate()
@@ -256,6 +291,10 @@ impl Compiler<'_> {
         }
         // The output must not depend on serde_json's feature `preserve_order`.
         fields.sort_by(|one, other| one.name.cmp(&other.name));
+        // Constants are checked first. Otherwise each variant of a recursive union would check all children, in exponential time.
+        fields.sort_by_key(
+            |field| !matches!(&field.shape, Shape::Literal(values) if values.len() == 1),
+        );
 
         let others = schema
             .get("additionalProperties")
@@ -293,6 +332,11 @@ impl Compiler<'_> {
             None => None,
         };
         let size = scalars::size(schema, "Properties").map_err(|what| here(&what))?;
+        if size.max.is_some() && fields.iter().any(|field| field.default.is_some()) {
+            return Err(here(
+                "a field's `default` could exceed `maxProperties`; remove one of them",
+            ));
+        }
         Ok(Shape::Object(Object {
             fields,
             rest,

@@ -136,7 +136,16 @@ pub(super) fn merge(all: &mut Keywords, other: Keywords) -> Result<(), String> {
             ("properties", Value::Object(ours), Value::Object(theirs)) => {
                 for (name, theirs) in theirs {
                     let both = match ours.remove(&name) {
-                        Some(ours) if ours != theirs => json!({ "allOf": [ours, theirs] }),
+                        Some(ours) if ours != theirs => {
+                            let mut both = json!({ "allOf": [ours, theirs] });
+                            for annotation in ["default", "description"] {
+                                if let Some(value) = ours.get(annotation).or(theirs.get(annotation))
+                                {
+                                    both[annotation] = value.clone();
+                                }
+                            }
+                            both
+                        }
                         _ => theirs,
                     };
                     ours.insert(name, both);
@@ -147,9 +156,15 @@ pub(super) fn merge(all: &mut Keywords, other: Keywords) -> Result<(), String> {
                 ours.retain(|value| theirs.contains(value))
             }
             ("type", ours, theirs) => {
+                let theirs = words(&theirs);
                 *ours = words(ours)
                     .into_iter()
-                    .filter(|name| words(&theirs).contains(name))
+                    .filter_map(|name| match name {
+                        _ if theirs.contains(&name) => Some(name),
+                        "integer" if theirs.contains(&"number") => Some(name),
+                        "number" if theirs.contains(&"integer") => Some("integer"),
+                        _ => None,
+                    })
                     .collect();
             }
             (limit, ours, theirs) if limit.starts_with("min") || limit.starts_with("max") => {

@@ -62,6 +62,11 @@ pub(super) fn integer(schema: &Value) -> Result<Shape, String> {
                 .saturating_add(step),
         ))
     };
+    if schema.get("format").is_none()
+        && bound("maximum", f64::floor, 0).is_some_and(|max| max > highest)
+    {
+        return Err("its `maximum` exceeds the default format `int64`; set `format`, for example to `uint64`".to_owned());
+    }
     let min = [
         bound("minimum", f64::ceil, 0),
         bound("exclusiveMinimum", f64::floor, 1),
@@ -163,12 +168,18 @@ pub(super) fn text(schema: &Value, path: &str, compiled: &mut Compiled) -> Resul
         size,
         unit,
         patterns,
-        uuid: schema["format"] == "uuid",
+        // The canonical spelling could break the other rules, and readers would then refuse a published message.
+        uuid: schema["format"] == "uuid"
+            && schema.get("pattern").is_none()
+            && size.min.or(size.max).is_none(),
     })
 }
 
 fn pattern(source: &str, reason: String) -> Result<Pattern, String> {
     let regex = regex::Regex::new(source).map_err(|error| {
+        if matches!(error, regex::Error::CompiledTooBig(_)) {
+            return format!("the pattern `{source}` is too large; use `maxLength` instead of a count, or `[A-Za-z0-9_]` instead of `\\w`");
+        }
         // The earlier lines draw the pattern with a marker under it.
         let error = error.to_string();
         let why = error.lines().last().unwrap_or_default().trim_start_matches("error: ");

@@ -65,6 +65,16 @@ fn corpus() -> Vec<Case> {
             is_valid,
         });
     }
+    // This takes 2^40 steps or more if a variant's children are checked before its tag.
+    cases.push(Case {
+        topic: "class".to_owned(),
+        payload: format!(
+            "{{\"filter\":{}{}}}",
+            r#"{"op":"not","args":["#.repeat(40),
+            "]}".repeat(40)
+        ),
+        is_valid: true,
+    });
     cases
 }
 
@@ -142,7 +152,8 @@ async fn every_language_gives_the_verdict_of_rust() {
                             .iter()
                             .all(|name| field_names(written).contains(name))
                 }
-                _ => verdict.is_ok() == *is_valid,
+                (Ok(written), None) => *is_valid && validators[&**topic].validate(written).is_ok(),
+                (Err(_), _) => !is_valid,
             };
             differences.extend(
                 (!agrees).then(|| format!("{payload}: Rust {rust:?}, {language:?} {verdict:?}")),

@@ -199,6 +199,26 @@ async fn mistakes_and_unsupported_schemas_are_refused_by_name() {
             "`name` is in graphemes",
         ),
         (
+            field(json!({ "type": "integer", "maximum": u64::MAX })),
+            "`name`: its `maximum` exceeds the default format",
+        ),
+        (
+            field(json!({ "type": "string", "pattern": "\\w{1,255}" })),
+            "is too large; use `maxLength`",
+        ),
+        (
+            field(
+                json!({ "type": "array", "prefixItems": [{}], "minItems": 1, "maxItems": 1, "uniqueItems": true }),
+            ),
+            "`name`: `uniqueItems` is not supported",
+        ),
+        (
+            field(
+                json!({ "type": "object", "properties": { "a": { "default": 1 } }, "maxProperties": 1 }),
+            ),
+            "`name`: a field's `default` could exceed",
+        ),
+        (
             contract(Value::Null),
             "a.b version 1: its file has no `x-outbox-contract`",
         ),
@@ -263,6 +283,25 @@ async fn messages_share_equal_types_and_keep_different_ones_apart() {
             .fails(2)
             .contains("also has the name `aB`")
     );
+}
+
+#[test]
+fn an_error_describes_the_referenced_variant_that_the_tag_selects() {
+    let message = Message::from_json(&schema_of("class")).expect("a schema");
+    assert_eq!(
+        message.validate(r#"{"filter":{"op":"or","args":1}}"#),
+        Err("`filter.args` must be an array".to_owned())
+    );
+}
+
+#[tokio::test]
+async fn a_field_keeps_its_default_when_all_of_adds_a_rule() {
+    let project = Project::new(Language::TypeScript);
+    let more =
+        json!({ "allOf": [{ "properties": { "name": { "maxLength": 9, "default": "Ada" } } }] });
+    project.write(FILE, schema(&more));
+    project.generate(&[]).await.ok();
+    assert!(read(project.path("outbox.ts")).contains(r#"default: '"Ada"'"#));
 }
 
 /// Returns a random part of a value.
