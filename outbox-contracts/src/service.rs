@@ -39,6 +39,21 @@ pub struct Reader {
     pub sources: Vec<Entry>,
     /// The versions that it reads, oldest first.
     pub versions: Vec<Schema>,
+    /// The nested types that may have custom code, although none was found.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uninspected: Vec<Nested>,
+}
+
+/// The use of a type within a message.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Nested {
+    /// The message's version.
+    pub version: u32,
+    /// The path of the field, or an empty string for the whole message.
+    pub field: String,
+    /// The type's name, without its module.
+    pub name: String,
 }
 
 /// A handler, a forward or a source.

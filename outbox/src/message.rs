@@ -183,6 +183,8 @@ pub(crate) struct MessageInfo {
     pub(crate) probe: fn(&str) -> Option<Result<(), Invalid>>,
     /// Decodes a payload, and serializes it again.
     pub(crate) rewrite: fn(&str) -> Option<String>,
+    /// Decodes a payload with a deserializer that looks for custom code. Returns whether it was decoded.
+    pub(crate) trace: fn(outbox_contracts::schema::Tracer<'_>) -> bool,
 }
 
 #[cfg(feature = "schema")]
@@ -200,6 +202,7 @@ impl MessageInfo {
             expires: M::EXPIRES,
             subscribers: M::SUBSCRIBERS,
             has_rules: M::OUTBOX_RULES.is_some(),
+            trace: |tracer| M::deserialize(tracer).is_ok(),
             rewrite: |payload| {
                 serde_json::to_string(&serde_json::from_str::<M>(payload).ok()?).ok()
             },

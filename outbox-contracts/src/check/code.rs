@@ -7,11 +7,11 @@
 use super::{
     Finding, Kind, Options, Verdict,
     pair::Pair,
-    topic::{Party, new, replaced},
+    topic::{Party, Topic, new, replaced},
 };
 use crate::{
     schema::{Change, Code, Custom, Fields, Schema, advice::Step, has_rules, is_within},
-    service::Reader,
+    service::{Nested, Reader},
 };
 
 impl<'s> Pair<'_, 's> {
@@ -67,6 +67,56 @@ impl<'s> Pair<'_, 's> {
             );
         }
         findings
+    }
+
+    /// Reports the reader's nested types that may hide custom code. Only a change of a field that both sides have can reach it.
+    pub(super) fn uninspected_types(&self, read: &Schema, options: &Options) -> Vec<Finding> {
+        if self.reader.uninspected.is_empty()
+            || self.from.is_new && self.to.is_new && read == self.written
+        {
+            return Vec::new();
+        }
+        let (mut changes, wanted, written) = (
+            self.changes(read),
+            Fields::of(&read.reads),
+            Fields::of(&self.written.writes),
+        );
+        changes
+            .retain(|path| wanted.includes(path) && (self.from.is_new || written.includes(path)));
+        let (to, topic) = (self.to, self.topic.name);
+        let finding = |Nested { field, name, .. }: &Nested| {
+            let (field, otherwise) = match changes.iter().find(|path| overlaps(path, field)) {
+                Some(path) => (
+                    path,
+                    format!(
+                        "test this change with real payloads, then pass --allow-unknown {topic}"
+                    ),
+                ),
+                None if to.is_new && !options.is_code_unchanged => (
+                    field,
+                    "pass --assume-unchanged-code if that code has not changed".to_owned(),
+                ),
+                None => return None,
+            };
+            let what = format!(
+                "{to} reads it as `{name}`, and the files can't show whether that type has custom code"
+            );
+            let advice = format!(
+                "If it has none, add `.plain_type(\"{name}\")` to the `Service` of {}. Otherwise, {otherwise}.",
+                to.name
+            );
+            Some(
+                self.finding(Verdict::Unknown, Kind::CustomCode, what)
+                    .at(field)
+                    .advise(advice),
+            )
+        };
+        self.reader
+            .uninspected
+            .iter()
+            .filter(|nested| nested.version == read.version)
+            .filter_map(finding)
+            .collect()
     }
 
     /// Whether custom code replaces a schema at this path, so that a difference between the schemas proves nothing.
@@ -160,6 +210,42 @@ impl<'s> Pair<'_, 's> {
                 .extend((decodes(self.reader) != replaced(readers).any(decodes)).then(String::new));
         }
         paths
+    }
+}
+
+impl Topic<'_> {
+    /// Reports the functions that compute a key or a tenant in the checked build and in the build that it replaces.
+    pub(super) fn key_functions(&self, options: &Options) -> Vec<Finding> {
+        let computed = |schema: &Schema| {
+            let terms = schema.terms();
+            terms
+                .key
+                .iter()
+                .chain(&terms.tenant)
+                .find(|key| key.computed)
+                .map(|key| key.field.clone())
+        };
+        // A receiver computes the key again, with its own type.
+        let received = new(&self.readers)
+            .filter(|reader| !reader.sources.is_empty())
+            .flat_map(|reader| &reader.versions);
+        let mut before = replaced(&self.writers)
+            .chain(replaced(&self.readers).flat_map(|reader| &reader.versions));
+        if options.is_code_unchanged || before.all(|schema| computed(schema).is_none()) {
+            return Vec::new();
+        }
+        let finding = |field: String| {
+            let what = "a function computes the key or the tenant, and the files can't show whether it has changed";
+            self.finding(Verdict::Unknown, Kind::CustomCode, what.to_owned()).at(&field).affects(self.service).advise(format!(
+                "If it has not, pass --assume-unchanged-code. Otherwise wait until the stored messages are delivered, then pass --allow-unknown {}.",
+                self.name))
+        };
+        Vec::from_iter(
+            new(&self.writers)
+                .chain(received)
+                .find_map(computed)
+                .map(finding),
+        )
     }
 }
 

@@ -32,6 +32,7 @@ impl Pair<'_, '_> {
                 findings.extend(self.payloads(read, &rejected));
                 findings.extend(self.lost_fields(read, &rejected));
                 findings.extend(self.custom_code(read, options));
+                findings.extend(self.uninspected_types(read, options));
             }
             None => findings.push(self.unread_version()),
         }

@@ -94,6 +94,7 @@ impl<'s> Topic<'s> {
             self.loose_ends(),
             self.routing(),
             self.withdrawn_guarantees(),
+            self.key_functions(options),
         ]
         .concat();
         for &(from, written) in &self.writers {

@@ -80,6 +80,13 @@ impl Fields {
             .collect()
     }
 
+    /// Whether the schema has a field at this path. It is assumed to if the field's object is not listed, as in a recursive type.
+    pub(super) fn declares(&self, path: &str) -> bool {
+        let parent = path.rsplit_once('.').map_or("", |(parent, _)| parent);
+        self.fields.iter().any(|(declared, _)| declared == path)
+            || self.objects.iter().all(|(object, _)| object != parent)
+    }
+
     /// Whether the value at this path reaches the type, instead of being skipped.
     pub(crate) fn includes(&self, path: &str) -> bool {
         let mut field = path;

@@ -14,6 +14,7 @@ mod rules;
 mod sample;
 mod table;
 mod terms;
+mod trace;
 pub(crate) mod walk;
 
 use std::fmt;
@@ -26,6 +27,7 @@ pub use self::{
     compatibility::Incompatibility,
     table::Row,
     terms::{Code, Custom, Expiry, KeyField, Order, Terms},
+    trace::{Trace, Tracer},
 };
 pub(crate) use self::{
     changes::is_within,

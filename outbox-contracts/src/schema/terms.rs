@@ -4,7 +4,7 @@ use std::{fmt, ops::Not};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Change, advice::Step};
+use super::{Change, advice::Step, is_within};
 
 /// The value of `x-outbox-contract` in a schema file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,6 +152,19 @@ pub(crate) fn same_key(some: &[KeyField], others: &[KeyField]) -> bool {
 }
 
 impl Terms {
+    /// Adds custom code, unless code of its kind is known for an enclosing field.
+    pub(super) fn add(&mut self, custom: impl IntoIterator<Item = Custom>) {
+        for found in custom {
+            let covers =
+                |known: &Custom| known.kind == found.kind && is_within(&found.field, &known.field);
+            if !self.custom.iter().any(covers) {
+                self.custom.push(found);
+            }
+        }
+        self.custom.sort();
+        self.custom.dedup();
+    }
+
     /// Describes the terms that are set, one phrase for each.
     pub(crate) fn phrases(&self) -> Vec<String> {
         let phrases = [

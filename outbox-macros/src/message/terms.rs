@@ -2,7 +2,7 @@
 //! places where custom code runs.
 
 use proc_macro2::{TokenStream, TokenTree};
-use quote::quote_spanned;
+use quote::{ToTokens as _, quote_spanned};
 use serde_derive_internals::{
     Ctxt, Derive,
     ast::{Container, Data, Field, Style},
@@ -26,11 +26,15 @@ pub(super) fn items(message: &Message, item: &DeriveInput) -> TokenStream {
     let (Some(container), Ok(())) = (container, context.check()) else {
         return TokenStream::new();
     };
-    let terms = json!({
+    let (custom, nested) = custom(message, &container);
+    let mut terms = json!({
         "key": key(&message.key, &container),
         "tenant": key(&message.tenant, &container),
-        "custom": custom(message, &container),
+        "custom": custom,
     });
+    if !nested.is_empty() {
+        terms["nested"] = json!(nested);
+    }
     let (terms, span) = (terms.to_string(), over(&message.ident));
     let (krate, private) = (message.krate.at(span), message.krate.private(span));
     let rules = message.garde.as_ref().map(|derive| {
@@ -72,7 +76,9 @@ fn key(key: &Key, container: &Container<'_>) -> Vec<Value> {
     }
 }
 
-fn custom(message: &Message, container: &Container<'_>) -> Vec<Value> {
+/// Also returns the path and the name of each nested type that can't be inspected at run time. serde buffers the values of a tagged or
+/// flattened type before it decodes them, and garde does not tell which rules `dive` runs.
+fn custom(message: &Message, container: &Container<'_>) -> (Vec<Value>, Vec<(String, String)>) {
     let mut custom = Vec::new();
     let mut add = |is_custom: bool, kind: &str, field: &str| {
         custom.extend(is_custom.then(|| json!({ "kind": kind, "field": field })))
@@ -86,6 +92,19 @@ fn custom(message: &Message, container: &Container<'_>) -> Vec<Value> {
         "",
     );
     add(!message.serde || attrs.remote().is_some(), "serialize", "");
+    let mut nested = Vec::new();
+    let mut hides = |path: String, ty: &syn::Type| {
+        nested.extend(
+            unknown_types(ty.to_token_stream())
+                .into_iter()
+                .map(|name| (path.clone(), name)),
+        )
+    };
+    if let Some(from) = attrs.type_from() {
+        hides(String::new(), from);
+    }
+    let is_buffered = !matches!(attrs.tag(), TagType::External)
+        || matches!(&container.data, Data::Enum(variants) if variants.iter().any(|variant| variant.attrs.untagged()));
     let mut parts = Vec::new();
     match &container.data {
         Data::Struct(style, fields) => parts.push((String::new(), style, fields)),
@@ -118,6 +137,14 @@ fn custom(message: &Message, container: &Container<'_>) -> Vec<Value> {
                 (true, _) => format!("{whole}.{name}"),
             };
             let (names, aliases) = (field.attrs.name(), field.attrs.aliases());
+            let own = path(&names.deserialize_name().value);
+            let is_hidden = is_buffered
+                || own.is_empty()
+                || field.attrs.flatten()
+                || has_rule(&field.original.attrs, &["dive"]);
+            if is_hidden && !field.attrs.skip_deserializing() {
+                hides(own, field.ty);
+            }
             add(
                 field.attrs.serialize_with().is_some(),
                 "serialize",
@@ -138,22 +165,43 @@ fn custom(message: &Message, container: &Container<'_>) -> Vec<Value> {
             }
         }
     }
-    custom
+    (custom, nested)
+}
+
+/// The names in a type, apart from modules and from well-known types without custom code.
+fn unknown_types(tokens: TokenStream) -> Vec<String> {
+    const KNOWN: &str = "bool char str f32 f64 i8 i16 i32 i64 i128 isize u8 u16 u32 u64 u128 usize static Self \
+        Arc BTreeMap BTreeSet Box Cow HashMap HashSet Option String Vec VecDeque DateTime Decimal NaiveDate Utc Uuid";
+    let (mut names, mut tokens) = (Vec::new(), tokens.into_iter().peekable());
+    while let Some(token) = tokens.next() {
+        let is_module =
+            matches!(tokens.peek(), Some(TokenTree::Punct(next)) if next.as_char() == ':');
+        match token {
+            TokenTree::Group(group) => names.extend(unknown_types(group.stream())),
+            TokenTree::Ident(name) if !is_module && KNOWN.split(' ').all(|known| name != known) => {
+                names.push(name.to_string())
+            }
+            _ => {}
+        }
+    }
+    names
 }
 
 /// Whether a garde attribute has a rule that probing may miss, because it can accept nearly every value.
 fn has_custom_rule(attrs: &[Attribute]) -> bool {
-    fn mentions(tokens: TokenStream) -> bool {
+    has_rule(attrs, &["custom", "matches", "adapt", "if"])
+}
+
+fn has_rule(attrs: &[Attribute], rules: &[&str]) -> bool {
+    fn mentions(tokens: TokenStream, rules: &[&str]) -> bool {
         tokens.into_iter().any(|token| match token {
-            TokenTree::Ident(name) => ["custom", "matches", "adapt", "if"]
-                .iter()
-                .any(|rule| name == rule),
-            TokenTree::Group(group) => mentions(group.stream()),
+            TokenTree::Ident(name) => rules.iter().any(|rule| name == rule),
+            TokenTree::Group(group) => mentions(group.stream(), rules),
             _ => false,
         })
     }
     let lists = attrs.iter().filter(|attr| attr.path().is_ident("garde"));
     lists
         .filter_map(|attr| attr.meta.require_list().ok())
-        .any(|list| mentions(list.tokens.clone()))
+        .any(|list| mentions(list.tokens.clone(), rules))
 }

@@ -1,8 +1,14 @@
 //! Derives the contract of a message from its type.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::{
+    cell::Cell,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
 
-use outbox_contracts::schema::{self, Code, Custom, Expiry, Terms};
+use outbox_contracts::{
+    schema::{self, Code, Custom, Expiry, Terms, Trace},
+    service::Nested,
+};
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
 
@@ -25,14 +31,25 @@ pub(super) fn short(message: &MessageInfo) -> Option<Contract> {
 
 /// Describes the whole contract. This decodes generated payloads with the type.
 pub(super) fn full(message: &MessageInfo) -> Contract {
-    let mut terms = terms(message);
+    inspect(message).0
+}
+
+/// Also returns the nested types that may have custom code, although none was found.
+fn inspect(message: &MessageInfo) -> (Contract, Vec<Nested>) {
+    let (mut terms, nested) = terms(message);
     let Some(short) = short(message) else {
         terms.custom = Vec::from([Code::Deserialize, Code::Serialize].map(whole));
-        return of_any_payload(message.topic, message.version, terms);
+        return (
+            of_any_payload(message.topic, message.version, terms),
+            Vec::new(),
+        );
     };
+    let (trace, is_traced) = (Trace::default(), Cell::new(true));
     let decode = |payload: &Value| {
         let rules =
             catch_unwind(AssertUnwindSafe(|| (message.probe)(&payload.to_string()))).ok()??;
+        let traced = catch_unwind(AssertUnwindSafe(|| (message.trace)(trace.of(payload))));
+        is_traced.set(is_traced.get() && traced.unwrap_or(false));
         Some(
             rules
                 .err()
@@ -45,23 +62,50 @@ pub(super) fn full(message: &MessageInfo) -> Contract {
     let rewrite = |payload: &str| {
         serde_json::from_str(&catch_unwind(|| (message.rewrite)(payload)).ok()??).ok()
     };
-    short.probed(terms, &decode, &rewrite)
+    let mut contract = short.probed(terms, &decode, &rewrite);
+    let mut uninspected = trace.apply(&mut contract);
+    uninspected.extend(nested);
+    // If the type reads a payload from serde_json but not from the tracer, the trace lacks the rest of that payload.
+    uninspected.extend((!is_traced.get()).then(|| {
+        (
+            String::new(),
+            message
+                .lineage
+                .path
+                .rsplit("::")
+                .next()
+                .unwrap_or_default()
+                .to_owned(),
+        )
+    }));
+    let version = message.version;
+    (
+        contract,
+        uninspected
+            .into_iter()
+            .map(|(field, name)| Nested {
+                version,
+                field,
+                name,
+            })
+            .collect(),
+    )
 }
 
-/// Describes every version that a message type reads, oldest first.
-pub(super) fn versions(newest: MessageInfo) -> Vec<Contract> {
-    let mut versions = Vec::new();
+/// Describes every version that a message type reads, oldest first, and returns their uninspected types.
+pub(super) fn versions(newest: MessageInfo) -> (Vec<Contract>, Vec<Nested>) {
+    let (mut versions, mut uninspected) = (Vec::new(), Vec::new());
     let mut is_validated_again = false;
     for message in std::iter::successors(Some(newest), |message| message.lineage.earlier_message())
     {
-        let mut contract = full(&message);
+        let (mut contract, nested) = inspect(&message);
+        uninspected.extend(nested);
         let custom = &mut contract.terms.get_or_insert_default().custom;
         custom.extend(is_validated_again.then(|| whole(Code::Conversion)));
-        is_validated_again |=
-            message.has_rules || terms(&message).custom.contains(&whole(Code::Validate));
+        is_validated_again |= message.has_rules || custom.contains(&whole(Code::Validate));
         versions.insert(0, contract);
     }
-    versions
+    (versions, uninspected)
 }
 
 pub(super) fn of_any_payload(topic: &str, version: u32, terms: Terms) -> Contract {
@@ -78,7 +122,13 @@ fn whole(kind: Code) -> Custom {
     }
 }
 
-fn terms(message: &MessageInfo) -> Terms {
+/// Also returns the path and the name of each nested type that the message's attributes hide from a [`Trace`].
+fn terms(message: &MessageInfo) -> (Terms, Vec<(String, String)>) {
+    let mut declared: serde_json::Map<_, _> =
+        serde_json::from_str(message.terms).expect("the macro writes an object");
+    let nested = declared
+        .remove("nested")
+        .map_or(Ok(Vec::new()), serde_json::from_value);
     let (order, group) = (message.lineage.order, message.lineage.group);
     let mut terms = Terms {
         ordered: message.is_ordered.then(|| schema::Order {
@@ -91,9 +141,9 @@ fn terms(message: &MessageInfo) -> Terms {
         }),
         sealed: message.lineage.needs_seal,
         subscribers: message.subscribers,
-        ..serde_json::from_str(message.terms).expect("the macro writes valid terms")
+        ..serde_json::from_value(declared.into()).expect("the macro writes valid terms")
     };
     terms.key.sort();
     terms.tenant.sort();
-    terms
+    (terms, nested.expect("the macro writes pairs"))
 }

@@ -39,6 +39,7 @@ pub struct Service {
     published: Vec<MessageInfo>,
     entries: Vec<&'static AnyEntry>,
     receptions: Vec<&'static AnyReception>,
+    plain: Vec<String>,
 }
 
 impl Service {
@@ -49,6 +50,7 @@ impl Service {
             published: Vec::new(),
             entries: Vec::new(),
             receptions: Vec::new(),
+            plain: Vec::new(),
         }
     }
 
@@ -62,6 +64,16 @@ impl Service {
     /// Adds a message that the service publishes. The compiler can't find these for you, so list every one.
     pub fn publishes<M: Message>(mut self) -> Self {
         self.published.push(MessageInfo::of::<M>());
+        self
+    }
+
+    /// Declares that a nested type, and the types within it, have no custom code: no hand-written `Deserialize`, no `try_from`,
+    /// `deserialize_with` or `alias`, and no `custom` rule of garde's. `name` is the type's name without its module.
+    ///
+    /// Most types need no declaration. `outbox check` names those that it can't inspect, such as tagged enums. Custom code that is
+    /// found despite the declaration still counts.
+    pub fn plain_type(mut self, name: impl Into<String>) -> Self {
+        self.plain.push(name.into());
         self
     }
 
@@ -124,17 +136,25 @@ impl Service {
         for AnyEntry { promise, work, .. } in &self.entries {
             let reader = readers
                 .entry((promise.topic, promise.lineage.version, promise.lineage.path))
-                .or_insert_with(|| Reader {
-                    topic: promise.topic.to_owned(),
-                    versions: match promise.lineage.message() {
+                .or_insert_with(|| {
+                    let (versions, mut uninspected) = match promise.lineage.message() {
                         Some(message) => describe::versions(message),
-                        None => vec![describe::of_any_payload(
-                            promise.topic,
-                            promise.lineage.version,
-                            Terms::default(),
-                        )],
-                    },
-                    ..Reader::default()
+                        None => (
+                            vec![describe::of_any_payload(
+                                promise.topic,
+                                promise.lineage.version,
+                                Terms::default(),
+                            )],
+                            Vec::new(),
+                        ),
+                    };
+                    uninspected.retain(|nested| !self.plain.contains(&nested.name));
+                    Reader {
+                        topic: promise.topic.to_owned(),
+                        versions,
+                        uninspected,
+                        ..Reader::default()
+                    }
                 });
             match work {
                 Work::Many(Callee::Sink(exit)) => reader.forwards.push(entry(

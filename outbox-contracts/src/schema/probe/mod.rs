@@ -17,7 +17,6 @@ use serde_json::{Value, json};
 use super::{
     Code, Custom, Schema, Terms,
     compatibility::{below, identity},
-    is_within,
     normalize::{Normalized, normalize, others, properties, type_of},
     rules::{UNENFORCED, UNIT, Unit},
     sample::size,
@@ -72,17 +71,7 @@ impl Schema {
             field,
             kind: Code::Serialize,
         }));
-        for found in custom {
-            if !terms
-                .custom
-                .iter()
-                .any(|known| known.kind == found.kind && is_within(&found.field, &known.field))
-            {
-                terms.custom.push(found);
-            }
-        }
-        terms.custom.sort();
-        terms.custom.dedup();
+        terms.add(custom);
         self.terms = Some(terms);
         self
     }

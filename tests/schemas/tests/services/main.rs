@@ -6,6 +6,7 @@
 )]
 
 mod catalogue;
+mod code;
 mod deploys;
 mod files;
 mod generated;

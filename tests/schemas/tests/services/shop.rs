@@ -106,6 +106,8 @@ impl Sink for Broker {
     }
 }
 
+impl outbox::sink::SendsBytes for Broker {}
+
 impl Source for Broker {
     type Reader = Self;
 
