@@ -87,7 +87,12 @@ impl<const KEYS: i64> Peer for Graphile<KEYS> {
             Aim::Latency => options.concurrency(1),
             Aim::Steady => options
                 .concurrency(64)
-                .local_queue(LocalQueueConfig::default().with_size(1000))
+                // If a worker takes the last job before the local queue has noted its arrival, the queue stops until its TTL ends.
+                .local_queue(
+                    LocalQueueConfig::default()
+                        .with_size(1000)
+                        .with_ttl(Duration::from_millis(100)),
+                )
                 .complete_job_batch_delay(Duration::from_millis(50)),
         };
         Ok(GraphileWorker {

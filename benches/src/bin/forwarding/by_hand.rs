@@ -7,7 +7,8 @@ use crate::{Broker, Failure, Record, TOPIC};
 
 const LOCK: &str = "
 SELECT id, payload::text FROM outbox
-WHERE topic = $1 AND subscriber = '' AND lane = 0 AND blocked_key = 0 AND version = 1 AND NOT sealed AND share = 0
+WHERE outbox_queue_hash(topic, subscriber) = outbox_queue_hash($1, '')
+    AND topic = $1 AND subscriber = '' AND lane = 0 AND blocked_key = 0 AND version = 1 AND NOT sealed AND share = 0
     AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL AND available_at <= now()
 ORDER BY available_at, seq, id LIMIT $2 FOR UPDATE SKIP LOCKED";
 

@@ -127,13 +127,19 @@ impl Play<'_> {
         Ok(scene)
     }
 
-    /// Those of them that can be run here; the others are named.
+    /// Returns the candidates that `SPEED_CANDIDATES` selects, and reports those among them that cannot run here.
     pub(crate) fn present(
         &self,
         names: impl IntoIterator<Item = &'static str>,
     ) -> Vec<&'static str> {
+        let selection = std::env::var("SPEED_CANDIDATES").ok();
         let (present, absent): (Vec<_>, Vec<_>) = names
             .into_iter()
+            .filter(|name| {
+                selection
+                    .as_ref()
+                    .is_none_or(|names| names.split(',').any(|one| one.trim() == *name))
+            })
             .partition(|name| self.candidates.has(name));
         for name in absent {
             println!("NOT RUN: {name}, since the peers are left out, or there is no Node.js");

@@ -20,10 +20,12 @@ pub(crate) struct Candidates {
 const EARLIER: &str = "earlier ";
 
 /// Ours and the hand-written ones.
-const OURS: [&str; 16] = [
+const OURS: [&str; 18] = [
     "by-hand",
     "by-hand-notifying",
     "floor",
+    "floor-polling",
+    "floor-two-claimers",
     "in-turn",
     "minimal",
     "minimal-notifying",

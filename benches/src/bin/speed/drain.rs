@@ -12,12 +12,14 @@ use crate::{
 };
 
 /// How many messages each drains.
-const DRAINS: [(&str, u64); 11] = [
+const DRAINS: [(&str, u64); 13] = [
     ("by-hand", 50_000),
+    ("floor", 50_000),
+    ("floor-two-claimers", 50_000),
     ("outbox", 50_000),
+    ("outbox-default", 50_000),
     ("graphile", 50_000),
     ("pgmq", 50_000),
-    ("outbox-default", 50_000),
     ("apalis", 50_000),
     ("graphile-worker", 50_000),
     ("pg-boss", 50_000),

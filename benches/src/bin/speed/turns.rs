@@ -11,9 +11,11 @@ use serde_json::Value;
 use crate::benchmarks::Play;
 
 /// Between these the ratios are close: they play in each round.
-const LEADERS: [&str; 8] = [
+const LEADERS: [&str; 10] = [
     "by-hand",
     "by-hand-notifying",
+    "floor",
+    "floor-two-claimers",
     "minimal",
     "outbox",
     "outbox-default",

@@ -30,7 +30,8 @@ const OUTBOX: &str = "outbox-default";
 const EARLIER: &str = "earlier outbox-default";
 
 /// In the order of their turns. The closest comparisons are neighbours, because a machine's speed drifts.
-const CANDIDATES: [Candidate; 12] = [
+const CANDIDATES: [Candidate; 13] = [
+    Candidate::new("floor-polling", "outbox WHERE state = 'pending'"),
     Candidate::new("floor", "outbox WHERE state = 'pending'"),
     Candidate::new(NOTIFYING, "minimal"),
     Candidate::new(OUTBOX, "outbox"),
