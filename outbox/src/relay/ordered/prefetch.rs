@@ -22,6 +22,8 @@ impl LanePrefetch {
     const MOST: usize = 2 * super::CLAIM_BATCH;
     /// The time allowed for one claim from a group of lanes.
     const TURN: Duration = Duration::from_millis(50);
+    /// A claim has a fixed cost for each lane. With a shorter buffer, claims from a backlog stay too small to outweigh it.
+    const SHORTEST_BUFFER: Duration = Duration::from_millis(200);
 
     /// `at_once` is the number of lanes that one claim covers. The buffer must last until all the other lanes have had their turn.
     pub(super) fn new(now: Instant, at_once: usize) -> Self {
@@ -29,7 +31,7 @@ impl LanePrefetch {
             done: 0,
             at: now,
             rows: Self::LEAST,
-            buffer: Self::TURN * LANES.div_ceil(at_once) as u32,
+            buffer: Self::SHORTEST_BUFFER.max(Self::TURN * LANES.div_ceil(at_once) as u32),
         }
     }
 

@@ -17,7 +17,7 @@ use super::{
 use crate::{lane::LaneKey, route::lane_column};
 
 /// The position of a row in the order of its queue: its due time in milliseconds, its `seq`, and its id.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Position(i64, i64, Uuid);
 
 impl Position {
@@ -29,9 +29,11 @@ impl Position {
 }
 
 /// An element of the JSON text that the statement `due` returns.
-#[derive(Deserialize)]
+#[derive(PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 struct Next {
-    position: Position,
+    due_at: i64,
+    seq: i64,
+    id: Uuid,
     version: i32,
     awaits_retry: u8,
 }
@@ -49,20 +51,37 @@ pub(super) async fn next(
     let unsorted = of_queue(&statements.unsorted, claim.queue).bind(1);
     let unsorted = unsorted.fetch_optional(&mut *tx).await?;
     let unsorted = unsorted.as_ref().map(Position::read).transpose()?;
+    let places = Vec::from_iter(
+        claim
+            .places
+            .iter()
+            .filter(|place| held.contains(&place.number)),
+    );
+    let asked = places.iter().map(|place| {
+        (
+            lane_column(Some(place.number)),
+            place.blocked_key.map_or(0, LaneKey::column),
+        )
+    });
+    let due = of_queue(&statements.due, claim.queue)
+        .bind(json!(Vec::from_iter(asked)).to_string())
+        .bind(claim.cutoff.map(DbTime::floor_millis))
+        .bind(places.iter().map(|place| place.limit).max().unwrap_or(0));
+    let mut of_places = Vec::from_iter(places.iter().map(|_| Vec::<Next>::new()));
+    for variant in due.fetch_all(&mut *tx).await? {
+        of_places[variant.try_get::<u32, _>(0)? as usize]
+            .append(&mut unpacked(variant.try_get(1)?)?);
+    }
     let mut rows = Vec::new();
-    for place in &claim.places {
-        if !held.contains(&place.number) {
-            continue;
-        }
-        let due = of_queue(&statements.due, claim.queue)
-            .bind(lane_column(Some(place.number)))
-            .bind(place.blocked_key.map_or(0, LaneKey::column))
-            .bind(claim.cutoff.map(DbTime::floor_millis))
-            .bind(place.limit);
-        let mut due: Vec<Next> = unpacked(due.fetch_one(&mut *tx).await?.try_get(0)?)?;
-        due.sort_unstable_by_key(|next| next.position);
-        for next in due {
-            let (is_readable, position) = (claim.versions.contains(&next.version), next.position);
+    for (place, mut first) in places.into_iter().zip(of_places) {
+        first.sort_unstable();
+        // Beyond the limit, the rows of one variant may be missing.
+        first.truncate(place.limit as usize);
+        for next in first {
+            let (is_readable, position) = (
+                claim.versions.contains(&next.version),
+                Position(next.due_at, next.seq, next.id),
+            );
             let is_ready = is_readable && next.awaits_retry == 0;
             if !is_ready || unsorted.is_some_and(|first| first < position) {
                 break;

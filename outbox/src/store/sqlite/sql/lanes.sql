@@ -4,6 +4,8 @@
 -- The index has a separate range for each variant, so a statement that needs the first rows lists the variants with one descent each,
 -- and reads the start of each range. To step to the next range, it compares with `>=` and adds 1 to the last column, because SQLite
 -- reads all equal rows when it compares row values with `>`.
+--
+-- Frequent statements have `LIMIT +?`. With a bare parameter there, SQLite prepares a statement again for each execution.
 
 -- name: take
 -- Binds a JSON array of lanes. This cannot wait for another relay, because the transaction already has the file's write lock.
@@ -116,34 +118,34 @@ WHERE topic = ?1 AND subscriber = ?2 AND holder = ?3
     AND held_until > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
 
 -- name: due
--- Returns the first due rows of a lane or a key's queue, whatever their versions, as one JSON text. A dead letter blocks a key's queue.
-WITH RECURSIVE versions (number) AS (
-    SELECT (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
-        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'pending' AND o.unsettled = 0
+-- Binds lanes or keys' queues as `[[lane, blocked_key], ...]`. For each of their variants, returns the index in that array, and the first
+-- due rows as one JSON text. A dead letter blocks a key's queue.
+WITH RECURSIVE versions (asked, in_lane, of_key, number) AS (
+    SELECT p.key, p.value->>0, p.value->>1, (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, p.value->>0, p.value->>1)
+            AND o.state = 'pending' AND o.unsettled = 0
         ORDER BY o.version LIMIT 1)
+    FROM json_each(?3) AS p
     UNION ALL
-    SELECT (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
-        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'pending' AND o.unsettled = 0
+    SELECT asked, in_lane, of_key, (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, in_lane, of_key) AND o.state = 'pending' AND o.unsettled = 0
             AND o.version > number
         ORDER BY o.version LIMIT 1)
     FROM versions WHERE number IS NOT NULL
 )
-SELECT json_group_array(json_array(json_array(available_at, seq, id), version, awaits_retry)) FROM (
-    SELECT next.available_at, ifnull(next.seq, next.rowid) AS seq, next.id, next.version,
-        ifnull(next.retry_at > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), 0) AS awaits_retry
-    FROM versions CROSS JOIN (SELECT 0 AS seal UNION ALL SELECT 1)
-    CROSS JOIN "main"."outbox" AS next INDEXED BY "sqlite_autoindex_outbox_1" ON next.id IN (
-        SELECT o.id FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
-        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?1, ?2, ?3, ?4, number, seal, 0)
+SELECT asked, (SELECT json_group_array(json_array(available_at, place, id, number, CASE WHEN retry_at IS NULL THEN 0
+        ELSE retry_at > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) END))
+    FROM (
+        SELECT o.available_at, ifnull(o.seq, o.rowid) AS place, o.id, o.retry_at FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?1, ?2, in_lane, of_key, number, seal, 0)
             AND o.state = 'pending' AND o.unsettled = 0
-            AND o.available_at <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ifnull(?5, 253402300799999))
-        ORDER BY o.available_at, ifnull(o.seq, o.rowid), o.id
-        LIMIT ?6)
-    WHERE number IS NOT NULL AND (?4 = 0 OR NOT EXISTS (
-        SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_dead_routes"
-        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'dead'))
-    ORDER BY 1, 2, 3
-    LIMIT ?6);
+            AND o.available_at <= min(CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER), ifnull(?4, 253402300799999))
+        ORDER BY 1, 2, 3
+        LIMIT +?5))
+FROM versions CROSS JOIN (SELECT 0 AS seal UNION ALL SELECT 1)
+WHERE number IS NOT NULL AND (of_key = 0 OR NOT EXISTS (
+    SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_dead_routes"
+    WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, in_lane, of_key) AND o.state = 'dead'));
 
 -- name: claim
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
@@ -190,13 +192,13 @@ CROSS JOIN "main"."outbox" AS next INDEXED BY "sqlite_autoindex_outbox_1" ON nex
         AND o.state = 'pending' AND o.unsettled = 0
         AND o.available_at <= CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
     ORDER BY o.available_at, ifnull(o.seq, o.rowid), o.id
-    LIMIT ?3)
+    LIMIT +?3)
 WHERE parts->>0 > 0
 UNION ALL
 SELECT id, available_at, ifnull(seq, rowid), key FROM "main"."outbox" INDEXED BY "outbox_leases"
 WHERE (topic, subscriber, lane) = (?1, ?2, 0) AND unsettled > 0 AND state IN ('pending', 'processing')
 ORDER BY 2, 3, 1
-LIMIT ?3;
+LIMIT +?3;
 
 -- name: spread
 -- Binds a JSON object that maps ids to lanes.
