@@ -22,7 +22,7 @@ const WORTH_A_WAIT: usize = SETTLE_BATCH / 4;
 
 /// The minimum time between two settles of a few successes that nothing waits for. If the process crashes, these messages are
 /// delivered again, so the time is short.
-const GATHERING: Duration = Duration::from_millis(50);
+const GATHERING: Duration = Duration::from_millis(100);
 
 /// From this size on, a larger batch saves little.
 const ENOUGH: usize = 100;
