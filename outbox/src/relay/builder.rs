@@ -330,7 +330,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// at least `concurrency`, and at most 400,000.
     ///
     /// The default is four times `concurrency`, and at least 256. For a fast handler, the relay raises this default to the number
-    /// of messages that the handler finishes in 50 ms, up to 4,000.
+    /// of messages that the handler finishes in 200 ms, up to 4,000.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {

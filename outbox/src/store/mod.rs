@@ -201,6 +201,11 @@ pub(crate) trait Store: Send + Sync {
     /// How often an idle relay may call [`Session::changed`], on databases where that is cheaper than a probe.
     fn watch_interval(&self) -> Option<Duration>;
 
+    /// Whether a relay claims faster from a backlog with two sessions than with one.
+    fn has_parallel_claims(&self) -> bool {
+        false
+    }
+
     /// Whether claims honour [`Claim::is_unprobed`] and [`OrderedClaim::is_unprobed`].
     fn has_unprobed_claims(&self) -> bool {
         false

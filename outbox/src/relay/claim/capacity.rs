@@ -13,7 +13,10 @@ pub(super) const MIN_SHARE: usize = 16;
 pub(super) struct Room {
     /// How many rows of this route would fill the relay if it held no other rows.
     pub(super) filling: usize,
+    /// The row limit of one statement.
     pub(super) rows: usize,
+    /// The same without the limit on a statement's size.
+    pub(super) free: usize,
 }
 
 impl Claimer<'_> {
@@ -60,6 +63,7 @@ impl Claimer<'_> {
         Room {
             filling,
             rows: rows.min(free).min(self.max_rows).min(allowance),
+            free: rows.min(free).min(allowance),
         }
     }
 

@@ -1,21 +1,24 @@
 //! The statements of the claiming task (probe, claim and reclaim), and the handling of their results.
 
 use std::{
-    sync::atomic::Ordering,
+    sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 
 use uuid::Uuid;
 
-use super::{Claimer, Found, Step, capacity::Room};
+use super::{Claimer, Found, Step, capacity::Room, parallel::WORTH_SPLITTING};
 use crate::{
     Error,
     relay::{
-        Mode,
+        Mode, Run,
         activity::Task,
         connection::{Connection, with_session},
         counts::add,
-        deliver::dispatch,
+        deliver::{
+            dispatch::{self, Handling},
+            side_by_side::SideBySide,
+        },
     },
     store::{Claim, Claimed, Fault, Reclaimed},
 };
@@ -98,14 +101,19 @@ impl Claimer<'_> {
         self.watermarks.full_scan_in(poll_interval)
     }
 
-    /// Claims at most `allowance` due rows, and returns how many it claimed.
-    pub(super) async fn claim(&mut self, route: usize, allowance: usize) -> Result<usize, Error> {
-        let Room { filling, rows } = self.room(Found::Due(route), allowance);
+    /// Claims at most `rows` due rows on the task's own connection, and returns how many it claimed.
+    pub(super) async fn claim(
+        &mut self,
+        route: usize,
+        rows: usize,
+        filling: usize,
+    ) -> Result<usize, Error> {
         let claim = self.request(route, rows);
         let sent = Instant::now();
         let rows = with_session!(self.connection, "claiming messages", |session| session
             .claim(&claim))?;
         let full = rows.len() >= claim.limit as usize;
+        self.second.has_backlog = full && rows.len() >= WORTH_SPLITTING / 2;
         if claim.is_unprobed && rows.is_empty() && !claim.gives_way {
             self.watermarks.request_reset();
         }
@@ -143,7 +151,7 @@ impl Claimer<'_> {
             // Renewals are overdue, so the relay would reclaim rows that its own handlers are still running.
             return Ok(0);
         }
-        let Room { filling, rows } = self.room(Found::Expired(route), allowance);
+        let Room { filling, rows, .. } = self.room(Found::Expired(route), allowance);
         let claim = self.request(route, rows);
         let retry = self.run.setup.served[route].retry;
         let alone = self.run.in_flight.is_empty();
@@ -209,14 +217,31 @@ impl Claimer<'_> {
         claim: &Claim,
         sent: Instant,
     ) -> usize {
-        let claimed = rows.len();
-        if claimed > 0 {
-            self.run.activity.claimed(Task::Claiming);
-            add(&self.run.counters.claimed, claimed);
+        if !rows.is_empty() {
             let is_notified = self.unprobed.is_notified || self.run.wake.claims.is_notified();
             self.cooldown.claimed(Instant::now(), is_notified);
-            let before = &self.handlings[route];
-            dispatch::spawn(self.run, route, before, rows, filling, claim.token, sent);
+        }
+        self.run
+            .start_claimed(route, &self.handlings[route], rows, filling, claim, sent)
+    }
+}
+
+impl Run {
+    /// Starts delivering the rows of a claim, and returns their number.
+    pub(super) fn start_claimed(
+        self: &Arc<Self>,
+        route: usize,
+        handlings: &Arc<SideBySide<Handling>>,
+        rows: Vec<Claimed>,
+        filling: usize,
+        claim: &Claim,
+        sent: Instant,
+    ) -> usize {
+        let claimed = rows.len();
+        if claimed > 0 {
+            self.activity.claimed(Task::Claiming);
+            add(&self.counters.claimed, claimed);
+            dispatch::spawn(self, route, handlings, rows, filling, claim.token, sent);
         }
         claimed
     }

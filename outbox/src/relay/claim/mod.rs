@@ -5,6 +5,7 @@ mod capacity;
 mod fetch;
 mod isolation;
 mod one_by_one;
+mod parallel;
 mod paused;
 mod prefetch;
 mod round_robin;
@@ -21,6 +22,7 @@ use self::{
     backlogs::Backlogs,
     isolation::Isolation,
     one_by_one::Refused,
+    parallel::SecondConnection,
     paused::PausedRoutes,
     prefetch::AdaptivePrefetch,
     round_robin::{Found, Round},
@@ -40,7 +42,6 @@ use super::{
 };
 use crate::{
     Error,
-    router::{Callee, Work},
     store::{DbTime, Fault},
 };
 
@@ -61,6 +62,7 @@ pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
     let mut claimer = Claimer {
         run,
         connection: run.setup.connection(config.store_timeout),
+        second: SecondConnection::default(),
         round: Round::new(run.setup.one_of_many.is_some()),
         watermarks: Watermarks::new(run.setup.routes.len(), config.lease),
         probed_at: Instant::now(),
@@ -73,12 +75,7 @@ pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
                 .iter()
                 .map(|served| {
                     let least = served.least_prefetch(config.prefetch());
-                    let prefetch =
-                        AdaptivePrefetch::new(least, served.limiter.done(), Instant::now());
-                    match served.work {
-                        Work::Many(Callee::Sink(_)) => prefetch.for_sink(),
-                        _ => prefetch,
-                    }
+                    AdaptivePrefetch::new(least, served.limiter.done(), Instant::now())
                 })
                 .collect(),
         },
@@ -99,12 +96,14 @@ pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
     };
     let result = run.poll(&mut claimer, &run.stop).await;
     claimer.connection.close().await;
+    claimer.second.close().await;
     result
 }
 
 struct Claimer<'a> {
     run: &'a Arc<Run>,
     connection: Connection,
+    second: SecondConnection,
     round: Round,
     /// Where the index scans of probes and claims begin.
     watermarks: Watermarks,
@@ -144,6 +143,7 @@ impl Poller for Claimer<'_> {
         if self.round.is_over() {
             self.cool_down().await;
         }
+        self.second.maintain().await;
         if !run.setup.has_turn() {
             run.stop.run_until_cancelled(run.setup.next_turn()).await;
             Ok(Step::Again)
@@ -168,6 +168,7 @@ impl Poller for Claimer<'_> {
     }
 
     fn recover(&mut self, error: &Error) {
+        self.second.abandon();
         self.round.clear();
         self.unprobed.needs_probe = true;
         self.watermarks.reset();
@@ -228,7 +229,7 @@ impl Claimer<'_> {
         }
         let claimed = match found {
             found if self.refused.has(found) => self.claim_one_by_one(found, allowance).await,
-            Found::Due(route) => self.claim(route, allowance).await,
+            Found::Due(route) => self.claim_due(route, allowance).await,
             Found::Expired(route) => self.reclaim(route, allowance).await,
         };
         match claimed {

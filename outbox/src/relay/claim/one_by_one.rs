@@ -124,7 +124,7 @@ impl Claimer<'_> {
         found: Found,
         allowance: usize,
     ) -> Result<usize, Error> {
-        let Room { filling, rows } = self.room(found, allowance);
+        let Room { filling, rows, .. } = self.room(found, allowance);
         let behind = self.refused.of.get(&found).map_or(0, |of| of.known.len());
         let claim = self.request(found.route(), rows + behind);
         let expired = matches!(found, Found::Expired(_));

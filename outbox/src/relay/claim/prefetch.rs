@@ -6,11 +6,8 @@
 
 use std::time::{Duration, Instant};
 
-/// How long the prefetched rows should keep a handler busy.
-const TARGET_BUFFER: Duration = Duration::from_millis(50);
-
-/// A sink's rows also wait for the broker's acknowledgement. With `TARGET_BUFFER`, claims from a backlog would keep waiting for room.
-const SINK_BUFFER: Duration = Duration::from_millis(100);
+/// How long the prefetched rows should keep a handler or a sink busy. The time has to cover a large claim and its settle.
+const TARGET_BUFFER: Duration = Duration::from_millis(200);
 
 /// Shorter samples are too noisy.
 const MIN_SAMPLE: Duration = Duration::from_millis(1);
@@ -22,7 +19,6 @@ const MAX_ROWS: usize = 4_000;
 #[derive(Debug)]
 pub(super) struct AdaptivePrefetch {
     least: usize,
-    buffer: Duration,
     /// How many rows had been finished at the time `at`.
     done: u64,
     at: Instant,
@@ -36,18 +32,10 @@ impl AdaptivePrefetch {
     pub(super) fn new(least: usize, done: u64, now: Instant) -> Self {
         Self {
             least,
-            buffer: TARGET_BUFFER,
             done,
             at: now,
             rows: least,
             pace: 0,
-        }
-    }
-
-    pub(super) fn for_sink(self) -> Self {
-        Self {
-            buffer: SINK_BUFFER,
-            ..self
         }
     }
 
@@ -61,9 +49,9 @@ impl AdaptivePrefetch {
         let took = now.duration_since(self.at);
         if took >= MIN_SAMPLE {
             let in_a_moment =
-                u128::from(done - self.done) * self.buffer.as_micros() / took.as_micros();
+                u128::from(done - self.done) * TARGET_BUFFER.as_micros() / took.as_micros();
             let in_a_moment = usize::try_from(in_a_moment).unwrap_or(usize::MAX);
-            let rows = match took < self.buffer {
+            let rows = match took < TARGET_BUFFER {
                 // A short sample is unreliable, so change the prefetch by at most a factor of two.
                 true => in_a_moment.clamp(self.rows / 2, self.rows * 2),
                 false => in_a_moment,
@@ -94,12 +82,12 @@ mod tests {
             }
             rows
         };
-        // 100,000 rows per second is 5,000 rows per `TARGET_BUFFER`.
+        // 100,000 rows per second is 20,000 rows per `TARGET_BUFFER`.
         assert_eq!(claims(200, Duration::from_millis(2), 1), 512);
         assert_eq!(claims(200, Duration::from_millis(2), 9), MAX_ROWS);
-        // 20,000 rows per second, followed by a long pause.
-        assert_eq!(claims(200, Duration::from_millis(10), 1), 2_000);
-        assert_eq!(claims(200, Duration::from_millis(10), 9), 1_000);
+        // 5,000 rows per second, followed by a long pause.
+        assert_eq!(claims(200, Duration::from_millis(40), 1), 2_000);
+        assert_eq!(claims(200, Duration::from_millis(40), 9), 1_000);
         assert_eq!(claims(200, Duration::from_secs(9), 1), 256);
         assert_eq!(AdaptivePrefetch::new(9_000, 0, start).rows(1, now), 9_000);
         // Rows that an earlier run finished do not count towards this run's rate.

@@ -211,6 +211,10 @@ impl Store for Postgres {
         Ok(Box::new(session))
     }
 
+    fn has_parallel_claims(&self) -> bool {
+        true
+    }
+
     fn has_unprobed_claims(&self) -> bool {
         true
     }

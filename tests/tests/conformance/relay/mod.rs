@@ -15,6 +15,7 @@ mod limits;
 mod listener;
 mod many_outboxes;
 mod outcomes;
+mod parallel_claims;
 mod relay_life;
 mod retries;
 mod settings;
