@@ -10,7 +10,8 @@ use outbox_tests::{
 use crate::support::all_delivered;
 
 on_every_database! {
-    postgres: [
+    // Behind a pooler, a server's process does not identify a connection of the relay.
+    direct: [
         the_second_connection_is_closed_after_the_backlog,
         a_refused_second_claim_loses_nothing,
         a_killed_second_claim_loses_nothing,
