@@ -171,7 +171,7 @@ fn custom(message: &Message, container: &Container<'_>) -> (Vec<Value>, Vec<(Str
 /// The names in a type, apart from modules and from well-known types without custom code.
 fn unknown_types(tokens: TokenStream) -> Vec<String> {
     const KNOWN: &str = "bool char str f32 f64 i8 i16 i32 i64 i128 isize u8 u16 u32 u64 u128 usize static Self \
-        Arc BTreeMap BTreeSet Box Cow HashMap HashSet Option String Vec VecDeque DateTime Decimal NaiveDate Utc Uuid";
+        Arc BTreeMap BTreeSet Box Cow HashMap HashSet Option String Vec VecDeque NaiveDate Utc Uuid";
     let (mut names, mut tokens) = (Vec::new(), tokens.into_iter().peekable());
     while let Some(token) = tokens.next() {
         let is_module =
