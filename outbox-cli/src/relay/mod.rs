@@ -42,7 +42,7 @@ pub(crate) async fn relay(database: &Database, args: &Relay) -> Result<(), Failu
         "the database URL",
     ));
     let secrets = Arc::new(secrets);
-    schemas::apply(&args.schemas, config.destinations.values())?;
+    schemas::apply(&args.schemas, &config)?;
     let served = match args.dry_run {
         true => dry_run::run(database, &config, &secrets).await,
         false => serve(database, &config, Arc::clone(&secrets)).await,

@@ -9,8 +9,8 @@ use std::{
 use outbox::Outgoing;
 use outbox_generate::Message;
 
-use super::destination::Destination;
-use crate::{commands::schema_files, failure::Failure};
+use super::config::Config;
+use crate::{commands::schema_files, failure::Failure, show::tell};
 
 #[derive(Default)]
 pub(super) struct Schemas {
@@ -21,15 +21,22 @@ pub(super) struct Schemas {
 }
 
 /// Reads the schema files, if any are named, and makes the destinations validate against them.
-pub(super) fn apply<'d>(
-    places: &[PathBuf],
-    destinations: impl Iterator<Item = &'d Destination>,
-) -> Result<(), Failure> {
+pub(super) fn apply(places: &[PathBuf], config: &Config) -> Result<(), Failure> {
     if places.is_empty() {
         return Ok(());
     }
     let mut schemas = Schemas::default();
     for message in schema_files::read(places, &[])? {
+        if message.is_ordered()
+            && config
+                .patterns
+                .target(message.topic())
+                .is_some_and(|target| !target.is_ordered)
+        {
+            tell(&format!(
+                "warning: {message} is ordered in its schema; set `ordered = true` in [forward], or plain SQL's rows can lose their order"
+            ));
+        }
         schemas
             .messages
             .entry(message.topic().to_owned())
@@ -37,7 +44,10 @@ pub(super) fn apply<'d>(
             .insert(message.version(), message);
     }
     let schemas = Arc::new(schemas);
-    destinations.for_each(|destination| destination.validate_with(Arc::clone(&schemas)));
+    config
+        .destinations
+        .values()
+        .for_each(|destination| destination.validate_with(Arc::clone(&schemas)));
     Ok(())
 }
 

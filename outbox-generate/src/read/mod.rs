@@ -83,6 +83,15 @@ impl Message {
         self.schema.version
     }
 
+    /// Whether the messages of a key must be delivered in order.
+    #[must_use]
+    pub fn is_ordered(&self) -> bool {
+        self.schema
+            .terms
+            .as_ref()
+            .is_some_and(|terms| terms.ordered.is_some())
+    }
+
     /// Checks a payload as a reader does. The error names the field and the rule, and contains nothing from the payload.
     pub fn validate(&self, payload: &str) -> Result<(), String> {
         let definitions = &self.reads.definitions;

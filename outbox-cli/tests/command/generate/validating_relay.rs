@@ -60,6 +60,7 @@ async fn rows_that_break_their_schema_are_dead_lettered_and_others_are_forwarded
         1,
         "{log}"
     );
+    assert!(log.contains("is ordered in its schema"), "{log}");
     let dead = db.rows("state = 'dead' AND attempts = 1").await;
     let errors = Vec::from_iter(dead.iter().map(|row| row.last_text())).join("\n");
     for expected in [
