@@ -81,7 +81,7 @@ impl std::fmt::Display for Taken {
             f,
             "\"{pattern}*\" matches the topic {topic}, which relay {relay} already delivers; add \"{topic}\" = false to [forward], \
              or set it to a destination; if that relay runs another version of this file, keep its `name` in [relay] or, if it has \
-             none, the table of one of its destinations"
+             none, leave either [forward] or one destination unchanged"
         )
     }
 }

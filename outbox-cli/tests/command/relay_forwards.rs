@@ -106,6 +106,16 @@ async fn an_edited_file_runs_next_to_its_predecessor(db: Db) {
         .await;
     assert!(log.contains("already delivers"), "{log}");
     dry_run(&db, &unrelated("['http.added']")).await.ok();
+    // The same name for another address does not make a replica, but the same rules do.
+    let elsewhere = |rule: &str| {
+        format!(
+            "[forward]\n'{rule}' = 'http.hooks'\n{}",
+            second.replace("added", "hooks")
+        )
+    };
+    let log = Running::start(&db, &elsewhere("l*")).ended(2).await;
+    assert!(log.contains("already delivers"), "{log}");
+    dry_run(&db, &elsewhere("lab.*")).await.ok();
 
     let both = "[{ to = 'http.hooks', subscriber = false }, 'http.added']";
     let new = Running::start(

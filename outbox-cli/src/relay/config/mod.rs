@@ -20,7 +20,7 @@ pub(crate) use self::{forward::Target, relay::Listen, values::Time};
 use self::{relay::Settings, schedule::Schedules};
 use super::{
     destination::{self, Destination},
-    identity::Identity,
+    identity::{Identity, fingerprint},
     patterns::Patterns,
     source::Sources,
     tls::ignored,
@@ -101,6 +101,7 @@ impl Config {
         );
         let (mut relay, mut forward, mut receive) = (Settings::default(), None, None);
         let (mut destinations, mut schedules) = (BTreeMap::new(), None);
+        let mut fingerprints = Vec::new();
         for (key, value) in table.into_inner() {
             match key.get_ref().as_ref() {
                 "relay" => relay = Settings::deserialize(ValueDeserializer::from(value))?,
@@ -120,6 +121,7 @@ impl Config {
                             let what = format!("give the destination a name: [{kind}.NAME]");
                             return Err(Wrong::new(at, what));
                         }
+                        fingerprints.push(fingerprint(&name, &settings)?);
                         let opened = destination::open(kind, &name, settings).await?;
                         destinations.insert(name, opened);
                     }
@@ -137,6 +139,7 @@ impl Config {
             at: None,
             what: "the [forward] table is missing; it maps topics to destinations".to_owned(),
         })?;
+        fingerprints.push(fingerprint("forward", &forward)?);
         let (patterns, lines) = forward::parse(forward, &destinations, text)?;
         let schedules = match schedules {
             Some(tables) => schedule::parse(tables, &patterns)?,
@@ -150,7 +153,7 @@ impl Config {
             ignored_tls.extend(ignored::in_database_url(url, "`listener`"));
         }
         Ok(Self {
-            identity: Identity::new(relay.name.clone(), destinations.keys()),
+            identity: Identity::new(relay.name.clone(), &fingerprints),
             relay,
             destinations,
             patterns,
