@@ -85,8 +85,15 @@ impl<const KEYS: i64> Peer for Graphile<KEYS> {
                 )
                 .complete_job_batch_delay(Duration::from_millis(1)),
             Aim::Latency => options.concurrency(1),
-            // An empty local queue fetches again without a pause, and can stall when jobs trickle in.
-            Aim::Steady => options.complete_job_batch_delay(Duration::from_millis(50)),
+            Aim::Steady => options
+                .concurrency(64)
+                // If a worker takes the last job before the local queue has noted its arrival, the queue stops until its TTL ends.
+                .local_queue(
+                    LocalQueueConfig::default()
+                        .with_size(1000)
+                        .with_ttl(Duration::from_millis(100)),
+                )
+                .complete_job_batch_delay(Duration::from_millis(50)),
         };
         Ok(GraphileWorker {
             worker: Arc::new(options.init().await?),
