@@ -64,7 +64,7 @@ pub(crate) fn builder(
     Ok(builder)
 }
 
-/// Checks the settings and the privileges while there is no topic to forward, by letting a sample topic stand in for each entry.
+/// Checks the settings and the privileges while there is no topic to forward. Uses a sample topic for each entry.
 pub(crate) async fn check_without_topics(
     database: &Database,
     config: &Config,
