@@ -23,6 +23,9 @@ pub(crate) struct Rights {
     pub(crate) change_payloads: bool,
     pub(crate) discard: bool,
     pub(crate) pause: bool,
+    pub(crate) run_now: bool,
+    pub(crate) cancel: bool,
+    pub(crate) dead_letter: bool,
 }
 
 impl Operator {
@@ -112,7 +115,43 @@ impl Operator {
         self
     }
 
-    /// Grants all permissions.
+    /// Allows making waiting messages due now, which ends their delay or backoff.
+    ///
+    /// ```
+    /// let on_call = outbox_web::Operator::new("ann").may_run_now();
+    /// # let _ = on_call;
+    /// ```
+    #[must_use]
+    pub fn may_run_now(mut self) -> Self {
+        self.rights.run_now = true;
+        self
+    }
+
+    /// Allows cancelling waiting messages, which deletes them without delivering them.
+    ///
+    /// ```
+    /// let owner = outbox_web::Operator::new("ann").may_cancel();
+    /// # let _ = owner;
+    /// ```
+    #[must_use]
+    pub fn may_cancel(mut self) -> Self {
+        self.rights.cancel = true;
+        self
+    }
+
+    /// Allows turning waiting messages into dead letters.
+    ///
+    /// ```
+    /// let on_call = outbox_web::Operator::new("ann").may_dead_letter();
+    /// # let _ = on_call;
+    /// ```
+    #[must_use]
+    pub fn may_dead_letter(mut self) -> Self {
+        self.rights.dead_letter = true;
+        self
+    }
+
+    /// Grants all permissions, including any that later versions add.
     ///
     /// ```
     /// let admin = outbox_web::Operator::new("ann").may_do_everything();
@@ -125,6 +164,9 @@ impl Operator {
             .may_change_payloads()
             .may_discard()
             .may_pause()
+            .may_run_now()
+            .may_cancel()
+            .may_dead_letter()
     }
 
     pub(crate) fn rights(&self) -> Rights {
