@@ -7,6 +7,7 @@ mod id;
 mod install;
 mod look;
 mod time;
+mod web;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -18,6 +19,7 @@ pub(crate) use self::{
     dead::{Add, Dead, Discard, Filter, List, Reasons, Redrive, Show},
     install::{Completions, ManPages},
     look::{Erase, Find, Journal, Story},
+    web::Web,
 };
 
 /// Inspect and operate a transactional outbox.
@@ -462,21 +464,6 @@ pub(crate) struct Replay {
     pub(crate) how: How,
 }
 
-/// Serve the web interface on this machine, for your own use
-///
-/// The server accepts only local connections, and prints a URL that contains a secret. To share the interface with a team, mount the
-/// `outbox-web` crate in one of your services, behind its login.
-#[derive(Debug, Group)]
-#[command(after_help = "\
-Examples:
-  outbox --as ann web
-  outbox --as ann web --port 8080")]
-pub(crate) struct Web {
-    /// Port to listen on [default: any free port]
-    #[arg(long, default_value_t = 0, hide_default_value = true)]
-    pub(crate) port: u16,
-}
-
 /// Print the SQL for publishing messages from any language
 ///
 /// Does not connect to the database. The manual's page `plain-sql` describes the optional columns.
@@ -490,7 +477,8 @@ pub(crate) struct PlainSql {}
 /// Forward messages to brokers and receive from them, as configured in a file
 ///
 /// Services in any language can publish with plain SQL, and this command forwards their messages to Kafka, NATS, RabbitMQ, Redis, SNS,
-/// SQS or webhooks. On Ctrl-C or SIGTERM, it waits for in-flight messages and then exits.
+/// SQS or webhooks. On Ctrl-C or SIGTERM, it waits for in-flight messages and then exits. If the file has a `[web]` table, it also
+/// serves the web interface.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:

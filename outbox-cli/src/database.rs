@@ -25,10 +25,10 @@ pub(crate) struct Database {
     #[cfg(feature = "web")]
     pub(crate) operator: Option<String>,
     /// Whether the URL points to a pooler.
-    #[cfg(feature = "relay")]
+    #[cfg(any(feature = "relay", feature = "web"))]
     pub(crate) is_pooled: bool,
     /// May contain a password.
-    #[cfg(feature = "relay")]
+    #[cfg(any(feature = "relay", feature = "web"))]
     pub(crate) url: String,
     /// The outbox's table, if one was given.
     table: Option<String>,
@@ -85,9 +85,9 @@ impl Database {
             pool,
             #[cfg(feature = "web")]
             operator: None,
-            #[cfg(feature = "relay")]
+            #[cfg(any(feature = "relay", feature = "web"))]
             is_pooled: args.pooler,
-            #[cfg(feature = "relay")]
+            #[cfg(any(feature = "relay", feature = "web"))]
             url,
             table: args.table.clone(),
         })
@@ -108,6 +108,20 @@ impl Database {
             self.outbox = self.outbox.because(reason);
         }
         self
+    }
+
+    /// Returns the same outbox with a new pool, whose users cannot take the connections of this one.
+    #[cfg(feature = "web")]
+    pub(crate) fn with_separate_pool(&self) -> Result<Self, Failure> {
+        Ok(Self {
+            outbox: self.outbox.clone(),
+            pool: Pool::of(&self.url, self.is_pooled, false)?,
+            operator: self.operator.clone(),
+            is_pooled: self.is_pooled,
+            url: self.url.clone(),
+            table: self.table.clone(),
+            read: self.read.clone(),
+        })
     }
 
     /// Opens one connection directly to get the real error, because a pool would only report a timeout.

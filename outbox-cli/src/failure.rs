@@ -41,7 +41,7 @@ impl Failure {
     }
 
     /// Rewrites the error text and keeps the variant.
-    #[cfg(feature = "relay")]
+    #[cfg(any(feature = "relay", feature = "web"))]
     pub(crate) fn worded(mut self, words: impl FnOnce(&str) -> String) -> Self {
         if let Self::Failed(text) | Self::Usage(text) | Self::Nothing(text) = &mut self {
             *text = words(text);

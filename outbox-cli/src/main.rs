@@ -3,6 +3,8 @@
 mod args;
 mod bulk;
 mod commands;
+#[cfg(any(feature = "relay", feature = "web"))]
+mod config;
 mod database;
 mod failure;
 mod file;
@@ -10,7 +12,11 @@ mod file;
 mod relay;
 mod secrets;
 mod show;
+#[cfg(any(feature = "relay", feature = "web"))]
+mod signal;
 mod url;
+#[cfg(feature = "web")]
+mod web;
 
 use std::process::ExitCode;
 

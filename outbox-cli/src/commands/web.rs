@@ -5,26 +5,31 @@ use crate::{args::Web, database::Database, failure::Failure};
 #[cfg(feature = "web")]
 pub(crate) async fn web(database: &Database, args: &Web) -> Result<(), Failure> {
     use crate::{
-        database::each,
-        show::{print, tell},
+        config::Variables,
+        show::{print, safe, tell},
+        signal::stopped,
+        web::Page,
     };
 
-    // The journal needs a name.
-    let user = || std::env::var("USER").ok().filter(|user| !user.is_empty());
-    let name = database.operator.clone().or_else(user);
-    let name = name.unwrap_or_else(|| "operator".to_owned());
-    let page = each!(database, pool => outbox_web::builder(pool));
-    let page = page.outbox(database.outbox.clone());
-    let page = page.local(&name, args.port).await.map_err(|error| {
-        Failure::Failed(format!("cannot listen on port {}: {error}", args.port))
-    })?;
-    print(page.url())?;
-    tell(
-        "open this URL in a browser; anyone on this machine who has it gets full access; press Ctrl-C to stop",
-    );
-    let stopped = async { drop(tokio::signal::ctrl_c().await) };
-    let served = page.serve(stopped).await;
-    served.map_err(|error| Failure::Failed(format!("the web server failed: {error}")))
+    let mut secrets = Variables::default();
+    let page = match &args.config {
+        Some(path) => Page::read(path, &mut secrets)?,
+        None => Page::local(args.port),
+    };
+    let note = |text: &str| tell(&safe(&secrets.hidden_in(text)));
+    let redact = |failure: Failure| failure.worded(|text| secrets.hidden_in(text));
+    if args.dry_run {
+        if let Some(warning) = page.check().await.map_err(redact)? {
+            note(&format!("warning: {warning}"));
+        }
+        return print(&page.report(&secrets));
+    }
+    let stop = stopped()?;
+    let announce = |text: &str| note(&format!("{text}; press Ctrl-C to stop"));
+    let server = page.start(database, announce).await.map_err(redact)?;
+    stop.await;
+    server.stop().await;
+    Ok(())
 }
 
 #[cfg(not(feature = "web"))]

@@ -7,8 +7,7 @@ use std::{
 
 use tracing_subscriber::{filter::Targets, fmt, prelude::*};
 
-use super::variables::Variables;
-use crate::failure::Failure;
+use crate::{config::Variables, failure::Failure};
 
 /// The log filter if `RUST_LOG` is not set.
 const FILTER: &str = "warn,outbox=info";

@@ -13,7 +13,6 @@ mod serve;
 mod source;
 mod status;
 mod tls;
-mod variables;
 
 use std::sync::Arc;
 
@@ -23,20 +22,23 @@ use self::{
     config::{Config, Listen},
     serve::Server,
     status::Status,
-    variables::Variables,
 };
-use crate::{args::Relay, database::Database, failure::Failure, file};
+use crate::{
+    args::Relay,
+    config::{ConfigFile, Variables},
+    database::Database,
+    failure::Failure,
+    signal::stopped,
+};
 
 /// Forwards messages until Ctrl-C or SIGTERM. A dry run only makes the checks, and prints the destination of each topic.
 pub(crate) async fn relay(database: &Database, args: &Relay) -> Result<(), Failure> {
-    let path = args.config.display();
-    let text = file::read(&args.config);
-    let text = text.map_err(|error| Failure::Usage(format!("cannot read {path}: {error}")))?;
+    let file = ConfigFile::read(&args.config)?;
     // The clients panic if the build has several crypto providers and none is installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut secrets = Variables::default();
-    let config = Config::read(&text, &mut secrets).await;
-    let mut config = config.map_err(|error| Failure::Usage(format!("{path}, {error}")))?;
+    let config = Config::parse(&file.text, &mut secrets).await;
+    let mut config = config.map_err(|wrong| file.failure(wrong, &secrets))?;
     config.ignored_tls.extend(tls::ignored::in_database_url(
         &database.url,
         "the database URL",
@@ -74,26 +76,21 @@ async fn serve(
     #[cfg(feature = "http")]
     config.sources.webhooks.listen().await?;
     let stop = stopped()?;
+    // The page does not depend on the current relay, so it stays available when that relay is replaced or drains.
+    #[cfg(feature = "web")]
+    let page = match &config.page {
+        Some(page) => Some(
+            page.start(database, |text| tracing::info!("{text}"))
+                .await?,
+        ),
+        None => None,
+    };
     let mut server = Server::new(database, config, status);
     server.start().await?;
     server.run(stop).await;
+    #[cfg(feature = "web")]
+    if let Some(page) = page {
+        page.stop().await;
+    }
     Ok(())
-}
-
-/// Returns a future that completes on Ctrl-C or SIGTERM.
-fn stopped() -> Result<impl Future<Output = ()>, Failure> {
-    #[cfg(unix)]
-    let mut terminated = {
-        use tokio::signal::unix::{SignalKind, signal};
-        signal(SignalKind::terminate())?
-    };
-    Ok(async move {
-        #[cfg(unix)]
-        tokio::select! {
-            _ = tokio::signal::ctrl_c() => {}
-            _ = terminated.recv() => {}
-        }
-        #[cfg(not(unix))]
-        let _ = tokio::signal::ctrl_c().await;
-    })
 }

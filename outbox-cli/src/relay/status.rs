@@ -13,8 +13,8 @@ use outbox::{Forwards, Health, Relay, Stats};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use super::{destination::Destination, tls, variables::Variables};
-use crate::failure::Failure;
+use super::{destination::Destination, tls};
+use crate::{config::Variables, failure::Failure};
 
 /// The upper bounds of the histogram buckets, in seconds.
 const BUCKETS: [f64; 10] = [0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0, 60.0, 600.0, 3600.0];

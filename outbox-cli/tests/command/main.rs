@@ -43,6 +43,7 @@ mod stuck;
 mod subscribers;
 mod terminal;
 mod web;
+mod web_proxy;
 
 use std::process::Stdio;
 

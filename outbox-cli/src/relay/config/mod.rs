@@ -1,20 +1,16 @@
 //! The configuration file of `outbox relay`. `[forward]` maps topics to destinations, a table such as `[kafka.events]` defines a
 //! destination, `[receive.NAME]` defines a source, `[[schedule]]` a recurring message, and `[relay]` holds the other settings.
-//! Errors include their line number.
+//! `[web]` turns on the web page. Errors include their line number.
 
 mod forward;
 mod relay;
 mod schedule;
-mod typography;
 mod values;
 
-use std::{collections::BTreeMap, ops::Range};
+use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use toml::{
-    Spanned,
-    de::{DeTable, DeValue, ValueDeserializer},
-};
+use toml::de::{DeTable, DeValue, ValueDeserializer};
 
 pub(crate) use self::{forward::Target, relay::Listen, values::Time};
 use self::{relay::Settings, schedule::Schedules};
@@ -24,8 +20,11 @@ use super::{
     patterns::Patterns,
     source::Sources,
     tls::ignored,
-    variables::Variables,
 };
+use crate::config::{Variables, line_at};
+pub(crate) use crate::config::{Wrong, settings};
+#[cfg(feature = "web")]
+use crate::web::Page;
 
 /// The parsed configuration.
 pub(crate) struct Config {
@@ -37,63 +36,18 @@ pub(crate) struct Config {
     pub(crate) lines: BTreeMap<String, usize>,
     pub(crate) sources: Sources,
     pub(crate) schedules: Schedules,
+    #[cfg(feature = "web")]
+    pub(crate) page: Option<Page>,
     /// Describes each TLS option that has no effect.
     pub(crate) ignored_tls: Vec<String>,
 }
 
-/// A configuration error and its position in the file.
-#[derive(Debug)]
-pub(crate) struct Wrong {
-    pub(crate) at: Option<Range<usize>>,
-    pub(crate) what: String,
-}
-
-impl Wrong {
-    pub(crate) fn new(at: Range<usize>, what: impl Into<String>) -> Self {
-        Self {
-            at: Some(at),
-            what: what.into(),
-        }
-    }
-}
-
-impl From<toml::de::Error> for Wrong {
-    /// Omits the offending line, which may contain a password.
-    fn from(error: toml::de::Error) -> Self {
-        let mut what = error
-            .message()
-            .replace("expected f64", "expected a number without quotes");
-        for rust in ["usize", "u32", "u64"] {
-            what = what.replace(
-                &format!("expected {rust}"),
-                "expected a positive whole number without quotes",
-            );
-        }
-        Self {
-            at: error.span(),
-            what,
-        }
-    }
-}
-
 impl Config {
-    /// Parses a configuration and expands the environment variables in its values. An error starts with its line number, if it has
-    /// one.
-    pub(crate) async fn read(text: &str, variables: &mut Variables) -> Result<Self, String> {
-        let text = &*typography::repaired(text);
-        let read = Self::parse(text, variables).await;
-        read.map_err(|wrong| {
-            let line = wrong.at.map(|at| line_at(text, at.start));
-            let what = variables.hidden_in(&wrong.what);
-            match line {
-                Some(line) => format!("line {line}: {what}"),
-                None => what,
-            }
-        })
-    }
-
-    async fn parse(text: &str, variables: &mut Variables) -> Result<Self, Wrong> {
+    /// Parses a configuration and expands the environment variables in its values.
+    pub(crate) async fn parse(text: &str, variables: &mut Variables) -> Result<Self, Wrong> {
         let mut table = DeTable::parse(text)?;
+        #[cfg(feature = "web")]
+        let page = Page::take(table.get_mut(), variables)?;
         variables.put_into(table.get_mut())?;
         let ignored_tls = ignored::in_file(table.get_ref()).into_iter();
         let mut ignored_tls = Vec::from_iter(
@@ -108,6 +62,11 @@ impl Config {
                 "forward" => forward = Some(value),
                 "receive" => receive = Some(value),
                 "schedule" => schedules = Some(value),
+                #[cfg(not(feature = "web"))]
+                "web" => {
+                    let what = "this build has no web interface; remove [web], or reinstall the command with `--features web`";
+                    return Err(Wrong::new(key.span(), what));
+                }
                 kind if destination::KINDS.contains(&kind) => {
                     let at = value.span();
                     let DeValue::Table(named) = value.into_inner() else {
@@ -128,7 +87,7 @@ impl Config {
                 }
                 other => {
                     let what = format!(
-                        "unknown table `{other}`; expected one of forward, receive, relay, schedule, {}",
+                        "unknown table `{other}`; expected one of forward, receive, relay, schedule, web, {}",
                         destination::KINDS.join(", ")
                     );
                     return Err(Wrong::new(key.span(), what));
@@ -152,6 +111,14 @@ impl Config {
         if let Some(url) = &relay.listener {
             ignored_tls.extend(ignored::in_database_url(url, "`listener`"));
         }
+        #[cfg(feature = "web")]
+        if let Some(page) = &page {
+            page.refuse_shared_port(relay.listen.port(), "/health and /metrics")?;
+            #[cfg(feature = "http")]
+            for address in sources.webhooks.addresses() {
+                page.refuse_shared_port(Some(address.port()), "a webhook source")?;
+            }
+        }
         Ok(Self {
             identity: Identity::new(relay.name.clone(), &fingerprints),
             relay,
@@ -160,17 +127,9 @@ impl Config {
             lines,
             sources,
             schedules,
+            #[cfg(feature = "web")]
+            page,
             ignored_tls,
         })
     }
-}
-
-/// The number of the line that contains this byte.
-fn line_at(text: &str, offset: usize) -> usize {
-    1 + text.get(..offset).unwrap_or(text).matches('\n').count()
-}
-
-/// Reads a table of settings.
-pub(crate) fn settings<'de, T: Deserialize<'de>>(table: Spanned<DeValue<'de>>) -> Result<T, Wrong> {
-    Ok(T::deserialize(ValueDeserializer::from(table))?)
 }

@@ -86,6 +86,13 @@ impl Settings {
 #[serde(try_from = "toml::Value")]
 pub(crate) struct Listen(pub(crate) Option<String>);
 
+impl Listen {
+    #[cfg(feature = "web")]
+    pub(super) fn port(&self) -> Option<u16> {
+        self.0.as_ref()?.rsplit_once(':')?.1.parse().ok()
+    }
+}
+
 impl TryFrom<toml::Value> for Listen {
     type Error = &'static str;
 

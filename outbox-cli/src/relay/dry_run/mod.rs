@@ -19,9 +19,9 @@ use super::{
     destination::Destination,
     plan::{Plan, Scan, abandoned, plan},
     tls,
-    variables::Variables,
 };
 use crate::{
+    config::Variables,
     database::Database,
     failure::Failure,
     show::{safe, tell},
@@ -42,6 +42,10 @@ pub(super) async fn run(
     let scan = Scan::of(database, &config.patterns).await?;
     let plan = plan(config, &scan);
     let mut warnings = check_addresses(config).await?;
+    #[cfg(feature = "web")]
+    if let Some(page) = &config.page {
+        warnings.extend(page.check().await?);
+    }
     warnings.extend(check_destinations(config, &plan).await?);
     let mut topics = Topics::new();
     assemble::extend(&mut topics, &plan);
@@ -52,6 +56,10 @@ pub(super) async fn run(
         builder.check().await.map_err(assemble::refusal)?;
     }
     report::print_tables(config, &scan, &plan)?;
+    #[cfg(feature = "web")]
+    if let Some(page) = &config.page {
+        crate::show::print(&format!("\n{}", page.report(secrets)))?;
+    }
     warnings.extend(report::unused(config, &scan.stats));
     warnings.extend(abandoned(config, &scan.stats));
     warnings.iter().for_each(|text| warn(text));

@@ -7,7 +7,7 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-use super::config::Wrong;
+use super::Wrong;
 
 /// Shorter values are not redacted: they are too short to be secrets, and could match unrelated text.
 const SHORTEST: usize = 4;
