@@ -111,6 +111,7 @@ page!(personal_data, "operate/personal-data.md", needs ["postgres"], api
 page!(web, "operate/web.md", of_drivers, api
     "[`Outbox::story`](crate::Outbox::story), [`Outbox::journal`](crate::Outbox::journal); the rest is in the crate \
      `outbox-web`");
+page!(web_proxy, "operate/web-proxy.md", needs [], api "[`Outbox::journal`](crate::Outbox::journal)");
 page!(cli, "operate/cli.md", needs [], api "[`Outbox`](crate::Outbox), whose methods do the same");
 page!(observability, "operate/observability.md", needs ["postgres"], api
     "[`Outbox::stats`](crate::Outbox::stats), [`Relay::health`](crate::Relay::health), \
