@@ -139,11 +139,30 @@ pub(crate) fn in_database_url(url: &str, place: &str) -> Vec<String> {
     found
 }
 
-/// The names and values in a URL's query and fragment. Text before an `@` is left out, because it may be part of a password.
+/// The names and values in a URL's query and fragment. Text that may be part of a password is left out.
 fn parameters(url: &str) -> impl Iterator<Item = (&str, &str)> {
-    let host = url.rsplit('@').next().unwrap_or(url);
+    let host = match has_host_and_path(url) {
+        true => url,
+        false => url.rsplit('@').next().unwrap_or(url),
+    };
     let pairs = host.split(['?', '&', '#']).skip(1);
     pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+}
+
+/// Whether a host and a path precede the query. A later `@` then belongs to a parameter, and does not end an unencoded password.
+fn has_host_and_path(url: &str) -> bool {
+    let before_query = url.split(['?', '&', '#']).next().unwrap_or(url);
+    let parts = before_query
+        .split_once("://")
+        .and_then(|(_, rest)| rest.split_once('/'));
+    parts.is_some_and(|(authority, _)| {
+        let host = authority
+            .rsplit(['@', ']', ','])
+            .next()
+            .unwrap_or(authority);
+        host.split_once(':')
+            .is_none_or(|(_, port)| port.parse::<u16>().is_ok())
+    })
 }
 
 fn is_about_tls(name: &str) -> bool {

@@ -20,6 +20,7 @@ async fn a_dry_run_refuses_wrong_files_and_ignored_options() {
         http url = 'http://HOST'; allow_plain_http = true; tls.ca_file = '~ca.pem' => start the URL with https://
         redis url = 'redis://:hunter2@HOST'; tls.ca_file = '~ca.pem' => start the URL with rediss://
         redis url = 'rediss://HOST?ssl_ca_certs=hunter2' => `ssl_ca_certs` in the URL is ignored
+        redis url = 'rediss://HOST/0?ssl_ca_certs=/home/ann@shop/ca.pem' => `ssl_ca_certs` in the URL is ignored
         rabbitmq url = 'amqps://a:hunter2@HOST?heartbeat=5&cacertfile=x' => line 6: `cacertfile` in the URL is ignored
         sqs url = 'http://HOST/1/a'; region = 'eu-central-1'; tls.ca_file = '~ca.pem' => `tls` is ignored";
     for case in cases.trim().lines() {
