@@ -71,7 +71,8 @@ pub enum Standing {
         /// When the lease expires, unless the relay renews it.
         until: SystemTime,
     },
-    /// The lease expired before the relay settled the message. The next relay will reclaim it.
+    /// The lease expired before the relay settled the message. A relay reclaims it, unless its topic is paused, unavailable or
+    /// unrouted.
     Abandoned {
         /// When the lease expired.
         since: SystemTime,
@@ -104,7 +105,7 @@ pub enum Standing {
 impl fmt::Display for Standing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Due { .. } => f.write_str("due: waiting for a relay to claim it"),
+            Self::Due { .. } => f.write_str("due: waiting for its turn"),
             Self::Unavailable { why, .. } => {
                 write!(
                     f,
@@ -139,7 +140,7 @@ impl fmt::Display for Standing {
             }
             Self::Running { .. } => f.write_str("running: claimed by a relay"),
             Self::Abandoned { .. } => {
-                f.write_str("abandoned: its lease expired, and the next relay will reclaim it")
+                f.write_str("abandoned: its lease expired; it is reclaimed unless its topic is paused, unavailable or unrouted")
             }
             Self::Delivered { .. } => f.write_str("delivered"),
             Self::Dead { .. } => {
@@ -200,18 +201,22 @@ impl<'s> Around<'s> {
                     .filter(|id| self.relays.iter().any(|relay| relay.id == *id)),
                 until: leased_until.into(),
             },
-            MessageState::Pending => match self.held_up(row).await? {
-                Some(standing) => standing,
-                None => self.waiting(row),
-            },
+            MessageState::Pending => {
+                let waiting = self.waiting(row);
+                // A message stays in its lane until a relay reaches it, even if its key is already blocked.
+                let is_due_in_lane =
+                    row.route.lane.is_some() && matches!(waiting, Standing::Due { .. });
+                let key = is_due_in_lane.then(|| LaneKey::of(row.key.as_deref()));
+                match row.route.blocked_key.or(key) {
+                    Some(key) => self.held_up(row, key).await?.unwrap_or(waiting),
+                    None => waiting,
+                }
+            }
         })
     }
 
-    /// The status of a message in a blocked key's queue, where every message but the first waits for the first.
-    async fn held_up(&mut self, row: &MessageRow) -> Result<Option<Standing>, Error> {
-        let Some(key) = row.route.blocked_key else {
-            return Ok(None);
-        };
+    /// The status of a message whose key may be blocked. Every message of a blocked key waits for the first one in the key's queue.
+    async fn held_up(&mut self, row: &MessageRow, key: LaneKey) -> Result<Option<Standing>, Error> {
         let line = (row.route.queue.clone(), key);
         if !self.first.contains_key(&line) {
             let session = match &mut self.session {
