@@ -14,6 +14,7 @@ pub(crate) mod erase;
 pub(crate) mod held_up;
 mod inventory;
 pub(crate) mod journal;
+mod messages;
 pub(crate) mod pause;
 pub(crate) mod purge;
 mod received;
@@ -34,6 +35,7 @@ pub use self::{
     held_up::HeldUpKey,
     inventory::Inventory,
     journal::Journal,
+    messages::{Messages, Scan, Scanned, WaitingCursor, WaitingPage},
     purge::Purge,
     stats::{RouteStats, Stats, StatsQuery},
     story::{Found, Standing, Story},

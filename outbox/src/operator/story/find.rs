@@ -2,12 +2,11 @@
 
 use std::time::Instant;
 
-use super::{PATIENCE, READING, Story, standing::Around};
+use super::{PATIENCE, Story, stories};
 use crate::{
     Error, Outbox,
-    error::Context as _,
     operator::search::Search,
-    store::{self, DatabasePool, Phase, Target},
+    store::{self, DatabasePool, Phase},
 };
 
 /// The result of a search by [`Outbox::find_by_key`] or [`Outbox::some_messages`].
@@ -99,17 +98,8 @@ impl Outbox {
                 None => break,
             }
         }
-        let mut around = Around::of(&*store).await?;
-        let mut messages = Vec::new();
-        for &id in ids.iter().take(ENOUGH) {
-            let row = store.admin().message(&Target::Id(id)).await;
-            if let Some(row) = row.context(READING)? {
-                messages.push(Story::of_row(row, &mut around).await?);
-            }
-        }
-        around.close().await;
         Ok(Found {
-            messages,
+            messages: stories(&*store, &ids[..ids.len().min(ENOUGH)]).await?,
             looked_at: search.looked_at,
             complete: key.is_some() && search.is_over() && ids.len() <= ENOUGH,
         })

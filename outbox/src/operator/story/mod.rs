@@ -156,6 +156,17 @@ pub(super) async fn open(
     store.contents(row.id).await.context(OPENING)
 }
 
+/// Reads the histories of exactly these rows, without their copies. Ids without a row are left out.
+pub(super) async fn stories(store: &dyn Store, ids: &[Uuid]) -> Result<Vec<Story>, Error> {
+    let mut around = Around::of(store).await?;
+    let mut stories = Vec::new();
+    for row in store.admin().messages(ids).await.context(READING)? {
+        stories.push(Story::of_row(row, &mut around).await?);
+    }
+    around.close().await;
+    Ok(stories)
+}
+
 async fn story(store: &dyn Store, target: &Target) -> Result<Option<Story>, Error> {
     let mut around = Around::of(store).await?;
     let story = with_copies(store.admin(), target, &mut around).await;

@@ -13,6 +13,7 @@ mod fan_out;
 pub(super) mod groups;
 pub(super) mod journal;
 pub(super) mod letters;
+pub(super) mod matching;
 pub(super) mod outages;
 pub(super) mod pauses;
 pub(super) mod purge;
@@ -34,6 +35,7 @@ pub(crate) mod testing;
 pub(super) mod topics;
 mod transition;
 mod undeliverable;
+pub(super) mod waiting;
 
 pub(super) use self::executor::Connection;
 pub(crate) use self::executor::{Access, Executor};

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use uuid::Uuid;
 
 use super::{
-    Admin,
+    Access, Admin,
     dead_letters::after,
     letters::read_headers,
     statement::{File, Value, sql_file},
@@ -32,6 +32,20 @@ impl Admin {
         };
         let rows = self.read(find).await?;
         rows.first().map(MessageRow::read).transpose()
+    }
+
+    /// Reads the rows with these ids, on one connection. Ids without a row are left out.
+    pub(crate) async fn messages(&self, ids: &[Uuid]) -> Result<Vec<MessageRow>, sqlx::Error> {
+        let mut db = self.executor(Access::Read).await?;
+        let messages = async {
+            let mut rows = Vec::new();
+            for &id in ids {
+                rows.extend(db.rows(SQL.statement("by_id").bind(id)).await?);
+            }
+            rows.iter().map(MessageRow::read).collect()
+        }
+        .await;
+        db.end(messages).await
     }
 
     /// Reads the subscribers' copies of a published message, in no particular order.

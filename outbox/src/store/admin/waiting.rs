@@ -1,0 +1,174 @@
+//! Lists a topic's waiting rows in pages, and changes a single waiting row for an operator.
+
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::{
+    Access, Admin, Executor,
+    statement::{File, sql_file},
+};
+use crate::{
+    route::{Queue, Route},
+    store::{
+        DbTime, Dialect, Entry,
+        retry::retry,
+        row::{Columns as _, Row},
+    },
+};
+
+const SQL: &File = sql_file!("waiting");
+
+/// MySQL needs a statement for each route. If the blocked keys of a lane have more routes than this, one statement sorts their rows.
+const BLOCKED_ROUTES: usize = 32;
+
+/// The position of a waiting row among the rows of its topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WaitingPosition {
+    pub(crate) due_at: DbTime,
+    pub(crate) seq: i64,
+    pub(crate) id: Uuid,
+}
+
+/// An operator's change to one waiting row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WaitingChange {
+    RunNow,
+    Cancel,
+}
+
+impl WaitingPosition {
+    /// A position before all rows, because the table allows no time before 1970.
+    pub(crate) const START: Self = Self {
+        due_at: DbTime::from_micros(-1),
+        seq: 0,
+        id: Uuid::nil(),
+    };
+
+    fn read(row: &Row) -> Result<Self, sqlx::Error> {
+        Ok(Self {
+            due_at: row.time(0)?,
+            seq: row.maybe_big(1)?.unwrap_or_default(),
+            id: row.id(2)?,
+        })
+    }
+}
+
+impl Admin {
+    /// Lists the next waiting rows of a topic and its subscribers, or of one subscriber.
+    pub(crate) async fn waiting_page(
+        &self,
+        queue: Queue<&str>,
+        after: WaitingPosition,
+        limit: u32,
+    ) -> Result<Vec<WaitingPosition>, sqlx::Error> {
+        let mut db = self.executor(Access::Read).await?;
+        let page = async {
+            if db.dialect == Dialect::Mysql {
+                return db.merge_routes(queue, after, limit).await;
+            }
+            let values = vec![
+                queue.subscriber.into(),
+                after.due_at.into(),
+                after.seq.into(),
+                after.id.into(),
+                limit.into(),
+            ];
+            let rows = db
+                .over_routes(SQL, "page", Some(queue.topic), values)
+                .await?;
+            rows.iter().map(WaitingPosition::read).collect()
+        }
+        .await;
+        db.end(page).await
+    }
+
+    /// Changes the row with this id, and journals the change. Returns false if the change does not apply to the row.
+    pub(crate) async fn change_waiting(
+        &self,
+        id: Uuid,
+        change: WaitingChange,
+        entry: &Entry,
+    ) -> Result<bool, sqlx::Error> {
+        let changed = retry!(
+            Duration::ZERO,
+            "sweep",
+            self.try_change_waiting(id, change, entry)
+        );
+        self.outbox.published().send_replace(());
+        changed
+    }
+
+    async fn try_change_waiting(
+        &self,
+        id: Uuid,
+        change: WaitingChange,
+        entry: &Entry,
+    ) -> Result<bool, sqlx::Error> {
+        let mut tx = self.executor(Access::Transaction).await?;
+        let changed = async {
+            // Relays also lock the lane before the row.
+            if tx.dialect == Dialect::Postgres && change == WaitingChange::Cancel {
+                tx.take_from_lanes(&[id]).await?;
+            }
+            let Some(row) = tx.rows(SQL.statement("lock").bind(id)).await?.pop() else {
+                return Ok(false);
+            };
+            let name = match (change, row.small(2)?) {
+                (WaitingChange::Cancel, _) => "cancel",
+                (WaitingChange::RunNow, 0) => "run_now",
+                (WaitingChange::RunNow, _) => "retry_now",
+            };
+            if tx.change(SQL.statement(name).bind(id).waking()).await? == 0 {
+                return Ok(false);
+            }
+            tx.note_in(Some(row.queue(0)?.borrowed()), entry).await?;
+            Ok(true)
+        }
+        .await;
+        tx.end(changed).await
+    }
+}
+
+impl Executor<'_> {
+    /// On MySQL, merges the next waiting rows of each route.
+    async fn merge_routes(
+        &mut self,
+        queue: Queue<&str>,
+        after: WaitingPosition,
+        limit: u32,
+    ) -> Result<Vec<WaitingPosition>, sqlx::Error> {
+        let mut routes = self.routes_of_topic(queue.topic).await?;
+        routes.retain(|route| queue.includes(&route.queue));
+        let mut page = Vec::new();
+        for (name, route) in page_statements(&routes) {
+            let next = SQL.statement(name).bind_route(route).bind(after.due_at);
+            for row in self
+                .rows(next.bind(after.seq).bind(after.id).bind(limit))
+                .await?
+            {
+                page.push(WaitingPosition::read(&row)?);
+            }
+            page.sort_unstable();
+            // A row can move to another route between two statements.
+            page.dedup();
+            page.truncate(limit as usize);
+        }
+        Ok(page)
+    }
+}
+
+/// Chooses the statements that cover these routes, which are in the order of the index.
+fn page_statements(routes: &[Route<String>]) -> Vec<(&'static str, &Route<String>)> {
+    let mut statements = Vec::new();
+    for lane in routes.chunk_by(|a, b| (&a.queue, a.lane) == (&b.queue, b.lane)) {
+        let (mut single, blocked): (Vec<_>, Vec<_>) =
+            lane.iter().partition(|route| route.blocked_key.is_none());
+        match blocked.len() > BLOCKED_ROUTES {
+            true => statements.push(("blocked_page", blocked[0])),
+            false => single.extend(blocked),
+        }
+        statements.extend(single.into_iter().map(|route| ("page", route)));
+    }
+    statements
+}
