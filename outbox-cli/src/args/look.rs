@@ -26,22 +26,26 @@ pub(crate) struct Story {
     pub(crate) json: bool,
 }
 
-/// Find messages of a topic, in any state
+/// Find messages in any state
 ///
-/// Without a key, lists the ten newest messages in each state. --dedup-key uses an index and returns immediately. --key has no index,
-/// so it scans for up to a second and reports how many messages it searched.
+/// With only a topic, lists its ten newest messages in each state. --dedup-key uses an index and returns immediately. --key and
+/// --correlation-id have no index, so they scan for about a second and report how many messages were searched.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   outbox find --topic mail.due
   outbox find --topic mail.due --key customer-7
+  outbox find --correlation-id request-42
   outbox find --topic reminders.due --dedup-key inv-42")]
 pub(crate) struct Find {
-    /// Topic name
-    #[arg(long)]
-    pub(crate) topic: String,
+    /// Topic name; optional with --key and --correlation-id
+    #[arg(long, required_unless_present_any = ["key", "correlation_id"])]
+    pub(crate) topic: Option<String>,
     #[command(flatten)]
     pub(crate) by: By,
+    /// Continue a search that stopped at this id
+    #[arg(long, value_name = "ID", value_parser = id::of_any)]
+    pub(crate) after: Option<Uuid>,
     /// Print JSON
     #[arg(long)]
     pub(crate) json: bool,
@@ -54,6 +58,9 @@ pub(crate) struct By {
     /// Only messages with this key
     #[arg(long)]
     pub(crate) key: Option<String>,
+    /// Only messages with this correlation id
+    #[arg(long, value_name = "ID")]
+    pub(crate) correlation_id: Option<String>,
     /// Dedup key that the message was published with
     #[arg(long, value_name = "KEY")]
     pub(crate) dedup_key: Option<String>,

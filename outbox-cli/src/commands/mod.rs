@@ -15,6 +15,7 @@ mod plain_sql;
 mod purge;
 #[cfg(not(feature = "relay"))]
 mod relay;
+mod scan;
 pub(crate) mod schema_files;
 mod stats;
 mod story;

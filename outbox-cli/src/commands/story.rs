@@ -48,7 +48,9 @@ pub(crate) async fn show(database: &Database, args: &args::Story) -> Result<(), 
 }
 
 pub(crate) async fn find(database: &Database, args: &args::Find) -> Result<(), Failure> {
-    let topic = &args.topic;
+    let (Some(topic), None, None) = (&args.topic, &args.by.correlation_id, args.after) else {
+        return super::scan::find(database, args).await;
+    };
     if let Some(key) = &args.by.dedup_key {
         let message = MessageRef::dedup_key_of(topic, key);
         let story = each!(database, pool => database.outbox.story(pool, message).await)?;
@@ -229,6 +231,9 @@ fn next(story: &Story) -> Vec<String> {
             format!("to delete it: outbox cancel {id}"),
         ],
         Standing::Paused { .. } => vec![format!("to resume the topic: outbox resume {topic}")],
+        Standing::Unavailable { until: None, .. } => vec![
+            "the relay keeps trying; if the error names a wrong password, address or permission, correct that first".to_owned(),
+        ],
         Standing::Unrouted => vec![format!(
             "start a relay that handles or forwards version {} of {topic}",
             story.version
@@ -295,7 +300,7 @@ pub(super) fn errors(errors: &[Attempt], redrives: u32) -> String {
     text
 }
 
-fn as_json(story: &Story) -> Value {
+pub(super) fn as_json(story: &Story) -> Value {
     let errors = story.errors.iter().map(
         |Attempt {
              attempt, at, text, ..

@@ -92,6 +92,15 @@ async fn a_message_is_found_by_its_keys(db: Db) {
         let json: Value = serde_json::from_str(json.ok()).expect("JSON");
         assert_eq!(json["messages"][0]["id"], id.to_string());
     }
+    let id = id.to_string();
+    for args in [["find", "--key", "o-1"], ["find", "--correlation-id", &id]] {
+        let found = outbox(&db, &args).await;
+        assert!(found.ok().contains(&id), "{}", found.shown());
+        assert_eq!(found.ok().lines().count(), 2, "{}", found.shown());
+        let rest = outbox(&db, &[&args[..], &["--after", &id]].concat()).await;
+        assert!(rest.fails(3).contains("to the end of the table"));
+    }
+    outbox(&db, &["find", "--dedup-key", "once"]).await.fails(2);
     let args = ["find", "--topic", "orders.placed", "--key", "o-3"];
     let none = outbox(&db, &args).await;
     assert!(
