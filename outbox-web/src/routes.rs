@@ -14,7 +14,7 @@ use crate::{
     app::App,
     around::around,
     failure::Failure,
-    pages::{all, bulk, correct, dead, find, message, overview, topic},
+    pages::{all, bulk, correct, dead, find, message, overview, selection, topic, waiting},
 };
 
 /// The body limit for a form with a payload, in which one character may take nine bytes when URL-encoded. The outbox enforces the
@@ -28,6 +28,7 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/", get(overview::show))
         .route("/topic", get(topic::show))
         .route("/dead", get(dead::by_link).post(dead::by_form))
+        .route("/waiting", get(waiting::show))
         .route("/find", post(find::find))
         .route("/messages/{id}", get(message::show))
         .route(
@@ -40,6 +41,8 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         );
     if app.operators.is_some() {
         routes = routes
+            .route("/selection", post(selection::start))
+            .route("/selection/run", post(selection::run))
             .route("/bulk", post(bulk::ask))
             .route("/bulk/run", post(bulk::run))
             .route("/bulk/progress", post(bulk::progress))

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use outbox::{
     Contents, DatabasePool, DeadLetters, Error, Found, HeldUpKey, Journal, MessageRef, Outbox,
-    StatsQuery, Story,
+    StatsQuery, Story, operator::Messages,
 };
 use uuid::Uuid;
 
@@ -13,6 +13,7 @@ pub(crate) trait Tables: Send + Sync {
     fn stats(&self, outbox: &Outbox) -> StatsQuery;
     fn dead_letters(&self, outbox: &Outbox) -> DeadLetters;
     fn journal(&self, outbox: &Outbox) -> Journal;
+    fn messages(&self, outbox: &Outbox) -> Messages;
     async fn story(&self, outbox: &Outbox, message: MessageRef) -> Result<Option<Story>, Error>;
     async fn find_by_key(&self, outbox: &Outbox, topic: &str, key: &str) -> Result<Found, Error>;
 
@@ -38,6 +39,10 @@ impl<P: DatabasePool> Tables for P {
 
     fn journal(&self, outbox: &Outbox) -> Journal {
         outbox.journal(self)
+    }
+
+    fn messages(&self, outbox: &Outbox) -> Messages {
+        outbox.messages(self)
     }
 
     async fn story(&self, outbox: &Outbox, message: MessageRef) -> Result<Option<Story>, Error> {

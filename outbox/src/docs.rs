@@ -112,6 +112,8 @@ page!(web, "operate/web.md", of_drivers, api
     "[`Outbox::story`](crate::Outbox::story), [`Outbox::journal`](crate::Outbox::journal); the rest is in the crate \
      `outbox-web`");
 page!(web_proxy, "operate/web-proxy.md", needs [], api "[`Outbox::journal`](crate::Outbox::journal)");
+page!(web_actions, "operate/web-actions.md", needs [], api
+    "[`Messages`](crate::operator::Messages), [`DeadLetters`](crate::DeadLetters)");
 page!(cli, "operate/cli.md", needs [], api "[`Outbox`](crate::Outbox), whose methods do the same");
 page!(observability, "operate/observability.md", needs ["postgres"], api
     "[`Outbox::stats`](crate::Outbox::stats), [`Relay::health`](crate::Relay::health), \

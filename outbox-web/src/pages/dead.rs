@@ -6,7 +6,10 @@ use axum::{Extension, extract::State, http::Uri};
 use maud::{Markup, html};
 use outbox::DeadLetter;
 
-use super::{Watch, form, page};
+use super::{
+    Watch, form, page,
+    selection::{Action, Controls},
+};
 use crate::{
     app::App,
     around::Visit,
@@ -111,10 +114,12 @@ fn change(visit: &Visit, filter: &Filter) -> Markup {
 }
 
 fn table(visit: &Visit, letters: &[DeadLetter]) -> Markup {
-    html! {
-        table {
+    let controls = Controls::new(visit, [Action::Redrive, Action::Discard]);
+    controls.around(&html! {
+        table.messages {
             thead {
                 tr {
+                    (controls.header_cell())
                     th scope="col" { "Key" }
                     th scope="col" { "Last error" }
                     th.number scope="col" { "Dead for" }
@@ -123,6 +128,7 @@ fn table(visit: &Visit, letters: &[DeadLetter]) -> Markup {
             tbody {
                 @for letter in letters {
                     tr {
+                        (controls.cell(letter.id))
                         th scope="row" {
                             a href=(visit.links().to(&format!("messages/{}", letter.id))) {
                                 @match &letter.key {
@@ -138,7 +144,7 @@ fn table(visit: &Visit, letters: &[DeadLetter]) -> Markup {
                 }
             }
         }
-    }
+    })
 }
 
 pub(crate) fn last_error(error: Option<&str>) -> Markup {

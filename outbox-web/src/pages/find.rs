@@ -8,20 +8,21 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use maud::{Markup, html};
-use outbox::{Found, MessageRef};
+use outbox::{Found, MessageRef, operator::Scan};
 use uuid::Uuid;
 
-use super::{Watch, message, page};
+use super::{Watch, form, page, selection};
 use crate::{
     app::App,
     around::Visit,
     failure::Failure,
+    fields::Fields,
     guard::Posted,
-    shown::{counted, foreign, moment},
+    shown::{counted, foreign, moment, thousands},
 };
 
-/// Finds a message by id, or by topic and dedup key or key. This is a POST, because proxies log URLs and keys may be personal
-/// data.
+/// Finds messages by id, dedup key, key or correlation id, and tries the cheapest lookup first. This is a POST, because proxies log
+/// URLs and keys may be personal data.
 pub(crate) async fn find(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
@@ -29,28 +30,101 @@ pub(crate) async fn find(
 ) -> Result<Response, Failure> {
     let Some(what) = fields.given("what") else {
         let topic = fields.given("topic");
-        let topic = topic
-            .ok_or_else(|| Failure::bad("Enter a message id, a topic, or a key and its topic."))?;
+        let topic =
+            topic.ok_or_else(|| Failure::bad("Enter a message id, a key or a correlation id."))?;
         let found = app.tables.some_messages(&app.outbox, topic).await?;
         return Ok(list(&visit, topic, None, &found).into_response());
     };
-    if let Ok(id) = what.parse::<Uuid>() {
+    if fields.given("scan").is_some() {
+        return scan(&app, &visit, what, &fields).await;
+    }
+    if let Ok(id) = what.parse::<Uuid>()
+        && app.tables.story(&app.outbox, id.into()).await?.is_some()
+    {
         return Ok(to(id));
     }
-    let Some(topic) = fields.given("topic") else {
-        return Err(Failure::bad(
-            "That is not a message id. To search by key, also enter the topic.",
-        ));
+    if let Some(topic) = fields.given("topic") {
+        let named = MessageRef::dedup_key_of(topic, what);
+        if let Some(story) = app.tables.story(&app.outbox, named).await? {
+            return Ok(to(story.id));
+        }
+        let found = app.tables.find_by_key(&app.outbox, topic, what).await?;
+        match &found.messages[..] {
+            [] if found.looked_at > 0 || what.parse::<Uuid>().is_ok() => {}
+            [only] if found.complete => return Ok(to(only.id)),
+            _ => return Ok(list(&visit, topic, Some(what), &found).into_response()),
+        }
+    }
+    scan(&app, &visit, what, &fields).await
+}
+
+/// Starts or continues a scan of the whole table, by key and correlation id.
+async fn scan(app: &App, visit: &Visit, what: &str, fields: &Fields) -> Result<Response, Failure> {
+    let after = fields.given("after").map(str::parse).transpose();
+    let after = after.map_err(|_| {
+        Failure::bad("The position of this search is not valid. Start the search again.")
+    })?;
+    let (mut scan, topic) = (Scan::key_or_correlation_id(what), fields.given("topic"));
+    if let Some(topic) = topic {
+        scan = scan.topic(topic);
+    }
+    let found = app.tables.messages(&app.outbox).scan(&scan, after).await?;
+    let has_no_match = after.is_none() && found.next.is_none() && found.messages.is_empty();
+    // The text may be the id of a deleted message, whose page still shows the journal.
+    let missing_id = what
+        .parse::<Uuid>()
+        .ok()
+        .filter(|_| fields.given("scan").is_none());
+    if let Some(id) = missing_id.filter(|_| has_no_match) {
+        return Ok(to(id));
+    }
+    let scanned = fields.number("scanned").saturating_add(found.looked_at);
+    let noun = if after.is_some() {
+        "more message"
+    } else {
+        "message"
     };
-    let named = MessageRef::dedup_key_of(topic, what);
-    if let Some(story) = app.tables.story(&app.outbox, named).await? {
-        return Ok(to(story.id));
-    }
-    let found = app.tables.find_by_key(&app.outbox, topic, what).await?;
-    match &found.messages[..] {
-        [only] if found.complete => Ok(to(only.id)),
-        _ => Ok(list(&visit, topic, Some(what), &found).into_response()),
-    }
+    let main = html! {
+        h1 { "Messages with key or correlation id " (foreign(what)) }
+        p.lead {
+            (counted(found.messages.len() as u64, noun)) " found in " (foreign(topic.unwrap_or("all topics"))) ". "
+            @if found.next.is_none() {
+                "The search is complete. Messages scanned: " (thousands(scanned)) "."
+            } @else {
+                "There may be more: the search stopped after scanning " (thousands(scanned)) " messages"
+                @if let Some(reached) = found.reached { ", back to " (moment(reached)) }
+                "."
+            }
+        }
+        @if let Some(next) = found.next {
+            (scan_form(visit, what, topic, &html! {
+                input type="hidden" name="after" value=(next);
+                input type="hidden" name="scanned" value=(scanned);
+                button { "Continue the search" }
+            }))
+        }
+        @if let Some(id) = missing_id {
+            p { "No stored message has " a href=(visit.links().to(&format!("messages/{id}"))) { "this id" } " as its own." }
+        }
+        @if has_no_match {
+            p {
+                "Such messages were either delivered and deleted, or never published."
+                @if topic.is_none() { " To search by dedup key, also enter the topic." }
+            }
+        }
+        @if !found.messages.is_empty() { (selection::table(visit, &found.messages)) }
+    };
+    Ok(page(visit, "Search results", Watch::Still, main).into_response())
+}
+
+fn scan_form(visit: &Visit, what: &str, topic: Option<&str>, inside: &Markup) -> Markup {
+    let fields = html! {
+        input type="hidden" name="scan" value="all";
+        input type="hidden" name="what" value=(what);
+        input type="hidden" name="topic" value=[topic];
+        (inside)
+    };
+    form(visit, "find", &fields)
 }
 
 fn to(id: Uuid) -> Response {
@@ -69,34 +143,17 @@ fn list(visit: &Visit, topic: &str, key: Option<&str>, found: &Found) -> Markup 
             @if key.is_none() {
                 " These are the newest messages in each state."
             } @else if !found.complete {
-                " There may be more: the search stopped after scanning " (counted(found.looked_at, "message")) "."
+                " There may be more: the search stopped after scanning " (thousands(found.looked_at)) " messages."
             }
         }
         @if found.looked_at == 0 {
             p { "The outbox has no messages in this topic. Check the spelling of the topic." }
-        } @else if found.messages.is_empty() && found.complete {
-            p { "Messages with this key were either delivered and deleted, or never published." }
+        } @else if let Some(key) = key {
+            (scan_form(visit, key, Some(topic), &html! {
+                button.plain { @if found.complete { "Also search by correlation id" } @else { "Search the whole topic in steps" } }
+            }))
         }
-        @if !found.messages.is_empty() {
-            table {
-                thead {
-                    tr {
-                        th.narrow scope="col" { "Published" }
-                        th scope="col" { "Status" }
-                    }
-                }
-                tbody {
-                    @for story in &found.messages {
-                        tr {
-                            td {
-                                a href=(visit.links().to(&format!("messages/{}", story.id))) { (moment(story.created_at)) }
-                            }
-                            td { (message::standing(visit, &story.standing)) }
-                        }
-                    }
-                }
-            }
-        }
+        @if !found.messages.is_empty() { (selection::table(visit, &found.messages)) }
     };
     page(visit, "Search results", Watch::Still, main)
 }

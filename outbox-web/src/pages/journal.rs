@@ -66,6 +66,8 @@ fn told(visit: &Visit, entry: &JournalEntry, here: Option<Uuid>) -> Markup {
         "purge" => "purged",
         "cancel" => "cancelled",
         "reschedule" => "rescheduled",
+        "run-now" => "ended the delay or backoff of",
+        "dead-letter" => "dead-lettered",
         "erase" => "erased the data of",
         "look" => "viewed the payload of",
         "pause" => "paused",

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::{
     Watch,
     correct::{self, Draft, Names},
-    form, journal, page,
+    form, journal, page, selection,
 };
 use crate::{
     app::App,
@@ -70,6 +70,10 @@ async fn told(
         entries.sort_by_key(|entry| Reverse(entry.at));
     }
     let was_there = journal.as_ref().is_ok_and(|entries| !entries.is_empty());
+    let was_cancelled = journal
+        .iter()
+        .flatten()
+        .any(|entry| entry.action == "cancel");
     // Do not refresh the page while the operator is reading or editing the payload.
     let watch = match &contents {
         None => Watch::Live,
@@ -91,7 +95,8 @@ async fn told(
             None => {
                 h1 { "Not in the outbox" }
                 p {
-                    "Message " code { (id) } " was delivered and deleted"
+                    "Message " code { (id) }
+                    @if was_cancelled { " was cancelled" } @else { " was delivered and deleted" }
                     @if !was_there { ", or its transaction never committed" }
                     "."
                 }
@@ -106,7 +111,7 @@ async fn told(
 pub(crate) fn standing(visit: &Visit, standing: &Standing) -> Markup {
     html! {
         @match standing {
-            Standing::Due { since } => { "Due for " (ago(*since)) ", waiting for a relay to claim it." }
+            Standing::Due { since } => { "Due for " (ago(*since)) ", waiting for its turn." }
             Standing::Scheduled { until } => { "Published with a delay, due in " (ahead(*until)) "." }
             Standing::Failing { until } => { "Failing: the next attempt is in " (ahead(*until)) "." }
             Standing::Paused { reason } => {
@@ -117,8 +122,8 @@ pub(crate) fn standing(visit: &Visit, standing: &Standing) -> Markup {
             Standing::Unavailable { why, since, until } => {
                 "A dependency of the handler or sink has been unavailable for " (ago(*since)) ": " (foreign(why)) ". "
                 @match until {
-                    Some(until) => { "Delivery resumes in " (ahead(*until)) "." }
-                    None => "Delivery resumes automatically.",
+                    Some(until) => { "The next attempt is in " (ahead(*until)) "." }
+                    None => "The relay keeps trying. If the error names a wrong password, address or permission, correct that first.",
                 }
             }
             Standing::Unrouted => "No live relay serves this topic and version. Start one that does.",
@@ -135,7 +140,8 @@ pub(crate) fn standing(visit: &Visit, standing: &Standing) -> Markup {
             Standing::Remembered { until } => { "Delivered. Its id and dedup key are remembered for another " (ahead(*until)) "." }
             Standing::Running { .. } => "Claimed by a relay. The handler is running or is about to.",
             Standing::Abandoned { since } => {
-                "The lease expired " (ago(*since)) " ago without an outcome. The next relay will reclaim the message."
+                "The lease expired " (ago(*since)) " ago without an outcome. "
+                "The message is reclaimed, unless its topic is paused or unavailable, or has no relay."
             }
             Standing::Delivered { at } => { "Delivered " (ago(*at)) " ago." }
             Standing::Dead { at } => {
@@ -233,6 +239,7 @@ fn actions(visit: &Visit, story: &Story, is_open: bool) -> Markup {
     let has_payload = !matches!(story.standing, Standing::Discarded { .. });
     html! {
         div.row {
+            (selection::for_message(visit, story))
             @if is_dead(story) && rights.redrive && !is_open {
                 (form(visit, &to(story, "redrive"), &html! { button { "Redrive" } }))
             }
@@ -245,6 +252,13 @@ fn actions(visit: &Visit, story: &Story, is_open: bool) -> Markup {
             @if has_payload && rights.see_payloads && !is_open {
                 (form(visit, &to(story, "payload"), &html! {
                     button.plain title="Viewing the payload is recorded in the journal" { "Show payload" }
+                }))
+            }
+            // The id of a chain's first message is the chain's correlation id. Any other correlation id is a header, and is not shown.
+            @if story.correlation_id.is_none() {
+                (form(visit, "find", &html! {
+                    input type="hidden" name="what" value=(story.message_id);
+                    button.plain name="scan" value="all" { "Find related messages" }
                 }))
             }
         }

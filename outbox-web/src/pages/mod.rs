@@ -8,7 +8,9 @@ pub(crate) mod find;
 mod journal;
 pub(crate) mod message;
 pub(crate) mod overview;
+pub(crate) mod selection;
 pub(crate) mod topic;
+pub(crate) mod waiting;
 
 use maud::{DOCTYPE, Markup, html};
 
@@ -37,6 +39,11 @@ pub(crate) fn page(visit: &Visit, title: &str, watch: Watch, main: Markup) -> Ma
             body {
                 header {
                     a.home href=(links.home()) { "Outbox" }
+                    nav aria-label="Main" {
+                        a href=(links.home()) { "Overview" }
+                        a href=(links.to("waiting")) { "Waiting" }
+                        a href=(links.to("dead")) { "Dead letters" }
+                    }
                     (search(visit))
                     @if let Some(operator) = visit.operator() {
                         span.who { (foreign(operator.name())) }
@@ -52,12 +59,12 @@ pub(crate) fn page(visit: &Visit, title: &str, watch: Watch, main: Markup) -> Ma
 fn search(visit: &Visit) -> Markup {
     let inside = html! {
         label {
-            span.unseen { "Find a message by id, dedup key or key" }
-            input name="what" required placeholder="Id or key" autocomplete="off";
+            span.unseen { "Find a message by id, key, correlation id or dedup key" }
+            input name="what" required placeholder="Id, key or correlation id" autocomplete="off";
         }
         label {
-            span.unseen { "Topic, required unless you search by id" }
-            input name="topic" placeholder="Topic" autocomplete="off";
+            span.unseen { "Topic, required only for a dedup key" }
+            input name="topic" placeholder="Any topic" autocomplete="off";
         }
         button.plain { "Find" }
     };

@@ -130,6 +130,16 @@ impl Browser {
         self.act(path, "click", json!({}))
     }
 
+    /// Clicks the checkbox with this label.
+    #[track_caller]
+    pub(crate) fn tick(&self, label: &str) -> impl Future<Output = ()> {
+        self.act(
+            format!("//input[@aria-label='{label}']"),
+            "click",
+            json!({}),
+        )
+    }
+
     /// Types into the field with this label.
     #[track_caller]
     pub(crate) fn fill(&self, label: &str, text: &str) -> impl Future<Output = ()> {

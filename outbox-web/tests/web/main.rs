@@ -1,9 +1,12 @@
 //! Tests of the web page against real databases, both in a browser and with plain HTTP requests.
 #![cfg(unix)]
 
+mod actions;
 mod browser;
 mod cause;
+mod forms;
 mod guards;
+mod lists;
 mod local;
 mod looks;
 mod markup;

@@ -33,7 +33,7 @@ async fn a_message_is_found_by_its_key_and_corrected(db: Db) {
     browser.open(&page).await;
     browser.fill("Find a message", "order-1").await;
     browser.press("Find").await;
-    browser.sees("also enter the topic").await;
+    browser.sees("1 message found in all topics").await;
     browser.fill("Find a message", "order-1").await;
     browser.fill("Topic, required", "orders.placed").await;
     browser.press("Find").await;

@@ -1,0 +1,157 @@
+//! The actions on selected messages: the permission that each needs, the messages that it applies to, and its texts.
+
+use outbox::{Error, Outbox, Standing, Story};
+use uuid::Uuid;
+
+use crate::{app::App, operator::Rights};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    RunNow,
+    Redrive,
+    DeadLetter,
+    Cancel,
+    Discard,
+}
+
+impl Action {
+    pub(crate) const ALL: [Self; 5] = [
+        Self::RunNow,
+        Self::Redrive,
+        Self::DeadLetter,
+        Self::Cancel,
+        Self::Discard,
+    ];
+
+    /// The value of the form field `what`.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::RunNow => "run-now",
+            Self::Redrive => "redrive",
+            Self::DeadLetter => "dead-letter",
+            Self::Cancel => "cancel",
+            Self::Discard => "discard",
+        }
+    }
+
+    pub(super) fn verb(self) -> &'static str {
+        match self {
+            Self::RunNow => "Run now",
+            Self::Redrive => "Redrive",
+            Self::DeadLetter => "Dead-letter",
+            Self::Cancel => "Cancel",
+            Self::Discard => "Discard",
+        }
+    }
+
+    pub(super) fn participle(self) -> &'static str {
+        match self {
+            Self::RunNow => "made due",
+            Self::Redrive => "redriven",
+            Self::DeadLetter => "dead-lettered",
+            Self::Cancel => "cancelled",
+            Self::Discard => "discarded",
+        }
+    }
+
+    pub(super) fn permission(self) -> fn(Rights) -> bool {
+        match self {
+            Self::RunNow => |rights| rights.run_now,
+            Self::Redrive => |rights| rights.redrive,
+            Self::DeadLetter => |rights| rights.dead_letter,
+            Self::Cancel => |rights| rights.cancel,
+            Self::Discard => |rights| rights.discard,
+        }
+    }
+
+    /// The consequences of a destructive action, which needs a confirmation and a reason. `None` for the other actions.
+    pub(super) fn warning(self) -> Option<&'static str> {
+        match self {
+            Self::RunNow | Self::Redrive => None,
+            Self::DeadLetter => Some(
+                "A dead letter keeps its payload, and is not delivered until you redrive it. In an ordered topic, later messages of \
+                 its key continue, so a redrive delivers it out of order.",
+            ),
+            Self::Cancel => Some(
+                "A cancelled message is deleted and will never be delivered. This cannot be undone. In an ordered topic, later \
+                 messages of its key continue without it.",
+            ),
+            Self::Discard => Some(
+                "A discarded message will never be delivered. Its payload is deleted; its key, its errors and your reason are kept.",
+            ),
+        }
+    }
+
+    pub(super) fn is_for_dead_letters(self) -> bool {
+        matches!(self, Self::Redrive | Self::Discard)
+    }
+
+    /// Explains why the message's state rules out this action. `story` is `None` if the message is not stored.
+    pub(crate) fn obstacle(self, story: Option<&Story>) -> Option<&'static str> {
+        match story.map(|story| &story.standing) {
+            None | Some(Standing::Discarded { .. }) => Some(
+                "The message is already gone: it was delivered, cancelled or discarded, or replaced by its subscribers' copies.",
+            ),
+            Some(Standing::Delivered { .. } | Standing::Remembered { .. }) => {
+                Some("The message was already delivered.")
+            }
+            Some(Standing::Dead { .. }) if self.is_for_dead_letters() => None,
+            Some(Standing::Dead { .. }) => {
+                Some("The message is a dead letter. Redrive or discard it.")
+            }
+            _ if self.is_for_dead_letters() => Some("The message is not a dead letter."),
+            Some(Standing::Running { .. }) => {
+                Some("The message is running. Try again if this attempt fails.")
+            }
+            Some(Standing::Abandoned { .. }) => {
+                Some("The message's lease has expired, and a relay must reclaim it first.")
+            }
+            Some(Standing::HeldUp { .. } | Standing::WaitingInGroup { .. })
+                if self == Self::RunNow =>
+            {
+                Some("The message cannot overtake an earlier message with the same key.")
+            }
+            _ => None,
+        }
+    }
+
+    /// Explains why the library did not change a message, given the message's state after the attempt.
+    pub(super) fn refusal(self, story: Option<&Story>) -> &'static str {
+        self.obstacle(story).unwrap_or(match (self, story) {
+            (Self::RunNow, Some(story)) if is_due(story) => "The message is already due.",
+            (Self::RunNow, Some(story)) if story.attempts == 0 => {
+                "The message must keep its position in an ordered topic."
+            }
+            (Self::Redrive, Some(story)) if story.errors.is_empty() => {
+                "The message was erased, and can only be discarded."
+            }
+            _ => "A relay had claimed the message at that moment. Try again.",
+        })
+    }
+
+    /// Changes one message, and returns whether the action applied to it.
+    pub(super) async fn apply(
+        self,
+        app: &App,
+        outbox: &Outbox,
+        id: Uuid,
+        reason: &str,
+    ) -> Result<bool, Error> {
+        match self {
+            Self::RunNow => app.tables.messages(outbox).run_now(id).await,
+            Self::Redrive => app.tables.dead_letters(outbox).redrive(id).await,
+            Self::DeadLetter => app.tables.dead_letters(outbox).add(id, reason).await,
+            Self::Cancel => app.tables.messages(outbox).cancel(id).await,
+            Self::Discard => app.tables.dead_letters(outbox).discard(id, reason).await,
+        }
+    }
+}
+
+/// Whether the message has no delay or backoff left. The status is preferred, because it comes from the database's clock.
+pub(super) fn is_due(story: &Story) -> bool {
+    match story.standing {
+        Standing::Due { .. } => true,
+        Standing::Failing { .. } | Standing::Scheduled { .. } => false,
+        _ => story.due_at.elapsed().is_ok(),
+    }
+}

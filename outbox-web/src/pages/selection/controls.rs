@@ -1,0 +1,145 @@
+//! The checkboxes and buttons with which other pages start an action.
+
+use maud::{Markup, html};
+use outbox::Story;
+use uuid::Uuid;
+
+use super::action::{Action, is_due};
+use crate::{
+    around::Visit,
+    pages::{dead::last_error, form, message::standing},
+    shown::{ago, beginning, name},
+};
+
+/// The controls for those actions that the operator is allowed to use. Without any, a list has no checkboxes.
+pub(crate) struct Controls<'v> {
+    visit: &'v Visit,
+    actions: Vec<Action>,
+}
+
+impl<'v> Controls<'v> {
+    pub(crate) fn new(visit: &'v Visit, actions: impl IntoIterator<Item = Action>) -> Self {
+        let allowed = actions
+            .into_iter()
+            .filter(|action| action.permission()(visit.rights()));
+        Self {
+            visit,
+            actions: allowed.collect(),
+        }
+    }
+
+    /// Wraps a table that has this value's checkboxes in a form, below the buttons.
+    pub(crate) fn around(&self, table: &Markup) -> Markup {
+        html! {
+            @if self.actions.is_empty() { (table) } @else {
+                div.selection {
+                    (form(self.visit, "selection", &html! {
+                        // Enter in a checkbox presses the form's first button, unless that button is disabled.
+                        input type="submit" disabled hidden;
+                        div.toolbar { (self.buttons()) output.note { "Select messages below." } }
+                        (table)
+                    }))
+                }
+            }
+        }
+    }
+
+    pub(crate) fn header_cell(&self) -> Markup {
+        html! {
+            @if !self.actions.is_empty() {
+                td.select { label { input type="checkbox" data-all aria-label="Select all messages on this page"; } }
+            }
+        }
+    }
+
+    pub(crate) fn cell(&self, id: Uuid) -> Markup {
+        html! {
+            @if !self.actions.is_empty() {
+                td.select { label { input type="checkbox" name="id" value=(id) aria-label={ "Select message " (id) }; } }
+            }
+        }
+    }
+
+    fn buttons(&self) -> Markup {
+        html! {
+            @for action in &self.actions {
+                button.plain name="what" value=(action.name()) {
+                    (action.verb()) @if action.warning().is_some() { "…" }
+                }
+            }
+        }
+    }
+}
+
+/// The buttons for one waiting message.
+pub(crate) fn for_message(visit: &Visit, story: &Story) -> Markup {
+    let actions = Action::ALL.into_iter().filter(|action| {
+        let is_needless = *action == Action::RunNow && is_due(story);
+        !action.is_for_dead_letters() && !is_needless && action.obstacle(Some(story)).is_none()
+    });
+    let controls = Controls::new(visit, actions);
+    html! {
+        @if !controls.actions.is_empty() {
+            (form(visit, "selection", &html! {
+                input type="hidden" name="id" value=(story.id);
+                (controls.buttons())
+            }))
+        }
+    }
+}
+
+/// A table of messages, with the controls for the actions that apply to any of them.
+pub(crate) fn table(visit: &Visit, stories: &[Story]) -> Markup {
+    let applies = |action: &Action| {
+        stories
+            .iter()
+            .any(|story| action.obstacle(Some(story)).is_none())
+    };
+    let controls = Controls::new(visit, Action::ALL.into_iter().filter(applies));
+    controls.around(&html! {
+        table.messages {
+            thead {
+                tr {
+                    (controls.header_cell())
+                    th scope="col" { "Key" }
+                    th scope="col" { "Status" }
+                    th.number.extra scope="col" { "Attempts" }
+                    th.number.extra scope="col" { "Age" }
+                }
+            }
+            tbody {
+                @for story in stories {
+                    tr {
+                        (controls.cell(story.id))
+                        (heading(visit, story.id, Some(story)))
+                        td {
+                            (standing(visit, &story.standing))
+                            @if let Some(error) = story.errors.last() { small { (last_error(Some(&error.text))) } }
+                        }
+                        td.number.extra { (story.attempts) }
+                        td.number.extra { (ago(story.created_at)) }
+                    }
+                }
+            }
+        }
+    })
+}
+
+/// The cell that names a message and links to it. The end of the id distinguishes the messages of a key, because ids begin with a time.
+pub(super) fn heading(visit: &Visit, id: Uuid, story: Option<&Story>) -> Markup {
+    let key = story.and_then(|story| story.key.as_deref());
+    html! {
+        th scope="row" {
+            a href=(visit.links().to(&format!("messages/{id}"))) {
+                @match key.filter(|key| !key.trim().is_empty()) {
+                    Some(key) => (beginning(key, 60)),
+                    None if story.is_some() => "no key",
+                    None => code { (id) },
+                }
+            }
+            @if let Some(story) = story {
+                small { (name(&story.topic)) " " code title=(id) { "…" (id.to_string()[30..]) } }
+            }
+        }
+    }
+}
