@@ -1,6 +1,6 @@
 -- Returns the tables to format 6. First stop every relay and publisher of the newer release.
 --
--- If this script is cut off, run migrations 7, 10 and 11 and then this script again. The script that the library prints includes them.
+-- If this script is cut off, run migrations 7 and 10 to 12 and then this script again. The script that the library prints includes them.
 
 -- A script cannot raise an error, but sql_mode rejects these texts, and the server's error quotes them up to their first comma.
 SET @outbox_refusal = IF(EXISTS (SELECT 1 FROM `outbox_history` WHERE `version` >= 9), COALESCE(
@@ -201,12 +201,13 @@ ALTER TABLE `outbox`
     DROP COLUMN `copies`, DROP COLUMN `subscribers_as_of`, DROP COLUMN `source`, DROP COLUMN `source_id`,
     DROP COLUMN `expires_from`, DROP COLUMN `expires_after_ms`, DROP COLUMN `on_expiry`,
     DROP COLUMN `late_replacements`, DROP COLUMN `dedup_window_ms`, DROP COLUMN `remembered_until`, DROP COLUMN `erased_at`;
-ALTER TABLE `outbox_relays` DROP COLUMN `name`, DROP COLUMN `unavailable`, DROP COLUMN `knows`, DROP COLUMN `service_file`;
+ALTER TABLE `outbox_relays` DROP COLUMN `name`, DROP COLUMN `unavailable`, DROP COLUMN `knows`, DROP COLUMN `service_file`,
+    DROP COLUMN `host`, DROP COLUMN `build`, DROP COLUMN `endpoints`, DROP COLUMN `activity`;
 ALTER TABLE `outbox_discarded` DROP COLUMN `subscriber`, DROP COLUMN `message_id`;
 ALTER TABLE `outbox_journal` DROP COLUMN `subscriber`;
 
 DROP TABLE `outbox_pauses`, `outbox_outages`, `outbox_settings`, `outbox_topics`, `outbox_lanes`, `outbox_schedules`, `outbox_locks`;
-DROP TABLE `outbox_sources`, `outbox_received`;
+DROP TABLE `outbox_sources`, `outbox_received`, `outbox_traffic`;
 
 DELETE FROM `outbox_history` WHERE `version` >= 7;
 COMMIT;

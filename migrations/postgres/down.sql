@@ -1,4 +1,4 @@
--- Takes the tables from format 11 back to format 6. Stop all programs that use format 11 first, and run this in one transaction. It
+-- Takes the tables from format 12 back to format 6. Stop all programs that use format 12 first, and run this in one transaction. It
 -- rewrites the rows and builds the old indexes, and publishers wait for it.
 --
 -- Format 6 has no columns for `claimed_by`, `copies`, `subscribers_as_of` and `erased_at`, or for which topics are ordered or grouped.
@@ -6,8 +6,8 @@
 
 DO $$
 BEGIN
-    IF (SELECT max("version") FROM "public"."outbox_history") <> 11 THEN
-        RAISE 'this script needs tables of format 11; finish the upgrade with `outbox migrate` first';
+    IF (SELECT max("version") FROM "public"."outbox_history") <> 12 THEN
+        RAISE 'this script needs tables of format 12; finish the upgrade with `outbox migrate` first';
     END IF;
 END
 $$;
@@ -50,7 +50,7 @@ END
 $$;
 
 DROP VIEW "public"."outbox_status";
-DROP TABLE "public"."outbox_sources", "public"."outbox_received";
+DROP TABLE "public"."outbox_sources", "public"."outbox_received", "public"."outbox_traffic";
 DROP FUNCTION "public"."outbox_publish"(text, json, text, integer, uuid, json, text, interval, interval, text, boolean, interval),
     "public"."outbox_has_copies"(uuid);
 DROP FUNCTION IF EXISTS "public"."outbox_decode", "public"."outbox_gate" CASCADE;
@@ -209,6 +209,7 @@ UPDATE "public"."outbox_journal" SET "topic" = "topic" || '@' || replace("subscr
 ALTER TABLE "public"."outbox_journal" DROP COLUMN "subscriber";
 
 DELETE FROM "public"."outbox_relays" WHERE "knows" > 6;
-ALTER TABLE "public"."outbox_relays" DROP COLUMN "name", DROP COLUMN "unavailable", DROP COLUMN "service_file";
+ALTER TABLE "public"."outbox_relays" DROP COLUMN "name", DROP COLUMN "unavailable", DROP COLUMN "service_file",
+    DROP COLUMN "host", DROP COLUMN "build", DROP COLUMN "endpoints", DROP COLUMN "activity";
 
 DELETE FROM "public"."outbox_history" WHERE "version" > 6;

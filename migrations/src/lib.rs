@@ -5,7 +5,7 @@
 //! history table.
 
 /// The current table format.
-pub const LATEST: i32 = 11;
+pub const LATEST: i32 = 12;
 
 /// One numbered migration.
 #[derive(Debug, Clone, Copy)]
@@ -53,6 +53,7 @@ pub const POSTGRES: Scripts = Scripts {
         migration(9, 8, include_str!("../postgres/0009_decode.sql")),
         migration(10, 8, include_str!("../postgres/0010_sources.sql")),
         migration(11, 8, include_str!("../postgres/0011_service_file.sql")),
+        migration(12, 8, include_str!("../postgres/0012_traffic.sql")),
     ],
     transition_start: include_str!("../postgres/transition_start.sql"),
     transition_end: include_str!("../postgres/transition_end.sql"),
@@ -76,6 +77,7 @@ pub const MYSQL: Scripts = Scripts {
         migration(9, 8, include_str!("../mysql/0009_decode.sql")),
         migration(10, 8, include_str!("../mysql/0010_sources.sql")),
         migration(11, 8, include_str!("../mysql/0011_service_file.sql")),
+        migration(12, 8, include_str!("../mysql/0012_traffic.sql")),
     ],
     transition_start: include_str!("../mysql/transition_start.sql"),
     transition_end: include_str!("../mysql/transition_end.sql"),
@@ -99,6 +101,7 @@ pub const SQLITE: Scripts = Scripts {
         migration(9, 8, include_str!("../sqlite/0009_decode.sql")),
         migration(10, 8, include_str!("../sqlite/0010_sources.sql")),
         migration(11, 8, include_str!("../sqlite/0011_service_file.sql")),
+        migration(12, 8, include_str!("../sqlite/0012_traffic.sql")),
     ],
     transition_start: include_str!("../sqlite/transition_start.sql"),
     transition_end: include_str!("../sqlite/transition_end.sql"),

@@ -108,6 +108,9 @@ page!(rehearsal, "operate/rehearsal.md", needs ["postgres"], api
 page!(personal_data, "operate/personal-data.md", needs ["postgres"], api
     "[`Outbox::erase`](crate::Outbox::erase), [`RelayBuilder::error_text`](crate::RelayBuilder::error_text), \
      [`Retention`](crate::Retention)");
+page!(traffic, "operate/traffic.md", needs [], api
+    "[`Outbox::traffic`](crate::Outbox::traffic), [`Stats::activity_of`](crate::Stats::activity_of), \
+     [`RelayBuilder::build_id`](crate::RelayBuilder::build_id), [`RelayBuilder::traffic_history`](crate::RelayBuilder::traffic_history)");
 page!(web, "operate/web.md", of_drivers, api
     "[`Outbox::story`](crate::Outbox::story), [`Outbox::journal`](crate::Outbox::journal); the rest is in the crate \
      `outbox-web`");

@@ -79,6 +79,14 @@ impl<S: AsRef<str>> Queue<S> {
         }
     }
 
+    /// The queue under which this one's traffic is reported. The unnamed handler reports under the plain topic.
+    pub(crate) fn reported(&self) -> Queue<&str> {
+        match self.name() {
+            Some("") => Queue::published(self.topic.as_ref()),
+            _ => self.borrowed(),
+        }
+    }
+
     /// Whether an operation on this queue also applies to `other`: a topic includes the copies for all its subscribers.
     pub(crate) fn includes(&self, other: &Queue<impl AsRef<str>>) -> bool {
         self.topic.as_ref() == other.topic.as_ref()

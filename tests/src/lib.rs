@@ -12,6 +12,7 @@ pub mod crossing;
 pub mod db;
 pub mod dialect;
 pub mod forwarding;
+pub mod history;
 pub mod keys;
 pub mod log;
 pub mod orders;

@@ -4,6 +4,7 @@
 //! that changes many rows returns a [`Bulk`]. It works in chunks, each in its own transaction, so after a lost connection you can
 //! repeat the same call to process the rest.
 
+mod activity;
 mod adopt;
 pub(crate) mod amend;
 pub(crate) mod bulk;
@@ -25,8 +26,10 @@ pub(crate) mod stats;
 pub(crate) mod story;
 pub(crate) mod subscribers;
 mod sweep;
+mod traffic;
 
 pub use self::{
+    activity::{Activity, Bottleneck},
     amend::{Cancellation, MessageRef, Rescheduling},
     bulk::Bulk,
     correct::Correction,
@@ -40,11 +43,13 @@ pub use self::{
     stats::{RouteStats, Stats, StatsQuery},
     story::{Found, Standing, Story},
     subscribers::Subscriber,
+    traffic::{Backlog, Minute, Traffic, Trend},
 };
 pub use crate::{
     lifecycle::MessageState,
     store::{
-        Contents, DeadLetter, DeadReason, Discarded, Failure, Inspected, JournalEntry, LiveRelay,
-        MigrationScript, Paused, RunningBuild, ServedVersion, StoredVersion, Unavailable,
+        Contents, DeadLetter, DeadReason, Discarded, Endpoint, EndpointRole, Failure, Inspected,
+        JournalEntry, LiveRelay, MigrationScript, Paused, RunningBuild, ServedVersion,
+        StoredVersion, Unavailable,
     },
 };

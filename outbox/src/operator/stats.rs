@@ -11,7 +11,10 @@ use std::{
 
 use uuid::Uuid;
 
-use super::story::outage_of;
+use super::{
+    activity::{self, Activity},
+    story::outage_of,
+};
 use crate::{
     Error, LiveRelay, Outbox, Paused, Unavailable,
     error::Context as _,
@@ -28,6 +31,8 @@ pub struct Stats {
     pub routes: Vec<RouteStats>,
     /// The relays that were seen within the last 30 s, sorted by start time.
     pub relays: Vec<LiveRelay>,
+    /// The current rates of each topic or subscriber that is not idle, for all versions together.
+    pub activity: BTreeMap<String, Activity>,
     /// The topics that were paused individually, sorted by name.
     pub paused: Vec<Paused>,
     /// The pause of [all topics](Outbox::pause_all), if there is one.
@@ -64,6 +69,8 @@ pub struct RouteStats {
     pub dead: u64,
     /// How long the oldest due message has been due.
     pub oldest_due: Option<Duration>,
+    /// Like `oldest_due`, but without the messages of blocked keys, which no relay may deliver yet.
+    pub oldest_ready: Option<Duration>,
     /// Whether messages are waiting (pending, or claimed with an expired lease) while no live relay serves this topic and
     /// version. Messages that were published as ordered need a relay whose message type is `ordered` too.
     pub unrouted: bool,
@@ -176,6 +183,7 @@ impl StatsQuery {
         let (all_paused, paused): (Vec<_>, Vec<_>) =
             paused.into_iter().partition(|paused| paused.topic == ALL);
         let stats = Stats {
+            activity: activity::add_up(&relays, &routes),
             routes,
             relays,
             paused,
@@ -194,6 +202,7 @@ struct Sum {
     failing: Option<FailingCount>,
     /// How many of the failing rows are counted as scheduled. A row that blocks its key keeps its due time.
     in_backoff: u64,
+    oldest_ready: Option<Duration>,
     held_up: u64,
     is_unrouted: bool,
     is_ordered: bool,
@@ -214,6 +223,7 @@ fn add_up(
                 count: count.clone(),
                 failing: None,
                 in_backoff: 0,
+                oldest_ready: None,
                 held_up: 0,
                 is_unrouted: false,
                 is_ordered: false,
@@ -225,6 +235,9 @@ fn add_up(
                 sum
             }
         };
+        if count.route.blocked_key.is_none() {
+            sum.oldest_ready = sum.oldest_ready.max(count.oldest_due);
+        }
         let waits = count.due + count.scheduled + count.expired > 0;
         sum.is_unrouted |= waits && !relays.iter().any(|relay| relay.serves(&count.route));
         sum.is_ordered |= count.route.lane.is_some();
@@ -307,6 +320,7 @@ impl RouteStats {
             delivered: count.delivered,
             dead: count.dead,
             oldest_due: count.oldest_due,
+            oldest_ready: sum.oldest_ready,
             unrouted: sum.is_unrouted,
             paused: is_paused,
             unavailable,

@@ -27,6 +27,8 @@ pub(super) struct Config {
     pub(super) outboxes: Option<List>,
     pub(super) outboxes_at_once: usize,
     pub(super) service_file: Option<ServiceFile>,
+    pub(super) build_id: Option<String>,
+    pub(super) traffic_history: bool,
 }
 
 impl Default for Config {
@@ -55,6 +57,8 @@ impl Default for Config {
             outboxes: None,
             outboxes_at_once: 8,
             service_file: None,
+            build_id: None,
+            traffic_history: true,
         }
     }
 }

@@ -214,6 +214,11 @@ impl HealthState {
         lacks.collect()
     }
 
+    /// The error of an operation that is currently failing.
+    pub(super) fn why(&self, operation: Operation) -> Option<String> {
+        Some(self.troubles().get(&operation)?.why.clone())
+    }
+
     pub(super) fn is_well(&self) -> bool {
         self.open.load(Ordering::Relaxed) == 0
     }

@@ -40,6 +40,7 @@ mod sink_check;
 mod state;
 #[cfg(feature = "testing")]
 mod testing;
+mod traffic;
 mod upkeep;
 mod variants;
 mod wake;
@@ -75,6 +76,7 @@ use self::{
     ordered::deliver::Hand,
     receive::plan::Plan,
     served::{Ordered, Part, Served},
+    traffic::tally::Tallies,
     wake::Wake,
 };
 pub use self::{
@@ -212,6 +214,7 @@ struct Run {
     /// Holds back the messages that have an earlier one in another topic of their order group.
     gate: ordered::group::Gate,
     counters: Arc<Counters>,
+    tallies: Tallies,
     /// Signals that a message may have been committed.
     wake: Wake,
     /// Cancelled to stop claiming, and to release the messages that have not started.
@@ -272,6 +275,7 @@ impl Run {
             hands: setup.ordered.iter().map(|_| Hand::default()).collect(),
             gate: ordered::group::Gate::default(),
             counters,
+            tallies: Tallies::of(&setup.served),
             wake: Wake::default(),
             stop,
             kill: CancellationToken::new(),

@@ -10,6 +10,7 @@ use crate::meter;
 impl Run {
     pub(super) fn delivered(&self, id: Uuid, topic: &'static str) {
         meter::delivered(topic);
+        self.tallies.delivered(topic);
         self.setup.health_state.handlers.succeeded(id, topic);
     }
 
@@ -37,6 +38,7 @@ impl Run {
             number,
         } = attempt;
         meter::retry(topic);
+        self.tallies.failed(topic);
         tracing::debug!(%id, topic, handler, attempt = number, error, ?delay, "attempt failed");
         self.setup.health_state.handlers.failed(attempt, error);
     }
@@ -54,6 +56,7 @@ impl Run {
 
     pub(super) fn dead(&self, id: Uuid, topic: &'static str, attempt: Option<u32>, error: &str) {
         meter::dead_lettered(topic);
+        self.tallies.failed(topic);
         let handler = self.handler(topic);
         let origin = self.setup.origin();
         let outbox = origin.as_ref().map(tracing::field::display);

@@ -70,6 +70,7 @@ pub(crate) use self::{
     admin::{
         Access, Admin, Executor,
         dead_letters::{Action, Chunk, Corrected, Cursor, Filter, Page},
+        flow::RecentWork,
         groups::{Earlier, Position},
         journal::{Entry, JournalPage, Signature},
         matching::Criteria,
@@ -86,6 +87,7 @@ pub(crate) use self::{
         survey::Wanted,
         topics::{Recorded, ServedTopic},
         waiting::{WaitingChange, WaitingPosition},
+        traffic,
     },
     amend::{Amended, Amendment, Target, amend},
     announcement::Announcement,
@@ -118,6 +120,7 @@ pub(crate) use self::{
 };
 pub use self::{
     admin::{
+        flow::{Endpoint, EndpointRole},
         journal::JournalEntry,
         letters::{DeadLetter, DeadReason, Discarded, Failure, Inspected},
         outages::Unavailable,

@@ -29,6 +29,7 @@ pub(crate) struct Settings {
     pub(crate) sink_check_timeout: Option<Time>,
     keep_delivered: Option<Time>,
     keep_dead: Option<Time>,
+    traffic_history: Option<bool>,
 }
 
 impl Settings {
@@ -69,6 +70,9 @@ impl Settings {
         }
         if let Some(Time(timeout)) = self.sink_check_timeout {
             builder = builder.sink_check_timeout(timeout);
+        }
+        if let Some(records) = self.traffic_history {
+            builder = builder.traffic_history(records);
         }
         let mut retention = Retention::new();
         if let Some(Time(age)) = self.keep_delivered {

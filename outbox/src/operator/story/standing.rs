@@ -276,14 +276,9 @@ pub(in crate::operator) fn outage_of<'o>(
     outages: &'o [Unavailable],
     relays: &'o [LiveRelay],
 ) -> Option<&'o Unavailable> {
-    // The unnamed handler reports under the plain topic.
-    let name = match queue.name() {
-        Some("") => queue.topic.to_owned(),
-        _ => queue.to_string(),
-    };
     let reported = relays.iter().flat_map(|relay| &relay.unavailable);
     outages
         .iter()
         .chain(reported)
-        .find(|outage| outage.topic == name)
+        .find(|outage| Queue::parse(&outage.topic).reported() == queue.reported())
 }

@@ -85,7 +85,11 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     let Some(first) = rows.all.iter().position(Option::is_some) else {
         return;
     };
-    let Some(admitted) = served.availability.admit(Instant::now()) else {
+    let now = Instant::now();
+    let delay = rows.all[first]
+        .as_ref()
+        .map(|row| row.leased.delay(now - row.claimed_at));
+    let Some(admitted) = served.availability.admit(now) else {
         return rows.settle_all(Leased::release);
     };
     if admitted.is_trial() {
@@ -116,6 +120,9 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     let ended = match call {
         Ok(call) => {
             let _handling = meter::Handling::begin(served.told_as);
+            let _call = run
+                .tallies
+                .call(served.told_as, now, delay.unwrap_or_default());
             called(&run, served, call, &mut rows, &admitted, &mut answered)
                 .instrument(span)
                 .await

@@ -113,6 +113,9 @@ pub(crate) async fn attempt(leased: &mut Leased, start: Start, claimed_at: Insta
         }
         Ok(Ok(handler)) => {
             let _handling = meter::Handling::begin(served.told_as);
+            let _call = run
+                .tallies
+                .call(served.told_as, now, leased.delay(now - claimed_at));
             called(&run, handler, lease, served.timeout, &cancelled)
                 .instrument(entered)
                 .await

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, OnceLock},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use tokio::sync::oneshot;
@@ -166,6 +166,11 @@ impl Leased {
         }
     }
 
+    /// How long the message has been due.
+    pub(super) fn delay(&self, since_claim: Duration) -> Duration {
+        self.row.claimed_at.since(self.row.due_at) + since_claim
+    }
+
     /// Starts the delivery, and returns the `Delivery` for the handler or sink. Only a handler can settle the message in its own
     /// transaction.
     pub(crate) fn begins(
@@ -175,10 +180,10 @@ impl Leased {
         is_handler: bool,
     ) -> Delivery {
         let success = self.success();
+        let name = self.run.setup.served[self.route].told_as;
+        meter::started(name, || self.delay(claimed_at.elapsed()));
         let (setup, row) = (&self.run.setup, &mut self.row);
         let served = &setup.served[self.route];
-        let late = || row.claimed_at.since(row.due_at) + claimed_at.elapsed();
-        meter::started(served.told_as, late);
         Delivery::new(DeliveryParts {
             id: row.id,
             message_id: row.message_id.filter(|id| *id != row.id),

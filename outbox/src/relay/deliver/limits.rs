@@ -176,6 +176,15 @@ impl Limiter {
         })
     }
 
+    /// Whether the handler runs at its `rate`, so that more than half of the tokens are used up.
+    pub(crate) fn is_rate_limited(&self) -> bool {
+        self.with_tokens(false, |tokens| {
+            tokens
+                .until(tokens.size.div_ceil(2), Instant::now())
+                .is_some()
+        })
+    }
+
     fn with_tokens<T>(&self, none: T, ask: impl FnOnce(&mut Tokens) -> T) -> T {
         match &self.tokens {
             None => none,

@@ -41,6 +41,7 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
             biased;
             () = done.cancelled() => break,
             _ = tick.tick() => {}
+            () = heartbeat.due() => {}
             () = tokio::time::sleep(BETWEEN_CHECKS), if is_check_due => {}
         }
         let renewed = renew(&run, &mut connection, lease);
@@ -56,12 +57,17 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
             is_check_due = sent.is_ok();
             health.note(Operation::Registering, sent);
         }
+        // Not cancelled by `done`, so that a deploy loses no counts. The shutdown's deadline still applies.
+        if Box::pin(heartbeat.report_traffic(&run, &mut connection)).await {
+            // The report may have waited for a lock, so the leases come first.
+            continue;
+        }
         if is_check_due {
             let check = Box::pin(stranded::check(&run, &mut connection));
             is_check_due = done.run_until_cancelled(check).await == Some(true);
         }
     }
-    heartbeat.end(&run, &mut connection).await;
+    Box::pin(heartbeat.end(&run, &mut connection)).await;
     connection.close().await;
 }
 

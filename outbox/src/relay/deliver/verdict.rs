@@ -80,6 +80,7 @@ impl Run {
     pub(super) fn postponed(&self, served: &Served, delay: Duration, why: String) -> Verdict {
         let operation = Operation::Delivering(served.name);
         self.setup.health_state.note(operation, Err(&why));
+        self.tallies.failed(served.told_as);
         Verdict::Postpone { delay, why }
     }
 

@@ -2,14 +2,16 @@
 
 use std::time::{Duration, Instant};
 
+use super::description::HOST;
 use crate::{
     Error,
     relay::{
         Mode, Run,
         connection::{Connection, with_session},
         service_file::ServiceFile,
+        traffic::history::History,
     },
-    store::{ALIVE, Registration},
+    store::{ALIVE, Registration, traffic::FiguresByQueue},
 };
 
 /// The time between heartbeats. A relay counts as alive for three of these intervals.
@@ -23,6 +25,11 @@ pub(crate) struct Heartbeat {
     due_at: Option<Instant>,
     /// Set for one heartbeat after a failure, so that a service file that the server refuses can't keep the relay out of the register.
     omits_service_file: bool,
+    /// Whether a heartbeat was attempted before. The first one has no traffic to report.
+    has_begun: bool,
+    /// The counts that the last heartbeat took for the history.
+    unreported: Option<FiguresByQueue>,
+    history: History,
 }
 
 impl Heartbeat {
@@ -30,17 +37,29 @@ impl Heartbeat {
         Self {
             due_at: (run.mode == Mode::Serve).then(Instant::now),
             omits_service_file: false,
+            has_begun: false,
+            unreported: None,
+            history: History::default(),
         }
     }
 
     /// Returns whether a heartbeat is due. If so, assumes that the caller sends it, and schedules the next one.
     pub(crate) fn is_due(&mut self) -> bool {
         let now = Instant::now();
-        let due = self.due_at.is_some_and(|due_at| due_at <= now);
-        if due {
-            self.due_at = Some(now + INTERVAL);
+        let Some(due_at) = self.due_at.filter(|due_at| *due_at <= now) else {
+            return false;
+        };
+        // An even pace gives every minute of the history the same number of reports.
+        self.due_at = Some((due_at + INTERVAL).max(now + INTERVAL / 2));
+        true
+    }
+
+    /// Waits until the next heartbeat is due.
+    pub(crate) async fn due(&self) {
+        match self.due_at {
+            Some(due_at) => tokio::time::sleep_until(due_at.into()).await,
+            None => std::future::pending().await,
         }
-        due
     }
 
     pub(crate) async fn send(
@@ -55,7 +74,13 @@ impl Heartbeat {
         let untyped = run.setup.served.iter().filter(|served| !served.is_typed);
         let untyped = untyped.map(|served| served.route.queue).collect();
         let service_file = run.setup.config.service_file.as_ref();
+        let taken = std::mem::replace(&mut self.has_begun, true).then(|| run.tallies.take());
+        let (figures, activity) = taken.unzip();
         let served = Registration {
+            host: HOST.as_deref(),
+            build: run.setup.build(),
+            endpoints: &run.setup.endpoints(),
+            activity: &activity.unwrap_or_default(),
             name: run.setup.name.as_deref(),
             routes: &routes,
             ordered: &ordered,
@@ -68,16 +93,32 @@ impl Heartbeat {
         let sent = with_session!(*connection, "registering the relay", |session| session
             .heartbeat(id, &served, FORGET_AFTER));
         self.omits_service_file = sent.is_err() && !self.omits_service_file;
+        self.unreported = figures.filter(|_| sent.is_ok());
         sent
     }
 
-    /// Removes the relay from the register when it stops.
-    pub(crate) async fn end(self, run: &Run, connection: &mut Connection) {
-        if self.due_at.is_some() {
-            let id = run.id;
-            // If this fails, the entry expires on its own.
-            let _ = with_session!(*connection, "unregistering the relay", |session| session
-                .unregister(id));
+    /// Adds the counts of the last heartbeat to the history. Returns false if that was already done.
+    pub(crate) async fn report_traffic(&mut self, run: &Run, connection: &mut Connection) -> bool {
+        let Some(figures) = self.unreported.take() else {
+            return false;
+        };
+        self.history.report(run, connection, &figures).await;
+        true
+    }
+
+    /// Removes the relay from the register when it stops, and reports its remaining counts.
+    pub(crate) async fn end(mut self, run: &Run, connection: &mut Connection) {
+        if self.due_at.is_none() {
+            return;
+        }
+        let id = run.id;
+        // If this fails, the entry expires on its own.
+        let removed = with_session!(*connection, "unregistering the relay", |session| session
+            .unregister(id));
+        if removed.is_ok() {
+            self.report_traffic(run, connection).await;
+            self.unreported = Some(run.tallies.take().0).filter(|figures| !figures.is_empty());
+            self.report_traffic(run, connection).await;
         }
     }
 }

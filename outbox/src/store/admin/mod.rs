@@ -10,6 +10,7 @@ pub(super) mod dead_letters;
 mod erase;
 mod executor;
 mod fan_out;
+pub(super) mod flow;
 pub(super) mod groups;
 pub(super) mod journal;
 pub(super) mod letters;
@@ -33,6 +34,7 @@ pub(super) mod survey;
 #[cfg(feature = "testing")]
 pub(crate) mod testing;
 pub(super) mod topics;
+pub(crate) mod traffic;
 mod transition;
 mod undeliverable;
 pub(super) mod waiting;

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::{
     Access, Admin,
+    flow::{Endpoint, RecentWork},
     statement::{File, Statement, sql_file},
 };
 use crate::{
@@ -26,6 +27,10 @@ pub(crate) const ALIVE: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Registration<'a> {
     pub(crate) name: Option<&'a str>,
+    pub(crate) host: Option<&'a str>,
+    pub(crate) build: &'a str,
+    pub(crate) endpoints: &'a [Endpoint],
+    pub(crate) activity: &'a [RecentWork],
     /// Every queue and variant that the relay serves, including those of ordered topics. Lanes are ignored.
     pub(crate) routes: &'a [Route],
     /// The queues that the relay serves in order.
@@ -44,6 +49,10 @@ impl Registration<'_> {
             .bind(LATEST)
             .bind(self.name)
             .bind(self.unavailable_json())
+            .bind(self.host)
+            .bind(self.build)
+            .bind(serde_json::to_string(self.endpoints).ok())
+            .bind(serde_json::to_string(self.activity).ok())
     }
 
     /// The column `routes`: an object for each route, followed by one for each queue that is served in order.
@@ -158,6 +167,13 @@ pub struct LiveRelay {
     pub seen: Duration,
     /// The topics that the relay serves but currently can't deliver, because their handlers are unavailable.
     pub unavailable: Vec<Unavailable>,
+    /// The name of the machine or container, if the relay could determine it.
+    pub host: Option<String>,
+    /// The relay's [build](crate::RelayBuilder::build_id).
+    pub build: Option<String>,
+    /// The relay's sources, handlers and destinations, sorted by topic.
+    pub endpoints: Vec<Endpoint>,
+    pub(crate) activity: Vec<RecentWork>,
     pub(crate) name: Option<String>,
     /// The queues that the relay serves in order.
     pub(crate) ordered: Vec<Queue<String>>,
@@ -200,7 +216,7 @@ impl LiveRelay {
         })
     }
 
-    /// Reads the id, the routes, the start time, the time since the last heartbeat, the name, and the outages.
+    /// Reads a row of the statement `relays`.
     fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
         // A value or an entry in any other format was written by another program, and is ignored.
         let entries = |json: String| serde_json::from_str::<Vec<Value>>(&json).unwrap_or_default();
@@ -219,6 +235,10 @@ impl LiveRelay {
             seen: row.maybe_age(3)?.unwrap_or_default(),
             unavailable: outages.iter().filter_map(outage_of).collect(),
             name: row.maybe_text(4)?,
+            host: row.maybe_text(6)?,
+            build: row.maybe_text(7)?,
+            endpoints: serde_json::from_str(&row.text(8)?).unwrap_or_default(),
+            activity: serde_json::from_str(&row.text(9)?).unwrap_or_default(),
             ordered: ordered.filter_map(queue_of).collect(),
             claims,
         })

@@ -294,7 +294,7 @@ async fn a_recreated_table_is_served_again(db: Db) {
     let id = db.publish(&Task::named("before")).await.id;
     delivered(&db, id).await;
     let tables = "outbox, outbox_relays, outbox_subscribers, outbox_pauses, outbox_outages, outbox_settings, outbox_topics, \
-                  outbox_lanes, outbox_schedules, outbox_locks, outbox_sources, outbox_received, \
+                  outbox_lanes, outbox_schedules, outbox_locks, outbox_sources, outbox_received, outbox_traffic, \
                   outbox_discarded, outbox_journal, outbox_history";
     db.execute(&format!("DROP VIEW outbox_status; DROP TABLE {tables}"))
         .await;

@@ -13,3 +13,4 @@ mod rehearsals;
 mod statistics;
 mod stories;
 mod stories_in_combination;
+mod traffic;

@@ -1,14 +1,18 @@
 -- name: heartbeat
-INSERT INTO `outbox_relays` (id, routes, knows, name, unavailable) VALUES (?1, ?2, ?3, ?4, ?5)
-ON DUPLICATE KEY UPDATE routes = ?2, seen_at = UTC_TIMESTAMP(6), knows = ?3, unavailable = ?5;
+INSERT INTO `outbox_relays` (id, routes, knows, name, unavailable, host, build, endpoints, activity)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
+ON DUPLICATE KEY UPDATE routes = ?2, seen_at = UTC_TIMESTAMP(6), knows = ?3, unavailable = ?5,
+    endpoints = VALUES(endpoints), activity = VALUES(activity);
 
 -- name: has_service_file
 SELECT 1 FROM `outbox_relays` WHERE id = ?1 AND service_file IS NOT NULL;
 
 -- name: heartbeat_with_service_file
 -- Repeating the last parameter would send the file twice, which could exceed `max_allowed_packet`.
-INSERT INTO `outbox_relays` (id, routes, knows, name, unavailable, service_file) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
-ON DUPLICATE KEY UPDATE routes = ?2, seen_at = UTC_TIMESTAMP(6), knows = ?3, unavailable = ?5, service_file = VALUES(service_file);
+INSERT INTO `outbox_relays` (id, routes, knows, name, unavailable, host, build, endpoints, activity, service_file)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)
+ON DUPLICATE KEY UPDATE routes = ?2, seen_at = UTC_TIMESTAMP(6), knows = ?3, unavailable = ?5,
+    endpoints = VALUES(endpoints), activity = VALUES(activity), service_file = VALUES(service_file);
 
 -- name: forget
 DELETE FROM `outbox_relays` WHERE seen_at < UTC_TIMESTAMP(6) - INTERVAL ?1 MICROSECOND;
@@ -18,7 +22,8 @@ DELETE FROM `outbox_relays` WHERE id = ?1;
 
 -- name: relays
 SELECT id, routes, TIMESTAMPDIFF(MICROSECOND, '1970-01-01', started_at), TIMESTAMPDIFF(MICROSECOND, seen_at, UTC_TIMESTAMP(6)),
-    name, unavailable
+    name, unavailable,
+    host, build, endpoints, activity
 FROM `outbox_relays`
 WHERE seen_at > UTC_TIMESTAMP(6) - INTERVAL ?1 MICROSECOND
 ORDER BY started_at, id;

@@ -1,16 +1,19 @@
 -- name: heartbeat
-INSERT INTO "public"."outbox_relays" (id, routes, knows, name, unavailable) VALUES ($1, $2::jsonb, $3, $4, $5::jsonb)
+INSERT INTO "public"."outbox_relays" (id, routes, knows, name, unavailable, host, build, endpoints, activity)
+VALUES ($1, $2::jsonb, $3, $4, $5::jsonb, $6, $7, $8::jsonb, $9::jsonb)
 ON CONFLICT (id) DO UPDATE
-SET routes = excluded.routes, seen_at = excluded.seen_at, knows = excluded.knows, unavailable = excluded.unavailable;
+SET routes = excluded.routes, seen_at = excluded.seen_at, knows = excluded.knows, unavailable = excluded.unavailable,
+    endpoints = excluded.endpoints, activity = excluded.activity;
 
 -- name: has_service_file
 SELECT 1 FROM "public"."outbox_relays" WHERE id = $1 AND service_file IS NOT NULL;
 
 -- name: heartbeat_with_service_file
-INSERT INTO "public"."outbox_relays" (id, routes, knows, name, unavailable, service_file) VALUES ($1, $2::jsonb, $3, $4, $5::jsonb, $6)
+INSERT INTO "public"."outbox_relays" (id, routes, knows, name, unavailable, host, build, endpoints, activity, service_file)
+VALUES ($1, $2::jsonb, $3, $4, $5::jsonb, $6, $7, $8::jsonb, $9::jsonb, $10)
 ON CONFLICT (id) DO UPDATE
 SET routes = excluded.routes, seen_at = excluded.seen_at, knows = excluded.knows, unavailable = excluded.unavailable,
-    service_file = excluded.service_file;
+    endpoints = excluded.endpoints, activity = excluded.activity, service_file = excluded.service_file;
 
 -- name: forget
 DELETE FROM "public"."outbox_relays" AS relay
@@ -24,7 +27,8 @@ WHERE relay.id = ANY(ARRAY(
 DELETE FROM "public"."outbox_relays" WHERE id = $1;
 
 -- name: relays
-SELECT id, routes::text, started_at, (extract(epoch FROM statement_timestamp() - seen_at) * 1000000)::bigint, name, unavailable::text
+SELECT id, routes::text, started_at, (extract(epoch FROM statement_timestamp() - seen_at) * 1000000)::bigint, name, unavailable::text,
+    host, build, endpoints::text, activity::text
 FROM "public"."outbox_relays"
 WHERE seen_at > statement_timestamp() - $1 * interval '1 microsecond'
 ORDER BY started_at, id;

@@ -1,16 +1,19 @@
 -- name: heartbeat
-INSERT INTO "main"."outbox_relays" (id, routes, knows, name, unavailable) VALUES (?1, ?2, ?3, ?4, ?5)
+INSERT INTO "main"."outbox_relays" (id, routes, knows, name, unavailable, host, build, endpoints, activity)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
 ON CONFLICT (id) DO UPDATE
-SET routes = excluded.routes, seen_at = excluded.seen_at, knows = excluded.knows, unavailable = excluded.unavailable;
+SET routes = excluded.routes, seen_at = excluded.seen_at, knows = excluded.knows, unavailable = excluded.unavailable,
+    endpoints = excluded.endpoints, activity = excluded.activity;
 
 -- name: has_service_file
 SELECT 1 FROM "main"."outbox_relays" WHERE id = ?1 AND service_file IS NOT NULL;
 
 -- name: heartbeat_with_service_file
-INSERT INTO "main"."outbox_relays" (id, routes, knows, name, unavailable, service_file) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
+INSERT INTO "main"."outbox_relays" (id, routes, knows, name, unavailable, host, build, endpoints, activity, service_file)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)
 ON CONFLICT (id) DO UPDATE
 SET routes = excluded.routes, seen_at = excluded.seen_at, knows = excluded.knows, unavailable = excluded.unavailable,
-    service_file = excluded.service_file;
+    endpoints = excluded.endpoints, activity = excluded.activity, service_file = excluded.service_file;
 
 -- name: forget
 DELETE FROM "main"."outbox_relays"
@@ -20,7 +23,8 @@ WHERE seen_at < CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER
 DELETE FROM "main"."outbox_relays" WHERE id = ?1;
 
 -- name: relays
-SELECT id, routes, started_at, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - seen_at, name, unavailable
+SELECT id, routes, started_at, CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - seen_at, name, unavailable,
+    host, build, endpoints, activity
 FROM "main"."outbox_relays"
 WHERE seen_at > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) - ?1
 ORDER BY started_at, id;
