@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use comfy_table::{ContentArrangement, Table, presets};
+use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
 
 use crate::failure::Failure;
 
@@ -26,19 +26,58 @@ pub(crate) fn tell(text: &str) {
     let _ = writeln!(io::stderr(), "{}", safe(text));
 }
 
+/// The width of output that has to fit a terminal.
+pub(crate) const WIDTH: u16 = 100;
+
 /// Formats aligned columns under a bold header.
 pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    let mut table = Table::new();
+    with_bold_header(&columns(header, rows))
+}
+
+/// Like [`table`], but wraps the wide columns so that the table fits [`WIDTH`].
+pub(crate) fn fitted_table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    with_bold_header(&fitted(columns(header, rows)))
+}
+
+/// Escapes a sentence, and wraps it to fit [`WIDTH`].
+pub(crate) fn wrapped(text: &str) -> String {
+    let mut table = fitted(columns(&[&safe(text)], []));
     table
-        .load_preset(presets::NOTHING)
-        .set_content_arrangement(ContentArrangement::Disabled)
-        .set_header(header);
+        .column_iter_mut()
+        .for_each(|column| _ = column.set_padding((0, 0)));
+    table.trim_fmt() + "\n"
+}
+
+fn columns(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Table {
+    let mut table = Table::new();
+    table.load_preset(presets::NOTHING).set_header(header);
     for row in rows {
         table.add_row(row.iter().map(|cell| safe(cell)));
     }
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }
+    table
+}
+
+fn fitted(mut table: Table) -> Table {
+    // Columns up to this width hold numbers, which must not be split.
+    const NARROW: u16 = 12;
+    let widths = table.column_max_content_widths();
+    for (column, _) in table
+        .column_iter_mut()
+        .zip(widths)
+        .filter(|(_, width)| *width <= NARROW)
+    {
+        column.set_constraint(ColumnConstraint::ContentWidth);
+    }
+    table
+        .set_content_arrangement(ContentArrangement::Dynamic)
+        .set_width(WIDTH);
+    table
+}
+
+fn with_bold_header(table: &Table) -> String {
     let bold = anstyle::Style::new().bold();
     let mut text = String::new();
     for (n, line) in table.lines().enumerate() {

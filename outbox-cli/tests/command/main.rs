@@ -38,6 +38,7 @@ mod relay_tls;
 #[cfg(feature = "brokers")]
 mod relay_webhooks;
 mod show;
+mod stats;
 mod story;
 mod stuck;
 mod subscribers;

@@ -41,6 +41,11 @@ async fn records_from_redis_are_passed_on_once_and_in_order_across_versions() {
         health["status"] == "degraded" && health["sources"]["bank"]["state"] == "failing"
     })
     .await;
+    let stats = async || crate::outbox(&db, &["stats"]).await.shown();
+    eventually(LONG, stats, |stats| {
+        stats.contains("source bank is failing: ")
+    })
+    .await;
 
     let folder = tempfile::tempdir().expect("a folder");
     let _redis = Process::start(
