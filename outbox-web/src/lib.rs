@@ -8,6 +8,7 @@ mod manual {}
 mod app;
 mod around;
 mod builder;
+mod chart;
 mod failure;
 mod fields;
 mod filter;

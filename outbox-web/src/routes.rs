@@ -33,7 +33,10 @@ pub(crate) fn routes(app: Arc<App>) -> Router {
         .route("/messages/{id}", get(message::show))
         .route(
             "/page.css",
-            file("text/css; charset=utf-8", include_str!("page.css")),
+            file(
+                "text/css; charset=utf-8",
+                concat!(include_str!("page.css"), include_str!("chart.css")),
+            ),
         )
         .route(
             "/page.js",

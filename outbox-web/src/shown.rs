@@ -108,6 +108,30 @@ pub(crate) fn age(age: Duration) -> String {
     }
 }
 
+/// Like [`age`], but also precise for short durations.
+pub(crate) fn duration(duration: Duration) -> String {
+    match duration.as_millis() {
+        millis @ ..1_000 => format!("{millis} ms"),
+        1_000..10_000 => format!("{:.1} s", duration.as_secs_f64()),
+        _ => age(duration),
+    }
+}
+
+/// Formats a rate per minute, or per second if it is high enough.
+pub(crate) fn rate(per_hour: u64) -> String {
+    match per_hour {
+        0 => "0".to_owned(),
+        1..3_600 => format!("{}/min", ((per_hour + 30) / 60).max(1)),
+        3_600..36_000 => format!("{:.1}/s", per_hour as f64 / 3_600.0),
+        _ => format!("{}/s", thousands(per_hour.saturating_add(1_800) / 3_600)),
+    }
+}
+
+/// Formats the hour and minute of a time, in UTC.
+pub(crate) fn clock(time: SystemTime) -> String {
+    stamp(time)[11..16].to_owned()
+}
+
 /// The time elapsed since `time`.
 pub(crate) fn since(time: SystemTime) -> Duration {
     SystemTime::now().duration_since(time).unwrap_or_default()

@@ -1,9 +1,11 @@
 //! The library calls that the page needs, independent of the database type.
 
+use std::{collections::BTreeMap, time::Duration};
+
 use async_trait::async_trait;
 use outbox::{
     Contents, DatabasePool, DeadLetters, Error, Found, HeldUpKey, Journal, MessageRef, Outbox,
-    StatsQuery, Story, operator::Messages,
+    StatsQuery, Story, operator::{Messages, Traffic},
 };
 use uuid::Uuid;
 
@@ -11,6 +13,12 @@ use uuid::Uuid;
 #[async_trait]
 pub(crate) trait Tables: Send + Sync {
     fn stats(&self, outbox: &Outbox) -> StatsQuery;
+    async fn traffic(
+        &self,
+        outbox: &Outbox,
+        topics: &[&str],
+        period: Duration,
+    ) -> Result<BTreeMap<String, Traffic>, Error>;
     fn dead_letters(&self, outbox: &Outbox) -> DeadLetters;
     fn journal(&self, outbox: &Outbox) -> Journal;
     fn messages(&self, outbox: &Outbox) -> Messages;
@@ -31,6 +39,15 @@ pub(crate) trait Tables: Send + Sync {
 impl<P: DatabasePool> Tables for P {
     fn stats(&self, outbox: &Outbox) -> StatsQuery {
         outbox.stats(self)
+    }
+
+    async fn traffic(
+        &self,
+        outbox: &Outbox,
+        topics: &[&str],
+        period: Duration,
+    ) -> Result<BTreeMap<String, Traffic>, Error> {
+        outbox.traffic(self, topics, period).await
     }
 
     fn dead_letters(&self, outbox: &Outbox) -> DeadLetters {

@@ -5,7 +5,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use outbox::{Paused, Stats, Unavailable};
+use outbox::{
+    Paused, Stats, Unavailable,
+    operator::{Activity, Bottleneck, Endpoint, EndpointRole},
+};
 use uuid::Uuid;
 
 /// A topic's counts and status.
@@ -26,13 +29,20 @@ pub(crate) struct Topic<'s> {
     /// Keys that are blocked by a failed message.
     pub(crate) held_up: u64,
     pub(crate) oldest_due: Option<Duration>,
+    /// Like `oldest_due`, without blocked keys and without versions that no relay serves.
+    pub(crate) oldest_ready: Option<Duration>,
+    pub(crate) running: u64,
+    pub(crate) activity: Option<&'s Activity>,
+    /// The handler or destination, as the newest relay reports it.
+    pub(crate) consumer: Option<&'s Endpoint>,
+    pub(crate) failing_source: Option<&'s Endpoint>,
     /// Versions that have waiting messages and no live relay.
     pub(crate) unrouted: Vec<u32>,
     pub(crate) versions: usize,
     /// The pause of this topic alone, if any.
     pub(crate) paused: Option<&'s Paused>,
-    /// Whether all topics are paused.
-    pub(crate) waits_with_all: bool,
+    /// Whether any pause applies to its messages: its own, that of a subscriber's topic, or that of all topics.
+    pub(crate) is_paused: bool,
     pub(crate) unavailable: Option<&'s Unavailable>,
 }
 
@@ -42,9 +52,13 @@ pub(crate) enum Trouble {
     Unrouted,
     /// A dependency of the topic's handler or sink is unavailable.
     Unavailable,
-    Failing,
+    SourceFailing,
     HeldUp,
+    Failing,
+    Slow,
     Dead,
+    RateLimited,
+    /// Messages are overdue, and no other problem explains it.
     Late,
     Paused,
 }
@@ -56,7 +70,10 @@ const LATE: Duration = Duration::from_secs(60);
 pub(crate) fn topics(stats: &Stats) -> Vec<Topic<'_>> {
     let mut topics = BTreeMap::new();
     let served = stats.relays.iter().flat_map(|relay| &relay.routes);
-    let served = served.map(|(name, _)| name);
+    // The copies for an unnamed handler, `topic@`, are listed only while there are some.
+    let served = served
+        .map(|(name, _)| name)
+        .filter(|name| !name.ends_with('@'));
     for name in served.chain(stats.paused.iter().map(|paused| &paused.topic)) {
         topics.entry(&**name).or_insert_with(|| Topic::new(name));
     }
@@ -84,7 +101,11 @@ pub(crate) fn topics(stats: &Stats) -> Vec<Topic<'_>> {
         topic.versions += 1;
         if route.unrouted {
             topic.unrouted.push(route.version);
+        } else {
+            topic.oldest_ready = topic.oldest_ready.max(route.oldest_ready);
         }
+        topic.running += route.processing;
+        topic.is_paused |= route.paused;
     }
     for paused in &stats.paused {
         if let Some(topic) = topics.get_mut(&*paused.topic) {
@@ -92,23 +113,57 @@ pub(crate) fn topics(stats: &Stats) -> Vec<Topic<'_>> {
         }
     }
     let mut topics: Vec<_> = topics.into_values().collect();
-    for topic in &mut topics {
-        topic.waits_with_all = stats.all_paused.is_some();
-    }
-    topics.sort_by_key(|topic| {
+    add_reports(&mut topics, stats);
+    topics.sort_by_cached_key(|topic| {
         let worst = topic.troubles().into_iter().next();
         (
             worst.is_none(),
             worst,
-            std::cmp::Reverse((topic.oldest_due, topic.due, topic.dead)),
+            // Healthy topics keep their places while messages come and go.
+            worst.map(|_| std::cmp::Reverse((topic.oldest_due, topic.due, topic.dead))),
             topic.name,
         )
     });
     topics
 }
 
+/// Adds what the live relays report about each topic.
+fn add_reports<'s>(topics: &mut [Topic<'s>], stats: &'s Stats) {
+    let (mut consumers, mut sources, mut outages) =
+        (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    for relay in &stats.relays {
+        outages.extend(
+            relay
+                .unavailable
+                .iter()
+                .map(|outage| (&*outage.topic, outage)),
+        );
+        for endpoint in &relay.endpoints {
+            if endpoint.role != EndpointRole::Source {
+                consumers.insert((&*endpoint.topic, endpoint.subscriber.as_deref()), endpoint);
+            } else if endpoint.error.is_some() {
+                sources.insert(&*endpoint.topic, endpoint);
+            }
+        }
+    }
+    for topic in topics {
+        let queue = split(topic.name);
+        topic.activity = stats.activity_of(topic.name);
+        topic.consumer = consumers.get(&queue).copied();
+        topic.failing_source = sources.get(queue.0).copied();
+        // A destination can be unavailable before the first message is published.
+        topic.unavailable = topic.unavailable.or(outages.get(topic.name).copied());
+    }
+}
+
+/// Splits a name such as `orders.placed@mailer` into the topic and the subscriber's name.
+pub(crate) fn split(name: &str) -> (&str, Option<&str>) {
+    let (topic, subscriber) = name.split_once('@').unwrap_or((name, ""));
+    (topic, Some(subscriber).filter(|name| !name.is_empty()))
+}
+
 impl<'s> Topic<'s> {
-    fn new(name: &'s str) -> Self {
+    pub(crate) fn new(name: &'s str) -> Self {
         Self {
             name,
             ..Self::default()
@@ -120,20 +175,31 @@ impl<'s> Topic<'s> {
         self.due + self.scheduled
     }
 
+    /// Whether none of the topic's messages can currently be delivered.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_paused || self.unavailable.is_some() || self.unrouted.len() == self.versions
+    }
+
     /// The topic's problems, most severe first.
     pub(crate) fn troubles(&self) -> Vec<Trouble> {
-        let is_late = self.oldest_due.is_some_and(|age| age > LATE);
-        let is_paused = self.paused.is_some() || self.waits_with_all;
+        let bottleneck = self
+            .activity
+            .and_then(|activity| activity.bottleneck)
+            .filter(|_| !self.is_stopped());
+        let is_late = self.oldest_ready > Some(LATE) && !self.is_stopped() && bottleneck.is_none();
         let all = [
             (Trouble::Unrouted, !self.unrouted.is_empty()),
             (Trouble::Unavailable, self.unavailable.is_some()),
-            (Trouble::Failing, self.failing > 0),
+            (Trouble::SourceFailing, self.failing_source.is_some()),
             (Trouble::HeldUp, self.held_up > 0),
+            (Trouble::Failing, self.failing > 0),
+            (Trouble::Slow, bottleneck == Some(Bottleneck::SlowCalls)),
             (Trouble::Dead, self.dead > 0),
             (
-                Trouble::Late,
-                is_late && self.unrouted.is_empty() && !is_paused,
+                Trouble::RateLimited,
+                bottleneck == Some(Bottleneck::RateLimit),
             ),
+            (Trouble::Late, is_late),
             (Trouble::Paused, self.paused.is_some()),
         ];
         let found = all.into_iter().filter(|(_, is_there)| *is_there);

@@ -5,12 +5,15 @@ pub(crate) mod bulk;
 pub(crate) mod correct;
 pub(crate) mod dead;
 pub(crate) mod find;
+mod flow;
 mod journal;
 pub(crate) mod message;
 pub(crate) mod overview;
 pub(crate) mod selection;
 pub(crate) mod topic;
 pub(crate) mod waiting;
+mod traffic;
+mod troubles;
 
 use maud::{DOCTYPE, Markup, html};
 

@@ -1,20 +1,28 @@
 //! The overview page: one row for each topic, with the most severe problems first, and dead letters grouped by reason.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use axum::{Extension, extract::State};
+use axum::{Extension, extract::State, http::Uri};
 use maud::{Markup, html};
-use outbox::{LiveRelay, Stats};
+use outbox::operator::Traffic;
 
-use super::{Watch, all, dead, journal, page};
+use super::{Watch, all, dead, flow, journal, page, traffic, troubles};
 use crate::{
     app::App,
     around::Visit,
+    chart::{Figure, Series},
     failure::Failure,
+    fields::Fields,
     reasons::Reasons,
-    shown::{age, ago, ahead, counted, foreign, name, number},
-    topics::{Topic, Trouble, topics},
+    shown::{age, counted, name, number, rate},
+    topics::{Topic, topics},
 };
+
+/// The number of topics on one page.
+const PAGE: usize = 100;
+
+/// The period of the sparklines.
+const PERIOD: Duration = Duration::from_secs(60 * 60);
 
 /// Maximum numbers of dead-letter reasons and journal entries to show.
 const FEW: usize = 20;
@@ -23,9 +31,23 @@ const LATEST: u32 = 5;
 pub(crate) async fn show(
     State(app): State<Arc<App>>,
     Extension(visit): Extension<Visit>,
+    uri: Uri,
 ) -> Result<Markup, Failure> {
     let stats = app.stats().await?;
     let topics = topics(&stats);
+    let query = Fields::read(uri.query().unwrap_or_default().as_bytes());
+    let part = query.text("name").trim();
+    let matching: Vec<_> = topics
+        .iter()
+        .filter(|topic| topic.name.contains(part))
+        .collect();
+    let pages = matching.len().div_ceil(PAGE).max(1);
+    let current = usize::try_from(query.number("page"))
+        .unwrap_or(pages)
+        .clamp(1, pages);
+    let shown = matching.chunks(PAGE).nth(current - 1).unwrap_or_default();
+    let names: Vec<_> = shown.iter().map(|topic| topic.name).collect();
+    let history = app.tables.traffic(&app.outbox, &names, PERIOD).await;
     let reasons = match topics.iter().any(|topic| topic.dead > 0) {
         true => Some(app.reasons().await?),
         false => None,
@@ -35,13 +57,27 @@ pub(crate) async fn show(
         h1 { "Topics" }
         (all::notice(&stats))
         (summary(&topics))
-        @if !topics.is_empty() { (table(&visit, &topics)) }
+        @if topics.len() > PAGE || !part.is_empty() {
+            form action=(visit.links().home()) {
+                label { "Topic name contains" input name="name" value=(part) autocomplete="off"; }
+                button.plain { "Filter" }
+            }
+            @if shown.is_empty() { p { "No topic matches." } }
+        }
+        @if !shown.is_empty() {
+            (table(&visit, shown, history.as_ref().ok(), reasons.as_deref()))
+            @match &history {
+                Ok(_) => small { "The pictures show the last hour. In a grey period, no relay reported." },
+                Err(error) => (traffic::unreadable(error)),
+            }
+        }
+        @if pages > 1 { (paging(part, current, pages)) }
         @if let Some(reasons) = reasons.filter(|reasons| reasons.letters > 0) {
             h2 { "Dead letters by reason" }
             (why(&visit, &reasons))
         }
         h2 { "Relays" }
-        (relays(&stats))
+        (flow::relays(&stats))
         (all::section(&visit, &stats))
         (journal::section(&visit, &journal, None))
     };
@@ -52,7 +88,9 @@ fn summary(topics: &[Topic<'_>]) -> Markup {
     let troubled = topics.iter().filter(|topic| !topic.troubles().is_empty());
     let (troubled, waiting) = (
         troubled.count(),
-        topics.iter().any(|topic| topic.waiting() > 0),
+        topics
+            .iter()
+            .any(|topic| topic.waiting() + topic.running > 0),
     );
     html! {
         p.summary {
@@ -67,39 +105,26 @@ fn summary(topics: &[Topic<'_>]) -> Markup {
     }
 }
 
-fn table(visit: &Visit, topics: &[Topic<'_>]) -> Markup {
+fn table(
+    visit: &Visit,
+    topics: &[&Topic<'_>],
+    history: Option<&BTreeMap<String, Traffic>>,
+    reasons: Option<&Reasons>,
+) -> Markup {
     html! {
         table.topics {
             thead {
                 tr {
                     th scope="col" { "Topic" }
-                    th.number scope="col" { "Waiting" }
-                    @for age in ["< 1 min", "< 10 min", "< 1 h", "older"] {
-                        th.number.extra scope="col" { (age) }
-                    }
-                    th.number.narrowest scope="col" { "Oldest" }
-                    th.number scope="col" { "Failing" }
-                    th.number scope="col" { "Dead" }
+                    @for title in ["Deliveries", "Failing", "Waiting", "Oldest", "Dead"] { th.number scope="col" { (title) } }
                 }
             }
             @for topic in topics {
+                @let traffic = history.and_then(|history| history.get(topic.name));
                 tbody {
-                    tr {
-                        th scope="row" {
-                            a href=(visit.links().with("topic", "name", topic.name)) { (name(topic.name)) }
-                        }
-                        td.number { (number(topic.waiting())) }
-                        @for due in topic.due_by_age { td.number.extra { (number(due)) } }
-                        td.number.narrowest { @if let Some(oldest) = topic.oldest_due { (age(oldest)) } }
-                        td.number { (number(topic.failing)) }
-                        td.number {
-                            @if topic.dead > 0 {
-                                a href=(visit.links().with("dead", "topic", topic.name)) { (number(topic.dead)) }
-                            } @else { (number(0)) }
-                        }
-                    }
-                    @if !topic.troubles().is_empty() {
-                        tr { td colspan="8" { (troubles(visit, topic)) } }
+                    (row(visit, topic, traffic))
+                    @if let Some(troubles) = troubles::list(visit, topic, traffic, reasons) {
+                        tr { td colspan="6" { (troubles) } }
                     }
                 }
             }
@@ -107,70 +132,44 @@ fn table(visit: &Visit, topics: &[Topic<'_>]) -> Markup {
     }
 }
 
-/// Lists a topic's problems, one on each line: a short tag followed by a description.
-pub(crate) fn troubles(visit: &Visit, topic: &Topic<'_>) -> Markup {
+fn row(visit: &Visit, topic: &Topic<'_>, traffic: Option<&Traffic>) -> Markup {
+    let sparkline = |figure| {
+        traffic
+            .map(|traffic| Series::new(figure, traffic).sparkline())
+            .unwrap_or_default()
+    };
     html! {
-        ul.troubles {
-            @for trouble in topic.troubles() {
-                li { (told(visit, topic, trouble)) }
+        tr {
+            th scope="row" { a href=(visit.links().with("topic", "name", topic.name)) { (name(topic.name)) } }
+            td.number {
+                @match topic.activity.map_or(0, |activity| activity.delivered_per_hour) {
+                    0 => (number(0)),
+                    per_hour => (rate(per_hour)),
+                }
+                (sparkline(Figure::Deliveries))
+            }
+            td.number { (number(topic.failing)) (sparkline(Figure::Failures)) }
+            td.number { (number(topic.waiting())) (sparkline(Figure::Backlog)) }
+            td.number {
+                @if let Some(oldest) = topic.oldest_due { (age(oldest)) } @else { span.none { "–" } }
+                (sparkline(Figure::Delay))
+            }
+            td.number {
+                @if topic.dead > 0 {
+                    a href=(visit.links().with("dead", "topic", topic.name)) { (number(topic.dead)) }
+                } @else { (number(0)) }
             }
         }
     }
 }
 
-fn told(visit: &Visit, topic: &Topic<'_>, trouble: Trouble) -> Markup {
+fn paging(part: &str, current: usize, pages: usize) -> Markup {
+    let part: String = form_urlencoded::byte_serialize(part.as_bytes()).collect();
     html! {
-        @match trouble {
-            Trouble::Unrouted => {
-                span.tag.bad { "no relay" }
-                @if topic.versions > topic.unrouted.len() {
-                    " No live relay serves version "
-                    (topic.unrouted.iter().map(u32::to_string).collect::<Vec<_>>().join(", "))
-                    ". Start one that does."
-                } @else {
-                    " No live relay serves this topic. Start one that does."
-                }
-            }
-            Trouble::Unavailable => {
-                span.tag.bad { "unavailable" }
-                @if let Some(lacks) = topic.unavailable {
-                    " for " (ago(lacks.since)) ": " (dead::last_error(Some(&lacks.why)))
-                    @match lacks.until {
-                        Some(until) => { " Delivery resumes in " (ahead(until)) "." }
-                        None => " Delivery resumes automatically.",
-                    }
-                }
-            }
-            Trouble::Failing => {
-                span.tag.bad { "failing" }
-                @if let Some(since) = topic.failing_since { " for " (ago(since)) ": " } @else { " " }
-                (dead::last_error(topic.last_error))
-                @if let Some(id) = topic.last_failed {
-                    " " a href=(visit.links().to(&format!("messages/{id}"))) { "View message" }
-                }
-            }
-            Trouble::HeldUp => {
-                span.tag.bad { "blocked" }
-                " " (counted(topic.held_up, "key")) " waiting behind a failed message"
-            }
-            Trouble::Dead => {
-                span.tag.bad { "dead" }
-                " " (counted(topic.dead, "message")) " dead-lettered"
-            }
-            Trouble::Late => {
-                span.tag.warn { "late" }
-                " The oldest message has been due for " (age(topic.oldest_due.unwrap_or_default())) ". The relays are falling behind."
-            }
-            Trouble::Paused => {
-                span.tag { "paused" }
-                @if let Some(paused) = topic.paused {
-                    " for " (ago(paused.paused_at)) ": "
-                    @match &paused.reason {
-                        Some(reason) => (foreign(reason)),
-                        None => "no reason given",
-                    }
-                }
-            }
+        p.choices {
+            span { "Page " (current) " of " (pages) }
+            @if current > 1 { a href={ "?name=" (part) "&page=" (current - 1) } { "Previous topics" } }
+            @if current < pages { a href={ "?name=" (part) "&page=" (current + 1) } { "More topics" } }
         }
     }
 }
@@ -180,37 +179,5 @@ fn why(visit: &Visit, reasons: &Reasons) -> Markup {
     html! {
         (dead::reasons_table(visit, reasons, FEW, dead::Of::AllTopics))
         @if more > 0 { p { a href=(visit.links().to("dead")) { (counted(more as u64, "more reason")) } } }
-    }
-}
-
-fn relays(stats: &Stats) -> Markup {
-    let row = |relay: &LiveRelay| {
-        let mut topics: Vec<_> = relay.routes.iter().map(|(topic, _)| &**topic).collect();
-        topics.dedup();
-        html! {
-            tr {
-                td.extra { code { (relay.id) } }
-                td.narrow { (ago(relay.started_at)) }
-                td.narrow { (age(relay.seen)) " ago" }
-                td { @for (n, topic) in topics.iter().enumerate() { @if n > 0 { ", " } (name(topic)) } }
-            }
-        }
-    };
-    html! {
-        @if stats.relays.is_empty() {
-            p { "No relay was seen in the last 30 s. Messages are not delivered until a relay is running." }
-        } @else {
-            table {
-                thead {
-                    tr {
-                        th.extra scope="col" { "Relay" }
-                        th scope="col" { "Uptime" }
-                        th scope="col" { "Last seen" }
-                        th scope="col" { "Topics" }
-                    }
-                }
-                tbody { @for relay in &stats.relays { (row(relay)) } }
-            }
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! The page of one topic: its counts, blocked keys and dead letters, and the pause form.
+//! The page of one topic: its traffic, flow, counts, blocked keys and dead letters, and the pause form.
 
 use std::sync::Arc;
 
@@ -11,7 +11,11 @@ use axum::{
 use maud::{Markup, html};
 use outbox::{HeldUpKey, Stats};
 
-use super::{Watch, all, dead, form, overview, page};
+use super::{
+    Watch, all, dead, flow, form, page,
+    traffic::{self, View},
+    troubles,
+};
 use crate::{
     app::App,
     around::Visit,
@@ -34,7 +38,22 @@ pub(crate) async fn show(
     let stats = app.stats().await?;
     let topics = topics(&stats);
     let topic = topics.iter().find(|topic| topic.name == name);
-    let topic = topic.ok_or_else(|| {
+    let view = View::of(&fields);
+    let history = app
+        .tables
+        .traffic(&app.outbox, &[name], view.period())
+        .await;
+    let traffic = history.as_ref().ok().and_then(|history| history.get(name));
+    // The history is still worth showing when the topic's relays have stopped.
+    let had_traffic = traffic.is_some_and(|traffic| {
+        traffic
+            .minutes
+            .iter()
+            .flatten()
+            .any(|minute| minute.delivered > 0)
+    });
+    let idle = Topic::new(name);
+    let topic = topic.or(had_traffic.then_some(&idle)).ok_or_else(|| {
         Failure::not_found(format!(
             "Topic {name:?} was not found: it has no stored messages, and no live relay serves it."
         ))
@@ -50,20 +69,33 @@ pub(crate) async fn show(
     let main = html! {
         h1 { (foreign(name)) }
         (all::notice(&stats))
-        (overview::troubles(&visit, topic))
-        (counts(&stats, name))
+        (troubles::list(&visit, topic, traffic, reasons.as_ref()).unwrap_or_default())
         @if !held_up.is_empty() {
-            h2 { "Blocked keys" }
+            h2 #blocked { "Blocked keys" }
             (keys(&visit, name, &held_up))
         }
-        @if let Some(reasons) = reasons {
-            h2 { "Dead letters by reason" }
-            (dead::reasons_table(&visit, &reasons, FEW, dead::Of::OneTopic))
+        h2 { "Traffic" }
+        @if let Err(error) = &history { (traffic::unreadable(error)) }
+        @if let Some(traffic) = traffic { (traffic::section(&visit, topic, traffic, view)) }
+        h2 { "Messages" }
+        @if topic.versions > 0 { (counts(&stats, name)) } @else { p { "The topic has no stored messages." } }
+        @if topic.due > 0 {
+            @let [minute, ten, hour, older] = topic.due_by_age.map(count);
+            p { "Due for under a minute: " (minute) "; under 10 min: " (ten) "; under an hour: " (hour) "; longer: " (older) "." }
+        }
+        @if topic.waiting() > 0 {
+            p { a href=(visit.links().with("waiting", "topic", name)) { "Browse waiting messages" } }
         }
         (form(&visit, "find", &html! {
             input type="hidden" name="topic" value=(name);
             button.plain { "Show recent messages" }
         }))
+        @if let Some(reasons) = reasons {
+            h2 { "Dead letters by reason" }
+            (dead::reasons_table(&visit, &reasons, FEW, dead::Of::OneTopic))
+        }
+        h2 { "Flow" }
+        (flow::section(&visit, &stats, name))
         (pause(&visit, topic))
     };
     Ok(page(&visit, name, Watch::Live, main))
@@ -80,7 +112,7 @@ fn counts(stats: &Stats, name: &str) -> Markup {
                     th.number scope="col" { "Failing" }
                     th.number scope="col" { "Running" }
                     th.number scope="col" { "Dead" }
-                    th.number.extra scope="col" { "Delivered" }
+                    th.number.extra scope="col" { "Kept" }
                 }
             }
             tbody {

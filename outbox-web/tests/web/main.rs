@@ -15,3 +15,4 @@ mod mounting;
 mod pictures;
 mod shop;
 mod stuck;
+mod traffic;

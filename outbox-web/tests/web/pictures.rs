@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use outbox_tests::{
     Db,
+    history::{Entry, write_history},
     wait::{millis, secs},
 };
 use uuid::Uuid;
@@ -74,6 +75,7 @@ async fn busy_shop() -> Db {
     let db = Db::sqlite().await;
     let shop = Busy(db.clone());
     shop.wait("orders.placed", 3, 2).await;
+    shop.wait("search.indexed", 960, 16 * MINUTE).await;
     shop.fail("orders.placed", 11, 14 * MINUTE, "550 no such mailbox")
         .await;
     shop.die("payments.settled", 42, 3 * HOUR, "the bank answered 503")
@@ -97,40 +99,100 @@ async fn busy_shop() -> Db {
         "orders.placed",
         "payments.settled",
         "reports.requested",
+        "search.indexed",
     ];
     let routes = topics.map(|topic| {
         serde_json::json!({ "topic": topic, "subscriber": "", "version": 1, "sealed": false, "share": 0 })
     });
     let served = serde_json::Value::from_iter(routes);
-    for hours in [2, 7] {
+    let endpoints = serde_json::json!([
+        { "topic": "search.indexed", "role": "source", "name": "catalogue" },
+        { "topic": "search.indexed", "role": "handler", "name": "update_index" },
+    ]);
+    let activity = serde_json::json!([
+        { "topic": "orders.placed", "period_ms": 30_000, "delivered": 615, "failed": 3 },
+        { "topic": "payments.settled", "period_ms": 30_000, "delivered": 88 },
+        { "topic": "search.indexed", "period_ms": 30_000, "delivered": 25, "calls": 25, "calls_us": 60_000_000, "running": 2 },
+    ]);
+    for host in ["shop-1", "shop-2"] {
         db.execute(&format!(
-            "INSERT INTO outbox_relays (id, routes, started_at) VALUES ('{}', '{served}', {})",
+            "INSERT INTO outbox_relays (id, routes, name, host, build, endpoints, activity, started_at, seen_at) \
+             VALUES ('{}', '{served}', 'shop', '{host}', '4.17.0', '{endpoints}', '{activity}', {}, {})",
             Uuid::now_v7(),
-            db.ago(secs(hours * HOUR))
+            db.ago(secs(50 * MINUTE)),
+            db.ahead(secs(HOUR))
         ))
         .await;
     }
+    write_traffic(&db).await;
     db
 }
 
+/// Three hours of traffic, with a deploy of four minutes.
+async fn write_traffic(db: &Db) {
+    let write = async |topic, entry: fn(u64, u64) -> [u64; 4]| {
+        let minutes = (0..180).filter(|ago| !(50..54).contains(ago)).map(|ago| {
+            let [delivered, failed, backlog, delay_ms] = entry(ago, ago * ago % 13);
+            (
+                ago,
+                Entry {
+                    delivered,
+                    failed,
+                    backlog,
+                    delay_ms,
+                },
+            )
+        });
+        write_history(db, topic, &Vec::from_iter(minutes)).await;
+    };
+    write("orders.placed", |ago, noise| {
+        [
+            2_300 - 9 * ago + 30 * noise,
+            if ago < 15 { 6 + noise } else { 0 },
+            2,
+            40,
+        ]
+    })
+    .await;
+    write("payments.settled", |_, noise| [280 + 12 * noise, 0, 0, 15]).await;
+    write("invoices.due", |ago, _| {
+        [
+            0,
+            0,
+            if ago < 120 { 25 } else { 0 },
+            120_u64.saturating_sub(ago) * 60_000,
+        ]
+    })
+    .await;
+    write("search.indexed", |ago, noise| match ago {
+        0..12 => [94 + noise, 0, 960 + 40 * ago, (16 * 60 + 40 * ago) * 1_000],
+        12..36 => [0, 4 + noise / 4, 60 * (36 - ago), (36 - ago) * 60_000],
+        _ => [54 + noise, 0, 1, 200],
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn topics_are_sorted_by_severity() {
-    let db = busy_shop().await;
-    let page = serve(page_for_ann(&db)).await;
+async fn topics_are_sorted_by_severity_and_show_their_traffic() {
     let setup = Setup {
-        width: 900,
-        height: 700,
+        width: 1_000,
+        height: 760,
         ..Setup::default()
     };
     let browser = Browser::start(setup).await;
+    let db = busy_shop().await;
+    let page = serve(page_for_ann(&db)).await;
     browser.open(&page).await;
     let shown = browser.sees("Dead letters by reason").await;
     let places = [
-        "4 of 5 topics need attention",
+        "5 of 6 topics need attention",
         "invoices.due",
         "No live relay serves this topic",
         "orders.placed",
+        "41/s",
         "failing for 14 min: 550 no such mailbox",
+        "Handler update_index takes 2.4 s for each call, with 4 calls running",
+        "Shrinking: at this pace, it will be gone in about 2",
         "payments.settled",
         "44 messages dead-lettered",
         "reports.requested",
@@ -144,6 +206,26 @@ async fn topics_are_sorted_by_severity() {
     });
     assert!(places.is_sorted(), "{places:?} in {shown}");
     keep("web.png", &browser).await;
+
+    browser.press("search.indexed").await;
+    let shown = browser.sees("peak 1,440 at").await;
+    for text in ["Source catalogue", "shop on shop-2", "build 4.17.0"] {
+        assert!(shown.contains(text), "{text}: {shown}");
+    }
+    let described = browser
+        .eval("document.querySelector('svg.backlog[role=img] > title').textContent")
+        .await;
+    let described = described.as_str().expect("a text");
+    assert!(
+        described.contains("latest 960, peak 1,440")
+            && described.ends_with("no relay reported for 4 min"),
+        "{described}"
+    );
+    // The line is interrupted in the gap, instead of dropping to zero.
+    let drawn = "[document.querySelector('.gap').getBBox().width, document.querySelector('.line').getAttribute('d').match(/M/g).length]";
+    assert_eq!(browser.eval(drawn).await, serde_json::json!([4, 2]));
+    browser.press("Show as a table").await;
+    browser.sees("No relay reported for 4 min").await;
     browser.close().await;
     db.remove().await;
 }

@@ -1,0 +1,129 @@
+//! Describes a topic's problems, each cause before its consequences.
+
+use maud::{Markup, html};
+use outbox::operator::Traffic;
+
+use super::{dead, flow::role_name, traffic::outlook};
+use crate::{
+    around::Visit,
+    reasons::Reasons,
+    shown::{age, ago, ahead, counted, duration, foreign},
+    topics::{Topic, Trouble},
+};
+
+/// Lists the problems, one on each line: a short tag followed by a description. `None` if there is nothing to say.
+pub(super) fn list(
+    visit: &Visit,
+    topic: &Topic<'_>,
+    traffic: Option<&Traffic>,
+    reasons: Option<&Reasons>,
+) -> Option<Markup> {
+    let (troubles, outlook) = (
+        topic.troubles(),
+        traffic.and_then(|traffic| outlook(topic, traffic)),
+    );
+    (!troubles.is_empty() || outlook.is_some()).then(|| {
+        html! {
+            ul.troubles {
+                @for trouble in troubles { li { (describe(visit, topic, trouble, reasons)) } }
+                @if let Some(outlook) = outlook { li { span.tag { "backlog" } " " (outlook) } }
+            }
+        }
+    })
+}
+
+fn describe(
+    visit: &Visit,
+    topic: &Topic<'_>,
+    trouble: Trouble,
+    reasons: Option<&Reasons>,
+) -> Markup {
+    html! {
+        @match trouble {
+            Trouble::Unrouted => {
+                span.tag.bad { "no relay" }
+                @if topic.versions > topic.unrouted.len() {
+                    " No live relay serves version "
+                    (topic.unrouted.iter().map(u32::to_string).collect::<Vec<_>>().join(", "))
+                    ". Start one that does."
+                } @else {
+                    " No live relay serves this topic. Start its relay, or add the topic to a relay's configuration."
+                }
+            }
+            Trouble::Unavailable => {
+                span.tag.bad { "unavailable" }
+                @if let Some(lacks) = topic.unavailable {
+                    " for " (ago(lacks.since)) ". " (consumer(topic)) " reports: " (dead::last_error(Some(&lacks.why)))
+                    small {
+                        @match lacks.until {
+                            Some(until) => { "Delivery resumes in " (ahead(until)) "." }
+                            None => "Messages wait without using up attempts. If the error is about a password or a setting, fix that first.",
+                        }
+                    }
+                }
+            }
+            Trouble::SourceFailing => {
+                span.tag.bad { "source" }
+                @if let Some(source) = topic.failing_source {
+                    " Source " code { (foreign(&source.name)) } " reports: " (dead::last_error(source.error.as_deref()))
+                }
+            }
+            Trouble::Slow => {
+                span.tag.warn { "slow" }
+                @if let Some(activity) = topic.activity {
+                    " " (consumer(topic)) " takes " (duration(activity.call_time)) " for each call, with "
+                    (counted(activity.running, "call")) " running, so messages have to wait."
+                }
+            }
+            Trouble::RateLimited => {
+                span.tag.warn { "limited" }
+                " " (consumer(topic)) " runs at its rate limit, so messages have to wait."
+            }
+            Trouble::Failing => {
+                span.tag.bad { "failing" }
+                @if let Some(since) = topic.failing_since { " for " (ago(since)) ": " } @else { " " }
+                (dead::last_error(topic.last_error))
+                @if let Some(id) = topic.last_failed {
+                    " " a href=(visit.links().to(&format!("messages/{id}"))) { "View message" }
+                }
+            }
+            Trouble::HeldUp => {
+                span.tag.bad { "blocked" }
+                " " (counted(topic.held_up, "key")) " waiting behind a failed message. "
+                a href={ (visit.links().with("topic", "name", topic.name)) "#blocked" } { "View keys" }
+            }
+            Trouble::Dead => {
+                span.tag.bad { "dead" }
+                " " (counted(topic.dead, "message")) " dead-lettered"
+                @let mut frequent = reasons.iter().flat_map(|reasons| &reasons.reasons);
+                @if let Some((reason, letters)) = frequent.find(|(reason, _)| reason.topic == topic.name) {
+                    @if *letters < topic.dead { ", most often" } ": " (dead::last_error(reason.error.as_deref()))
+                }
+            }
+            Trouble::Late => {
+                span.tag.warn { "late" }
+                " The oldest message has been due for " (age(topic.oldest_ready.unwrap_or_default())) "."
+            }
+            Trouble::Paused => {
+                span.tag { "paused" }
+                @if let Some(paused) = topic.paused {
+                    " for " (ago(paused.paused_at)) ": "
+                    @match &paused.reason {
+                        Some(reason) => (foreign(reason)),
+                        None => "no reason given",
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Names the topic's handler or destination, at the start of a sentence.
+fn consumer(topic: &Topic<'_>) -> Markup {
+    html! {
+        @match topic.consumer {
+            Some(consumer) => { (role_name(consumer.role)) " " code { (foreign(&consumer.name)) } }
+            None => "The handler",
+        }
+    }
+}
