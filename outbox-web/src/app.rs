@@ -33,8 +33,19 @@ impl App {
     }
 
     pub(crate) async fn stats(&self) -> Result<Arc<Stats>, Error> {
-        let ask = async || self.tables.stats(&self.outbox).await;
+        let ask = async || self.tables.stats(&self.outbox).quick().await;
         self.stats.get(ask).await
+    }
+
+    /// Statistics in which this topic is counted up to the usual limit.
+    pub(crate) async fn stats_of(&self, topic: &str) -> Result<Arc<Stats>, Error> {
+        let all = self.stats().await?;
+        match all.limit != Some(COUNTED) && all.routes.iter().any(|route| route.topic == topic) {
+            true => Ok(Arc::new(
+                self.tables.stats(&self.outbox).topic(topic).await?,
+            )),
+            false => Ok(all),
+        }
     }
 
     pub(crate) async fn reasons(&self) -> Result<Arc<Reasons>, Error> {

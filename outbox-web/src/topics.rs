@@ -5,16 +5,21 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use maud::{Markup, html};
 use outbox::{
     Paused, Stats, Unavailable,
     operator::{Activity, Bottleneck, Endpoint, EndpointRole},
 };
 use uuid::Uuid;
 
+use crate::shown::{COUNTED, count, number};
+
 /// A topic's counts and status.
 #[derive(Debug, Default)]
 pub(crate) struct Topic<'s> {
     pub(crate) name: &'s str,
+    /// The limit at which the counts stopped.
+    limit: Option<u64>,
     pub(crate) due: u64,
     /// The due messages by how long they have been due: under a minute, under ten minutes, under an hour, and longer.
     pub(crate) due_by_age: [u64; 4],
@@ -81,6 +86,7 @@ pub(crate) fn topics(stats: &Stats) -> Vec<Topic<'_>> {
         let name = &*route.topic;
         let topic = topics.entry(name).or_insert_with(|| Topic::new(name));
         topic.due += route.due;
+        topic.limit = stats.limit;
         for (sum, due) in topic.due_by_age.iter_mut().zip(route.due_by_age) {
             *sum += due;
         }
@@ -167,6 +173,17 @@ impl<'s> Topic<'s> {
         Self {
             name,
             ..Self::default()
+        }
+    }
+
+    /// Formats one of the topic's counts, with a `+` if there may be more.
+    pub(crate) fn number(&self, rows: u64) -> Markup {
+        match self
+            .limit
+            .is_some_and(|limit| (limit..COUNTED).contains(&rows))
+        {
+            true => html! { (count(rows)) "+" },
+            false => number(rows),
         }
     }
 

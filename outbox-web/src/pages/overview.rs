@@ -148,15 +148,15 @@ fn row(visit: &Visit, topic: &Topic<'_>, traffic: Option<&Traffic>) -> Markup {
                 }
                 (sparkline(Figure::Deliveries))
             }
-            td.number { (number(topic.failing)) (sparkline(Figure::Failures)) }
-            td.number { (number(topic.waiting())) (sparkline(Figure::Backlog)) }
+            td.number { (topic.number(topic.failing)) (sparkline(Figure::Failures)) }
+            td.number { (topic.number(topic.waiting())) (sparkline(Figure::Backlog)) }
             td.number {
                 @if let Some(oldest) = topic.oldest_due { (age(oldest)) } @else { span.none { "–" } }
                 (sparkline(Figure::Delay))
             }
             td.number {
                 @if topic.dead > 0 {
-                    a href=(visit.links().with("dead", "topic", topic.name)) { (number(topic.dead)) }
+                    a href=(visit.links().with("dead", "topic", topic.name)) { (topic.number(topic.dead)) }
                 } @else { (number(0)) }
             }
         }

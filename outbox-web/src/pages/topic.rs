@@ -35,7 +35,7 @@ pub(crate) async fn show(
 ) -> Result<Markup, Failure> {
     let fields = Fields::read(uri.query().unwrap_or_default().as_bytes());
     let name = fields.text("name");
-    let stats = app.stats().await?;
+    let stats = app.stats_of(name).await?;
     let topics = topics(&stats);
     let topic = topics.iter().find(|topic| topic.name == name);
     let view = View::of(&fields);

@@ -94,10 +94,10 @@ fn describe(
             }
             Trouble::Dead => {
                 span.tag.bad { "dead" }
-                " " (counted(topic.dead, "message")) " dead-lettered"
+                " " (topic.number(topic.dead)) @if topic.dead == 1 { " message" } @else { " messages" } " dead-lettered"
                 @let mut frequent = reasons.iter().flat_map(|reasons| &reasons.reasons);
                 @if let Some((reason, letters)) = frequent.find(|(reason, _)| reason.topic == topic.name) {
-                    @if *letters < topic.dead { ", most often" } ": " (dead::last_error(reason.error.as_deref()))
+                    @if *letters != topic.dead { ", most often" } ": " (dead::last_error(reason.error.as_deref()))
                 }
             }
             Trouble::Late => {

@@ -155,6 +155,14 @@ async fn write_traffic(db: &Db) {
     })
     .await;
     write("payments.settled", |_, noise| [280 + 12 * noise, 0, 0, 15]).await;
+    write("reports.requested", |ago, noise| {
+        if ago < 40 {
+            [0, 0, 7, (40 - ago) * 60_000]
+        } else {
+            [noise / 12, 0, 0, 0]
+        }
+    })
+    .await;
     write("invoices.due", |ago, _| {
         [
             0,

@@ -19,7 +19,7 @@ use crate::{
     Error, LiveRelay, Outbox, Paused, Unavailable,
     error::Context as _,
     meter,
-    route::Route,
+    route::{Queue, Route},
     store::{self, ALIVE, ALL, DatabasePool, FailingCount, RouteCount, Store, pause_of},
 };
 
@@ -101,11 +101,17 @@ pub struct RouteStats {
 /// Default limit on the rows counted for each route and state.
 const LIMIT: u64 = 10_000;
 
+/// A quick query counts up to this limit first. It repeats the count with a higher limit if that reads at most `QUICK_ROWS` rows.
+const QUICK_LIMIT: u64 = 100;
+const QUICK_ROWS: u64 = 250_000;
+
 /// A query for statistics, created by [`Outbox::stats`].
 #[must_use = "the query does nothing unless you `.await` it"]
 pub struct StatsQuery {
     store: Result<Arc<dyn Store>, Error>,
     limit: Option<u64>,
+    is_quick: bool,
+    topic: Option<String>,
 }
 
 impl Outbox {
@@ -133,6 +139,8 @@ impl Outbox {
         StatsQuery {
             store: store::reach(self.prepared(), pool),
             limit: Some(LIMIT),
+            is_quick: false,
+            topic: None,
         }
     }
 }
@@ -148,18 +156,62 @@ impl StatsQuery {
     /// # }
     /// ```
     pub fn exact(mut self) -> Self {
-        self.limit = None;
+        (self.limit, self.is_quick) = (None, false);
         self
     }
 
-    async fn ask(self) -> Result<Stats, Error> {
+    /// Lowers the [limit](Stats::limit) to 1,000 or 100 if so many topics have many rows that counting them would be slow.
+    ///
+    /// ```no_run
+    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// let stats = outbox::Outbox::default().stats(pool).quick().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn quick(mut self) -> Self {
+        (self.limit, self.is_quick) = (Some(QUICK_LIMIT), true);
+        self
+    }
+
+    /// Counts only the rows of this topic and of all its subscribers. The relays and pauses are still those of the whole outbox.
+    ///
+    /// ```no_run
+    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// let stats = outbox::Outbox::default().stats(pool).topic("orders.placed").exact().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn topic(mut self, topic: &str) -> Self {
+        self.topic = Some(Queue::parse(topic).topic.to_owned());
+        self
+    }
+
+    async fn ask(mut self) -> Result<Stats, Error> {
         let reached = self.store?;
-        let store = reached.admin();
-        let counts = store.quick_stats(self.limit).await;
-        let counts = counts.context("counting messages")?;
+        let (store, topic) = (reached.admin(), self.topic.as_deref());
+        let mut counts = store
+            .quick_stats(topic, self.limit)
+            .await
+            .context("counting messages")?;
+        if self.is_quick {
+            let capped: u64 = counts.iter().map(|count| count.capped(QUICK_LIMIT)).sum();
+            let higher = [LIMIT, LIMIT / 10]
+                .into_iter()
+                .find(|limit| limit * capped <= QUICK_ROWS);
+            self.limit = higher.or(self.limit);
+            // The variants of a lane share the limit, so a lane may have been cut short although no count shows it.
+            if higher.is_some()
+                && (capped > 0 || counts.iter().any(|count| count.route.lane.is_some()))
+            {
+                counts = store
+                    .quick_stats(topic, self.limit)
+                    .await
+                    .context("counting messages")?;
+            }
+        }
         let may_fail = |count: &RouteCount| count.scheduled > 0 || blocks_key(count);
         let failing = match counts.iter().any(may_fail) {
-            true => store.failing(self.limit).await,
+            true => store.failing(topic, self.limit).await,
             false => Ok(Vec::new()),
         };
         let failing = failing.context("counting failing messages")?;
@@ -191,7 +243,10 @@ impl StatsQuery {
             environment,
             limit: self.limit,
         };
-        meter::backlog(&stats, &reached.place());
+        // Alerts rely on the gauges, so a partial count must not lower them.
+        if topic.is_none() && self.limit.is_none_or(|limit| limit == LIMIT) {
+            meter::backlog(&stats, &reached.place());
+        }
         Ok(stats)
     }
 }
@@ -365,6 +420,7 @@ impl fmt::Debug for StatsQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StatsQuery")
             .field("limit", &self.limit)
+            .field("topic", &self.topic)
             .finish_non_exhaustive()
     }
 }

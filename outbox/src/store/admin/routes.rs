@@ -20,6 +20,9 @@ const SQL: &File = sql_file!("routes");
 /// Upper limit on the index entries that MySQL reads in one step.
 const WALK_AHEAD: u32 = 500;
 
+/// Reading this many entries costs about as much as another step.
+const SMALL_ROUTE: usize = 16;
+
 /// Versions start at 1, so this variant sorts before all others.
 const BEFORE_ALL: Variant = Variant {
     version: 0,
@@ -137,10 +140,12 @@ impl Executor<'_> {
         start: Route<&str>,
         is_wanted: impl Fn(&Route<String>) -> bool + Send,
     ) -> Result<Vec<Route<String>>, sqlx::Error> {
-        let (start, mut routes) = (start.owned(), Vec::new());
+        let (start, mut routes, mut known) = (start.owned(), Vec::new(), 0);
         loop {
-            // Thousands of blocked keys each have a route of a few rows, so read further ahead as the list grows.
-            let ahead = u32::try_from(routes.len() / 2)
+            // Thousands of blocked keys each have a route of a few rows, so read further ahead as the list grows. That is wasted on
+            // large routes, where each step finds only one.
+            let found = routes.len() - std::mem::replace(&mut known, routes.len());
+            let ahead = u32::try_from((routes.len() / 2).min(found * SMALL_ROUTE))
                 .map_or(WALK_AHEAD, |rows| rows.clamp(1, WALK_AHEAD));
             let next = SQL
                 .statement("next")

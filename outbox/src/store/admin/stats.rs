@@ -28,25 +28,27 @@ impl Admin {
     /// Counts the rows of each route by state, sorted by route. Each count stops at `limit`. Every route that has a row is listed,
     /// which on Postgres requires reading all unwritten rows of the lanes.
     pub(crate) async fn stats(&self, limit: Option<u64>) -> Result<Vec<RouteCount>, sqlx::Error> {
-        self.route_counts(limit, None).await
+        self.route_counts(None, limit, None).await
     }
 
     /// Like [`stats`](Self::stats), but its cost does not grow with the table. On Postgres, it reads only the first `limit` waiting
     /// rows of a lane, and misses a variant that occurs only behind them.
     pub(crate) async fn quick_stats(
         &self,
+        topic: Option<&str>,
         limit: Option<u64>,
     ) -> Result<Vec<RouteCount>, sqlx::Error> {
-        self.route_counts(limit, limit).await
+        self.route_counts(topic, limit, limit).await
     }
 
     /// Describes the messages that wait for a retry, for each route that has any. Reads at most `limit` rows of each route.
     pub(crate) async fn failing(
         &self,
+        topic: Option<&str>,
         limit: Option<u64>,
     ) -> Result<Vec<FailingCount>, sqlx::Error> {
         let mut db = self.executor(Access::Read).await?;
-        let rows = by_route(&mut db, "failing", limit, limit).await;
+        let rows = by_route(&mut db, "failing", topic, limit, limit).await;
         let mut failing = Vec::new();
         for (route, row, first) in db.end(rows).await? {
             failing.push(FailingCount::read(&row, first, route)?);
@@ -57,11 +59,12 @@ impl Admin {
 
     async fn route_counts(
         &self,
+        topic: Option<&str>,
         limit: Option<u64>,
         in_lanes: Option<u64>,
     ) -> Result<Vec<RouteCount>, sqlx::Error> {
         let mut db = self.executor(Access::Read).await?;
-        let rows = by_route(&mut db, "stats", limit, in_lanes).await;
+        let rows = by_route(&mut db, "stats", topic, limit, in_lanes).await;
         let mut counts = BTreeMap::new();
         for (route, row, first) in db.end(rows).await? {
             let count = RouteCount::read(&row, first, route.clone())?;
@@ -80,18 +83,23 @@ impl Admin {
 async fn by_route(
     db: &mut Executor<'_>,
     name: &'static str,
+    topic: Option<&str>,
     limit: Option<u64>,
     in_lanes: Option<u64>,
 ) -> Result<Vec<(Route<String>, Row, usize)>, sqlx::Error> {
     let mut found = Vec::new();
     if db.dialect == Dialect::Mysql {
-        for route in db.routes(None).await? {
+        let routes = match topic {
+            Some(topic) => db.routes_of_topic(topic).await?,
+            None => db.routes(None).await?,
+        };
+        for route in routes {
             let statement = SQL.statement(name).bind_route(&route).bind(limit);
             found.push((route, one(db.rows(statement).await?)?, 0));
         }
     } else {
         let values = vec![limit.into(), in_lanes.into()];
-        for row in db.over_routes(SQL, name, None, values).await? {
+        for row in db.over_routes(SQL, name, topic, values).await? {
             found.push((row.route(0)?, row, 7));
         }
     }
@@ -162,6 +170,21 @@ pub(crate) struct RouteCount {
 }
 
 impl RouteCount {
+    /// How many of the counts have reached `limit`.
+    pub(crate) fn capped(&self, limit: u64) -> u64 {
+        let counts = [
+            self.due,
+            self.scheduled,
+            self.processing,
+            self.delivered,
+            self.dead,
+        ];
+        counts
+            .into_iter()
+            .map(|count| u64::from(count >= limit))
+            .sum()
+    }
+
     /// Adds other rows to the counts.
     pub(crate) fn add(&mut self, other: &Self) {
         self.due += other.due;

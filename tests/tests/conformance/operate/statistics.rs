@@ -17,6 +17,7 @@ on_every_database![
     the_oldest_due_message_has_an_age,
     stats_list_the_live_relays,
     counting_stops_at_a_limit,
+    a_quick_count_lowers_its_limit_only_for_many_large_topics,
     all_routes_are_found,
 ];
 
@@ -203,4 +204,25 @@ async fn all_routes_are_found(db: Db) {
         .map(|route| (route.topic, route.version))
         .collect();
     assert_eq!(found, expected);
+}
+
+async fn a_quick_count_lowers_its_limit_only_for_many_large_topics(db: Db) {
+    let query = || each!(db, pool => db.outbox().stats(pool)).quick();
+    let summary = |stats: outbox::Stats| (stats.limit, stats.routes.len(), stats.routes[0].due);
+    db.insert_tasks("lab.a", 1_200).await;
+    assert_eq!(
+        summary(query().await.expect("counts")),
+        (Some(10_000), 1, 1_200)
+    );
+    for topic in 0..25 {
+        db.insert_tasks(&format!("lab.b{topic}"), 100).await;
+    }
+    assert_eq!(
+        summary(query().await.expect("counts")),
+        (Some(1_000), 26, 1_000)
+    );
+    assert_eq!(
+        summary(query().topic("lab.a").await.expect("counts")),
+        (Some(10_000), 1, 1_200)
+    );
 }

@@ -1,56 +1,40 @@
 -- name: stats
 -- Covers one route. Every count uses an index and stops at the limit. Unsettled rows, with or without a live lease, are few: at
 -- most as many as the relays have in flight.
-SELECT
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+SELECT COUNT(IF(kind = 'due', 1, NULL)), COUNT(IF(kind = 'released', 1, NULL)), COUNT(IF(kind = 'scheduled', 1, NULL)),
+    COUNT(IF(kind = 'processing', 1, NULL)), COUNT(IF(kind = 'processing' AND at <= UTC_TIMESTAMP(6), 1, NULL)),
+    COUNT(IF(kind = 'delivered', 1, NULL)), COUNT(IF(kind = 'dead', 1, NULL)),
+    TIMESTAMPDIFF(MICROSECOND, MIN(IF(kind = 'due', at, NULL)), UTC_TIMESTAMP(6)),
+    TIMESTAMPDIFF(MICROSECOND, MIN(IF(kind = 'released', at, NULL)), UTC_TIMESTAMP(6)),
+    COUNT(IF(kind = 'due' AND at <= UTC_TIMESTAMP(6) - INTERVAL 1 MINUTE, 1, NULL)),
+    COUNT(IF(kind = 'due' AND at <= UTC_TIMESTAMP(6) - INTERVAL 10 MINUTE, 1, NULL)),
+    COUNT(IF(kind = 'due' AND at <= UTC_TIMESTAMP(6) - INTERVAL 1 HOUR, 1, NULL))
+FROM (
+    (SELECT 'due' AS kind, o.phase_at AS at FROM `outbox` AS o FORCE INDEX (route)
         WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
-            AND o.sealed = ?6 AND o.share = ?7
-            AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) LIMIT ?8) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+            AND o.sealed = ?6 AND o.share = ?7 AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
+        ORDER BY o.phase_at LIMIT ?8)
+    UNION ALL
+    (SELECT 'scheduled', NULL FROM `outbox` AS o FORCE INDEX (route)
         WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
-            AND o.sealed = ?6 AND o.share = ?7
-            AND o.phase = 'leased' AND o.state = 'pending' LIMIT ?8) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+            AND o.sealed = ?6 AND o.share = ?7 AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6) LIMIT ?8)
+    UNION ALL
+    (SELECT 'released', o.available_at FROM `outbox` AS o FORCE INDEX (route)
         WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
-            AND o.sealed = ?6 AND o.share = ?7
-            AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6) LIMIT ?8) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+            AND o.sealed = ?6 AND o.share = ?7 AND o.phase = 'leased' AND o.state = 'pending' LIMIT ?8)
+    UNION ALL
+    (SELECT 'processing', o.phase_at FROM `outbox` AS o FORCE INDEX (route)
         WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
-            AND o.sealed = ?6 AND o.share = ?7
-            AND o.phase = 'leased' AND o.state = 'processing' LIMIT ?8) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+            AND o.sealed = ?6 AND o.share = ?7 AND o.phase = 'leased' AND o.state = 'processing' LIMIT ?8)
+    UNION ALL
+    (SELECT 'delivered', NULL FROM `outbox` AS o FORCE INDEX (route)
         WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
-            AND o.sealed = ?6 AND o.share = ?7
-            AND o.phase = 'leased' AND o.state = 'processing' AND o.phase_at <= UTC_TIMESTAMP(6) LIMIT ?8) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
+            AND o.sealed = ?6 AND o.share = ?7 AND o.phase = 'delivered' LIMIT ?8)
+    UNION ALL
+    (SELECT 'dead', NULL FROM `outbox` AS o FORCE INDEX (route)
         WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
-            AND o.sealed = ?6 AND o.share = ?7
-            AND o.phase = 'delivered' LIMIT ?8) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
-        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
-            AND o.sealed = ?6 AND o.share = ?7
-            AND o.phase = 'dead' LIMIT ?8) AS counted),
-    TIMESTAMPDIFF(MICROSECOND, (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (route)
-        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
-            AND o.sealed = ?6 AND o.share = ?7
-            AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6)
-        ORDER BY o.phase_at LIMIT 1), UTC_TIMESTAMP(6)),
-    TIMESTAMPDIFF(MICROSECOND, (SELECT MIN(o.available_at) FROM `outbox` AS o FORCE INDEX (route)
-        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
-            AND o.sealed = ?6 AND o.share = ?7
-            AND o.phase = 'leased' AND o.state = 'pending'), UTC_TIMESTAMP(6)),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
-        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
-            AND o.sealed = ?6 AND o.share = ?7
-            AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 MINUTE LIMIT ?8) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
-        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
-            AND o.sealed = ?6 AND o.share = ?7
-            AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 10 MINUTE LIMIT ?8) AS counted),
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
-        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5
-            AND o.sealed = ?6 AND o.share = ?7
-            AND o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 HOUR LIMIT ?8) AS counted);
+            AND o.sealed = ?6 AND o.share = ?7 AND o.phase = 'dead' LIMIT ?8)
+) AS counted;
 
 -- name: failing
 -- Summarizes the messages of one route that wait for a retry: their number, the earliest failure, and the latest error. Each error
