@@ -114,10 +114,12 @@ impl Claimer<'_> {
             .claim(&claim))?;
         let full = rows.len() >= claim.limit as usize;
         self.second.has_backlog = full && rows.len() >= WORTH_SPLITTING / 2;
-        if claim.is_unprobed && rows.is_empty() && !claim.gives_way {
+        self.unprobed.claimed_several_at = (rows.len() > 1).then(Instant::now);
+        let is_missing = rows.is_empty() && !self.unprobed.expects_nothing;
+        if claim.is_unprobed && is_missing && !claim.gives_way {
             self.watermarks.request_reset();
         }
-        self.unprobed.needs_probe |= full || rows.is_empty();
+        self.unprobed.needs_probe |= full || is_missing;
         self.watermarks.claimed(route, &rows, full);
         if self.run.mode == Mode::Serve {
             // A drain never gives way, because it ends at the first claim that returns no rows.

@@ -1,13 +1,16 @@
 //! Rounds that begin without a probe, because the relay knows which routes have rows.
 //!
 //! On Postgres, the claim of such a round checks pauses, outages, subscribers and lanes itself, and returns nothing if one of them
-//! applies. A probe follows every empty claim, so it finds the reason. Probes also continue at the poll interval, because only they find
-//! expired leases and delayed rows.
+//! applies. A probe follows an unexpectedly empty claim, and finds the reason. Probes also continue at the poll interval, because only they
+//! find expired leases and delayed rows.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::{Claimer, Found, Step};
 use crate::relay::{Mode, wake::Reasons};
+
+/// A notification that arrives this soon after a claim of several rows may announce one of those rows.
+const LATE_NOTIFICATION: Duration = Duration::from_millis(3);
 
 /// What the claiming task needs to know in order to skip probes.
 #[derive(Debug, Default)]
@@ -26,6 +29,10 @@ pub(super) struct Unprobed {
     is_woken: bool,
     /// How many rows the relay had claimed at the last notification.
     claimed_when_notified: Option<u64>,
+    /// When the last claim ended, if it returned several rows.
+    pub(super) claimed_several_at: Option<Instant>,
+    /// The previous claim may have taken the row that was announced for this round, so an empty claim needs no explanation.
+    pub(super) expects_nothing: bool,
 }
 
 impl Claimer<'_> {
@@ -40,6 +47,13 @@ impl Claimer<'_> {
             && self.unprobed.claimed_when_notified.replace(claimed) != Some(claimed);
         let routes = Vec::from_iter(reasons.announced);
         if may_win && !reasons.look && self.begin_unprobed(&routes) {
+            let several_at = self.unprobed.claimed_several_at;
+            if several_at.is_some_and(|at| at.elapsed() < LATE_NOTIFICATION) {
+                (
+                    self.unprobed.expects_nothing,
+                    self.unprobed.claimed_when_notified,
+                ) = (true, None);
+            }
             // If an announced row is behind its watermark and another row is not, the claim is not empty.
             return self.watermarks.request_reset_soon();
         }
@@ -64,6 +78,7 @@ impl Claimer<'_> {
 
     /// Records whether the round that begins now comes with a notification. Call it before the round's first statement.
     pub(super) fn round_begins(&mut self) {
+        self.unprobed.expects_nothing = false;
         if !std::mem::take(&mut self.unprobed.is_woken) {
             self.unprobed.is_notified = self.run.wake.claims.take_notified();
         }
