@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 use async_trait::async_trait;
 use outbox::{
     Contents, DatabasePool, DeadLetters, Error, Found, HeldUpKey, Journal, MessageRef, Outbox,
-    StatsQuery, Story, operator::{Messages, Traffic},
+    StatsQuery, Story,
+    operator::{Messages, Traffic},
 };
 use uuid::Uuid;
 

@@ -11,9 +11,9 @@ pub(crate) mod message;
 pub(crate) mod overview;
 pub(crate) mod selection;
 pub(crate) mod topic;
-pub(crate) mod waiting;
 mod traffic;
 mod troubles;
+pub(crate) mod waiting;
 
 use maud::{DOCTYPE, Markup, html};
 
