@@ -101,7 +101,7 @@ impl<'t> Series<'t> {
             figure {
                 figcaption {
                     strong { (self.figure.title()) }
-                    @if let Some((_, minute, _)) = self.points().last() { " " (self.figure.text(minute)) }
+                    @if let Some(latest) = self.latest() { " " (latest) }
                     @if let Some(peak) = self.peak() { small { (peak) } }
                 }
                 (self.picture("chart", 1))
@@ -122,6 +122,16 @@ impl<'t> Series<'t> {
         })
     }
 
+    /// The last value, with its time unless it is current.
+    fn latest(&self) -> Option<String> {
+        let (number, minute, _) = self.points().last()?;
+        let value = self.figure.text(minute);
+        Some(match self.traffic.minutes.len() - number {
+            ..=2 => value,
+            _ => format!("{value} at {} UTC", clock(start_of(self.traffic, number))),
+        })
+    }
+
     fn peak(&self) -> Option<String> {
         let (number, minute, value) = self.points().max_by_key(|(.., value)| *value)?;
         (value > 0).then(|| {
@@ -139,10 +149,8 @@ impl<'t> Series<'t> {
             self.figure.title(),
             clock(self.traffic.since)
         );
-        text += &match (self.points().last(), self.peak()) {
-            (Some((_, minute, _)), Some(peak)) => {
-                format!("latest {}, {peak}", self.figure.text(minute))
-            }
+        text += &match (self.latest(), self.peak()) {
+            (Some(latest), Some(peak)) => format!("latest {latest}, {peak}"),
             (Some(_), None) => "none".to_owned(),
             (None, _) => "no data".to_owned(),
         };

@@ -50,7 +50,7 @@ pub(crate) async fn find(
         }
         let found = app.tables.find_by_key(&app.outbox, topic, what).await?;
         match &found.messages[..] {
-            [] if found.looked_at > 0 || what.parse::<Uuid>().is_ok() => {}
+            [] => {}
             [only] if found.complete => return Ok(to(only.id)),
             _ => return Ok(list(&visit, topic, Some(what), &found).into_response()),
         }
@@ -109,7 +109,7 @@ async fn scan(app: &App, visit: &Visit, what: &str, fields: &Fields) -> Result<R
         @if has_no_match {
             p {
                 "Such messages were either delivered and deleted, or never published."
-                @if topic.is_none() { " To search by dedup key, also enter the topic." }
+                @if topic.is_none() { " To search by dedup key, also enter the topic." } @else { " Check the spelling of the topic." }
             }
         }
         @if !found.messages.is_empty() { (selection::table(visit, &found.messages)) }

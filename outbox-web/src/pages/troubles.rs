@@ -53,7 +53,7 @@ fn describe(
             Trouble::Unavailable => {
                 span.tag.bad { "unavailable" }
                 @if let Some(lacks) = topic.unavailable {
-                    " for " (ago(lacks.since)) ". " (consumer(topic)) " reports: " (dead::last_error(Some(&lacks.why)))
+                    " for " (ago(lacks.since)) ". " (consumer(topic)) " cannot take messages: " (dead::last_error(Some(&lacks.why)))
                     small {
                         @match lacks.until {
                             Some(until) => { "Delivery resumes in " (ahead(until)) "." }

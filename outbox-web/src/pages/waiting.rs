@@ -1,18 +1,12 @@
 //! The list of a topic's waiting messages, and the choice of that topic.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use axum::{Extension, extract::State, http::Uri};
 use maud::{Markup, html};
 
 use super::{Watch, page, selection};
-use crate::{
-    app::App,
-    around::Visit,
-    failure::Failure,
-    fields::Fields,
-    shown::{count, name},
-};
+use crate::{app::App, around::Visit, failure::Failure, fields::Fields, shown::name};
 
 const TITLE: &str = "Waiting messages";
 
@@ -54,11 +48,9 @@ pub(crate) async fn show(
 /// Lists the topics that have waiting messages.
 async fn topics(app: &App, visit: &Visit) -> Result<Markup, Failure> {
     let stats = app.stats().await?;
-    let mut topics = BTreeMap::<&str, u64>::new();
-    for route in &stats.routes {
-        *topics.entry(&route.topic).or_default() += route.due + route.scheduled;
-    }
-    topics.retain(|_, waiting| *waiting > 0);
+    let mut topics = crate::topics::topics(&stats);
+    topics.retain(|topic| topic.waiting() > 0);
+    topics.sort_by_key(|topic| topic.name);
     let main = html! {
         h1 { (TITLE) }
         @if topics.is_empty() {
@@ -67,10 +59,10 @@ async fn topics(app: &App, visit: &Visit) -> Result<Markup, Failure> {
             table {
                 thead { tr { th scope="col" { "Topic" } th.number scope="col" { "Waiting" } } }
                 tbody {
-                    @for (topic, waiting) in topics {
+                    @for topic in topics {
                         tr {
-                            th scope="row" { a href=(visit.links().with("waiting", "topic", topic)) { (name(topic)) } }
-                            td.number { (count(waiting)) }
+                            th scope="row" { a href=(visit.links().with("waiting", "topic", topic.name)) { (name(topic.name)) } }
+                            td.number { (topic.number(topic.waiting())) }
                         }
                     }
                 }

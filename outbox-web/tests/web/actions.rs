@@ -25,6 +25,7 @@ on_every_database![
     all_actions_change_a_sealed_message_and_are_journaled,
     a_running_message_is_reported_and_not_changed,
     actions_on_a_blocked_key_keep_the_order,
+    cancelling_a_whole_blocked_key_delivers_none_of_it,
     an_action_changes_only_the_selected_copy,
     a_change_that_cannot_be_journaled_is_rolled_back,
 ];
@@ -131,8 +132,8 @@ async fn all_actions_change_a_sealed_message_and_are_journaled(db: Db) {
     });
     let expected = [
         ("run-now", a),
-        ("dead-letter", a),
         ("dead-letter", b),
+        ("dead-letter", a),
         ("redrive", a),
         ("cancel", a),
         ("discard", b),
@@ -159,6 +160,34 @@ async fn a_running_message_is_reported_and_not_changed(db: Db) {
         .await
         .has("No messages are waiting");
     assert_eq!(db.scalar("SELECT count(*) FROM outbox_journal").await, 0);
+}
+
+async fn cancelling_a_whole_blocked_key_delivers_none_of_it(db: Db) {
+    let (page, attempts) = (page_for_ann(&db), Attempts::default());
+    let mut ids = vec![change(&db, -1).await];
+    for cents in 1..=60 {
+        ids.push(change(&db, cents).await);
+    }
+    let relay = relay!(db, BOOKS, attempts; backoff(secs(3_600), secs(3_600)), jitter(0.0)).spawn();
+    eventually(
+        LONG,
+        || db.count("blocked_key <> 0 AND state = 'pending'"),
+        |blocked| *blocked == 61,
+    )
+    .await;
+    run(&page, "cancel", &ids)
+        .await
+        .has(">61 messages cancelled");
+    relay.shutdown().await.expect("stops");
+    assert_eq!(*attempts.lock().expect("a lock"), [-1]);
+
+    // A row from plain SQL has no lane yet, but must also keep its position.
+    db.insert_tasks("accounts.changed", 1).await;
+    delay_all(&db).await;
+    let plain = db.rows("true").await[0].id;
+    run(&page, "run-now", &[plain])
+        .await
+        .row_has(plain, "keep its position");
 }
 
 async fn actions_on_a_blocked_key_keep_the_order(db: Db) {

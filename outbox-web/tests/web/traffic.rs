@@ -69,7 +69,7 @@ async fn a_wrong_password_a_blocked_key_and_a_slow_handler_are_named() {
         relay!(db, ACCOUNTS, refuses).spawn(),
     ];
     let causes = [
-        "Destination Broker reports: wrong &lt;password&gt;",
+        "Destination Broker cannot take messages: wrong &lt;password&gt;",
         "1 key waiting behind a failed message",
         "1 message dead-lettered: the account is closed",
         "Handler render takes ",

@@ -125,7 +125,7 @@ impl Action {
             (Self::Redrive, Some(story)) if story.errors.is_empty() => {
                 "The message was erased, and can only be discarded."
             }
-            _ => "A relay had claimed the message at that moment. Try again.",
+            _ => "A relay had claimed the message, or must reclaim it after a crash. Try again after its next attempt.",
         })
     }
 

@@ -3,11 +3,11 @@
 mod action;
 mod controls;
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use axum::{Extension, extract::State, http::StatusCode};
 use maud::{Markup, html};
-use outbox::{Outbox, Story};
+use outbox::{Outbox, Standing, Story};
 use uuid::Uuid;
 
 use self::controls::heading;
@@ -145,34 +145,35 @@ impl Selection {
     /// Changes the messages one by one. A database error stops the action, but the report still shows what was changed until then.
     async fn carry_out(&self, app: &App, visit: &Visit, reason: &str) -> (StatusCode, Markup) {
         let action = self.action;
-        let (mut outcomes, mut failure) = (Vec::new(), None);
-        for &id in &self.ids {
+        let (mut outcomes, mut failure) = (HashMap::new(), None);
+        for id in self.in_safe_order() {
             match action.apply(app, &self.outbox, id, reason).await {
-                Ok(is_changed) => outcomes.push(is_changed),
+                Ok(is_changed) => _ = outcomes.insert(id, is_changed),
                 Err(error) => {
-                    failure = Some(Failure::from(error));
+                    failure = Some((id, Failure::from(error)));
                     break;
                 }
             }
         }
         app.forget().await;
+        let (failed, failure) = failure.unzip();
         let current = app.tables.messages(&self.outbox).get(&self.ids).await.ok();
-        let rows = self.ids.iter().enumerate().map(|(index, &id)| {
+        let rows = self.ids.iter().map(|&id| {
             html! {
                 @let story = current.as_deref().and_then(|stories| find(stories, id));
-                @match outcomes.get(index) {
+                @match outcomes.get(&id) {
                     Some(true) => span.tag { (action.participle()) },
                     Some(false) => {
                         span.tag.warn { "not changed" }
                         @if current.is_some() { " " (action.refusal(story)) }
                     }
-                    None if index == outcomes.len() => span.tag.bad { "failed" },
+                    None if failed == Some(id) => span.tag.bad { "failed" },
                     None => span.tag.warn { "not attempted" },
                 }
                 @if let Some(story) = story { small { (standing(visit, &story.standing)) } }
             }
         });
-        let changed = outcomes.iter().filter(|is_changed| **is_changed).count();
+        let changed = outcomes.values().filter(|is_changed| **is_changed).count();
         let mut title = format!(
             "{} {}",
             counted(self.ids.len() as u64, "message"),
@@ -190,6 +191,24 @@ impl Selection {
         };
         let status = failure.map_or(StatusCode::OK, |failure| failure.status);
         (status, page(visit, &title, Watch::Still, main))
+    }
+
+    /// Relays act on each change at once. Messages are therefore released oldest first, and removed newest first: removing the message
+    /// that blocks a key would let a relay deliver the selected messages behind it.
+    fn in_safe_order(&self) -> Vec<Uuid> {
+        let mut ids = self.ids.clone();
+        ids.sort_by_cached_key(|&id| {
+            let story = find(&self.stories, id)?;
+            let is_blocked = matches!(
+                story.standing,
+                Standing::HeldUp { .. } | Standing::WaitingInGroup { .. }
+            );
+            Some((is_blocked, story.due_at, story.message_id))
+        });
+        if !matches!(self.action, Action::RunNow | Action::Redrive) {
+            ids.reverse();
+        }
+        ids
     }
 
     /// Lists the selected messages, each with one of `cells`.

@@ -27,11 +27,13 @@ SELECT topic, subscriber, lane FROM `outbox` WHERE id = ?1 AND state = 'pending'
 DELETE FROM `outbox` WHERE id = ?1 AND state = 'pending';
 
 -- name: run_now
--- Changes the same columns as a publisher's `reschedule`. A row that is already due keeps its position.
+-- Changes the same columns as a publisher's `reschedule`. A row that is already due keeps its position, and so does a row of an
+-- ordered topic that has no lane yet.
 UPDATE `outbox`
 SET available_at = UTC_TIMESTAMP(6), leased_until = IF(unsettled > 0, UTC_TIMESTAMP(6), NULL),
     expires_from = IF(expires_after_ms IS NOT NULL OR INSTR(headers, 'outbox-expires') > 0, UTC_TIMESTAMP(6), NULL)
-WHERE id = ?1 AND state = 'pending' AND lane = 0 AND available_at > UTC_TIMESTAMP(6);
+WHERE id = ?1 AND state = 'pending' AND lane = 0 AND available_at > UTC_TIMESTAMP(6)
+    AND topic NOT IN (SELECT t.topic FROM `outbox_topics` AS t WHERE t.ordered);
 
 -- name: retry_now
 -- In an ordered topic, the due time is the row's position, so only the backoff of a row that blocks its key can be ended.

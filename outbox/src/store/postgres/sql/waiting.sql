@@ -34,12 +34,14 @@ DELETE FROM "public"."outbox" AS o WHERE o.id = $1 AND o.state || '' = 'pending'
 RETURNING o.id;
 
 -- name: run_now
--- Changes the same columns as a publisher's `reschedule`. A row that is already due keeps its position.
+-- Changes the same columns as a publisher's `reschedule`. A row that is already due keeps its position, and so does a row of an
+-- ordered topic that has no lane yet.
 UPDATE "public"."outbox" AS o
 SET available_at = statement_timestamp(), leased_until = CASE WHEN o.unsettled > 0 THEN statement_timestamp() END,
     expires_from = CASE WHEN o.expires_after_ms IS NOT NULL OR strpos(o.headers::text, 'outbox-expires') > 0
         THEN statement_timestamp() END
 WHERE o.id = $1 AND o.state || '' = 'pending' AND o.lane = 0 AND o.available_at > statement_timestamp()
+    AND NOT EXISTS (SELECT FROM "public"."outbox_topics" AS t WHERE t.topic = o.topic COLLATE "C" AND t.ordered)
 RETURNING o.id;
 
 -- name: retry_now

@@ -22,12 +22,14 @@ SELECT topic, subscriber, lane FROM "main"."outbox" INDEXED BY "sqlite_autoindex
 DELETE FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" WHERE id = ?1 AND state = 'pending';
 
 -- name: run_now
--- Changes the same columns as a publisher's `reschedule`. A row that is already due keeps its position.
+-- Changes the same columns as a publisher's `reschedule`. A row that is already due keeps its position, and so does a row of an
+-- ordered topic that has no lane yet.
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET (available_at, leased_until, expires_from) = (
     SELECT at, iif(unsettled > 0, at, NULL), iif(expires_after_ms IS NOT NULL OR instr(headers, 'outbox-expires') > 0, at, NULL)
     FROM (SELECT CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) AS at))
-WHERE id = ?1 AND state = 'pending' AND lane = 0 AND available_at > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER);
+WHERE id = ?1 AND state = 'pending' AND lane = 0 AND available_at > CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)
+    AND topic NOT IN (SELECT t.topic FROM "main"."outbox_topics" AS t WHERE t.ordered);
 
 -- name: retry_now
 -- In an ordered topic, the due time is the row's position, so only the backoff of a row that blocks its key can be ended.
