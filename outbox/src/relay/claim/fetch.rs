@@ -114,7 +114,7 @@ impl Claimer<'_> {
             .claim(&claim))?;
         let full = rows.len() >= claim.limit as usize;
         self.second.has_backlog = full && rows.len() >= WORTH_SPLITTING / 2;
-        self.unprobed.claimed_several_at = (rows.len() > 1).then(Instant::now);
+        self.unprobed.claimed_several_at = (rows.len() > 1).then(|| (route, Instant::now()));
         let is_missing = rows.is_empty() && !self.unprobed.expects_nothing;
         if claim.is_unprobed && is_missing && !claim.gives_way {
             self.watermarks.request_reset();

@@ -29,8 +29,8 @@ pub(super) struct Unprobed {
     is_woken: bool,
     /// How many rows the relay had claimed at the last notification.
     claimed_when_notified: Option<u64>,
-    /// When the last claim ended, if it returned several rows.
-    pub(super) claimed_several_at: Option<Instant>,
+    /// The route and the end of the last claim, if it returned several rows.
+    pub(super) claimed_several_at: Option<(usize, Instant)>,
     /// The previous claim may have taken the row that was announced for this round, so an empty claim needs no explanation.
     pub(super) expects_nothing: bool,
 }
@@ -48,7 +48,9 @@ impl Claimer<'_> {
         let routes = Vec::from_iter(reasons.announced);
         if may_win && !reasons.look && self.begin_unprobed(&routes) {
             let several_at = self.unprobed.claimed_several_at;
-            if several_at.is_some_and(|at| at.elapsed() < LATE_NOTIFICATION) {
+            if several_at
+                .is_some_and(|(route, at)| routes == [route] && at.elapsed() < LATE_NOTIFICATION)
+            {
                 (
                     self.unprobed.expects_nothing,
                     self.unprobed.claimed_when_notified,

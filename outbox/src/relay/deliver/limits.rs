@@ -176,12 +176,12 @@ impl Limiter {
         })
     }
 
-    /// Whether the handler runs at its `rate`, so that more than half of the tokens are used up.
-    pub(crate) fn is_rate_limited(&self) -> bool {
+    /// Whether a handler that took these messages in `period` runs at about its `rate`. With a very low rate, a period may have none.
+    pub(crate) fn is_rate_limited(&self, messages: u64, period: Duration) -> bool {
+        let messages = u32::try_from(messages).unwrap_or(u32::MAX);
         self.with_tokens(false, |tokens| {
-            tokens
-                .until(tokens.size.div_ceil(2), Instant::now())
-                .is_some()
+            tokens.interval.saturating_mul(messages.saturating_add(1)) >= period * 3 / 4
+                && (messages > 0 || tokens.until(1, Instant::now()).is_some())
         })
     }
 

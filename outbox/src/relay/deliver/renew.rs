@@ -24,6 +24,9 @@ const RENEW_BATCH: usize = 500;
 /// The pause before the search for undeliverable rows is repeated, if it has left work.
 const BETWEEN_CHECKS: Duration = Duration::from_millis(50);
 
+/// How long a shutdown waits for a traffic report that has begun. The relay needs the remaining time to unregister.
+const LAST_REPORT: Duration = Duration::from_millis(500);
+
 /// Renews leases when they are half over. Uses its own connection, so that no claim or settle can block it.
 pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
     let lease = run.setup.config.lease;
@@ -57,8 +60,11 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
             is_check_due = sent.is_ok();
             health.note(Operation::Registering, sent);
         }
-        // Not cancelled by `done`, so that a deploy loses no counts. The shutdown's deadline still applies.
-        if Box::pin(heartbeat.report_traffic(&run, &mut connection)).await {
+        let has_reported = tokio::select! {
+            has_reported = Box::pin(heartbeat.report_traffic(&run, &mut connection)) => has_reported,
+            () = async { done.cancelled().await; tokio::time::sleep(LAST_REPORT).await } => break,
+        };
+        if has_reported {
             // The report may have waited for a lock, so the leases come first.
             continue;
         }

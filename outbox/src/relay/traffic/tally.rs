@@ -99,12 +99,13 @@ impl Tallies {
         let (mut figures, mut activity) = (FiguresByQueue::new(), Vec::new());
         let now = self.began.elapsed();
         for (name, (tally, limiter)) in &self.queues {
-            let (ended, work) = locked(tally).take(now);
+            let (interval, work) = locked(tally).take(now);
+            let (ended, length) = (interval.figures, now.saturating_sub(interval.began));
             let queue = Queue::parse(name);
             if ended != Figures::default() {
                 figures.insert(queue.owned(), ended);
             }
-            let is_rate_limited = limiter.is_rate_limited();
+            let is_rate_limited = limiter.is_rate_limited(ended.delivered + ended.failed, length);
             if work.delivered + work.failed + work.calls + work.running > 0 || is_rate_limited {
                 activity.push(RecentWork {
                     topic: queue.topic.to_owned(),
@@ -126,7 +127,7 @@ impl Tallies {
 }
 
 impl Tally {
-    fn take(&mut self, now: Duration) -> (Figures, RecentWork) {
+    fn take(&mut self, now: Duration) -> (Interval, RecentWork) {
         let ended = std::mem::take(&mut self.current);
         self.current.began = now;
         if self.ended.len() == RECENT {
@@ -147,7 +148,7 @@ impl Tally {
             work.calls += interval.calls;
             work.calls_us += micros(interval.call_time);
         }
-        (ended.figures, work)
+        (ended, work)
     }
 }
 

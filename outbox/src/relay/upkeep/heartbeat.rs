@@ -76,6 +76,7 @@ impl Heartbeat {
         let service_file = run.setup.config.service_file.as_ref();
         let taken = std::mem::replace(&mut self.has_begun, true).then(|| run.tallies.take());
         let (figures, activity) = taken.unzip();
+        self.unreported = figures;
         let served = Registration {
             host: HOST.as_deref(),
             build: run.setup.build(),
@@ -93,7 +94,9 @@ impl Heartbeat {
         let sent = with_session!(*connection, "registering the relay", |session| session
             .heartbeat(id, &served, FORGET_AFTER));
         self.omits_service_file = sent.is_err() && !self.omits_service_file;
-        self.unreported = figures.filter(|_| sent.is_ok());
+        if sent.is_err() {
+            self.unreported = None;
+        }
         sent
     }
 

@@ -221,6 +221,7 @@ async fn a_quick_count_lowers_its_limit_only_for_many_large_topics(db: Db) {
         summary(query().await.expect("counts")),
         (Some(1_000), 26, 1_000)
     );
+    outbox_tests::accounts::change(&db, &["a"], 1..=1).await;
     assert_eq!(
         summary(query().topic("lab.a").await.expect("counts")),
         (Some(10_000), 1, 1_200)

@@ -193,8 +193,9 @@ async fn heartbeats_report_rates_causes_and_backlogs(db: Db) {
         .iter()
         .flat_map(|relay| &relay.endpoints)
         .filter(|it| it.topic == "lab.shared");
-    let endpoints =
+    let mut endpoints =
         Vec::from_iter(endpoints.map(|it| (it.role, it.subscriber.as_deref(), &*it.name)));
+    endpoints.sort();
     assert_eq!(
         endpoints,
         [

@@ -103,7 +103,7 @@ async fn the_scripts_make_a_schema_of_any_name(db: Db) {
     each!(db, pool => outbox.check(pool).await).expect("nothing is missing");
     let named =
         "SELECT count(*) FROM pg_tables WHERE schemaname = 'My-App' AND tablename LIKE 'order%'";
-    assert_eq!(db.scalar(named).await, 15);
+    assert_eq!(db.scalar(named).await, 16);
     db.execute("DROP SCHEMA \"My-App\" CASCADE").await;
 }
 

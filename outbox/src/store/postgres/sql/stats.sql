@@ -64,7 +64,8 @@ FROM lanes AS r LEFT JOIN LATERAL (
         FROM "public"."outbox" AS o
         WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ROW(r.*) AND o.state = 'pending' AND o.fencing_token IS NOT NULL
         ORDER BY o.available_at LIMIT $3 + coalesce(cardinality(held.in_flight), 0)) AS few
-    GROUP BY version, sealed) AS counts;
+    GROUP BY version, sealed) AS counts
+WHERE r.topic = coalesce($1, r.topic);
 
 -- name: failing
 -- Continues `walk` in `routes.sql`. Summarizes the messages that wait for a retry, per route: their number, the earliest failure
@@ -98,4 +99,4 @@ FROM waiting AS r, LATERAL (
                 LIMIT 1) AS first
             WHERE first.retry_at > statement_timestamp()) AS o
         WHERE o.attempts > 0) AS f) AS failing
-WHERE failing.count > 0;
+WHERE failing.count > 0 AND r.topic = coalesce($1, r.topic);
