@@ -53,7 +53,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The topics' rows are interleaved, and no count reaches its limit. One row in a hundred is dead, and the others are due.
+/// The topics' rows are interleaved, and the table has not been vacuumed. One row in a hundred is dead, and the others are due.
 async fn fill(db: &Db) {
     let topic = db.pick(
         "'shop.topic-' || (#)",
@@ -115,7 +115,7 @@ async fn load(db: &Db, path: &str) -> Result<String, Box<dyn Error>> {
         let body = to_bytes(response.into_body(), usize::MAX).await?;
         timings.push(began.elapsed());
         let body = String::from_utf8_lossy(&body);
-        if !body.contains("latest 990") {
+        if !body.contains("peak 1,") {
             return Err(format!("{path} does not show the history: {body}").into());
         }
     }

@@ -209,10 +209,13 @@ impl StatsQuery {
                     .context("counting messages")?;
             }
         }
-        let may_fail = |count: &RouteCount| count.scheduled > 0 || blocks_key(count);
-        let failing = match counts.iter().any(may_fail) {
-            true => store.failing(topic, self.limit).await,
-            false => Ok(Vec::new()),
+        let may_fail = counts
+            .iter()
+            .filter(|count| count.scheduled > 0 || blocks_key(count));
+        let may_fail: Vec<_> = may_fail.map(|count| count.route.clone()).collect();
+        let failing = match may_fail.is_empty() {
+            true => Ok(Vec::new()),
+            false => store.failing(may_fail, topic, self.limit).await,
         };
         let failing = failing.context("counting failing messages")?;
         let relays = store.relays(ALIVE).await.context("listing relays")?;

@@ -42,13 +42,15 @@ impl Admin {
     }
 
     /// Describes the messages that wait for a retry, for each route that has any. Reads at most `limit` rows of each route.
+    /// MySQL examines only the `candidates`.
     pub(crate) async fn failing(
         &self,
+        candidates: Vec<Route<String>>,
         topic: Option<&str>,
         limit: Option<u64>,
     ) -> Result<Vec<FailingCount>, sqlx::Error> {
         let mut db = self.executor(Access::Read).await?;
-        let rows = by_route(&mut db, "failing", topic, limit, limit).await;
+        let rows = by_route(&mut db, "failing", Some(candidates), topic, limit, limit).await;
         let mut failing = Vec::new();
         for (route, row, first) in db.end(rows).await? {
             failing.push(FailingCount::read(&row, first, route)?);
@@ -64,7 +66,7 @@ impl Admin {
         in_lanes: Option<u64>,
     ) -> Result<Vec<RouteCount>, sqlx::Error> {
         let mut db = self.executor(Access::Read).await?;
-        let rows = by_route(&mut db, "stats", topic, limit, in_lanes).await;
+        let rows = by_route(&mut db, "stats", None, topic, limit, in_lanes).await;
         let mut counts = BTreeMap::new();
         for (route, row, first) in db.end(rows).await? {
             let count = RouteCount::read(&row, first, route.clone())?;
@@ -79,19 +81,21 @@ impl Admin {
 }
 
 /// Returns the result rows, each with its route and the index of its first column of results. MySQL needs one statement for each
-/// route. `in_lanes` limits the unwritten rows that Postgres reads in each lane.
+/// route, and first lists the routes unless they are given. `in_lanes` limits the unwritten rows that Postgres reads in each lane.
 async fn by_route(
     db: &mut Executor<'_>,
     name: &'static str,
+    routes: Option<Vec<Route<String>>>,
     topic: Option<&str>,
     limit: Option<u64>,
     in_lanes: Option<u64>,
 ) -> Result<Vec<(Route<String>, Row, usize)>, sqlx::Error> {
     let mut found = Vec::new();
     if db.dialect == Dialect::Mysql {
-        let routes = match topic {
-            Some(topic) => db.routes_of_topic(topic).await?,
-            None => db.routes(None).await?,
+        let routes = match (routes, topic) {
+            (Some(routes), _) => routes,
+            (None, Some(topic)) => db.routes_of_topic(topic).await?,
+            (None, None) => db.routes(None).await?,
         };
         for route in routes {
             let statement = SQL.statement(name).bind_route(&route).bind(limit);
