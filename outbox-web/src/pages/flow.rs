@@ -91,7 +91,8 @@ pub(super) fn relays(stats: &Stats) -> Markup {
     };
     html! {
         @if stats.relays.is_empty() {
-            p { "No relay was seen in the last 30 s. Messages are not delivered until a relay is running." }
+            p { "No relay was seen in the last 30 s. Messages are not delivered until a relay is running. If one refuses to start, for \
+                 example because of a wrong broker password, its log has the reason." }
         } @else {
             table {
                 thead {
@@ -110,8 +111,13 @@ pub(super) fn relays(stats: &Stats) -> Markup {
 
 /// A relay's name, host and build.
 fn identity(relay: &LiveRelay) -> Markup {
+    let name = match relay.name() {
+        // The ready-made relay's default name continues with hashes of its settings.
+        Some(name) if name.starts_with("outbox relay with ") => "outbox relay",
+        name => name.unwrap_or("unnamed"),
+    };
     html! {
-        (beginning(relay.name().unwrap_or("unnamed"), 80))
+        (beginning(name, 80))
         @if let Some(host) = &relay.host { " on " (foreign(host)) }
         @if let Some(build) = &relay.build { small { "build " (foreign(build)) } }
     }
