@@ -8,6 +8,7 @@ mod in_turn;
 mod minimal;
 mod orders;
 mod outbox;
+mod statements;
 mod tenant;
 
 use std::error::Error;
@@ -30,6 +31,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         "floor" => floor::run(&job, Wake::Notifying, 1).await?,
         "floor-polling" => floor::run(&job, Wake::Polling, 1).await?,
         "floor-two-claimers" => floor::run(&job, Wake::Notifying, 2).await?,
+        "statements-only" => statements::run(&job).await?,
         "in-turn" => in_turn::run(&job).await?,
         "outbox" => outbox::run(&job, outbox::Settings::BEST).await?,
         "outbox-ordered" => in_order::run(&job, Accounts::Many).await?,

@@ -20,12 +20,13 @@ pub(crate) struct Candidates {
 const EARLIER: &str = "earlier ";
 
 /// Ours and the hand-written ones.
-const OURS: [&str; 18] = [
+const OURS: [&str; 19] = [
     "by-hand",
     "by-hand-notifying",
     "floor",
     "floor-polling",
     "floor-two-claimers",
+    "statements-only",
     "in-turn",
     "minimal",
     "minimal-notifying",

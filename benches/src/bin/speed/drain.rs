@@ -12,10 +12,11 @@ use crate::{
 };
 
 /// How many messages each drains.
-const DRAINS: [(&str, u64); 13] = [
+const DRAINS: [(&str, u64); 14] = [
     ("by-hand", 50_000),
     ("floor", 50_000),
     ("floor-two-claimers", 50_000),
+    ("statements-only", 50_000),
     ("outbox", 50_000),
     ("outbox-default", 50_000),
     ("graphile", 50_000),

@@ -11,11 +11,12 @@ use serde_json::Value;
 use crate::benchmarks::Play;
 
 /// Between these the ratios are close: they play in each round.
-const LEADERS: [&str; 10] = [
+const LEADERS: [&str; 11] = [
     "by-hand",
     "by-hand-notifying",
     "floor",
     "floor-two-claimers",
+    "statements-only",
     "minimal",
     "outbox",
     "outbox-default",

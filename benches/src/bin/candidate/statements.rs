@@ -1,0 +1,145 @@
+//! Drains with the library's own claim and settle statements, and without the relay. No change to the relay's code can be faster.
+
+use std::error::Error;
+
+use futures_util::TryStreamExt as _;
+use outbox_benches::contest::{Job, Stopwatch, Work};
+use serde_json::Value;
+use sqlx::{
+    Encode, Executor as _, PgConnection, Postgres, Row as _, Type,
+    encode::IsNull,
+    error::BoxDynError,
+    postgres::{PgArgumentBuffer, PgHasArrayType, PgTypeInfo, types::Oid},
+};
+use tokio::sync::mpsc;
+use uuid::Uuid;
+
+use crate::{
+    by_hand::{self, TOPIC},
+    orders,
+    outbox::Settings,
+};
+
+const CLAIM: &str = include_str!("../../../../outbox/src/store/postgres/sql/claim.sql");
+const SETTLE: &str = include_str!("../../../../outbox/src/store/postgres/sql/settle.sql");
+
+/// On the wire, a timestamp is the microseconds since 2000. The statements count from 1970.
+const YEAR_2000: i64 = 946_684_800_000_000;
+
+#[derive(Default)]
+struct Batch {
+    ids: Vec<Uuid>,
+    tokens: Vec<Uuid>,
+    addresses: Vec<Tid>,
+}
+
+pub(crate) async fn run(job: &Job) -> Result<Value, Box<dyn Error>> {
+    let messages = match &job.work {
+        Work::Setup | Work::Fill(_) => return crate::outbox::run(job, Settings::DEFAULT).await,
+        Work::Drain(messages) => *messages,
+        work => return Err(format!("the statements are not measured for {work:?}").into()),
+    };
+    let (claim, delete) = (named(CLAIM, "claim")?, named(SETTLE, "delete")?);
+    let (mut settles, claimers) = (
+        connect(job).await?,
+        [connect(job).await?, connect(job).await?],
+    );
+    let watch = Stopwatch::start();
+    let (handled, mut batches) = mpsc::channel(2);
+    let tasks =
+        claimers.map(|connection| tokio::spawn(claim_all(connection, claim, handled.clone())));
+    drop(handled);
+    let mut deleted = 0;
+    while let Some(Batch {
+        ids,
+        tokens,
+        addresses,
+    }) = batches.recv().await
+    {
+        let missed = sqlx::query(delete).bind(&ids).bind(tokens).bind(addresses);
+        deleted += (ids.len() - missed.fetch_all(&mut settles).await?.len()) as u64;
+    }
+    let done = watch.stop(messages);
+    for task in tasks {
+        task.await??;
+    }
+    match deleted == messages {
+        true => Ok(done),
+        false => Err(format!("{deleted} of {messages} messages were handled").into()),
+    }
+}
+
+fn named(file: &'static str, name: &str) -> Result<&'static str, String> {
+    let block = file.split_once(&format!("-- name: {name}\n"));
+    let statement = block.and_then(|(_, rest)| rest.split(";\n").next());
+    statement.ok_or_else(|| format!("the library has no statement `{name}`"))
+}
+
+/// Connects with a relay's planner settings.
+async fn connect(job: &Job) -> Result<PgConnection, sqlx::Error> {
+    let mut connection = by_hand::connect(job).await?;
+    let settings = "SET enable_seqscan = off; SET enable_bitmapscan = off; SET enable_sort = off; SET jit = off";
+    connection.execute(settings).await?;
+    Ok(connection)
+}
+
+async fn claim_all(
+    mut connection: PgConnection,
+    claim: &'static str,
+    handled: mpsc::Sender<Batch>,
+) -> Result<(), sqlx::Error> {
+    let (version, is_sealed, share, limit, lease_micros) =
+        (1_i32, false, 0_i16, 1_000_i64, 30_000_000_i64);
+    let (cutoff, locks, is_unprobed, relay) = (None::<i64>, None::<i32>, false, Uuid::new_v4());
+    let mut watermark = 0_i64;
+    loop {
+        let (token, mut batch) = (Uuid::new_v4(), Batch::default());
+        let mut rows = sqlx::query(claim)
+            .bind(TOPIC)
+            .bind("")
+            .bind(version)
+            .bind(is_sealed)
+            .bind(share)
+            .bind(limit)
+            .bind(cutoff)
+            .bind(watermark)
+            .bind(token)
+            .bind(relay)
+            .bind(lease_micros)
+            .bind(locks)
+            .bind(is_unprobed)
+            .fetch(&mut connection);
+        while let Some(row) = rows.try_next().await? {
+            orders::handle(row.try_get_unchecked(2)?)?;
+            watermark = watermark.max(YEAR_2000 + row.try_get_unchecked::<i64, _>(6)?);
+            batch.ids.push(row.try_get(0)?);
+            batch.tokens.push(token);
+            batch.addresses.push(Tid(row.try_get_unchecked(13)?));
+        }
+        if batch.ids.is_empty() || handled.send(batch).await.is_err() {
+            return Ok(());
+        }
+    }
+}
+
+/// A row's `ctid`, in its binary form.
+struct Tid([u8; 6]);
+
+impl Type<Postgres> for Tid {
+    fn type_info() -> PgTypeInfo {
+        PgTypeInfo::with_oid(Oid(27))
+    }
+}
+
+impl PgHasArrayType for Tid {
+    fn array_type_info() -> PgTypeInfo {
+        PgTypeInfo::with_oid(Oid(1_010))
+    }
+}
+
+impl Encode<'_, Postgres> for Tid {
+    fn encode_by_ref(&self, buffer: &mut PgArgumentBuffer) -> Result<IsNull, BoxDynError> {
+        buffer.extend_from_slice(&self.0);
+        Ok(IsNull::No)
+    }
+}
