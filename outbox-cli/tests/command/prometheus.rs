@@ -32,7 +32,11 @@ async fn failing_messages_are_shown_with_their_error(db: Db) {
     let counts: Vec<_> = line.split_whitespace().take(9).collect();
     let none_is_scheduled = ["lab.task", "1", "0", "0", "0", "0", "0", "-", "5"];
     assert_eq!(counts, none_is_scheduled, "{line}");
-    assert!(line.contains(" failing for "), "{line}");
+    let line = shown
+        .ok()
+        .lines()
+        .find(|line| line.starts_with("lab.task  failing for "));
+    let line = line.expect("its problem");
     assert!(line.ends_with(": the bank is closed"), "{line}");
     let stats: Value =
         serde_json::from_str(outbox(&db, &["stats", "--json"]).await.ok()).expect("JSON");
