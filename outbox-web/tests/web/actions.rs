@@ -293,8 +293,8 @@ async fn a_change_that_cannot_be_journaled_is_rolled_back(db: Db) {
     db.execute("DROP TABLE outbox_journal").await;
     let answer = run(&page_for_ann(&db), "cancel", &ids).await;
     answer
-        .row_has(ids[0], "failed")
-        .row_has(ids[1], "not attempted");
+        .row_has(ids[1], "failed")
+        .row_has(ids[0], "not attempted");
     assert_eq!((answer.status, db.count("true").await), (500, 2));
 }
 

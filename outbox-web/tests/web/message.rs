@@ -104,7 +104,7 @@ async fn skipping_a_dead_letter_unblocks_its_key(db: Db) {
     let page = serve(page_for_ann(&db)).await;
     browser.open(&page).await;
     let shown = browser.sees("1 key waiting behind a failed message").await;
-    assert!(!shown.contains("no relay"), "{shown}");
+    assert!(!shown.contains("No live relay"), "{shown}");
     browser.press("accounts.changed").await;
     browser.press("a dead letter").await;
     browser.sees("then redrive the message").await;
