@@ -1,12 +1,12 @@
 //! Drains with the library's own claim and settle statements, and without the relay. No change to the relay's code can be faster.
 
-use std::error::Error;
+use std::{error::Error, sync::Arc, time::Duration};
 
 use futures_util::TryStreamExt as _;
 use outbox_benches::contest::{Job, Stopwatch, Work};
 use serde_json::Value;
 use sqlx::{
-    Encode, Executor as _, PgConnection, Postgres, Row as _, Type,
+    AssertSqlSafe, Encode, Executor as _, PgConnection, Postgres, Row as _, Type,
     encode::IsNull,
     error::BoxDynError,
     postgres::{PgArgumentBuffer, PgHasArrayType, PgTypeInfo, types::Oid},
@@ -23,9 +23,6 @@ use crate::{
 const CLAIM: &str = include_str!("../../../../outbox/src/store/postgres/sql/claim.sql");
 const SETTLE: &str = include_str!("../../../../outbox/src/store/postgres/sql/settle.sql");
 
-/// On the wire, a timestamp is the microseconds since 2000. The statements count from 1970.
-const YEAR_2000: i64 = 946_684_800_000_000;
-
 #[derive(Default)]
 struct Batch {
     ids: Vec<Uuid>,
@@ -39,15 +36,18 @@ pub(crate) async fn run(job: &Job) -> Result<Value, Box<dyn Error>> {
         Work::Drain(messages) => *messages,
         work => return Err(format!("the statements are not measured for {work:?}").into()),
     };
-    let (claim, delete) = (named(CLAIM, "claim")?, named(SETTLE, "delete")?);
+    let claim: Arc<str> = [named(CLAIM, "claim")?, named(CLAIM, "claimed")?]
+        .join("\n")
+        .into();
+    let delete = named(SETTLE, "delete")?;
     let (mut settles, claimers) = (
         connect(job).await?,
         [connect(job).await?, connect(job).await?],
     );
     let watch = Stopwatch::start();
     let (handled, mut batches) = mpsc::channel(2);
-    let tasks =
-        claimers.map(|connection| tokio::spawn(claim_all(connection, claim, handled.clone())));
+    let tasks = claimers
+        .map(|connection| tokio::spawn(claim_all(connection, Arc::clone(&claim), handled.clone())));
     drop(handled);
     let mut deleted = 0;
     while let Some(Batch {
@@ -85,16 +85,15 @@ async fn connect(job: &Job) -> Result<PgConnection, sqlx::Error> {
 
 async fn claim_all(
     mut connection: PgConnection,
-    claim: &'static str,
+    claim: Arc<str>,
     handled: mpsc::Sender<Batch>,
 ) -> Result<(), sqlx::Error> {
-    let (version, is_sealed, share, limit, lease_micros) =
-        (1_i32, false, 0_i16, 1_000_i64, 30_000_000_i64);
-    let (cutoff, locks, is_unprobed, relay) = (None::<i64>, None::<i32>, false, Uuid::new_v4());
+    let (version, is_sealed, share, limit) = (1_i32, false, 0_i16, 1_000_i64);
+    let (cutoff, relay, lease) = (None::<Time>, Uuid::new_v4(), Duration::from_secs(30));
     let mut watermark = 0_i64;
     loop {
         let (token, mut batch) = (Uuid::new_v4(), Batch::default());
-        let mut rows = sqlx::query(claim)
+        let mut rows = sqlx::query(AssertSqlSafe(Arc::clone(&claim)))
             .bind(TOPIC)
             .bind("")
             .bind(version)
@@ -102,16 +101,14 @@ async fn claim_all(
             .bind(share)
             .bind(limit)
             .bind(cutoff)
-            .bind(watermark)
+            .bind(Time(watermark))
             .bind(token)
             .bind(relay)
-            .bind(lease_micros)
-            .bind(locks)
-            .bind(is_unprobed)
+            .bind(lease)
             .fetch(&mut connection);
         while let Some(row) = rows.try_next().await? {
             orders::handle(row.try_get_unchecked(2)?)?;
-            watermark = watermark.max(YEAR_2000 + row.try_get_unchecked::<i64, _>(6)?);
+            watermark = watermark.max(row.try_get_unchecked(6)?);
             batch.ids.push(row.try_get(0)?);
             batch.tokens.push(token);
             batch.addresses.push(Tid(row.try_get_unchecked(13)?));
@@ -119,6 +116,22 @@ async fn claim_all(
         if batch.ids.is_empty() || handled.send(batch).await.is_err() {
             return Ok(());
         }
+    }
+}
+
+/// A `timestamptz`, in its binary form: the microseconds since 2000.
+#[derive(Clone, Copy)]
+struct Time(i64);
+
+impl Type<Postgres> for Time {
+    fn type_info() -> PgTypeInfo {
+        PgTypeInfo::with_oid(Oid(1_184))
+    }
+}
+
+impl Encode<'_, Postgres> for Time {
+    fn encode_by_ref(&self, buffer: &mut PgArgumentBuffer) -> Result<IsNull, BoxDynError> {
+        Encode::<Postgres>::encode_by_ref(&self.0, buffer)
     }
 }
 

@@ -11,16 +11,37 @@ use super::{
         Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Watermark, micros,
         reclaim::{Expired, ExpiredRows, Run, reclaim},
         row::{Columns as _, stored},
-        sql::statements,
+        sql::{block, statements},
     },
     Query,
     session::Connected,
     signals::Signals,
-    values::column,
+    values::{column, interval},
 };
 use crate::{lifecycle::Retry, route::Route};
 
-statements!("sql/claim.sql": now, probe, claim, expired, reclaim, dead_letter);
+statements!("sql/claim.sql": now, probe, expired, reclaim, dead_letter);
+
+/// The forms of the claim, indexed by [`Claim::is_unprobed`] and then by [`Claim::gives_way`].
+#[derive(Debug)]
+pub(super) struct Forms([[Arc<str>; 2]; 2]);
+
+impl Forms {
+    pub(super) fn new(render: impl Fn(&str) -> Arc<str>) -> Self {
+        let claim = block!("sql/claim.sql", claim);
+        let claimed = block!("sql/claim.sql", claimed);
+        Self(
+            ["", block!("sql/claim.sql", unless_withheld)].map(|withheld| {
+                ["", block!("sql/claim.sql", unless_crowded)]
+                    .map(|crowded| render(&[claim, withheld, crowded, claimed].join("\n")))
+            }),
+        )
+    }
+
+    fn of(&self, claim: &Claim) -> &Arc<str> {
+        &self.0[usize::from(claim.is_unprobed)][usize::from(claim.gives_way)]
+    }
+}
 
 /// The query that reads the database's clock.
 fn now(outbox: &Prepared) -> Query {
@@ -41,7 +62,7 @@ pub(super) fn of_route(outbox: &Prepared, sql: &Arc<str>, route: Route) -> Query
 pub(super) fn of_claim(outbox: &Prepared, sql: &Arc<str>, claim: &Claim) -> Query {
     of_route(outbox, sql, claim.route)
         .bind(i64::from(claim.limit))
-        .bind(claim.cutoff.map(DbTime::micros))
+        .bind(claim.cutoff)
 }
 
 #[async_trait]
@@ -69,14 +90,15 @@ impl Claims for Connected {
     }
 
     async fn claim(&mut self, claim: &Claim) -> Result<Vec<Claimed>, sqlx::Error> {
-        let locks = || Signals::of(&self.outbox.settings().table).claiming(claim.route);
-        let query = of_claim(&self.outbox, &self.outbox.postgres().claim.claim, claim)
-            .bind(claim.watermark.due.map(DbTime::micros))
+        let sql = self.outbox.postgres().claim_forms.of(claim);
+        let mut query = of_claim(&self.outbox, sql, claim)
+            .bind(claim.watermark.due.unwrap_or_default())
             .bind(claim.token)
             .bind(claim.relay)
-            .bind(micros(claim.lease))
-            .bind(claim.gives_way.then(locks))
-            .bind(claim.is_unprobed);
+            .bind(interval(claim.lease));
+        if claim.gives_way {
+            query = query.bind(Signals::of(&self.outbox.settings().table).claiming(claim.route));
+        }
         let mut rows = Vec::<Claimed>::with_capacity(claim.limit as usize);
         self.run_for_each(query, |row| {
             let claimed_at = rows
@@ -103,7 +125,7 @@ impl Claims for Connected {
     ) -> Result<Reclaimed, sqlx::Error> {
         let outbox = self.outbox.clone();
         let expired = of_claim(&outbox, &outbox.postgres().claim.expired, claim)
-            .bind(claim.watermark.lease.map(DbTime::micros));
+            .bind(claim.watermark.lease.unwrap_or_default());
         let mut tx = self.begin().await?;
         let mut rows = Rows::new(&outbox, &mut tx, claim, expired);
         let reclaimed = reclaim(&mut rows, retry, alone).await?;

@@ -47,6 +47,7 @@ use crate::Error;
 pub(super) struct Statements {
     publish: publish::Statements,
     claim: claim::Statements,
+    claim_forms: claim::Forms,
     listed: listed::Statements,
     settle: settle::Statements,
     lanes: lanes::Statements,
@@ -67,6 +68,7 @@ impl Statements {
         Self {
             publish: publish::Statements::new(render, signals, settings.captured),
             claim: claim::Statements::new(render),
+            claim_forms: claim::Forms::new(render),
             listed: listed::Statements::new(render),
             settle: settle::Statements::new(render),
             lanes: lanes::Statements::new(render),

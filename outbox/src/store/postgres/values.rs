@@ -1,11 +1,16 @@
 //! Reads and binds values in Postgres's wire format, so that a claim needs no conversions on the server and no date crate in the
 //! relay.
 
+use std::time::Duration;
+
 use sqlx::{
     Decode, Encode, Postgres, Row as _, Type, ValueRef as _,
     encode::IsNull,
     error::BoxDynError,
-    postgres::{PgArgumentBuffer, PgHasArrayType, PgRow, PgTypeInfo, PgValueRef, types::Oid},
+    postgres::{
+        PgArgumentBuffer, PgHasArrayType, PgRow, PgTypeInfo, PgValueRef,
+        types::{Oid, PgInterval},
+    },
 };
 use uuid::Uuid;
 
@@ -123,6 +128,8 @@ const JSONS: Oid = Oid(199);
 const JSONB: Oid = Oid(3802);
 const TID: Oid = Oid(27);
 const TIDS: Oid = Oid(1010);
+const TIME: Oid = Oid(1184);
+const TIMES: Oid = Oid(1185);
 
 /// A string that is bound as `json`, so that the server does not have to convert it.
 pub(super) struct Json<'a>(pub(super) &'a str);
@@ -142,6 +149,34 @@ impl PgHasArrayType for Json<'_> {
 impl Encode<'_, Postgres> for Json<'_> {
     fn encode_by_ref(&self, buffer: &mut PgArgumentBuffer) -> Result<IsNull, BoxDynError> {
         buffer.extend_from_slice(self.0.as_bytes());
+        Ok(IsNull::No)
+    }
+}
+
+/// Converts a duration to an `interval`. It has no days, whose length would depend on the session's time zone.
+pub(super) fn interval(duration: Duration) -> PgInterval {
+    PgInterval {
+        microseconds: micros(duration),
+        ..PgInterval::default()
+    }
+}
+
+impl Type<Postgres> for DbTime {
+    fn type_info() -> PgTypeInfo {
+        PgTypeInfo::with_oid(TIME)
+    }
+}
+
+impl PgHasArrayType for DbTime {
+    fn array_type_info() -> PgTypeInfo {
+        PgTypeInfo::with_oid(TIMES)
+    }
+}
+
+/// Binds a `timestamptz`. No row has a time before 1970, so an earlier bound is sent as 1970.
+impl Encode<'_, Postgres> for DbTime {
+    fn encode_by_ref(&self, buffer: &mut PgArgumentBuffer) -> Result<IsNull, BoxDynError> {
+        buffer.extend_from_slice(&(self.micros().max(0) - MICROS_TO_2000).to_be_bytes());
         Ok(IsNull::No)
     }
 }

@@ -41,40 +41,45 @@ LEFT JOIN LATERAL (
 ORDER BY route.n;
 
 -- name: claim
+-- `claim.rs` appends the conditions that a claim needs, and then `claimed`. Postgres initializes every part of a statement for each
+-- execution, so a condition that is switched off by a parameter would cost nearly as much as one that runs.
+--
 -- The array makes the LIMIT exact. With `IN (SELECT ... LIMIT n)`, the planner may run the subquery once per outer row, and each run
 -- skips the rows that the previous run locked.
 --
 -- `unsettled + 0` matches no index, so the outer UPDATE can only visit the rows in the array. With `unsettled = 0`, the planner may
 -- scan all pending rows when its statistics say that there are none.
---
--- Concurrent claims have to scan past each other's locked rows. To limit their number, a claim with `gives_way` must get one of its
--- route's four advisory locks. $12 is the second half of the lock keys, and the first halves spell "outd" to "outg".
---
--- $13 is true if no probe came before the claim. The claim then makes the probe's checks itself.
 UPDATE "public"."outbox" AS o
 SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $9, claimed_by = $10,
-    leased_until = statement_timestamp() + $11 * interval '1 microsecond'
+    leased_until = statement_timestamp() + $11
 WHERE o.ctid = ANY(ARRAY(
         SELECT ctid FROM "public"."outbox"
         WHERE "public"."outbox_queue_hash"(topic, subscriber) = "public"."outbox_queue_hash"($1, $2)
             AND (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
             AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL
-            AND available_at <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
-            AND available_at >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + $8 * interval '1 microsecond')
-            AND (SELECT NOT $13 OR NOT (
-                EXISTS (SELECT FROM "public"."outbox_pauses" AS pause WHERE pause.topic IN ($1, '*') AND pause.subscriber IN ('', $2))
-                OR EXISTS (SELECT FROM "public"."outbox_outages" AS outage WHERE outage.until > statement_timestamp()
-                    AND outage.topic = $1 AND outage.subscriber = CASE $2 WHEN '(unnamed)' THEN '' ELSE $2 END)
-                OR $2 = '' AND EXISTS (SELECT FROM "public"."outbox_subscribers" AS s WHERE s.topic = $1)
-                OR EXISTS (SELECT FROM "public"."outbox_lanes" AS l
-                    WHERE (l.topic, l.subscriber) = ($1, $2) AND l.held_until > statement_timestamp())))
-            AND (SELECT $12::int IS NULL
-                OR pg_try_advisory_xact_lock(1869968484, $12) OR pg_try_advisory_xact_lock(1869968485, $12)
-                OR pg_try_advisory_xact_lock(1869968486, $12) OR pg_try_advisory_xact_lock(1869968487, $12))
+            AND available_at <= LEAST(statement_timestamp(), $7) AND available_at >= $8
         ORDER BY available_at, seq, id
         LIMIT $6
         FOR UPDATE SKIP LOCKED))
-    AND o.state = 'pending' AND o.unsettled + 0 = 0
+    AND o.state = 'pending' AND o.unsettled + 0 = 0;
+
+-- name: unless_withheld
+-- The probe's checks, for a claim that follows no probe. Like the next condition, they refer to no row of the message table, so
+-- Postgres evaluates them once, before it locks a row.
+    AND NOT EXISTS (SELECT FROM "public"."outbox_pauses" AS pause WHERE pause.topic IN ($1, '*') AND pause.subscriber IN ('', $2))
+    AND NOT EXISTS (SELECT FROM "public"."outbox_outages" AS outage WHERE outage.until > statement_timestamp()
+        AND outage.topic = $1 AND outage.subscriber = CASE $2 WHEN '(unnamed)' THEN '' ELSE $2 END)
+    AND NOT ($2 = '' AND EXISTS (SELECT FROM "public"."outbox_subscribers" AS s WHERE s.topic = $1))
+    AND NOT EXISTS (SELECT FROM "public"."outbox_lanes" AS l
+        WHERE (l.topic, l.subscriber) = ($1, $2) AND l.held_until > statement_timestamp());
+
+-- name: unless_crowded
+-- Concurrent claims have to scan past each other's locked rows. To limit their number, a claim with `gives_way` must get one of its
+-- route's four advisory locks. $12 is the second half of the lock keys, and the first halves spell "outd" to "outg".
+    AND (SELECT pg_try_advisory_xact_lock(1869968484, $12) OR pg_try_advisory_xact_lock(1869968485, $12)
+        OR pg_try_advisory_xact_lock(1869968486, $12) OR pg_try_advisory_xact_lock(1869968487, $12));
+
+-- name: claimed
 RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
     o.expires_after_ms, o.on_expiry, o.dedup_window_ms, statement_timestamp(), o.ctid;
 
@@ -83,8 +88,7 @@ SELECT id, attempts, unsettled FROM "public"."outbox"
 WHERE "public"."outbox_queue_hash"(topic, subscriber) = "public"."outbox_queue_hash"($1, $2)
     AND (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
     AND unsettled > 0 AND state IN ('pending', 'processing')
-    AND leased_until <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
-    AND leased_until >= GREATEST(timestamptz 'epoch', timestamptz 'epoch' + $8 * interval '1 microsecond')
+    AND leased_until <= LEAST(statement_timestamp(), $7) AND leased_until >= $8
 ORDER BY leased_until, id
 LIMIT $6
 FOR UPDATE SKIP LOCKED;

@@ -4,7 +4,7 @@ SELECT id FROM "public"."outbox"
 WHERE "public"."outbox_queue_hash"(topic, subscriber) = "public"."outbox_queue_hash"($1, $2)
     AND (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
     AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL
-    AND available_at <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
+    AND available_at <= LEAST(statement_timestamp(), $7)
 ORDER BY available_at, seq, id
 LIMIT $6;
 
@@ -13,7 +13,7 @@ SELECT id FROM "public"."outbox"
 WHERE "public"."outbox_queue_hash"(topic, subscriber) = "public"."outbox_queue_hash"($1, $2)
     AND (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
     AND unsettled > 0 AND state IN ('pending', 'processing')
-    AND leased_until <= LEAST(statement_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
+    AND leased_until <= LEAST(statement_timestamp(), $7)
 ORDER BY leased_until, id
 LIMIT $6;
 
