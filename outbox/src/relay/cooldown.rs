@@ -12,7 +12,7 @@ const BUSY_MARGIN: Duration = Duration::from_millis(11);
 /// add little to that cost. Publishers also don't need to notify the relay during the wait.
 pub(super) const CLAIM_COOLDOWN: Duration = Duration::from_millis(4);
 
-/// The same for ordered topics, where each round costs about three times as much: a probe of all lanes, and a claim from several.
+/// The same for ordered topics, whose claims cost more: each scans all lanes, and updates the row of every lane that has messages.
 pub(super) const LANE_COOLDOWN: Duration = Duration::from_millis(10);
 
 /// After this many consecutive claims that came with notifications, a task relies on the notifications instead of polling. Under heavy

@@ -45,7 +45,7 @@ impl Holder<'_> {
         let mut lanes = Vec::from_iter(keys.iter().map(|key| key.lane()));
         lanes.sort_unstable();
         lanes.dedup();
-        let Some(room) = self.room_for(topic, &lanes, true) else {
+        let Some(room) = self.room_for(topic, &lanes, Source::Lines) else {
             return Ok(false);
         };
         let places = places(keys, &lanes, &room);

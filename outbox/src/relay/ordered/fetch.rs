@@ -49,6 +49,8 @@ pub(super) enum Source {
     Lanes,
     /// Lanes for which publishers announced rows, or in which an earlier claim left some.
     UnprobedLanes,
+    /// All lanes of a busy topic, without a probe.
+    BusyLanes,
     /// The queues of blocked keys.
     Lines,
 }
@@ -91,17 +93,23 @@ impl Holder<'_> {
             return Ok(Step::Idle(None));
         }
         let mut round = Step::Idle(None);
-        let probes = known.due.is_empty() || known.probed_at.elapsed() >= self.poll;
+        let source = if known.probed_at.elapsed() >= self.poll {
+            Source::Lanes
+        } else if !known.due.is_empty() {
+            Source::UnprobedLanes
+        } else if self.expects_rows(topic) {
+            self.topics[topic].due = Vec::from_iter(0..LANES);
+            Source::BusyLanes
+        } else {
+            Source::Lanes
+        };
+        let probes = source == Source::Lanes;
         if probes {
             round = self.probe(topic).await?;
         }
         if self.topics[topic].is_paused || hand.ending().is_some() {
             return Ok(round);
         }
-        let source = match probes {
-            true => Source::Lanes,
-            false => Source::UnprobedLanes,
-        };
         let lines = hand.due(&self.run.in_flight, Instant::now());
         self.waits |= lines.is_busy;
         if let Some(at) = lines.next {
@@ -151,7 +159,7 @@ impl Holder<'_> {
         let (mut round, mut has_empty_lane, sent) = (Step::Idle(None), false, Instant::now());
         let (mut careful, mut next, mut last) = (Vec::new(), Vec::new(), Vec::new());
         for lanes in due.chunks(at_once) {
-            let Some(room) = self.room_for(topic, lanes, false) else {
+            let Some(room) = self.room_for(topic, lanes, source) else {
                 next.extend(lanes);
                 continue;
             };
@@ -190,6 +198,7 @@ impl Holder<'_> {
         }
         let known = &mut self.topics[topic];
         (known.due, known.is_refused) = ([careful, next, last].concat(), false);
+        known.had_rows = round == Step::Again;
         if !known.due.is_empty() {
             self.cooldown.left_behind();
         }
@@ -210,8 +219,9 @@ impl Holder<'_> {
         &mut self,
         topic: usize,
         lanes: &[usize],
-        of_line: bool,
+        source: Source,
     ) -> Option<Room> {
+        let of_line = source == Source::Lines;
         if self.topics[topic].readers == Readers::Several {
             let limit = self.topics[topic].handed_out;
             return Some(Room {
@@ -225,9 +235,10 @@ impl Holder<'_> {
         let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
         let is_idle = in_flight.is_empty();
-        // Wait for more room rather than send a small claim, because a large claim costs less per row.
-        let is_small =
-            |room: usize, rows: usize| room < rows.min(CLAIM_BATCH) / 2 && !is_idle && !of_line;
+        // Wait for more room rather than send a small claim, because a large claim costs less per row. After a cooldown, the claim is
+        // as large as it is going to be.
+        let may_wait = !is_idle && !of_line && source != Source::BusyLanes;
+        let is_small = |room: usize, rows: usize| room < rows.min(CLAIM_BATCH) / 2 && may_wait;
         let (mut wanted, mut rooms) = (0, Vec::new());
         for number in lanes {
             let (in_hand, done) = hand.of_lane(*number);
@@ -305,7 +316,7 @@ impl Holder<'_> {
             token: Uuid::new_v4(),
             lease: self.run.setup.config.lease,
             cutoff: self.cutoff,
-            is_unprobed: source == Source::UnprobedLanes,
+            is_unprobed: matches!(source, Source::UnprobedLanes | Source::BusyLanes),
         };
         let sent = Instant::now();
         let rows = with_session!(self.connection, "claiming messages", |session| session

@@ -4,7 +4,6 @@
 //! holder's leases have expired, and makes the rows that were left claimed pending again. Whenever the relay cannot be sure of a
 //! topic's state, for example after it lost a lease or a lane, it *restarts* the topic by restoring all of its lanes in the same way.
 
-mod announced;
 mod blocked;
 pub(super) mod deliver;
 mod fan_out;
@@ -14,6 +13,7 @@ pub(super) mod group;
 mod hold;
 mod prefetch;
 mod probe;
+mod unprobed;
 pub(super) mod warnings;
 mod watermark;
 
@@ -87,6 +87,7 @@ pub(in crate::relay) async fn run(
         is_refused: false,
         prefetch: [LanePrefetch::new(Instant::now(), run.setup.store.lanes_at_once()); LANES],
         due: Vec::new(),
+        had_rows: false,
         probed_at: Instant::now(),
         is_paused: false,
         first: match run.setup.one_of_many {
@@ -106,6 +107,7 @@ pub(in crate::relay) async fn run(
         kept_at: Instant::now(),
         cutoff: None,
         cooldown: Cooldown::of(&run.setup, LANE_COOLDOWN),
+        has_cooled_down: false,
         is_notified: false,
         announced: None,
         waits: false,
@@ -137,6 +139,8 @@ struct Holder<'r> {
     /// A drain claims only rows that were due at this time, by the database's clock.
     cutoff: Option<DbTime>,
     cooldown: Cooldown,
+    /// The current step began with a cooldown.
+    has_cooled_down: bool,
     /// A publisher sent a notification before this round.
     is_notified: bool,
     /// The lanes from which the next step claims instead of running a full round, and the time at which a full round is due.
@@ -181,6 +185,8 @@ struct Topic {
     prefetch: [LanePrefetch; LANES],
     /// The lanes in which the last probe found due rows, and which may still have some.
     due: Vec<usize>,
+    /// The lanes returned rows in their last turn.
+    had_rows: bool,
     probed_at: Instant,
     is_paused: bool,
     /// The lane that is claimed from first.
@@ -215,7 +221,9 @@ impl Poller for Holder<'_> {
     const OPERATION: Operation = Operation::ClaimingInOrder;
 
     async fn step(&mut self) -> Result<Step, Error> {
-        if let Some(until) = self.cooldown.take() {
+        let cooldown = self.cooldown.take();
+        self.has_cooled_down = cooldown.is_some();
+        if let Some(until) = cooldown {
             // The lanes have to be renewed in time, however long `max_delay` is.
             let until = until.min(self.kept_at + self.hold / 3);
             let over = tokio::time::sleep_until(until.into());

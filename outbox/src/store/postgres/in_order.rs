@@ -1,4 +1,4 @@
-//! Reads the rows of an ordered topic in order. `sql/in_order.sql` explains the statements.
+//! Reads the rows of an ordered topic in order. `sql/in_order.sql` and `sql/unwritten.sql` explain the statements.
 
 use std::sync::Arc;
 
@@ -6,21 +6,21 @@ use sqlx::Row as _;
 
 use super::{
     super::{
-        Claimed, DbTime, Hand, OrderedClaim, OrderedRow, Prepared, Snapshot, micros,
-        row::Columns as _, sql::block,
+        Claimed, DbTime, OrderedClaim, OrderedRow, Prepared, Snapshot, row::Columns as _,
+        sql::block,
     },
     Query,
     lanes::{of_queue, stored},
     session::Connected,
     signals::{Notifying, Signals},
-    values::column,
+    values::{column, interval},
 };
 use crate::lane::LaneKey;
 
 #[derive(Debug)]
 pub(super) struct Statements {
     pub(super) probe: Arc<str>,
-    read: Arc<str>,
+    unwritten: Arc<str>,
     claim: Arc<str>,
     /// Locks the next rows for a fan-out.
     pub(super) lock: Arc<str>,
@@ -35,28 +35,14 @@ impl Statements {
     pub(super) fn new(render: impl Fn(&str) -> Arc<str>, signals: Signals) -> Self {
         let variants = block!("sql/in_order.sql", variants);
         let places = block!("sql/in_order.sql", places);
-        let unwritten = block!("sql/in_order.sql", unwritten);
         let merged = block!("sql/in_order.sql", merged);
-        let ready = block!("sql/in_order.sql", ready);
         let in_flight = block!("sql/in_order.sql", in_flight);
         let whole = |blocks: &[&str]| render(&format!("{variants}\n{}", blocks.join("\n")));
         Self {
             probe: whole(&[block!("sql/in_order.sql", probe)]),
-            read: whole(&[
-                places,
-                unwritten,
-                ready,
-                in_flight,
-                block!("sql/in_order.sql", read),
-            ]),
-            claim: whole(&[
-                places,
-                merged,
-                ready,
-                in_flight,
-                block!("sql/in_order.sql", claim),
-            ]),
-            lock: whole(&[places, merged, ready, block!("sql/fan_out.sql", next)]),
+            unwritten: whole(&[block!("sql/unwritten.sql", claim)]),
+            claim: whole(&[places, merged, in_flight, block!("sql/in_order.sql", claim)]),
+            lock: whole(&[places, merged, block!("sql/fan_out.sql", next)]),
             unsorted: whole(&[block!("sql/in_order.sql", unsorted)]),
             spread: Notifying::returning_ids(render(block!("sql/lanes.sql", spread)), signals),
             first: whole(&[block!("sql/in_order.sql", first)]),
@@ -64,34 +50,34 @@ impl Statements {
     }
 }
 
-/// Binds the first seventeen parameters of a statement that takes the next rows from lanes.
+/// Binds the first sixteen parameters of a statement that takes the next rows from lanes.
 pub(super) fn next(outbox: &Prepared, sql: &Arc<str>, claim: &OrderedClaim) -> Query {
     let places = &claim.places;
-    let Hand {
-        rows, of_places, ..
-    } = &claim.hand;
-    let number = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
-    of_queue(outbox, sql, claim.queue)
+    let query = of_queue(outbox, sql, claim.queue)
         .bind(column(places, |place| stored(place.number)))
         .bind(column(places, |place| {
             place.blocked_key.map_or(0, LaneKey::column)
         }))
         .bind(column(places, |place| i64::from(place.limit)))
-        .bind(column(places, |place| {
-            place.watermark.unwrap_or_default().micros()
-        }))
+        .bind(claim.is_unprobed)
         .bind(claim.relay)
         .bind(claim.held_by)
-        .bind(claim.cutoff.map(DbTime::micros))
+        .bind(claim.cutoff)
         .bind(*claim.versions.start())
         .bind(*claim.versions.end())
-        .bind(i64::from(claim.limit))
-        .bind(rows)
+        .bind(i64::from(claim.limit));
+    in_flight(query, claim)
+}
+
+/// Binds four parameters: the in-flight rows, the bounds of each place's slice of them, and their lease.
+fn in_flight(query: Query, claim: &OrderedClaim) -> Query {
+    let number = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+    query
+        .bind(&claim.hand.rows)
         // Postgres arrays start at 1, and a slice includes its upper bound.
-        .bind(column(of_places, |rows| number(rows.start + 1)))
-        .bind(column(of_places, |rows| number(rows.end)))
-        .bind(micros(claim.lease))
-        .bind(claim.is_unprobed)
+        .bind(column(&claim.hand.of_places, |rows| number(rows.start + 1)))
+        .bind(column(&claim.hand.of_places, |rows| number(rows.end)))
+        .bind(interval(claim.lease))
 }
 
 /// The index of the column with a claimed row's fencing token.
@@ -108,22 +94,37 @@ impl Connected {
         OrderedRow::read(&found, |row| found[row].id(TOKEN))
     }
 
-    /// Claims rows without updating them. Only the lanes' rows in `outbox_lanes` record the claim. The columns are those of
-    /// `claim_merged`, with the row's address in place of the current time.
+    /// Claims rows without updating them. Only the lanes' rows in `outbox_lanes` record the claim. Returns `None` if there are rows
+    /// that only `claim_merged` can decide about.
+    ///
+    /// The columns are those of `claim_merged`, with the row's address in place of the current time, and then the lane.
     pub(super) async fn claim_unwritten(
         &mut self,
         claim: &OrderedClaim,
-    ) -> Result<Vec<OrderedRow>, sqlx::Error> {
-        let query = next(&self.outbox, &self.outbox.postgres().in_order.read, claim)
-            .bind(&claim.hand.from_watermarks);
-        let (mut rows, mut snapshot) = (Vec::with_capacity(claim.limit as usize), None);
+    ) -> Result<Option<Vec<OrderedRow>>, sqlx::Error> {
+        let (sql, places) = (&self.outbox.postgres().in_order.unwritten, &claim.places);
+        let query = of_queue(&self.outbox, sql, claim.queue)
+            .bind(column(places, |place| stored(place.number)))
+            .bind(column(places, |place| i64::from(place.limit)))
+            .bind(column(places, |place| place.watermark.unwrap_or_default()))
+            .bind(claim.cutoff)
+            .bind(&claim.hand.from_watermarks)
+            .bind(claim.relay)
+            .bind(claim.held_by)
+            .bind(*claim.versions.start())
+            .bind(*claim.versions.end());
+        let query = in_flight(query, claim).bind(claim.is_unprobed);
+        let mut found = Vec::with_capacity(claim.limit as usize);
+        let (mut recorded, mut snapshot) = (Vec::new(), None);
         self.run_for_each(query, |row| {
+            let lane = row.small(TOKEN + 1)?;
             if row.maybe_id(0)?.is_none() {
                 let (at, oldest, own) = (row.time(6)?, row.try_get(9)?, row.try_get(16)?);
                 snapshot = Some(Snapshot { at, oldest, own });
+                recorded.push(lane);
                 return Ok(());
             }
-            rows.push(OrderedRow {
+            let row = OrderedRow {
                 version: row.count(Claimed::NOW + 1)?,
                 failed: row.count(Claimed::NOW + 2)?,
                 sealed: row.flag(Claimed::NOW + 3)?,
@@ -134,15 +135,22 @@ impl Connected {
                     address: Some(row.try_get_unchecked(Claimed::NOW)?),
                     ..Claimed::of(row, DbTime::default())?
                 },
-            });
+            };
+            found.push((lane, row));
             Ok(())
         })
         .await?;
+        let Some(snapshot) = snapshot else {
+            return Ok(found.is_empty().then(Vec::new));
+        };
+        let claimed = found
+            .into_iter()
+            .filter(|(lane, _)| recorded.contains(lane));
+        let mut rows: Vec<_> = claimed.map(|(_, row)| row).collect();
         for row in &mut rows {
-            row.row.claimed_at = snapshot.ok_or(sqlx::Error::RowNotFound)?.at;
-            row.snapshot = snapshot;
+            (row.row.claimed_at, row.snapshot) = (snapshot.at, Some(snapshot));
         }
         rows.sort_by_cached_key(OrderedRow::position);
-        Ok(rows)
+        Ok(Some(rows))
     }
 }

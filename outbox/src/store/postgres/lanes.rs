@@ -133,9 +133,9 @@ impl Lanes for Connected {
         let query = of_queue(&self.outbox, &self.outbox.postgres().in_order.probe, queue)
             .bind(column(lanes, |(lane, _)| stored(*lane)))
             .bind(column(lanes, |(_, watermark)| {
-                watermark.unwrap_or_default().micros()
+                watermark.unwrap_or_default()
             }))
-            .bind(cutoff.map(DbTime::micros));
+            .bind(cutoff);
         let rows = self.run(query).await?;
         let (header, of_lanes) = rows.split_first().ok_or(sqlx::Error::RowNotFound)?;
         let lanes = of_lanes.iter().map(|row| {
@@ -159,10 +159,12 @@ impl Lanes for Connected {
         &mut self,
         claim: &OrderedClaim,
     ) -> Result<Vec<OrderedRow>, sqlx::Error> {
-        match claim.is_simple() {
-            true => self.claim_unwritten(claim).await,
-            false => self.claim_merged(claim).await,
+        if claim.is_simple()
+            && let Some(rows) = self.claim_unwritten(claim).await?
+        {
+            return Ok(rows);
         }
+        self.claim_merged(claim).await
     }
 
     async fn spread(&mut self, queue: Queue<&str>, limit: u32) -> Result<u64, sqlx::Error> {

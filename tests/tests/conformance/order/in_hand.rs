@@ -20,6 +20,8 @@ on_every_database! {
     servers: [a_row_that_a_frozen_handler_has_locked_stops_only_its_lane],
     postgres: [
         a_claim_does_not_return_messages_erased_concurrently,
+        a_claim_from_two_lanes_leaves_out_the_one_that_was_erased_from,
+        a_claim_with_a_released_row_leaves_out_the_lane_that_was_erased_from,
         a_late_commit_does_not_wait_for_other_keys_in_flight,
         the_table_can_be_rewritten_while_messages_are_in_flight,
         a_settle_does_not_delete_another_row_at_the_same_address,
@@ -163,6 +165,51 @@ async fn a_claim_does_not_return_messages_erased_concurrently(db: Db) {
     eventually(LONG, async || judge.count(), |count| *count == 2).await;
     relay.shutdown().await.expect("stops");
     assert_eq!(judge.done()["a"], [1, 3]);
+}
+
+async fn a_claim_from_two_lanes_leaves_out_the_one_that_was_erased_from(db: Db) {
+    erase_from_one_of_two_lanes(db, "false").await;
+}
+
+async fn a_claim_with_a_released_row_leaves_out_the_lane_that_was_erased_from(db: Db) {
+    erase_from_one_of_two_lanes(db, "key = '42'").await;
+}
+
+/// The keys `a` and `42` are in different lanes. The rows that match `released` are published as if a relay had released them.
+async fn erase_from_one_of_two_lanes(db: Db, released: &str) {
+    change(&db, &["a"], 1..=1).await;
+    let lane = db.scalar("SELECT lane::bigint FROM outbox").await;
+    let judge = Judge::content();
+    let relay = relay!(db, ACCOUNTS, judge).spawn();
+    eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
+    let restored = "SELECT count(fencing_token) FROM outbox_lanes";
+    eventually(LONG, || db.scalar(restored), |lanes| *lanes == 2 * 16).await;
+    let mut erases = db.begin().await;
+    erases
+        .execute(&format!(
+            "UPDATE outbox_lanes SET held_until = held_until + interval '1 microsecond' WHERE lane = {lane}"
+        ))
+        .await;
+    let mut tx = db.begin().await;
+    for account in ["a", "42"].map(str::to_owned) {
+        let message = AccountChanged { account, number: 2 };
+        let published = db.outbox().publish(&message, &mut tx).await;
+        published.expect("publishes");
+    }
+    tx.execute(&format!(
+        "UPDATE outbox SET fencing_token = NULL WHERE {released}"
+    ))
+    .await;
+    tx.commit().await;
+    let erased = erases.execute("DELETE FROM outbox WHERE key = 'a'").await;
+    assert_eq!(erased, 1);
+    eventually(LONG, || db.scalar(db.lock_waits()), |waits| *waits > 0).await;
+    erases.commit().await;
+    change(&db, &["a"], 3..=3).await;
+    eventually(LONG, || db.count("1 = 1"), |left| *left == 0).await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(judge.done()["a"], [1, 3]);
+    assert_eq!(judge.done()["42"], [2]);
 }
 
 /// A fingerprint of the rows' positions within their pages.

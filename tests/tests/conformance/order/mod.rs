@@ -1,6 +1,7 @@
 //! Ordered topics.
 
 mod amendments;
+mod busy_lanes;
 mod groups;
 mod in_hand;
 mod lanes;

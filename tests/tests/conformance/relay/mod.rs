@@ -22,5 +22,5 @@ mod settings;
 mod shutdown;
 mod stops;
 mod tenants;
-mod trickles;
+pub(crate) mod trickles;
 mod wakes;

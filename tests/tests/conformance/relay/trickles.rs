@@ -40,11 +40,11 @@ on_every_database! {
 const MESSAGES: u32 = 20;
 
 const PROBE: &str = "WITH clock%";
-const LANE_PROBE: &str = "%AS asked (lane, watermark, n)%";
+pub(crate) const LANE_PROBE: &str = "%AS asked (lane, watermark, n)%";
 const SETTLE: &str = "WITH there AS%";
 
 /// Counts the executions of the statements that match this pattern.
-async fn calls(db: &Db, pattern: &str) -> i64 {
+pub(crate) async fn calls(db: &Db, pattern: &str) -> i64 {
     db.execute("CREATE EXTENSION IF NOT EXISTS pg_stat_statements")
         .await;
     db.scalar(&format!(
@@ -137,7 +137,7 @@ async fn announcements_of_other_topics_cost_no_statement(db: Db) {
 }
 
 /// Statements that withhold a topic without notifying any relay, each with its table.
-fn withholding(topic: &str) -> [(&'static str, String); 3] {
+pub(crate) fn withholding(topic: &str) -> [(&'static str, String); 3] {
     let later = "now() + interval '1 hour'";
     [
         ("outbox_pauses", format!("(topic) VALUES ('{topic}')")),

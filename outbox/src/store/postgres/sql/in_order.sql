@@ -3,6 +3,7 @@
 --
 -- A lane has two kinds of pending rows. An *unwritten* row has not been updated since its publish, which gave it a fencing token. It
 -- is in the index `outbox_in_lanes`, and a claim only reads it. A *written* row has no token, and is in the index `outbox_waiting`.
+-- Most claims find only unwritten rows, and use the shorter statement in `unwritten.sql`.
 
 -- name: variants
 -- Finds the first written row of each variant, with one index descent each, in the lanes and keys' queues that a later block lists
@@ -29,7 +30,7 @@ WITH RECURSIVE walk AS (
 -- lane. The unnamed handler reports its outages under the plain topic.
 , scanned AS MATERIALIZED (
     SELECT lane, 0::bigint AS blocked_key, watermark, n
-    FROM unnest(0::smallint || $3::smallint[], 0::bigint || $4::bigint[]) WITH ORDINALITY AS asked (lane, watermark, n)
+    FROM unnest(0::smallint || $3::smallint[], timestamptz 'epoch' || $4::timestamptz[]) WITH ORDINALITY AS asked (lane, watermark, n)
     ORDER BY n
 )
 SELECT (SELECT min(available_at) FROM variants WHERE variants.lane = scanned.lane),
@@ -41,10 +42,10 @@ SELECT (SELECT min(available_at) FROM variants WHERE variants.lane = scanned.lan
         SELECT o.available_at FROM "public"."outbox" AS o
         WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, scanned.lane)
             AND o.state = 'pending' AND o.fencing_token IS NOT NULL
-            AND o.available_at >= timestamptz 'epoch' + scanned.watermark * interval '1 microsecond'
+            AND o.available_at >= scanned.watermark
         ORDER BY o.available_at LIMIT 1
     ) END,
-    LEAST(statement_timestamp(), timestamptz 'epoch' + $5 * interval '1 microsecond'),
+    LEAST(statement_timestamp(), $5),
     EXISTS (SELECT FROM "public"."outbox_pauses" WHERE topic IN ($1, '*') AND subscriber IN ('', $2)),
     $2 = '' AND EXISTS (SELECT FROM "public"."outbox_subscribers" WHERE topic = $1),
     (SELECT until FROM "public"."outbox_outages" WHERE topic = $1 AND subscriber = CASE $2 WHEN '(unnamed)' THEN '' ELSE $2 END)
@@ -52,14 +53,14 @@ FROM scanned
 ORDER BY scanned.n;
 
 -- name: places
--- The common start of the statements that take the next rows. $3 to $6 list the places to read, each a lane or a key's queue: the
--- lane, the blocked key, the limit and the watermark. $7 is the relay, and $8 the token with which it restored the lanes. The
--- lanes are locked in order, so that two statements cannot deadlock.
+-- The common start of the statements that take the next rows. $3 to $5 list the places to read, each a lane or a key's queue: the
+-- lane, the blocked key and the limit. $7 is the relay, and $8 the token with which it restored the lanes. The lanes are locked in
+-- order, so that two statements cannot deadlock.
 --
 -- A transaction that changes a lane's rows without holding the lane also changes `held_until`. These statements may still see the
 -- old rows in their snapshot. In that case `seen` and the locked row differ, and they return nothing.
 --
--- $17 is true if no probe came before the statement. It then makes the probe's checks itself.
+-- $6 is true if no probe came before the statement. It then makes the probe's checks itself.
 --
 -- `bound` is the position before which rows may be taken. It is the current time, or the position of the earliest row that is in no
 -- lane yet, because that row may have the same key as any later row.
@@ -71,14 +72,13 @@ ORDER BY scanned.n;
             AND l.held_until = (SELECT seen.held_until FROM "public"."outbox_lanes" AS seen
                 WHERE (seen.topic, seen.subscriber, seen.lane) = ($1, $2, l.lane))
         FOR NO KEY UPDATE) AS locked
-    WHERE NOT $17 OR NOT (
+    WHERE NOT $6 OR NOT (
         EXISTS (SELECT FROM "public"."outbox_pauses" WHERE topic IN ($1, '*') AND subscriber IN ('', $2))
         OR EXISTS (SELECT FROM "public"."outbox_outages" WHERE until > statement_timestamp()
             AND topic = $1 AND subscriber = CASE $2 WHEN '(unnamed)' THEN '' ELSE $2 END)
         OR $2 = '' AND EXISTS (SELECT FROM "public"."outbox_subscribers" WHERE topic = $1))
 ), places AS MATERIALIZED (
-    SELECT lane, blocked_key, most, timestamptz 'epoch' + watermark * interval '1 microsecond' AS watermark
-    FROM unnest($3::smallint[], $4::bigint[], $5::bigint[], $6::bigint[]) AS asked (lane, blocked_key, most, watermark)
+    SELECT * FROM unnest($3::smallint[], $4::bigint[], $5::bigint[]) AS asked (lane, blocked_key, most)
     WHERE lane = ANY(ARRAY(SELECT lane FROM held))
 ), scanned AS (
     SELECT lane, blocked_key FROM places
@@ -91,38 +91,17 @@ ORDER BY scanned.n;
     WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"($1, $2)
         AND (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, 0) AND o.unsettled > 0 AND o.state IN ('pending', 'processing')
     UNION ALL
-    SELECT LEAST(statement_timestamp(), timestamptz 'epoch' + $9 * interval '1 microsecond'), 9223372036854775807,
-        uuid 'ffffffff-ffff-ffff-ffff-ffffffffffff'
+    SELECT LEAST(statement_timestamp(), $9), 9223372036854775807, uuid 'ffffffff-ffff-ffff-ffff-ffffffffffff'
     ORDER BY available_at, seq, id
     LIMIT 1
 );
 
--- name: unwritten
--- The fast path, which is enough for most claims: selects unwritten rows, from lanes only. A lane that has written rows to claim is
--- left to `merged`. $10 and $11 are the versions that the relay reads, and $18 lists the in-flight rows at or after the watermarks.
-, found AS MATERIALIZED (
-    SELECT places.lane, places.blocked_key, row.*
-    FROM places, bound, LATERAL (
-        SELECT o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
-            o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.ctid AS row, o.version, o.sealed, o.seq, o.fencing_token,
-            CASE WHEN o.attempts > 0 THEN coalesce((o.errors->-1->'attempt')::int, 0) ELSE 0 END AS failed,
-            o.version NOT BETWEEN $10 AND $11 AS stops
-        FROM "public"."outbox" AS o
-        WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, places.lane)
-            AND o.state = 'pending' AND o.fencing_token IS NOT NULL
-            AND o.available_at >= places.watermark AND (o.available_at, o.seq, o.id) < (bound.available_at, bound.seq, bound.id)
-            AND o.id NOT IN (SELECT unnest($18::uuid[]))
-        ORDER BY o.available_at, o.seq, o.id
-        LIMIT places.most) AS row
-    WHERE places.lane <> ALL(ARRAY(
-        SELECT v.lane FROM variants AS v, bound WHERE (v.available_at, v.seq, v.id) < (bound.available_at, bound.seq, bound.id)))
-), taken AS NOT MATERIALIZED (
-    SELECT * FROM ready
-);
-
 -- name: merged
--- The general path: merges the written rows of all variants with the unwritten rows that are not in flight ($13). Takes the earliest
--- published rows across all places, because those rows share table pages. A dead letter blocks its key's queue.
+-- Merges the written rows of all variants with the unwritten rows that are not in flight ($13). A dead letter blocks its key's queue.
+-- $10 and $11 are the versions that the relay reads.
+--
+-- `ready` cuts each place at the first row that cannot be claimed. There is rarely such a row, which its first condition checks only
+-- once. `taken` has the earliest published rows across all places, because those rows share table pages.
 , found AS MATERIALIZED (
     SELECT places.lane, places.blocked_key, row.*
     FROM places, bound, LATERAL (
@@ -155,15 +134,7 @@ ORDER BY scanned.n;
         WHERE (dead.topic COLLATE "C", dead.subscriber, dead.lane, dead.blocked_key) = ($1, $2, places.lane, places.blocked_key)
             AND dead.state = 'dead'
         ORDER BY dead.version, dead.sealed, dead.share LIMIT 1) IS NULL
-), taken AS MATERIALIZED (
-    SELECT id, lane, row, is_written FROM ready
-    ORDER BY available_at, seq, id
-    LIMIT $12
-);
-
--- name: ready
--- Cuts each place at the first row that cannot be claimed. There is rarely such a row, which the first condition checks only once.
-, stop AS MATERIALIZED (
+), stop AS MATERIALIZED (
     SELECT DISTINCT ON (lane, blocked_key) lane, blocked_key, available_at, seq, id FROM found
     WHERE stops
     ORDER BY lane, blocked_key, available_at, seq, id
@@ -172,6 +143,10 @@ ORDER BY scanned.n;
     WHERE NOT EXISTS (SELECT FROM stop) OR NOT EXISTS (SELECT FROM stop
         WHERE (stop.lane, stop.blocked_key) = (found.lane, found.blocked_key)
             AND (stop.available_at, stop.seq, stop.id) <= (found.available_at, found.seq, found.id))
+), taken AS MATERIALIZED (
+    SELECT id, lane, row, is_written FROM ready
+    ORDER BY available_at, seq, id
+    LIMIT $12
 );
 
 -- name: in_flight
@@ -183,28 +158,18 @@ ORDER BY scanned.n;
             SELECT ($13::uuid[])[min(place.first):max(place.last)]
             FROM unnest($3::smallint[], $14::int[], $15::int[]) AS place (lane, first, last)
             WHERE place.lane = claimed.lane AND place.first <= place.last),
-        leased_until = statement_timestamp() + $16 * interval '1 microsecond'
+        leased_until = statement_timestamp() + $16
     FROM (SELECT $1 AS topic, $2 AS subscriber, lane, array_agg(id) AS ids FROM taken GROUP BY lane) AS claimed
     WHERE l.topic = ANY(ARRAY[claimed.topic]) AND (l.subscriber, l.lane) = (claimed.subscriber, claimed.lane)
 );
 
--- name: read
--- The snapshot is returned once, in an extra row with a NULL id.
-SELECT id, key, payload, headers, LEAST(attempts + 1, 2000000000), created_at, available_at, message_id, expires_from,
-    expires_after_ms, on_expiry, dedup_window_ms, row, version, failed, sealed, seq, fencing_token
-FROM taken
-UNION ALL
-SELECT NULL, NULL, NULL, NULL, NULL, NULL, statement_timestamp(), NULL, NULL,
-    pg_snapshot_xmin(pg_current_snapshot())::text::bigint, NULL, NULL, NULL, NULL, NULL, NULL, pg_current_xact_id()::text::bigint, NULL
-WHERE EXISTS (SELECT FROM taken);
-
 -- name: claim
--- Written rows are claimed with an UPDATE, which gives them the token $18. It waits for a locked row, because skipping the row would
+-- Written rows are claimed with an UPDATE, which gives them the token $17. It waits for a locked row, because skipping the row would
 -- let the next message of its key overtake it.
 , written AS (
     UPDATE "public"."outbox" AS o
-    SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $18, claimed_by = $7,
-        leased_until = statement_timestamp() + $16 * interval '1 microsecond', retry_at = NULL
+    SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $17, claimed_by = $7,
+        leased_until = statement_timestamp() + $16, retry_at = NULL
     WHERE o.id = ANY(ARRAY(SELECT id FROM taken WHERE is_written))
         AND o.state || '' = 'pending' AND o.unsettled + 0 = 0
     RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,

@@ -1,4 +1,4 @@
-//! Claims from the lanes for which publishers have announced rows, without a probe.
+//! Claims without a probe: from the lanes for which publishers have announced rows, and from all lanes of a busy topic.
 //!
 //! Such a claim checks pauses, outages and subscribers itself. Anything unusual, including an empty claim, is left to a full round.
 
@@ -43,6 +43,17 @@ impl Holder<'_> {
             true => Step::Again,
             false => Step::until(full_round_at),
         })
+    }
+
+    /// Whether the topic's lanes have probably received rows during the cooldown. A claim from all of them then costs less than a probe
+    /// and a claim from some.
+    pub(super) fn expects_rows(&self, topic: usize) -> bool {
+        let known = &self.topics[topic];
+        self.has_cooled_down
+            && known.had_rows
+            && !known.written.contains(&true)
+            && self.run.setup.store.has_unprobed_claims()
+            && self.is_plain(topic)
     }
 
     /// Whether the last probe found nothing that needs another one before the topic's next claim.
