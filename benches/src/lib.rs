@@ -1,6 +1,7 @@
 //! What the benchmarks share: rounds, medians and spreads.
 
 pub mod contest;
+pub mod load;
 pub mod paced;
 pub mod processors;
 pub mod table;

@@ -3,6 +3,7 @@
 use std::{error::Error, time::Duration};
 
 use outbox_benches::{
+    load::{Arrivals, Load},
     paced::PUBLISHERS,
     processors::{precise_cpu_time, precise_cpu_time_of_all},
 };
@@ -14,10 +15,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::{
-    Candidate,
-    load::{Arrivals, Load},
-};
+use super::Candidate;
 use crate::{benchmarks::Play, stage::Scene};
 
 /// The publishers have a role of their own, which tells their statements from the relay's.

@@ -1,15 +1,13 @@
 //! The whole cost of a message at a steady rate, from publish to VACUUM.
 
-mod load;
 mod meter;
 mod report;
 
 use std::{collections::BTreeMap, env, error::Error, time::Duration};
 
-use self::{
-    load::{Arrivals, Load},
-    meter::{Cost, Meter},
-};
+use outbox_benches::load::{self, Arrivals, Load};
+
+use self::meter::{Cost, Meter};
 use crate::{benchmarks::Play, stage::Scene};
 
 /// One row of each table.

@@ -1,8 +1,11 @@
 //! One table for each load.
 
-use outbox_benches::table::{self, Figures, number};
+use outbox_benches::{
+    load::Load,
+    table::{self, Figures, number},
+};
 
-use super::{BUSINESS, Candidate, Costs, NOTIFYING, load::Load, meter::Cost};
+use super::{BUSINESS, Candidate, Costs, NOTIFYING, meter::Cost};
 
 const COLUMNS: [&str; 10] = [
     "",

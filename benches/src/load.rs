@@ -1,32 +1,42 @@
-//! When the messages arrive.
+//! When the messages arrive, in the benchmarks of steady rates.
 
 use std::{env, error::Error, fmt, time::Duration};
 
-use outbox_benches::mix;
+use crate::mix;
 
 const RATES: [u32; 4] = [10, 100, 1_000, 3_000];
 
+/// A steady stream of messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Load {
-    pub(super) arrivals: Arrivals,
+pub struct Load {
+    /// How the messages are spaced.
+    pub arrivals: Arrivals,
     /// Messages a second.
-    pub(super) rate: u32,
+    pub rate: u32,
 }
 
+/// How messages are spaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Arrivals {
+pub enum Arrivals {
+    /// At equal intervals.
     Even,
+    /// As a Poisson process.
     Random,
 }
 
 impl Load {
-    pub(super) const HIGHEST: Self = Self {
+    /// The heaviest load that is measured.
+    pub const HIGHEST: Self = Self {
         arrivals: Arrivals::Random,
         rate: RATES[RATES.len() - 1],
     };
 
     /// The loads that `SPEED_LOADS` names, such as `100,1000-random`. A rate alone selects both kinds of arrivals.
-    pub(super) fn selected() -> Result<Vec<Self>, Box<dyn Error>> {
+    ///
+    /// # Errors
+    ///
+    /// If it names an unknown load.
+    pub fn selected() -> Result<Vec<Self>, Box<dyn Error>> {
         let all = [Arrivals::Even, Arrivals::Random]
             .map(|arrivals| RATES.map(|rate| Self { arrivals, rate }));
         let mut loads = all.concat();
@@ -51,7 +61,8 @@ impl Load {
     }
 
     /// The time of each arrival in microseconds. All candidates of a round get the same schedule.
-    pub(super) fn schedule(self, window: Duration, round: usize) -> Vec<u64> {
+    #[must_use]
+    pub fn schedule(self, window: Duration, round: usize) -> Vec<u64> {
         let micros = window.as_micros() as u64;
         let messages = micros * u64::from(self.rate) / 1_000_000;
         let seed = mix(round as u64) ^ (u64::from(self.rate) << 32);
@@ -76,7 +87,11 @@ impl fmt::Display for Arrivals {
 }
 
 /// The length of one measurement, from `SPEED_SECONDS`.
-pub(super) fn window() -> Result<Duration, Box<dyn Error>> {
+///
+/// # Errors
+///
+/// If that is not a number from 0.1 to 600.
+pub fn window() -> Result<Duration, Box<dyn Error>> {
     let seconds = env::var("SPEED_SECONDS").map_or(Ok(2.0), |seconds| seconds.parse());
     match seconds {
         Ok(seconds @ 0.1..=600.0) => Ok(Duration::from_secs_f64(seconds)),
