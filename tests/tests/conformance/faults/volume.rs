@@ -165,7 +165,14 @@ async fn deleted_rows_kept_by_an_old_snapshot_are_scanned_only_once(db: Db) {
         "{due_alone} blocks for what was due, {one_look} for a look, which asks for leases, too"
     );
     // The claim that follows a claim of a full prefetch finds nothing.
+    let checks = blocks_of("query LIKE 'WITH RECURSIVE waiting%' OR query LIKE '%AS queue%'");
+    let checked_before = db.scalar(&checks).await;
     let two_looks = drain(256, secs(600)).await;
+    let checked = db.scalar(&checks).await - checked_before;
+    assert!(
+        (1..due_alone / 2).contains(&checked),
+        "{due_alone} blocks for what was due, {checked} for the drain's checks for undeliverable messages"
+    );
     assert!(
         two_looks < one_look * 5 / 4,
         "{one_look} blocks for one look, {two_looks} for one before 256 messages and one after"

@@ -136,17 +136,18 @@ ORDER BY o.discarded_at DESC, o.id DESC
 LIMIT $6;
 
 -- name: undeliverable
--- Finds each queue that has waiting rows with one index descent, and returns rows of the topics that are not valid.
+-- Finds each queue that has waiting rows with one index descent, and returns rows of the topics that are not valid. The walk goes
+-- backwards, because the dead index entries of delivered rows sort before a queue's waiting rows.
 WITH RECURSIVE waiting AS (
     (SELECT "public"."outbox_queue_hash"(o.topic, o.subscriber) AS hash, o.topic COLLATE "C" AS topic FROM "public"."outbox" AS o
         WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
-        ORDER BY hash, o.lane LIMIT 1)
+        ORDER BY hash DESC, o.lane DESC LIMIT 1)
     UNION ALL
     SELECT later.* FROM waiting, LATERAL (
         SELECT "public"."outbox_queue_hash"(o.topic, o.subscriber) AS hash, o.topic COLLATE "C" FROM "public"."outbox" AS o
         WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
-            AND "public"."outbox_queue_hash"(o.topic, o.subscriber) > waiting.hash
-        ORDER BY hash, o.lane LIMIT 1) AS later
+            AND "public"."outbox_queue_hash"(o.topic, o.subscriber) < waiting.hash
+        ORDER BY hash DESC, o.lane DESC LIMIT 1) AS later
 )
 SELECT found.id FROM waiting, LATERAL (
     SELECT o.id FROM "public"."outbox" AS o

@@ -6,15 +6,16 @@ WHERE c.relname = $1::text::name AND c.relkind IN ('r', 'p');
 -- name: has_work
 -- Binds `[[topic, subscriber, version, sealed, share], ...]` and the ordered queues as `[[topic, subscriber], ...]`. This is one
 -- branch of a UNION. It returns the branch's number if a row of these routes is due or has an expired lease, or if a row of these
--- queues waits in a lane or a key's queue. An outbox with nothing waiting costs three index descents.
+-- queues waits in a lane or a key's queue. An outbox with nothing waiting costs three index descents. Two of them go backwards, because
+-- the dead index entries of delivered rows sort before the live ones.
 SELECT 'number'::text
 WHERE CASE WHEN coalesce(
     (SELECT 1 FROM "public"."outbox" AS o WHERE o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL
-        ORDER BY "public"."outbox_queue_hash"(o.topic, o.subscriber) LIMIT 1),
+        ORDER BY "public"."outbox_queue_hash"(o.topic, o.subscriber) DESC LIMIT 1),
     (SELECT 1 FROM "public"."outbox" AS o WHERE o.state = 'pending'
         AND o.fencing_token IS NOT NULL ORDER BY o.topic COLLATE "C" LIMIT 1),
     (SELECT 1 FROM "public"."outbox" AS o WHERE o.unsettled > 0
-        ORDER BY "public"."outbox_queue_hash"(o.topic, o.subscriber) LIMIT 1)) IS NOT NULL
+        ORDER BY "public"."outbox_queue_hash"(o.topic, o.subscriber) DESC LIMIT 1)) IS NOT NULL
 THEN EXISTS (SELECT FROM jsonb_array_elements($1::text::jsonb) AS route WHERE statement_timestamp() >= LEAST(
         (SELECT o.available_at FROM "public"."outbox" AS o
             WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = "public"."outbox_queue_hash"(route->>0, route->>1)
