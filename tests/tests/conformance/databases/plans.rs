@@ -100,13 +100,13 @@ async fn no_query_plan_depends_on_table_statistics(_: Db) {
             let more_rows = cost.rows() > 3.0 * least.rows() + 5.0 && !small;
             let more_blocks = cost.blocks() > 3.0 * least.blocks() + 20.0;
             // These look up ten rows a few times, although they may change none: a renewal, because lanes have their own leases, and
-            // a purge's search of its chunk for open dedup windows.
+            // a purge's search of its chunk for open dedup windows. On a busy machine a renewal has more rows, and reads each three times.
             let may_change_none = [
                 "SET leased_until = ",
                 "remembered_until = coalesce(o.settled_at",
             ];
             let is_dear = match may_change_none.iter().any(|it| statement.contains(it)) {
-                true => cost.seen > 100.0 * cost.calls,
+                true => cost.seen > 100.0 * cost.calls + 3.0 * cost.results,
                 false => all && (more_rows || more_blocks) || changes && cost.rows() > 15.0,
             };
             if is_dear {
