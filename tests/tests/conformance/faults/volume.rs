@@ -164,9 +164,10 @@ async fn deleted_rows_kept_by_an_old_snapshot_are_scanned_only_once(db: Db) {
         one_look < due_alone * 5 / 4 + 20,
         "{due_alone} blocks for what was due, {one_look} for a look, which asks for leases, too"
     );
-    // The claim that follows a claim of a full prefetch finds nothing.
+    // A drain begins with two checks for undeliverable messages. With a backlog, they must not scan the deleted rows.
     let checks = blocks_of("query LIKE 'WITH RECURSIVE waiting%' OR query LIKE '%AS queue%'");
     let checked_before = db.scalar(&checks).await;
+    // The claim that follows a claim of a full prefetch finds nothing.
     let two_looks = drain(256, secs(600)).await;
     let checked = db.scalar(&checks).await - checked_before;
     assert!(
