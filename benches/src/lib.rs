@@ -6,7 +6,7 @@ pub mod paced;
 pub mod processors;
 pub mod table;
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 /// A number that looks random and depends only on `n`: the output function of SplitMix64.
 #[must_use]
@@ -49,7 +49,6 @@ impl Timings {
 #[derive(Debug, Default)]
 pub struct Latencies {
     sorted: Vec<Duration>,
-    elapsed: Duration,
 }
 
 impl Latencies {
@@ -58,11 +57,10 @@ impl Latencies {
         self.sorted.push(latency);
     }
 
-    /// All there are, of so long a time.
+    /// Sorts the latencies, which `percentile` requires.
     #[must_use]
-    pub fn over(mut self, elapsed: Duration) -> Self {
+    pub fn finish(mut self) -> Self {
         self.sorted.sort();
-        self.elapsed = elapsed;
         self
     }
 
@@ -78,20 +76,5 @@ impl Latencies {
         let at = (self.sorted.len() as f64 * percent / 100.0) as usize;
         let last = self.sorted.len().saturating_sub(1);
         self.sorted.get(at.min(last)).copied().unwrap_or_default()
-    }
-}
-
-impl fmt::Display for Latencies {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
-        let rate = self.sorted.len() as f64 / self.elapsed.as_secs_f64();
-        write!(
-            f,
-            "{:6.1} s, {rate:5.0}/s, p50 {:8.2?}, p99 {:8.2?}, longest {:8.2?}",
-            self.elapsed.as_secs_f64(),
-            self.percentile(50.0),
-            self.percentile(99.0),
-            self.percentile(100.0)
-        )
     }
 }

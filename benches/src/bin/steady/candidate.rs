@@ -176,7 +176,7 @@ impl Running {
             }
         };
         timeout(PATIENCE, settled).await?;
-        Ok(delays.over(began.elapsed()))
+        Ok(delays.finish())
     }
 
     async fn publish(&self, order: u32) -> Result<(), Failure> {
