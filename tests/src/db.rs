@@ -15,7 +15,12 @@ use sqlx::{
 use uuid::Uuid;
 
 use self::postgres::with_name;
-pub use self::{mysql::MysqlDb, postgres::PostgresDb, row::Row, sqlite::SqliteDb};
+pub use self::{
+    mysql::{BEFORE_MYSQL_SCRIPTS, MysqlDb},
+    postgres::PostgresDb,
+    row::Row,
+    sqlite::SqliteDb,
+};
 use crate::{Proxy, Server, Tx, each};
 
 /// A database with the outbox's tables and nothing else. Cheap to clone.
@@ -180,11 +185,10 @@ impl Db {
                 })
             }
             Self::Mysql(db) => {
-                let pool =
-                    |pool: &MySqlPool| MysqlDb::pool((*pool.connect_options()).clone(), POOL);
+                let options = |pool: &MySqlPool| (*pool.connect_options()).clone();
                 Self::Mysql(MysqlDb {
-                    pool: pool(&db.pool),
-                    direct: pool(&db.direct),
+                    pool: MysqlDb::pool(options(&db.pool), POOL),
+                    direct: MysqlDb::direct_pool(options(&db.direct)),
                     ..db.clone()
                 })
             }

@@ -15,6 +15,10 @@ use super::POOL;
 const SESSION: &str = "SET SESSION sql_mode = CONCAT(@@sql_mode, ',ANSI_QUOTES,NO_BACKSLASH_ESCAPES') \
     /*M!, max_recursive_iterations = 10000000 */ /*!80017 , cte_max_recursion_depth = 10000000 */";
 
+/// The setting that the manual requires before printed migration scripts, on the versions of MySQL that need it.
+pub const BEFORE_MYSQL_SCRIPTS: &str = "SET SESSION sql_mode = \
+    IF(VERSION() >= '8.0' AND VERSION() < '8.0.28', REPLACE(@@sql_mode, 'NO_ZERO_DATE', ''), @@sql_mode)";
+
 /// See [`Db::Mysql`](super::Db::Mysql).
 #[derive(Debug, Clone)]
 pub struct MysqlDb {
@@ -50,7 +54,7 @@ impl MysqlDb {
         let options = Self::options(&server).database(&name);
         // The direct pool is separate, so that a test can disrupt the application's sessions freely.
         Self {
-            direct: Self::pool(options.clone(), POOL),
+            direct: Self::direct_pool(options.clone()),
             pool: Self::pool(options, POOL),
             server,
             name,
@@ -68,12 +72,23 @@ impl MysqlDb {
     }
 
     pub(super) fn pool(options: MySqlConnectOptions, connections: u32) -> MySqlPool {
+        Self::pool_with(options, connections, &[SESSION])
+    }
+
+    pub(super) fn direct_pool(options: MySqlConnectOptions) -> MySqlPool {
+        Self::pool_with(options, POOL, &[SESSION, BEFORE_MYSQL_SCRIPTS])
+    }
+
+    fn pool_with(
+        options: MySqlConnectOptions,
+        connections: u32,
+        settings: &'static [&str],
+    ) -> MySqlPool {
         MySqlPoolOptions::new()
             .max_connections(connections)
-            .after_connect(|connection, _| {
-                Box::pin(
-                    async move { sqlx::raw_sql(SESSION).execute(connection).await.map(|_| ()) },
-                )
+            .after_connect(move |connection, _| {
+                let sql = sqlx::raw_sql(AssertSqlSafe(settings.join("; ")));
+                Box::pin(async move { sql.execute(connection).await.map(|_| ()) })
             })
             .connect_lazy_with(options)
     }

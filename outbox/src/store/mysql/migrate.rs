@@ -31,8 +31,11 @@ const MIGRATIONS: Migrations = Migrations {
 const OPERATION: &str = "migrating the outbox's tables";
 
 /// At REPEATABLE READ, decoding would lock the gaps between rows, into which publishers insert.
-const SETTINGS: &str =
-    "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET SESSION autocommit = 1";
+///
+/// With `NO_ZERO_DATE`, which is a default, early versions of MySQL 8.0 refuse to alter a table that has an expression as the default of
+/// a `DATETIME` column.
+const SETTINGS: &str = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; \
+    SET SESSION autocommit = 1, sql_mode = REPLACE(REPLACE(@@SESSION.sql_mode, 'TRADITIONAL', ''), 'NO_ZERO_DATE', '')";
 
 /// How many seconds each attempt of a statement waits for a lock. Publishers queue behind a statement that waits for the table, so the
 /// first attempts give up early. Together they wait as long as `LOCK` does.

@@ -1,4 +1,4 @@
-//! MySQL 8.0.17 and later, and MariaDB 10.6 and later.
+//! MySQL 8.0.21 and later, and MariaDB 10.6 and later.
 //!
 //! Neither has partial indexes, arrays, or a UTC clock that advances within a statement, and only MariaDB has RETURNING. So lists
 //! are passed as JSON, a generated column replaces the partial indexes, and rows are locked and read before they are changed.

@@ -17,8 +17,11 @@ pub(super) enum Server {
 /// The first MariaDB version with SKIP LOCKED and JSON_TABLE.
 const MARIADB: (u32, u32, u32) = (10, 6, 0);
 
-/// The first MySQL version that can compare text byte for byte. SKIP LOCKED was added earlier.
-const MYSQL: (u32, u32, u32) = (8, 0, 17);
+/// The first MySQL version whose JSON_TABLE reads a JSON null as NULL.
+const MYSQL: (u32, u32, u32) = (8, 0, 21);
+
+/// The first MySQL version that can compare text byte for byte. Released builds start on it, so it only gets a warning.
+const TOLERATED_MYSQL: (u32, u32, u32) = (8, 0, 17);
 
 /// The minimum `wait_timeout` in seconds, which is also the servers' default. A relay's session can be idle for as long as nothing
 /// is published, and a shorter timeout would end it.
@@ -46,7 +49,12 @@ impl Server {
             .map(|number| number.parse().unwrap_or(0));
         let mut next = || numbers.next().unwrap_or(0);
         let version = (next(), next(), next());
-        if version < oldest {
+        if server == Self::MySql && (TOLERATED_MYSQL..MYSQL).contains(&version) {
+            tracing::warn!(
+                version = text,
+                "bulk publishing and rescheduling fail on this version of MySQL; use MySQL 8.0.21 or later"
+            );
+        } else if version < oldest {
             let (major, minor, patch) = oldest;
             return Err(Error::config(format!(
                 "the server is {name} {}, which lacks features that the outbox needs, such as FOR UPDATE SKIP LOCKED; \
@@ -115,7 +123,7 @@ mod tests {
                 .starts_with("the server is MariaDB 10.5.27-MariaDB-log,")
         );
         assert!(refused("5.5.5-10.5.9-MariaDB").ends_with("use MariaDB 10.6.0 or later"));
-        assert!(refused("8.0.16").ends_with("use MySQL 8.0.17 or later"));
+        assert!(refused("8.0.16").ends_with("use MySQL 8.0.21 or later"));
         assert!(refused("5.7.44").starts_with("the server is MySQL 5.7.44,"));
     }
 }

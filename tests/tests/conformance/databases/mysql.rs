@@ -4,7 +4,9 @@ use std::time::Instant;
 
 use outbox::{Fate, HandlerError, Relay, Retention};
 use outbox_tests::{
-    Call, Db, Recorder, Server, Tx, each, eventually, on_every_database,
+    Call, Db, Recorder, Server, Tx,
+    db::BEFORE_MYSQL_SCRIPTS,
+    each, eventually, on_every_database,
     recorder::{TASK, TASKS, Task},
     relay, scaled, try_relay,
     wait::{LONG, millis, secs, within},
@@ -272,6 +274,10 @@ async fn a_migration_interrupted_at_any_point_can_be_completed(db: Db) {
         };
         // The scripts use session variables and transactions, which are lost with the connection.
         let mut session = inner.pool.acquire().await.expect("connects").detach();
+        sqlx::raw_sql(BEFORE_MYSQL_SCRIPTS)
+            .execute(&mut session)
+            .await
+            .expect("sets the mode");
         for statement in &all[..done] {
             let run = sqlx::raw_sql(sqlx::AssertSqlSafe(statement.clone()));
             run.execute(&mut session).await.expect(statement);
