@@ -42,7 +42,9 @@ impl Db {
 
     fn shifted(&self, millis: i64) -> String {
         match self {
-            Self::Postgres(_) => format!("(clock_timestamp() + interval '{millis} milliseconds')"),
+            Self::Postgres(_) => {
+                format!("(clock_timestamp() + {millis} * interval '1 millisecond')")
+            }
             Self::Mysql(_) => format!(
                 "(UTC_TIMESTAMP(6) + INTERVAL {} MICROSECOND)",
                 millis * 1_000

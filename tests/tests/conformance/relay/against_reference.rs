@@ -303,8 +303,9 @@ impl Story {
             runtime.block_on(async {
                 let db = db.reopened().await;
                 let recorder = Recorder::new(|_| std::future::pending());
-                let relay =
-                    relay!(db, TASKS, recorder; max_attempts(max_attempts), lease(secs(600)));
+                // A relay with room could have a claim on its way to the server, which would take the next step's message.
+                let relay = relay!(db, TASKS, recorder;
+                    max_attempts(max_attempts), lease(secs(600)), window(running), concurrency(running));
                 let handle = relay.spawn();
                 recorder.started(running).await;
                 std::mem::forget(handle);

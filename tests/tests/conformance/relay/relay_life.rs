@@ -244,9 +244,9 @@ async fn rows_of_unserved_topics_do_not_slow_the_relay(db: Db) {
     let foreign = i64::try_from(outbox_tests::scaled(20_000, 100_000)).expect("a small number");
     db.insert_tasks("nobodys", usize::try_from(foreign).expect("a small number"))
         .await;
-    // Uses a single connection, which flushes its read statistics immediately.
+    // A session reports its reads at once if its last report is a second old. Postgres 14 has no function that forces a report.
     db.execute(
-        "UPDATE outbox SET version = 7, topic = 'lab.task' WHERE random() < 0.5; SELECT pg_stat_force_next_flush()",
+        "UPDATE outbox SET version = 7, topic = 'lab.task' WHERE random() < 0.5; SELECT pg_sleep(1.1)",
     )
     .await;
     db.execute("VACUUM ANALYZE outbox").await;
