@@ -4,8 +4,10 @@ mod adopt;
 mod amend;
 mod contracts;
 mod dead;
+mod doctor;
 mod erase;
 mod generate;
+mod grants;
 mod install;
 mod journal;
 mod migrate;
@@ -44,7 +46,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let database = Database::find(&args.database, migrates)?.used_by(&args.who);
     match &args.command {
         Command::Migrate(args) if args.print => {}
-        Command::PlainSql(_) => {}
+        Command::Doctor(_) | Command::Grants(_) | Command::PlainSql(_) => {}
         Command::Migrate(_) => database.reach().await?,
         _ => {
             database.reach().await?;
@@ -53,6 +55,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     }
     match args.command {
         Command::Migrate(args) => migrate::migrate(&database, &args).await,
+        Command::Grants(args) => grants::grants(&database, &args),
+        Command::Doctor(args) => doctor::doctor(&database, &args).await,
         Command::Stats(args) => stats::stats(&database, &args).await,
         Command::Show(args) => story::show(&database, &args).await,
         Command::Find(args) => story::find(&database, &args).await,

@@ -12,7 +12,9 @@ pub(crate) mod bulk;
 mod chosen;
 mod correct;
 pub(crate) mod dead_letters;
+mod doctor;
 pub(crate) mod erase;
+mod grants;
 pub(crate) mod held_up;
 mod inventory;
 pub(crate) mod journal;
@@ -39,6 +41,7 @@ pub use self::{
     bulk::Bulk,
     correct::Correction,
     dead_letters::DeadLetters,
+    doctor::Finding,
     erase::{Erase, Erased},
     held_up::HeldUpKey,
     inventory::Inventory,
@@ -55,7 +58,7 @@ pub use crate::{
     lifecycle::MessageState,
     store::{
         Contents, DeadLetter, DeadReason, Discarded, Endpoint, EndpointRole, Failure, Inspected,
-        JournalEntry, LiveRelay, MigrationScript, Paused, RunningBuild, ServedVersion, SourceStats,
-        StoredVersion, Unavailable,
+        JournalEntry, LiveRelay, MigrationScript, Paused, Role, RunningBuild, ServedVersion,
+        SourceStats, StoredVersion, TableChange, Unavailable,
     },
 };

@@ -27,8 +27,15 @@ const TOLERATED_MYSQL: (u32, u32, u32) = (8, 0, 17);
 /// is published, and a shorter timeout would end it.
 const IDLE: u32 = 28_800;
 
+/// Engines that speak the protocol of MySQL: a part of the version in lower case, the engine's name, and the obstacle.
+const OTHER_ENGINES: [(&str, &str, &str); 3] = [
+    ("tidb", "TiDB", "takes no locks with SKIP LOCKED"),
+    ("vitess", "Vitess", "lacks JSON_TABLE"),
+    ("planetscale", "Vitess", "lacks JSON_TABLE"),
+];
+
 impl Server {
-    /// Queries the server's version, and fails if it is too old.
+    /// Queries the server's version, and fails if it is too old or another engine.
     pub(super) async fn of(connection: &mut MySqlConnection) -> Result<Self, Error> {
         const OPERATION: &str = "reading the server's version";
         let row = sqlx::query("SELECT VERSION()").fetch_one(connection).await;
@@ -37,7 +44,14 @@ impl Server {
     }
 
     fn parse(text: &str) -> Result<Self, Error> {
-        let (server, name, oldest) = if text.to_ascii_lowercase().contains("mariadb") {
+        let lower = text.to_ascii_lowercase();
+        let other = OTHER_ENGINES.iter().find(|(mark, ..)| lower.contains(mark));
+        if let Some((_, engine, obstacle)) = other {
+            return Err(Error::config(format!(
+                "the server is {engine}, which {obstacle}, so relays cannot claim messages from it; use MySQL or MariaDB"
+            )));
+        }
+        let (server, name, oldest) = if lower.contains("mariadb") {
             (Self::MariaDb, "MariaDB", MARIADB)
         } else {
             (Self::MySql, "MySQL", MYSQL)
@@ -124,6 +138,8 @@ mod tests {
         );
         assert!(refused("5.5.5-10.5.9-MariaDB").ends_with("use MariaDB 10.6.0 or later"));
         assert!(refused("8.0.16").ends_with("use MySQL 8.0.21 or later"));
+        assert!(refused("8.0.11-TiDB-v8.5.3").starts_with("the server is TiDB,"));
+        assert!(refused("8.0.23-PlanetScale").starts_with("the server is Vitess,"));
         assert!(refused("5.7.44").starts_with("the server is MySQL 5.7.44,"));
     }
 }

@@ -1,8 +1,6 @@
 //! Refuses a message table that is partitioned, or that other tables inherit from. Claims and settles find rows by their physical
 //! address, which is unique only within one partition, so a relay would also take the rows of other topics.
 
-use std::sync::Arc;
-
 use super::{DEFAULT_SCHEMA, Postgres};
 use crate::{Error, error::Context as _};
 
@@ -13,9 +11,8 @@ SELECT 1 FROM pg_catalog.pg_class AS c WHERE c.oid = to_regclass($1)
 pub(super) async fn check(store: &Postgres) -> Result<(), Error> {
     let table = &store.outbox.settings().table;
     let table = table.render(r#""public"."outbox""#, DEFAULT_SCHEMA);
-    let sql: Arc<str> = IS_DIVIDED.into();
-    let query = super::query(&store.outbox, &sql).bind(table.clone());
-    let found = store.run(query).await.context("checking for partitions")?;
+    let query = sqlx::query(IS_DIVIDED).bind(table.clone());
+    let found = store.read(query).await.context("checking for partitions")?;
     match found.is_empty() {
         true => Ok(()),
         false => Err(Error::config(format!(

@@ -1,17 +1,20 @@
 //! Checks row-level security on the outbox's tables. A policy hides rows without an error, so a relay would silently deliver
 //! nothing.
 
-use std::{collections::BTreeMap, sync::Arc};
-
 use sqlx::Row as _;
 
-use super::{super::Uses, DEFAULT_SCHEMA, Postgres, privileges};
+use super::{
+    super::{Catalog as _, Privilege, Restriction, Uses},
+    Postgres,
+    catalog::quoted,
+    privileges::{SessionRole, schema_grant},
+};
 use crate::{Error, error::Context as _};
 
 /// Among the privileges that the role has, finds those that no policy allows, and those that policies allow for only some rows. A
 /// policy applies if it covers that command or all commands, and names the role, a role that it is a member of, or PUBLIC.
 const HIDDEN: &str = r#"
-SELECT current_user::text, needed.table_name, needed.privilege, coalesce(bool_or(policy.permissive), false) AS allowed
+SELECT current_user::text, needed.n, coalesce(bool_or(policy.permissive), false) AS allowed
 FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS needed (table_name, privilege, n)
 CROSS JOIN LATERAL (SELECT to_regclass(needed.table_name) AS oid) AS relation
 LEFT JOIN LATERAL (
@@ -27,65 +30,65 @@ LEFT JOIN LATERAL (
 ) AS policy ON true
 WHERE relation.oid IS NOT NULL AND row_security_active(relation.oid)
     AND has_table_privilege(relation.oid, needed.privilege)
-GROUP BY needed.table_name, needed.privilege, needed.n
+GROUP BY needed.n
 HAVING NOT coalesce(bool_or(policy.permissive AND policy.whole), false)
     OR bool_or(NOT policy.permissive AND NOT policy.whole)
 ORDER BY needed.n"#;
 
+const OPERATION: &str = "checking row-level security";
+
 /// Fails if no policy allows a command that the relay needs, and warns if the policies may hide some of the rows.
 pub(super) async fn check(store: &Postgres, uses: Uses) -> Result<(), Error> {
-    const OPERATION: &str = "checking row-level security";
-    if let Some(closed) = privileges::closed(store).await.context(OPERATION)? {
+    let login = SessionRole::of(store).await.context(OPERATION)?;
+    let role = quoted(&login.name);
+    if login.lacks_schema {
         return Err(Error::config(format!(
-            "the role \"{}\" lacks {}; have the owner of the schema run: {}",
-            closed.role, closed.missing, closed.grant
+            "the role {role} lacks USAGE on schema \"{}\"; have the owner of the schema run: {}",
+            store.schema_name(),
+            schema_grant(store, &role)
         )));
     }
-    let table = &store.outbox.settings().table;
-    let (tables, privileges): (Vec<_>, Vec<_>) = privileges::needed(uses)
-        .flat_map(|(name, privileges)| privileges.split(", ").map(move |right| (name, right)))
-        .map(|(name, right)| (table.render(name, DEFAULT_SCHEMA), right))
-        .unzip();
-    let sql: Arc<str> = HIDDEN.into();
-    let query = super::query(&store.outbox, &sql)
-        .bind(tables)
-        .bind(privileges);
-    let rows = store.run(query).await.context(OPERATION)?;
-    let mut role = String::new();
-    let (mut hidden, mut partly) = (BTreeMap::new(), BTreeMap::new());
-    for row in &rows {
-        role = row.try_get(0).context(OPERATION)?;
-        let (name, right): (String, String) = (
-            row.try_get(1).context(OPERATION)?,
-            row.try_get(2).context(OPERATION)?,
-        );
-        let found: &mut BTreeMap<_, Vec<String>> = match row.try_get(3).context(OPERATION)? {
-            true => &mut partly,
-            false => &mut hidden,
-        };
-        found.entry(name).or_default().push(right);
-    }
-    for (name, privileges) in partly {
+    let found = restrictions(store, &Privilege::checked_at_start(uses)).await?;
+    let (partly, _) = Restriction::select(&found, |it| it.is_partial);
+    for (name, actions) in store.by_table(&partly) {
         tracing::warn!(
-            "row-level security may hide rows of {name} from the role \"{role}\" (the policies for {} have conditions): \
-             hidden messages are never delivered",
-            privileges.join(", ")
+            "row-level security may hide rows of {name} from the role {role} (the policies for {actions} have conditions): \
+             hidden messages are never delivered"
         );
     }
+    let (hidden, policies) = Restriction::select(&found, |it| !it.is_partial);
     if hidden.is_empty() {
         return Ok(());
     }
-    let all: Vec<_> = hidden
-        .iter()
-        .map(|(name, privileges)| format!("{} on {name}", privileges.join(", ")))
-        .collect();
-    let policies = hidden.keys().map(|name| {
-        format!("CREATE POLICY \"outbox of {role}\" ON {name} TO \"{role}\" USING (true) WITH CHECK (true);")
-    });
     Err(Error::config(format!(
-        "row-level security hides the outbox from the role \"{role}\": no policy allows {}; have the owner of the \
+        "row-level security hides the outbox from the role {role}: no policy allows {}; have the owner of the \
          tables run: {}",
-        all.join(", "),
-        policies.collect::<Vec<_>>().join(" ")
+        store.describe(&hidden),
+        policies.join(" ")
     )))
+}
+
+/// The role must have USAGE on the schema.
+pub(super) async fn restrictions(
+    store: &Postgres,
+    asked: &[Privilege],
+) -> Result<Vec<Restriction>, Error> {
+    let query = store.bind_privileges(sqlx::query(HIDDEN), asked);
+    let rows = store.read(query).await.context(OPERATION)?;
+    let found = rows.iter().map(|row| {
+        let (role, ordinal): (&str, i64) = (row.try_get(0)?, row.try_get(1)?);
+        let privilege = usize::try_from(ordinal - 1).ok().and_then(|n| asked.get(n));
+        let privilege = *privilege.ok_or(sqlx::Error::RowNotFound)?;
+        Ok(Restriction {
+            privilege,
+            is_partial: row.try_get(2)?,
+            policy: format!(
+                "CREATE POLICY {} ON {} TO {} USING (true) WITH CHECK (true);",
+                quoted(&format!("outbox of {role}")),
+                store.table_name(privilege.table),
+                quoted(role)
+            ),
+        })
+    });
+    found.collect::<Result<_, sqlx::Error>>().context(OPERATION)
 }

@@ -1,0 +1,84 @@
+//! `outbox doctor`.
+
+use outbox::operator::{Finding, Role};
+use serde_json::{Value, json};
+
+use crate::{
+    args::Doctor,
+    database::{Database, each},
+    failure::{Failure, WORDS},
+    show::{counted, print, print_json, safe, wrapped},
+};
+
+pub(super) async fn doctor(database: &Database, args: &Doctor) -> Result<(), Failure> {
+    match database.reach().await {
+        // A pooler that refuses the connection is a finding.
+        Err(failure) if failure.text().contains("startup parameter") => {}
+        reached => reached?,
+    }
+    let roles = Vec::from_iter(args.kinds.iter().map(Role::from));
+    let mut findings = each!(database, pool => database.outbox.doctor(pool, &roles).await)?;
+    for finding in &mut findings {
+        for (in_rust, in_a_shell) in WORDS {
+            finding.fix = finding.fix.replace(in_rust, in_a_shell);
+        }
+    }
+    let is_ok = !findings.iter().any(|it| it.is_error || args.strict);
+    let printed = match args.json {
+        true => print_json(
+            &json!({ "ok": is_ok, "findings": Vec::from_iter(findings.iter().map(as_json)) }),
+        ),
+        false => print(&report(&findings)),
+    };
+    match printed {
+        // A reader such as `head` must not turn the verdict into a success.
+        Ok(()) | Err(Failure::Closed) if !is_ok => Err(Failure::Breaks),
+        printed => printed,
+    }
+}
+
+fn severity(finding: &Finding) -> &'static str {
+    if finding.is_error { "error" } else { "warning" }
+}
+
+fn as_json(finding: &Finding) -> Value {
+    json!({
+        "check": finding.check,
+        "severity": severity(finding),
+        "problem": finding.problem,
+        "fix": finding.fix,
+        "sql": finding.sql,
+    })
+}
+
+fn report(findings: &[Finding]) -> String {
+    if findings.is_empty() {
+        return "no problems found".to_owned();
+    }
+    let (mut text, mut errors, mut warnings) = (String::new(), 0, 0);
+    for finding in findings {
+        let Finding {
+            check,
+            problem,
+            fix,
+            sql,
+            ..
+        } = finding;
+        errors += u64::from(finding.is_error);
+        warnings += u64::from(!finding.is_error);
+        text += &wrapped(&format!("{} [{check}]: {problem}", severity(finding)));
+        text += &wrapped(&format!(
+            "fix: {fix}{}",
+            if sql.is_empty() { "" } else { ":" }
+        ));
+        for statement in sql {
+            text += &format!("    {}\n", safe(statement));
+        }
+        text.push('\n');
+    }
+    format!(
+        "{text}{}, {}",
+        counted(errors, "error"),
+        counted(warnings, "warning")
+    )
+}

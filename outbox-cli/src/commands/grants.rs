@@ -1,0 +1,25 @@
+//! `outbox grants`.
+
+use outbox::operator::Role;
+
+use crate::{
+    args::Grants,
+    database::{Database, each},
+    failure::Failure,
+    show::{print, steers},
+};
+
+pub(super) fn grants(database: &Database, args: &Grants) -> Result<(), Failure> {
+    // Escaping such a character for the terminal would name another role.
+    if args.to.contains(steers) {
+        return Err(Failure::Usage(
+            "--to contains a control character; pass the name of one database role".to_owned(),
+        ));
+    }
+    let outbox = &database.outbox;
+    let roles = Vec::from_iter(args.kinds.iter().map(Role::from));
+    print(&match args.inbox {
+        true => each!(database, pool => outbox.grant_script_with_inbox(pool, &roles, &args.to))?,
+        false => each!(database, pool => outbox.grant_script(pool, &roles, &args.to))?,
+    })
+}

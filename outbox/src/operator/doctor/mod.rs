@@ -1,0 +1,218 @@
+//! Examines a database's setup. It runs the checks of a relay's start, but continues after a failure, and adds those that a relay
+//! cannot act on.
+
+mod finding;
+mod privileges;
+
+use std::time::Duration;
+
+use uuid::Uuid;
+
+pub use self::finding::Finding;
+use self::privileges::Review;
+use crate::{
+    Error, Outbox,
+    error::{Context as _, Kind},
+    store::{
+        self, Catalog, ConnectionLimit, DatabasePool, Privilege, Purpose, Role, Store, Version,
+    },
+};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A basic relay has three connections of its own, and borrows one from the pool.
+const FEWEST_CONNECTIONS: i64 = 4;
+
+/// The same for a relay that uses every feature, without its sources.
+const MOST_CONNECTIONS: i64 = 14;
+
+impl Outbox {
+    /// Examines whether the database is set up for this outbox, and for the pool's role to act as a role of these kinds. Returns the
+    /// errors first, and then the warnings. It changes nothing, needs no privileges of its own, and works on a read-only server.
+    ///
+    /// [Privileges](crate::docs::privileges) lists the checks.
+    ///
+    /// ```no_run
+    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// use outbox::{Outbox, operator::Role};
+    ///
+    /// for finding in Outbox::default().doctor(pool, &[Role::Relay]).await? {
+    ///     eprintln!("{}; {} {}", finding.problem, finding.fix, finding.sql.join(" "));
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_connection`] if the database is unreachable. [`Error::is_timeout`] if the checks take more than 30 s.
+    pub async fn doctor(
+        &self,
+        pool: &impl DatabasePool,
+        roles: &[Role],
+    ) -> Result<Vec<Finding>, Error> {
+        let store = store::reach(self.prepared(), pool)?;
+        let is_pooled = self.prepared().settings().transaction_pooling;
+        let examined = tokio::time::timeout(TIMEOUT, async {
+            match store.catalog() {
+                Some(catalog) => examine_server(&*store, catalog, roles, is_pooled).await,
+                None => examine_file(&*store).await,
+            }
+        });
+        let mut findings = examined.await.map_err(|_| {
+            Error::new(Kind::Timeout {
+                doing: "examining the database",
+                after: TIMEOUT,
+            })
+        })??;
+        findings.sort_by_key(|finding| !finding.is_error);
+        Ok(findings)
+    }
+}
+
+async fn examine_server(
+    store: &dyn Store,
+    catalog: &dyn Catalog,
+    roles: &[Role],
+    is_pooled: bool,
+) -> Result<Vec<Finding>, Error> {
+    // A direct connection fails immediately if no server is listening, whereas a pool keeps retrying.
+    let refusal = match store.open(TIMEOUT.into()).await {
+        Ok(session) => {
+            session.close().await;
+            None
+        }
+        Err(error) if error.is_connection() && !error.is_read_only() => return Err(error),
+        Err(error) => Some(error),
+    };
+    let engine = catalog.check_engine().await;
+    let mut findings = Vec::new();
+    match (refusal, engine) {
+        // The other checks mean nothing on another engine.
+        (_, Err(error)) if is_verdict(&error) => {
+            return Ok(vec![Finding::of(
+                "engine",
+                &error,
+                "use a supported database",
+            )]);
+        }
+        (Some(error), Ok(())) if error.is_read_only() => {
+            findings.push(Finding::of("read_only", &error, "connect to the primary"));
+        }
+        (Some(error), engine) if is_verdict(&error) => {
+            findings.push(undeclared_pooler());
+            // The pooler may also reject the startup parameters of the pool's connections.
+            if engine.is_err() {
+                return Ok(findings);
+            }
+        }
+        (Some(error), _) | (None, Err(error)) => return Err(error),
+        (None, Ok(())) => {}
+    }
+    findings.extend(examine_tables(catalog, roles).await?);
+    let exposures = catalog.exposures().await?;
+    findings.extend(exposures.into_iter().map(privileges::exposed));
+    // Behind a pooler, a relay's connections do not count against the server's limits.
+    if roles.contains(&Role::Relay) && !is_pooled {
+        let limits = catalog.connection_limits().await?;
+        findings.extend(limits.iter().filter_map(too_few_connections));
+    }
+    Ok(findings)
+}
+
+/// Checks the tables, and the connected role's access to them.
+async fn examine_tables(catalog: &dyn Catalog, roles: &[Role]) -> Result<Vec<Finding>, Error> {
+    let role = catalog.current_role(&Privilege::all()).await?;
+    let review = Review {
+        catalog,
+        role: &role,
+        purposes: Purpose::of(roles, catalog.dialect()),
+    };
+    let mut findings = review.missing();
+    findings.extend(review.excess());
+    if role.lacks_schema {
+        return Ok(findings);
+    }
+    let restrictions = catalog.restrictions(&role.held).await?;
+    findings.extend(review.restricted(&restrictions));
+    // A history that the role cannot read has been reported above, and must not be mistaken for missing tables.
+    let history = Privilege::READ_HISTORY;
+    let is_hidden = restrictions
+        .iter()
+        .any(|it| it.privilege == history && !it.is_partial);
+    if !is_hidden && !role.lacking.contains(&history) {
+        let versions = match role.held.contains(&history) {
+            true => catalog.applied_migrations().await?,
+            false => Vec::new(),
+        };
+        findings.extend(incompatible(&versions));
+    }
+    match catalog.check_structure().await {
+        Err(error) if is_verdict(&error) => {
+            findings.push(Finding::of("tables", &error, "use one ordinary table"))
+        }
+        checked => checked?,
+    }
+    Ok(findings)
+}
+
+async fn examine_file(store: &dyn Store) -> Result<Vec<Finding>, Error> {
+    if let Some(finding) = incompatible(&store.versions().await?) {
+        return Ok(vec![finding]);
+    }
+    // SQLite reports a read-only file only to a write. This one matches no row.
+    let written = async {
+        let mut session = store.open(TIMEOUT.into()).await?;
+        let written = session.unregister(Uuid::nil()).await;
+        session.close().await;
+        written.context("testing whether the file is writable")
+    };
+    match written.await {
+        Ok(()) => Ok(Vec::new()),
+        Err(error) if is_verdict(&error) => Ok(vec![Finding::of("engine", &error, "use a file")]),
+        Err(error) if error.is_config() || error.is_read_only() => Ok(vec![Finding::error(
+            "read_only",
+            "the database file is read-only",
+            "make the file and its folder writable, and remove `mode=ro` from the URL",
+        )]),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether the error is the result of one of our checks, as opposed to a failure to run it.
+fn is_verdict(error: &Error) -> bool {
+    matches!(error.kind(), Kind::Config(_))
+}
+
+fn incompatible(versions: &[Version]) -> Option<Finding> {
+    let error = store::compatible(versions).err()?;
+    Some(Finding::of("tables", &error, "migrate the tables"))
+}
+
+fn undeclared_pooler() -> Finding {
+    Finding::error(
+        "pooler",
+        "the address leads to a pooler that does not keep session settings",
+        "use the server's direct address, or declare the pooler with `--pooler` (in Rust, `Outbox::builder().pooler(true)`)",
+    )
+}
+
+fn too_few_connections(limit: &ConnectionLimit) -> Option<Finding> {
+    let ConnectionLimit {
+        setting,
+        limit,
+        used,
+    } = limit;
+    // The connections in use may be those of the relay itself, so only the limit can show that no relay could work.
+    (limit - used < MOST_CONNECTIONS).then(|| Finding {
+        is_error: *limit < FEWEST_CONNECTIONS,
+        ..Finding::error(
+            "connections",
+            format!(
+                "{setting} allows {limit} connections, with {used} in use, and each relay needs {FEWEST_CONNECTIONS} to \
+                 {MOST_CONNECTIONS}, plus one for each source"
+            ),
+            format!("raise {setting}, make your pools smaller, or connect through a pooler"),
+        )
+    })
+}

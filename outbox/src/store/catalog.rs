@@ -1,0 +1,141 @@
+//! A server's roles, privileges and limits. Every operation only reads, and works on a read-only server.
+
+use async_trait::async_trait;
+
+use super::{Dialect, Privilege, Version};
+use crate::Error;
+
+/// The catalog of a database that has roles.
+#[async_trait]
+pub(crate) trait Catalog: Send + Sync {
+    fn dialect(&self) -> Dialect;
+
+    /// The quoted name of the table with this default name.
+    fn table_name(&self, table: &str) -> String;
+
+    /// Quotes the name of a role, or returns the reason why it cannot be one.
+    fn grantee(&self, name: &str) -> Result<String, &'static str>;
+
+    /// The statement that lets a role use the outbox's schema, on databases that need one.
+    fn schema_grant(&self, _grantee: &str) -> Option<String> {
+        None
+    }
+
+    /// Fails with a configuration error if the outbox cannot run on this engine or version.
+    async fn check_engine(&self) -> Result<(), Error>;
+
+    /// Fails with a configuration error if a relay cannot deliver from a message table of this structure.
+    async fn check_structure(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Reads the history table.
+    async fn applied_migrations(&self) -> Result<Vec<Version>, Error>;
+
+    /// Finds out which of these privileges the connected role has.
+    async fn current_role(&self, privileges: &[Privilege]) -> Result<CurrentRole, Error>;
+
+    /// Finds the privileges of the connected role that row-level security restricts.
+    async fn restrictions(&self, _privileges: &[Privilege]) -> Result<Vec<Restriction>, Error> {
+        Ok(Vec::new())
+    }
+
+    /// Finds the grants that are probably not intended.
+    async fn exposures(&self) -> Result<Vec<Exposure>, Error>;
+
+    /// Reads the limits that apply to new connections of the connected role.
+    async fn connection_limits(&self) -> Result<Vec<ConnectionLimit>, Error>;
+
+    /// Groups privileges by table, as the table's quoted name and a list such as `SELECT, INSERT`.
+    fn by_table(&self, privileges: &[Privilege]) -> Vec<(String, String)> {
+        let mut tables: Vec<(String, String)> = Vec::new();
+        for Privilege { table, action } in privileges {
+            let name = self.table_name(table);
+            match tables.iter_mut().find(|(known, _)| *known == name) {
+                Some((_, actions)) => *actions += &format!(", {action}"),
+                None => tables.push((name, (*action).to_owned())),
+            }
+        }
+        tables
+    }
+
+    /// Lists privileges for a message.
+    fn describe(&self, privileges: &[Privilege]) -> String {
+        let tables = self.by_table(privileges).into_iter();
+        Vec::from_iter(tables.map(|(table, actions)| format!("{actions} on {table}"))).join(", ")
+    }
+
+    fn grants(&self, privileges: &[Privilege], grantee: &str) -> Vec<String> {
+        let tables = self.by_table(privileges).into_iter();
+        tables
+            .map(|(table, actions)| format!("GRANT {actions} ON {table} TO {grantee};"))
+            .collect()
+    }
+
+    fn revocations(&self, privileges: &[Privilege], grantee: &str) -> Vec<String> {
+        let tables = self.by_table(privileges).into_iter();
+        tables
+            .map(|(table, actions)| format!("REVOKE {actions} ON {table} FROM {grantee};"))
+            .collect()
+    }
+}
+
+/// The connected role. A privilege on a table that is known to be missing is neither held nor lacking.
+#[derive(Debug, Default)]
+pub(crate) struct CurrentRole {
+    /// The quoted name.
+    pub(crate) grantee: String,
+    /// Whether the role may not use the outbox's schema, which makes its other privileges useless.
+    pub(crate) lacks_schema: bool,
+    pub(crate) held: Vec<Privilege>,
+    pub(crate) lacking: Vec<Privilege>,
+}
+
+/// A privilege that row-level security restricts.
+#[derive(Debug)]
+pub(crate) struct Restriction {
+    pub(crate) privilege: Privilege,
+    /// Whether a policy allows some rows, as opposed to none.
+    pub(crate) is_partial: bool,
+    /// The statement that allows all rows of the table.
+    pub(crate) policy: String,
+}
+
+impl Restriction {
+    /// Returns the privileges of the matching restrictions, and one policy for each of their tables.
+    pub(crate) fn select(
+        all: &[Self],
+        matches: impl Fn(&Self) -> bool,
+    ) -> (Vec<Privilege>, Vec<String>) {
+        let matching = all.iter().filter(|it| matches(it));
+        let (privileges, mut policies): (Vec<_>, Vec<_>) =
+            matching.map(|it| (it.privilege, it.policy.clone())).unzip();
+        policies.sort();
+        policies.dedup();
+        (privileges, policies)
+    }
+}
+
+/// The grants of one role that are probably not intended.
+#[derive(Debug)]
+pub(crate) struct Exposure {
+    /// The quoted name.
+    pub(crate) grantee: String,
+    /// Whether anyone can act as the role. Otherwise, the role is locked out of the message table, but not out of these tables.
+    pub(crate) is_public: bool,
+    /// Whether row-level security or a closed schema limits the effect of the grants.
+    pub(crate) is_guarded: bool,
+    /// The quoted names of the tables, separated by commas.
+    pub(crate) tables: String,
+    pub(crate) revocation: String,
+}
+
+/// A limit on the number of connections.
+#[derive(Debug)]
+pub(crate) struct ConnectionLimit {
+    /// The setting, as a phrase such as "the role's CONNECTION LIMIT".
+    pub(crate) setting: String,
+    pub(crate) limit: i64,
+    /// The open connections, apart from the one that counted them.
+    pub(crate) used: i64,
+}

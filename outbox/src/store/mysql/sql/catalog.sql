@@ -1,0 +1,24 @@
+-- name: exposures
+-- Binds the outbox's schema twice. Returns the grantee, the database and the table of the grants to anonymous accounts and to MariaDB's
+-- PUBLIC. The database of a grant can be a pattern. Only an account that can read the database `mysql` sees the grants of others.
+SELECT DISTINCT CAST(grantee AS CHAR), CAST(table_schema AS CHAR), CAST(table_name AS CHAR) FROM (
+    SELECT grantee, privilege_type, table_schema, table_name FROM information_schema.table_privileges
+    WHERE CAST(table_schema AS BINARY) = CAST(IFNULL(?, DATABASE()) AS BINARY)
+    UNION ALL
+    SELECT grantee, privilege_type, table_schema, NULL FROM information_schema.schema_privileges
+    WHERE CAST(IFNULL(?, DATABASE()) AS BINARY) LIKE CAST(table_schema AS BINARY)
+    UNION ALL
+    SELECT grantee, privilege_type, NULL, NULL FROM information_schema.user_privileges
+) AS granted
+WHERE (grantee LIKE '''''@%' OR grantee = '''PUBLIC''@''''')
+    AND privilege_type IN ('SELECT', 'INSERT', 'UPDATE', 'DELETE', 'ALTER', 'DROP', 'TRIGGER')
+ORDER BY 1, 2, 3;
+
+-- name: connection_limits
+-- A session's `max_user_connections` is its account's limit if there is one, and otherwise the server's default. Zero means no limit.
+SELECT CAST(@@max_connections AS SIGNED), CAST(@@max_user_connections AS SIGNED), COUNT(*) - 1
+FROM information_schema.processlist
+WHERE user = (SELECT user FROM information_schema.processlist WHERE id = CONNECTION_ID());
+
+-- name: connected
+SHOW GLOBAL STATUS LIKE 'Threads_connected';

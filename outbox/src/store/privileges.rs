@@ -1,0 +1,328 @@
+//! The privileges that each kind of role needs. A relay's startup check, the printed grants and the doctor all read this one table.
+
+use self::Role::{Application, Auditor, JournalPurger, Operator, Privacy, Publisher, Relay};
+use super::{Dialect, Uses};
+
+/// A kind of database role. One database role can be of several kinds. See [Privileges](crate::docs::privileges).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Role {
+    /// Publishes messages.
+    Publisher,
+    /// A publisher that also cancels, reschedules or replaces messages, or settles them in a handler's own transaction.
+    Application,
+    /// Runs a relay, with every feature except a retention for the journal.
+    Relay,
+    /// Inspects and repairs the outbox. It writes to the journal, but cannot read or change it.
+    Operator,
+    /// Reads the journal.
+    Auditor,
+    /// An operator that also erases personal data, which changes journal entries.
+    Privacy,
+    /// Deletes old journal entries. Add this kind to a relay or an operator.
+    JournalPurger,
+}
+
+/// One privilege on one table. The table has its default name, such as `outbox_relays`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Privilege {
+    pub(crate) table: &'static str,
+    pub(crate) action: &'static str,
+}
+
+/// An activity, and the privileges that it needs.
+#[derive(Debug)]
+pub(crate) struct Purpose {
+    /// Completes the sentence "The role needs these privileges to ...".
+    pub(crate) text: &'static str,
+    roles: &'static [Role],
+    /// Whether the role is of no use without these privileges.
+    pub(crate) is_essential: bool,
+    /// Whether a relay with these uses refuses to start without these privileges.
+    is_checked: fn(Uses) -> bool,
+    only_on: Option<Dialect>,
+    tables: &'static [(&'static str, &'static str)],
+}
+
+const HISTORY: &str = "outbox_history";
+const INBOX: &str = "outbox_inbox";
+const VIEW: &str = "outbox_status";
+
+const ALL: &str = "SELECT, INSERT, UPDATE, DELETE";
+const UPSERT: &str = "SELECT, INSERT, UPDATE";
+
+const OPTIONAL: Purpose = Purpose {
+    text: "",
+    roles: &[],
+    is_essential: false,
+    is_checked: |_| false,
+    only_on: None,
+    tables: &[],
+};
+
+const ESSENTIAL: Purpose = Purpose {
+    is_essential: true,
+    ..OPTIONAL
+};
+
+/// An optional purpose relies only on the essential ones of its role, so that users can leave out any of the others.
+const PURPOSES: &[Purpose] = &[
+    Purpose {
+        text: "check the table format",
+        roles: &[
+            Publisher,
+            Application,
+            Relay,
+            Operator,
+            Auditor,
+            Privacy,
+            JournalPurger,
+        ],
+        is_checked: |_| true,
+        tables: &[(HISTORY, "SELECT")],
+        ..ESSENTIAL
+    },
+    Purpose {
+        text: "publish messages",
+        roles: &[Publisher, Application],
+        tables: &[("outbox", "SELECT, INSERT")],
+        ..ESSENTIAL
+    },
+    Purpose {
+        text: "publish with a dedup key or a chosen id",
+        roles: &[Publisher],
+        only_on: Some(Dialect::Mysql),
+        tables: &[("outbox", "UPDATE")],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "cancel, reschedule, replace and settle messages",
+        roles: &[Application],
+        tables: &[("outbox", "UPDATE, DELETE")],
+        ..ESSENTIAL
+    },
+    Purpose {
+        text: "cancel messages of ordered topics",
+        roles: &[Application],
+        only_on: Some(Dialect::Postgres),
+        tables: &[("outbox_lanes", UPSERT)],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "receive into the inbox",
+        roles: &[Publisher, Application],
+        tables: &[(INBOX, UPSERT)],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "deliver messages",
+        roles: &[Relay],
+        is_checked: |_| true,
+        tables: &[
+            ("outbox", "SELECT, UPDATE, DELETE"),
+            ("outbox_relays", ALL),
+            ("outbox_topics", UPSERT),
+            ("outbox_pauses", "SELECT"),
+            ("outbox_outages", "SELECT"),
+            ("outbox_settings", "SELECT"),
+            ("outbox_subscribers", "SELECT"),
+            ("outbox_lanes", "SELECT"),
+        ],
+        ..ESSENTIAL
+    },
+    Purpose {
+        text: "write the traffic history",
+        roles: &[Relay],
+        tables: &[("outbox_traffic", ALL)],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "run with a retention, an ordered topic or an inbox",
+        roles: &[Relay],
+        is_checked: |uses| uses.purges,
+        tables: &[
+            ("outbox_locks", UPSERT),
+            ("outbox_lanes", "INSERT, UPDATE"),
+            ("outbox_discarded", "SELECT, DELETE"),
+        ],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "serve topics that have subscribers",
+        roles: &[Relay],
+        is_checked: |uses| uses.subscribes,
+        tables: &[
+            ("outbox", "INSERT"),
+            ("outbox_subscribers", "INSERT, UPDATE"),
+        ],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "receive from sources",
+        roles: &[Relay],
+        is_checked: |uses| uses.receives,
+        tables: &[
+            ("outbox", "INSERT"),
+            ("outbox_sources", UPSERT),
+            ("outbox_received", "SELECT, INSERT, DELETE"),
+        ],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "publish recurring messages",
+        roles: &[Relay],
+        is_checked: |uses| uses.publishes,
+        tables: &[("outbox", "INSERT"), ("outbox_schedules", UPSERT)],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "share the end of an outage with other relays",
+        roles: &[Relay],
+        tables: &[("outbox_outages", "INSERT, UPDATE")],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "store the environment's name, or an inbox retention of more than 30 days",
+        roles: &[Relay],
+        tables: &[("outbox_settings", "INSERT, UPDATE")],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "inspect, redrive, discard, pause and purge messages",
+        roles: &[Operator, Privacy],
+        tables: &[
+            ("outbox", "SELECT, UPDATE, DELETE"),
+            ("outbox_relays", "SELECT"),
+            ("outbox_topics", UPSERT),
+            ("outbox_pauses", ALL),
+            ("outbox_outages", "SELECT, DELETE"),
+            ("outbox_settings", "SELECT"),
+            ("outbox_subscribers", "SELECT"),
+            ("outbox_lanes", "SELECT"),
+            ("outbox_discarded", ALL),
+            ("outbox_journal", "INSERT"),
+        ],
+        ..ESSENTIAL
+    },
+    Purpose {
+        text: "read the traffic history and the status view",
+        roles: &[Operator, Privacy],
+        tables: &[("outbox_traffic", "SELECT"), (VIEW, "SELECT")],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "repair ordered topics",
+        roles: &[Operator, Privacy],
+        tables: &[("outbox_lanes", "INSERT, UPDATE")],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "end subscriptions and replay messages",
+        roles: &[Operator, Privacy],
+        tables: &[
+            ("outbox", "INSERT"),
+            ("outbox_subscribers", "INSERT, UPDATE, DELETE"),
+            ("outbox_lanes", "INSERT, UPDATE"),
+        ],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "inspect sources and change the messages that they received",
+        roles: &[Operator, Privacy],
+        tables: &[
+            ("outbox_sources", UPSERT),
+            ("outbox_received", "SELECT, INSERT, DELETE"),
+        ],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "assign the tables to an environment",
+        roles: &[Operator, Privacy],
+        tables: &[("outbox_settings", "INSERT, UPDATE")],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "purge the inbox",
+        roles: &[Relay, Operator, Privacy],
+        tables: &[(INBOX, "SELECT, DELETE")],
+        ..OPTIONAL
+    },
+    Purpose {
+        text: "read the journal",
+        roles: &[Auditor],
+        tables: &[("outbox_journal", "SELECT")],
+        ..ESSENTIAL
+    },
+    Purpose {
+        text: "erase personal data",
+        roles: &[Privacy],
+        tables: &[("outbox_journal", "SELECT, UPDATE")],
+        ..ESSENTIAL
+    },
+    Purpose {
+        text: "purge the journal",
+        roles: &[JournalPurger],
+        tables: &[("outbox_journal", "SELECT, DELETE")],
+        ..ESSENTIAL
+    },
+];
+
+impl Purpose {
+    /// The purposes of a role of these kinds.
+    pub(crate) fn of(roles: &[Role], dialect: Dialect) -> Vec<&'static Self> {
+        PURPOSES
+            .iter()
+            .filter(|purpose| purpose.only_on.is_none_or(|only| only == dialect))
+            .filter(|purpose| purpose.roles.iter().any(|role| roles.contains(role)))
+            .collect()
+    }
+
+    pub(crate) fn privileges(&self) -> Vec<Privilege> {
+        distinct(self.tables.iter().copied())
+    }
+
+    /// Whether the purpose concerns the inbox, whose table is optional.
+    pub(crate) fn needs_inbox(&self) -> bool {
+        self.privileges().iter().any(Privilege::is_on_inbox)
+    }
+}
+
+impl Privilege {
+    pub(crate) const READ_HISTORY: Self = Self {
+        table: HISTORY,
+        action: "SELECT",
+    };
+
+    pub(super) fn is_on_inbox(&self) -> bool {
+        self.table == INBOX
+    }
+
+    /// The privileges without which a relay with these uses does not start.
+    #[cfg_attr(
+        not(any(feature = "mysql", feature = "postgres")),
+        expect(dead_code, reason = "SQLite has no privileges")
+    )]
+    pub(super) fn checked_at_start(uses: Uses) -> Vec<Self> {
+        let checked = PURPOSES.iter().filter(|purpose| (purpose.is_checked)(uses));
+        distinct(checked.flat_map(|purpose| purpose.tables).copied())
+    }
+
+    /// Every way to read or write the rows of any table.
+    pub(crate) fn all() -> Vec<Self> {
+        let tables = PURPOSES.iter().flat_map(|purpose| purpose.tables);
+        distinct(tables.map(|&(table, _)| (table, if table == VIEW { "SELECT" } else { ALL })))
+    }
+}
+
+fn distinct(tables: impl Iterator<Item = (&'static str, &'static str)>) -> Vec<Privilege> {
+    let mut privileges = Vec::new();
+    for (table, actions) in tables {
+        for action in actions.split(", ") {
+            let privilege = Privilege { table, action };
+            if !privileges.contains(&privilege) {
+                privileges.push(privilege);
+            }
+        }
+    }
+    privileges
+}
