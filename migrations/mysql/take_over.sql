@@ -1,29 +1,45 @@
--- Takes over an outbox table written by hand: `my_outbox` (id, topic, payload, created_at, published_at), with ids as
--- BINARY(16) and times in UTC. Put its name in place of my_outbox, stop its relay, and run this after the outbox's own
--- migrations. It can be run again.
+-- Moves the unsent rows of the hand-written table `my_outbox` into the outbox. Stop the loop that sends them first. You can run this
+-- script again. A trigger moves the rows that old programs write later.
 --
--- Programs that still write to the old table may go on: what they write is handed over at once. When none is left,
--- drop the triggers and the table.
+-- Adapt the columns to your table: id, topic, key, payload, created_at and published_at. If your rows have no key, write NULL for it.
+-- An id that is a UUID is kept. Rows are ordered by their id if it is a number, and otherwise by created_at.
+-- Times must be in UTC. The triggers run with the privileges of this account, so keep the account until you drop them.
 
-DROP TRIGGER IF EXISTS `my_outbox_handed_over`;
+-- Writers wait until the end, so that no new row overtakes the older rows of its key.
+SET @outbox_autocommit = @@SESSION.autocommit;
+SET SESSION autocommit = 0;
+LOCK TABLES `my_outbox` WRITE, `my_outbox` AS unsent READ, `outbox` WRITE;
+
 DROP TRIGGER IF EXISTS `my_outbox_noted`;
+DROP TRIGGER IF EXISTS `my_outbox_handed_over`;
 
-CREATE TRIGGER `my_outbox_handed_over` BEFORE INSERT ON `my_outbox` FOR EACH ROW
-    INSERT INTO `outbox` (`id`, `topic`, `payload`, `created_at`)
-    SELECT NEW.id, NEW.topic, NEW.payload, NEW.created_at FROM DUAL WHERE NEW.published_at IS NULL;
+-- Messages are delivered in the order of their due times. Those are counted back from the oldest row, so newer messages come later.
+SET @outbox_oldest = (SELECT LEAST(MIN(created_at), UTC_TIMESTAMP(6)) FROM `my_outbox` WHERE published_at IS NULL);
 
-CREATE TRIGGER `my_outbox_noted` BEFORE INSERT ON `my_outbox` FOR EACH ROW FOLLOWS `my_outbox_handed_over`
-    SET NEW.published_at = IFNULL(NEW.published_at, UTC_TIMESTAMP(6));
-
-START TRANSACTION;
-
--- What has waited keeps its id, by which handlers know it, and its place in time.
-INSERT INTO `outbox` (`id`, `topic`, `payload`, `created_at`, `available_at`)
-SELECT old.id, old.topic, old.payload, old.created_at, old.created_at
-FROM `my_outbox` AS old
-WHERE old.published_at IS NULL AND NOT EXISTS (SELECT 1 FROM `outbox` AS o WHERE o.id = old.id)
-FOR UPDATE;
+-- A number has the coercibility 5 or more, unlike a column of text or bytes. CONCAT() lets the id have any type.
+INSERT INTO `outbox` (`id`, `topic`, `key`, `payload`, `created_at`, `available_at`)
+SELECT IF(LENGTH(unsent.id) = 16, CONCAT(unsent.id),
+        UNHEX(REPLACE(IF(LENGTH(unsent.id) = 36, CONCAT(unsent.id), CONCAT(UUID())), '-', ''))),
+    unsent.topic, unsent.`key`, unsent.payload, unsent.created_at,
+    CAST(@outbox_oldest AS DATETIME(6)) - INTERVAL ROW_NUMBER() OVER (
+        ORDER BY IF(COERCIBILITY(unsent.id) >= 5 AND LENGTH(unsent.id) < 36, NULL, unsent.created_at) DESC, unsent.id DESC) MICROSECOND
+FROM `my_outbox` AS unsent
+WHERE unsent.published_at IS NULL
+ON DUPLICATE KEY UPDATE `id` = `outbox`.`id`;
 
 UPDATE `my_outbox` SET published_at = UTC_TIMESTAMP(6) WHERE published_at IS NULL;
 
 COMMIT;
+
+CREATE TRIGGER `my_outbox_handed_over` BEFORE INSERT ON `my_outbox` FOR EACH ROW
+    INSERT INTO `outbox` (`id`, `topic`, `key`, `payload`, `created_at`)
+    SELECT IF(LENGTH(NEW.id) = 16, CONCAT(NEW.id),
+            UNHEX(REPLACE(IF(LENGTH(NEW.id) = 36, CONCAT(NEW.id), CONCAT(UUID())), '-', ''))),
+        NEW.topic, NEW.`key`, NEW.payload, NEW.created_at
+    FROM DUAL WHERE NEW.published_at IS NULL;
+
+CREATE TRIGGER `my_outbox_noted` BEFORE INSERT ON `my_outbox` FOR EACH ROW
+    SET NEW.published_at = IFNULL(NEW.published_at, UTC_TIMESTAMP(6));
+
+UNLOCK TABLES;
+SET SESSION autocommit = @outbox_autocommit;

@@ -1,29 +1,53 @@
--- Takes over an outbox table written by hand: "my_outbox" (id uuid, topic, payload, created_at,
--- published_at). Put its name in place of my_outbox, stop its relay, and run this in one transaction,
--- after the outbox's own migrations. It can be run again.
+-- Moves the unsent rows of the hand-written table "my_outbox" into the outbox. Stop the loop that sends them first. You can run this
+-- script again. A trigger moves the rows that old programs write later.
 --
--- Programs that still write to the old table may go on: what they write is handed over at once. When
--- none is left, drop the trigger, its function and the table.
+-- Adapt the columns to your table: id, topic, key, payload, created_at and published_at. If your rows have no key, write NULL for it.
+-- An id that is a UUID is kept. Rows are ordered by their id if it is a number, and otherwise by created_at.
+-- Run the script in one transaction.
+
+-- The trigger has the privileges of the role that writes the old table, so that role's INSERT would fail without these grants.
+DO $$
+DECLARE
+    writers text;
+BEGIN
+    SELECT string_agg(DISTINCT quote_ident(writer), ', ') INTO writers
+    FROM (SELECT coalesce(relacl, acldefault('r', relowner)) FROM pg_class WHERE oid = '"my_outbox"'::regclass
+            UNION ALL SELECT attacl FROM pg_attribute WHERE attrelid = '"my_outbox"'::regclass) AS lists (acl),
+        aclexplode(acl), LATERAL (SELECT CASE grantee WHEN 0 THEN 'public' ELSE pg_get_userbyid(grantee) END AS writer) AS named
+    WHERE privilege_type = 'INSERT' AND NOT (has_table_privilege(writer, '"public"."outbox"', 'INSERT')
+        AND has_schema_privilege(writer, '"public"'::regnamespace, 'USAGE'));
+    IF writers IS NOT NULL THEN
+        RAISE 'the writers of "my_outbox" cannot write to the outbox; revoke their INSERT on the old table, or run: %', format(
+            'GRANT USAGE ON SCHEMA "public" TO %s; GRANT INSERT ON "public"."outbox" TO %s;', writers, writers);
+    END IF;
+END
+$$;
 
 CREATE OR REPLACE FUNCTION "public"."my_outbox_handed_over"() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-    INSERT INTO "public"."outbox" ("id", "topic", "payload", "created_at")
-    VALUES (NEW.id, NEW.topic, NEW.payload::json, NEW.created_at);
+    -- Ordered topics rely on the transaction having its id before the clock is read.
+    PERFORM pg_current_xact_id();
+    INSERT INTO "public"."outbox" ("id", "topic", "key", "payload", "created_at")
+    VALUES (coalesce(substring(NEW.id::text FROM '^[0-9a-fA-F-]{36}$')::uuid, gen_random_uuid()),
+        NEW.topic, NEW.key, NEW.payload::json, NEW.created_at);
     NEW.published_at := clock_timestamp();
     RETURN NEW;
 END
 $$;
 
--- Locks the old table against writers, so that nothing slips in between the trigger and the copy.
+-- This locks the old table against writers, so that no row is written between the trigger and the copy.
 CREATE OR REPLACE TRIGGER "my_outbox_handed_over" BEFORE INSERT ON "my_outbox"
     FOR EACH ROW WHEN (NEW.published_at IS NULL)
     EXECUTE FUNCTION "public"."my_outbox_handed_over"();
 
--- What has waited keeps its id, by which handlers know it, and its place in time.
-INSERT INTO "public"."outbox" ("id", "topic", "payload", "created_at", "available_at")
-SELECT id, topic, payload::json, created_at, created_at
-FROM "my_outbox"
-WHERE published_at IS NULL
+-- Messages are delivered in the order of their due times. Those are counted back from the oldest row, so newer messages come later.
+INSERT INTO "public"."outbox" ("id", "topic", "key", "payload", "created_at", "available_at")
+SELECT coalesce(substring(unsent.id::text FROM '^[0-9a-fA-F-]{36}$')::uuid, gen_random_uuid()),
+    unsent.topic, unsent.key, unsent.payload::json, unsent.created_at,
+    LEAST(min(unsent.created_at) OVER (), now()) - interval '1 microsecond' * row_number() OVER (
+        ORDER BY substring(unsent.id::text FROM '^[0-9]+$')::numeric DESC, unsent.created_at DESC, unsent.id DESC)
+FROM "my_outbox" AS unsent
+WHERE unsent.published_at IS NULL
 ON CONFLICT DO NOTHING;
 
 UPDATE "my_outbox" SET published_at = clock_timestamp() WHERE published_at IS NULL;

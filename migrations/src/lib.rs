@@ -1,8 +1,8 @@
 //! The plain SQL that creates and upgrades the tables of the `outbox` crate, with one folder for each database.
 //!
 //! Applications do not need this crate. Call `outbox::migrate`, or get the scripts for your own migration tool from
-//! `outbox migrate --print`. Unlike the raw files here, both use your configured table name and record each migration in the
-//! history table.
+//! `outbox migrate --print --for TOOL`. Unlike the raw files here, both use your configured table name and record each migration in
+//! the history table.
 
 /// The current table format.
 pub const LATEST: i32 = 13;
@@ -112,6 +112,18 @@ pub const SQLITE: Scripts = Scripts {
     inbox: include_str!("../sqlite/inbox.sql"),
     take_over: include_str!("../sqlite/take_over.sql"),
 };
+
+/// Creates the tables of the current format on Postgres, with the same result as all migrations.
+pub const POSTGRES_INSTALL: &str = include_str!("../postgres/install.sql");
+
+/// Like [`POSTGRES_INSTALL`], for MySQL and MariaDB.
+pub const MYSQL_INSTALL: &str = include_str!("../mysql/install.sql");
+
+/// Like [`POSTGRES_INSTALL`], for SQLite.
+pub const SQLITE_INSTALL: &str = include_str!("../sqlite/install.sql");
+
+/// A template that gives the tables of the migrations `<<first>>` to `<<last>>` the protection of the older tables.
+pub const POSTGRES_PROTECT: &str = include_str!("../postgres/protect.sql");
 
 const fn migration(version: i32, min_reader: i32, sql: &'static str) -> Migration {
     Migration {

@@ -1,6 +1,10 @@
 //! `outbox migrate`.
 
+mod tools;
+
 use std::fmt::Write as _;
+
+use outbox::operator::TableChange;
 
 use crate::{
     args::Migrate,
@@ -11,6 +15,9 @@ use crate::{
 
 pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), Failure> {
     let outbox = &database.outbox;
+    if let Some(tool) = args.tool {
+        return print(&tools::text(database, args, tool)?);
+    }
     if args.inbox && args.print {
         return print(&each!(database, pool => outbox.inbox_script(pool))?);
     }
@@ -26,8 +33,7 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
     }
     if args.check {
         database.check().await?;
-        let scripts = each!(database, pool => outbox.migration_scripts(pool))?;
-        let latest = scripts.last().map_or(0, |script| script.version);
+        let latest = latest(database)?;
         print(&format!(
             "the tables are compatible with this command: table format {latest}, or a later compatible format"
         ))?;
@@ -90,10 +96,27 @@ fn scripts(database: &Database, from: u32) -> Result<String, Failure> {
         );
     }
     if text.is_empty() {
-        return Err(Failure::Nothing(format!(
-            "there is no table format after {from}; the latest that this command supports is {}",
-            scripts.last().map_or(0, |script| script.version)
-        )));
+        return Err(no_later_format(from, latest(database)?));
+    }
+    let protection =
+        each!(database, pool => database.outbox.script(pool, TableChange::Protect { from }))?;
+    if from > 0 && !protection.is_empty() {
+        let _ = write!(
+            text,
+            "-- The protection of the new tables.\nBEGIN;\n{protection}COMMIT;\n"
+        );
     }
     Ok(text)
+}
+
+/// The newest table format that this command supports.
+fn latest(database: &Database) -> Result<u32, Failure> {
+    let scripts = each!(database, pool => database.outbox.migration_scripts(pool))?;
+    Ok(scripts.last().map_or(0, |script| script.version))
+}
+
+fn no_later_format(from: u32, latest: u32) -> Failure {
+    Failure::Nothing(format!(
+        "there is no table format after {from}; the latest that this command supports is {latest}"
+    ))
 }

@@ -3,7 +3,7 @@
 use crate::{
     Error, MigrationScript, Outbox,
     error::Context as _,
-    store::{self, DatabasePool, Uses},
+    store::{self, DatabasePool, TableChange, Uses},
 };
 
 /// Creates or updates the tables of the default outbox; see [`Outbox::migrate`].
@@ -45,7 +45,7 @@ impl Outbox {
     ///
     /// Postgres and SQLite create new tables in one transaction. On MySQL and MariaDB, each statement commits by itself. An upgrade
     /// can take several transactions, and the next call completes an interrupted one. Postgres builds the indexes of a large table
-    /// concurrently, and decodes its rows in chunks.
+    /// concurrently, and decodes its rows in chunks. Tables that an upgrade adds get the protection of the existing ones.
     ///
     /// Any number of processes can call this at once, and publishers can keep running. If the migration can't get a lock within
     /// 300 ms, it lets them proceed and tries again. The migration history has its own table, separate from your application's
@@ -65,6 +65,7 @@ impl Outbox {
     /// # Errors
     ///
     /// * [`Error::is_schema_mismatch`] if the table format is too new for this build.
+    /// * [`Error::is_config`] if one of your own tables has the outbox's name.
     /// * [`Error::is_retryable`] if a lock was not granted within 10 s or, on Postgres, an older transaction stayed open that long.
     /// * [`Error::is_connection`] if the database is unreachable.
     pub async fn migrate(&self, pool: &impl DatabasePool) -> Result<(), Error> {
@@ -197,8 +198,34 @@ impl Outbox {
         Ok(store::reach(self.prepared(), pool)?.inbox_script())
     }
 
-    /// Returns the SQL of each migration of this outbox's tables, oldest first, so that you can apply it by hand or with your own
-    /// migration tool. Run each script in one transaction.
+    /// Returns the SQL of one change to this outbox's tables, for your own migration tool. The database is not contacted.
+    ///
+    /// Run the script in one transaction, which it leaves to your tool. On MySQL and MariaDB, statements commit by themselves, and you
+    /// can run an interrupted script again. On a server, the script waits at most 2 s for each table lock.
+    ///
+    /// ```no_run
+    /// # fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// use outbox::operator::TableChange;
+    ///
+    /// println!("{}", outbox::Outbox::default().script(pool, TableChange::Install)?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_config`] if the change names an unknown table format, an invalid table or the outbox's own table, or if a table name
+    /// includes a schema on SQLite.
+    pub fn script(
+        &self,
+        pool: &impl DatabasePool,
+        change: TableChange<'_>,
+    ) -> Result<String, Error> {
+        store::reach(self.prepared(), pool)?.script(change)
+    }
+
+    /// Returns the SQL of each migration of this outbox's tables, oldest first, in a text that never changes. Run each script in one
+    /// transaction, and then that of [`TableChange::Protect`]. Prefer [`script`](Self::script), which also limits the wait for locks.
     ///
     /// This is the SQL with which [`migrate`](Self::migrate) upgrades tables, so `migrate` has nothing to do afterwards. The scripts
     /// are safe for any database, and start a [transition](Self::end_transition). For a new database, you can avoid that with
@@ -225,7 +252,7 @@ impl Outbox {
     }
 
     /// Like [`migration_scripts`](Self::migration_scripts), for a database that has no tables of this outbox yet. These scripts start
-    /// no transition, so run all of them before any program uses the tables.
+    /// no transition, so run all of them before any program uses the tables. [`TableChange::Install`] creates the same tables directly.
     ///
     /// ```no_run
     /// # fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {

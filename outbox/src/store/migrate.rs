@@ -87,6 +87,27 @@ impl Migrations {
     }
 }
 
+/// The format up to which every migration is applied, or 0 if there are no tables. A client that continues after an error can leave
+/// later migrations in the history.
+pub(super) fn complete_format(history: &[Version]) -> i32 {
+    let missing = (1..=LATEST).find(|version| !is_applied(history, *version));
+    missing.map_or(LATEST, |version| version - 1)
+}
+
+pub(super) fn is_applied(history: &[Version], version: i32) -> bool {
+    history.iter().any(|step| step.version == version)
+}
+
+/// Whether the decoding ran before the switch. It then lacked the switch's trigger and decoded nothing, so it must run again.
+pub(super) fn decoded_too_early(history: &[Version]) -> bool {
+    is_applied(history, DECODE) && !is_applied(history, SWITCH)
+}
+
+/// Whether a migration still has to run.
+pub(super) fn is_due(history: &[Version], version: i32) -> bool {
+    !is_applied(history, version) || (version == DECODE && decoded_too_early(history))
+}
+
 /// Checks that this build can use tables with this migration history.
 pub(crate) fn compatible(history: &[Version]) -> Result<(), Error> {
     let Some(newest) = history.iter().max_by_key(|step| step.version) else {
@@ -94,6 +115,14 @@ pub(crate) fn compatible(history: &[Version]) -> Result<(), Error> {
             "the outbox's tables are missing; run `outbox::migrate(&pool)` first",
         ));
     };
+    let missing = complete_format(history) + 1;
+    if missing <= LATEST.min(newest.version) && newest.min_reader <= LATEST {
+        return Err(Error::schema(format!(
+            "the history of the outbox's tables has a gap: migration {} is applied, but migration {missing} is not; \
+             run `outbox::migrate(&pool)`",
+            newest.version
+        )));
+    }
     if newest.version < LATEST {
         return Err(Error::schema(format!(
             "the outbox's tables have format {}, but this build needs format {LATEST}; run `outbox::migrate(&pool)`",

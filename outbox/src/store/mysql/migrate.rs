@@ -3,15 +3,17 @@
 //! MySQL commits each DDL statement separately. So every statement is safe to repeat, and the history is written last: an
 //! interrupted migration starts again from its beginning.
 
-use outbox_migrations::{MYSQL, Scripts};
-use sqlx::{
-    AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, MySqlConnection, Row as _,
-};
+use outbox_migrations::{MYSQL, MYSQL_INSTALL, Scripts};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, MySqlConnection, Row as _};
 
 use super::{
     super::{
         Table,
-        migrate::{DECODE, LATEST, MigrationScript, Migrations, SWITCH, Version, compatible},
+        migrate::{
+            DECODE, LATEST, MigrationScript, Migrations, SWITCH, Version, compatible,
+            complete_format, decoded_too_early, is_due,
+        },
+        scripts::name_is_taken,
     },
     Mysql, code,
     privileges::role,
@@ -74,27 +76,70 @@ pub(super) async fn migrate(store: &Mysql) -> Result<(), Error> {
     let table = &store.outbox.settings().table;
     let mut connection = locked(store).await?;
     let known = history(table, &mut connection).await.context(OPERATION)?;
-    if known.iter().any(|step| step.version >= LATEST) {
+    if complete_format(&known) >= LATEST {
         // The tables are up to date or newer than this build, so there is nothing to apply.
         return compatible(&known);
     }
-    let newest = known.iter().map(|step| step.version).max().unwrap_or(0);
-    let is_new = match newest {
-        0 => true,
-        // The first migration of new tables may have been interrupted here.
-        SWITCH => !has_transition(table, &mut connection).await?,
-        _ => false,
-    };
-    for script in unguarded_scripts(table, is_new) {
-        if script.version <= newest.unsigned_abs() {
-            continue;
-        }
-        if script.version == DECODE.unsigned_abs() && !is_new {
-            decode(table, &mut connection, &script.sql).await?;
-        }
-        run(table, &mut connection, &script.sql).await?;
+    let columns = columns(table, &mut connection).await.context(OPERATION)?;
+    let has = |name: &str| columns.iter().any(|column| column == name);
+    if !columns.is_empty() && !has("unsettled") {
+        return Err(name_is_taken(&format!(
+            "table `{}` already exists",
+            table.name()
+        )));
+    }
+    // Without a history, the column `token` shows that migration 1 was interrupted.
+    if known.is_empty() && !has("token") {
+        run(table, &mut connection, &install_script(table)).await?;
+    } else {
+        upgrade(table, &mut connection, &known).await?;
     }
     connection.close().await.context(OPERATION)
+}
+
+/// Applies the migrations that the history lacks.
+async fn upgrade(
+    table: &Table,
+    connection: &mut MySqlConnection,
+    known: &[Version],
+) -> Result<(), Error> {
+    let is_new = match complete_format(known) {
+        0 => known.is_empty(),
+        // The scripts for a new database may have been interrupted here.
+        SWITCH => !has_transition(table, connection).await?,
+        _ => false,
+    };
+    if decoded_too_early(known) {
+        let undo = "DELETE FROM `outbox_history` WHERE `version` = 9";
+        run(table, connection, &rendered(table, undo)).await?;
+    }
+    for MigrationScript {
+        version, mut sql, ..
+    } in unguarded_scripts(table, is_new)
+    {
+        if !is_due(known, version.cast_signed()) {
+            continue;
+        }
+        if is_new {
+            // New tables have no triggers, and with a binary log MariaDB demands SUPER even to drop one that does not exist.
+            sql = sql.replace("\nDROP TRIGGER ", "\n-- DROP TRIGGER ");
+        } else if version == DECODE.unsigned_abs() {
+            decode(table, connection, &sql).await?;
+        }
+        run(table, connection, &sql).await?;
+    }
+    Ok(())
+}
+
+/// Lists the columns of the table that has the message table's name.
+async fn columns(
+    table: &Table,
+    connection: &mut MySqlConnection,
+) -> Result<Vec<String>, sqlx::Error> {
+    const COLUMNS: &str = "SELECT CAST(column_name AS CHAR) FROM information_schema.columns
+        WHERE table_schema = DATABASE() AND table_name = 'outbox'";
+    let query = sqlx::query_scalar(AssertSqlSafe(rendered_script(table, COLUMNS)));
+    query.fetch_all(connection).await
 }
 
 pub(super) async fn end_transition(store: &Mysql) -> Result<(), Error> {
@@ -110,8 +155,7 @@ async fn locked(store: &Mysql) -> Result<MySqlConnection, Error> {
     if store.pool.is_closed() {
         return Err(sqlx::Error::PoolClosed).context(OPERATION);
     }
-    let options = store.pool.connect_options();
-    let mut connection = options.connect().await.context(OPERATION)?;
+    let mut connection = store.pool.connect().await.context(OPERATION)?;
     Server::of(&mut connection).await?;
     connection.execute(SETTINGS).await.context(OPERATION)?;
     let row = sqlx::query(LOCK)
@@ -265,12 +309,19 @@ fn unguarded_scripts(table: &Table, is_new: bool) -> Vec<MigrationScript> {
             script.sql.insert_str(0, &rendered_script(table, trial));
         }
     }
-    if let (Some(schema), Some(first)) = (table.schema(), scripts.first_mut()) {
-        first
-            .sql
-            .insert_str(0, &format!("CREATE DATABASE IF NOT EXISTS `{schema}`;\n"));
+    if let Some(first) = scripts.first_mut() {
+        first.sql.insert_str(0, &create_schema(table));
     }
     scripts
+}
+
+pub(super) fn install_script(table: &Table) -> String {
+    create_schema(table) + &rendered_script(table, MYSQL_INSTALL)
+}
+
+fn create_schema(table: &Table) -> String {
+    let create = |schema| format!("CREATE DATABASE IF NOT EXISTS `{schema}`;\n");
+    table.schema().map(create).unwrap_or_default()
 }
 
 pub(super) fn transition_end_script(table: &Table) -> String {

@@ -30,10 +30,10 @@ const MAKING: &str = "building the outbox's indexes";
 /// have to wait for every open transaction in the database.
 pub(super) async fn build(store: &Postgres, version: i32) -> Result<(), Error> {
     const IS_LARGE: &str = r#"SELECT pg_relation_size('"public"."outbox"') > 1024 * 1024"#;
-    const APPLIED: &str = r#"SELECT max(version) FROM "public"."outbox_history""#;
+    const APPLIED: &str = r#"SELECT version FROM "public"."outbox_history""#;
     let turn = turn(store).await?;
     let mut work = Work::begin(store).await?;
-    let is_due = format!("SELECT ({}) < {version}", rendered(store, APPLIED));
+    let is_due = format!("SELECT {version} NOT IN ({})", rendered(store, APPLIED));
     if truth(&mut work.foreman, is_due).await? {
         let statements = statements(store, &mut work.foreman, version).await?;
         for statement in &statements {

@@ -14,10 +14,15 @@ use uuid::Uuid;
 use super::{
     super::{
         Table,
-        migrate::{DECODE, LATEST, MigrationScript, Migrations, SWITCH, Version, compatible},
+        migrate::{
+            DECODE, LATEST, MigrationScript, Migrations, SWITCH, Version, compatible,
+            complete_format, decoded_too_early, is_applied, is_due,
+        },
+        scripts::name_is_taken,
         sql::block,
     },
     DEFAULT_SCHEMA, Postgres, Signals, indexes,
+    scripts::protection,
 };
 use crate::{Error, error::Context as _};
 
@@ -29,6 +34,15 @@ pub(super) const MIGRATIONS: Migrations = Migrations {
 
 /// The migration that makes the indexes compare topics and dedup keys as bytes.
 const BYTES: i32 = 3;
+
+/// Replaces that migration if it was skipped and the switch was not. The switch has built the indexes that are needed.
+const BYTES_AFTER_THE_SWITCH: &str = r#"ALTER TABLE "public"."outbox_relays" ADD COLUMN IF NOT EXISTS "knows" integer;
+    INSERT INTO "public"."outbox_history" ("version", "min_reader") VALUES (3, 1)"#;
+
+/// Undoes a decoding that ran before the switch. In the scripts for a new database, it also dropped a column.
+const UNDO_DECODE: &str = r#"DROP VIEW "public"."outbox_status";
+    ALTER TABLE "public"."outbox" ADD COLUMN IF NOT EXISTS "token" uuid;
+    DELETE FROM "public"."outbox_history" WHERE "version" = 9"#;
 
 /// The number of rows that one transaction of the decoding reads.
 const CHUNK: i64 = 2_000;
@@ -61,15 +75,16 @@ const KEPT_WAITING: &str = "migrating the outbox's tables, which another migrato
     transaction has blocked for 10 s (find it in pg_stat_activity)";
 
 /// Substitutes the table's names, and its lock and channel for notifications.
-fn render(table: &Table, sql: &str) -> String {
+pub(super) fn render(table: &Table, sql: &str) -> String {
     let default = Signals::of(&Table::default()).notify();
     let sql = table.render(sql, DEFAULT_SCHEMA);
     sql.replace(&default, &Signals::of(table).notify())
 }
 
 pub(super) async fn migrate(store: &Postgres) -> Result<(), Error> {
-    let found = newest(&versions(store).await?);
-    if (1..BYTES).contains(&found) {
+    let known = versions(store).await?;
+    let found = complete_format(&known);
+    if (1..BYTES).contains(&found) && !is_applied(&known, SWITCH) {
         indexes::build(store, BYTES).await.map_err(kept_waiting)?;
     }
     if (1..SWITCH).contains(&found) {
@@ -112,11 +127,6 @@ fn kept_waiting(error: Error) -> Error {
     }
 }
 
-/// The format of tables with this history, or 0 if there are none.
-fn newest(history: &[Version]) -> i32 {
-    history.iter().map(|step| step.version).max().unwrap_or(0)
-}
-
 /// Begins a transaction that holds the migration lock.
 async fn lock(store: &Postgres) -> Result<Transaction<'static, sqlx::Postgres>, sqlx::Error> {
     let table = &store.outbox.settings().table;
@@ -133,7 +143,7 @@ async fn apply(store: &Postgres, last: i32) -> Result<(), Error> {
     let table = &store.outbox.settings().table;
     let mut tx = lock(store).await.context(MIGRATING)?;
     let known = history(store, &mut tx).await.context(MIGRATING)?;
-    let found = newest(&known);
+    let found = complete_format(&known);
     if found >= last {
         tx.rollback().await.context(MIGRATING)?;
         return match found >= LATEST {
@@ -141,34 +151,42 @@ async fn apply(store: &Postgres, last: i32) -> Result<(), Error> {
             false => Ok(()),
         };
     }
+    if known.is_empty() {
+        install(table, &mut tx).await?;
+        return tx.commit().await.context(MIGRATING);
+    }
     if (1..SWITCH).contains(&found) {
         let stop = AssertSqlSafe(render(table, STOP_AUTOVACUUM));
         tx.execute(stop).await.context(MIGRATING)?;
     }
     tx.execute(SHORT_WAITS).await.context(MIGRATING)?;
-    if let Some(schema) = table.schema() {
-        let there: bool =
-            sqlx::query("SELECT EXISTS (SELECT FROM pg_catalog.pg_namespace WHERE nspname = $1)")
-                .persistent(false)
-                .bind(schema)
-                .fetch_one(&mut *tx)
-                .await
-                .and_then(|row| row.try_get(0))
-                .context(MIGRATING)?;
-        if !there {
-            tx.execute(AssertSqlSafe(create_schema(schema)))
-                .await
-                .context(MIGRATING)?;
+    for script in MIGRATIONS.rendered(table, false) {
+        let version = script.version.cast_signed();
+        if version > last || !is_due(&known, version) {
+            continue;
         }
-    }
-    for script in MIGRATIONS.rendered(table, found == 0) {
-        if (found + 1..=last).contains(&script.version.cast_signed()) {
-            tx.execute(AssertSqlSafe(script.sql))
-                .await
-                .context(MIGRATING)?;
+        let mut steps = match version {
+            BYTES if is_applied(&known, SWITCH) => vec![render(table, BYTES_AFTER_THE_SWITCH)],
+            SWITCH if decoded_too_early(&known) => vec![render(table, UNDO_DECODE), script.sql],
+            _ => vec![script.sql],
+        };
+        steps.extend(protection(table, script.version..=script.version));
+        for sql in steps {
+            tx.execute(AssertSqlSafe(sql)).await.context(MIGRATING)?;
         }
     }
     tx.commit().await.context(MIGRATING)
+}
+
+async fn install(table: &Table, tx: &mut PgConnection) -> Result<(), Error> {
+    const DUPLICATE_TABLE: &str = "42P07";
+    let sql = render(table, outbox_migrations::POSTGRES_INSTALL);
+    match tx.execute(AssertSqlSafe(sql)).await {
+        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(DUPLICATE_TABLE) => {
+            Err(name_is_taken(error.message()))
+        }
+        installed => installed.map(drop).context(MIGRATING),
+    }
 }
 
 /// Decodes one chunk of rows. Returns the id after which the next chunk begins, unless this one was the last.
@@ -179,7 +197,7 @@ async fn decode(store: &Postgres, after: Uuid) -> Result<Option<Uuid>, Error> {
         SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off";
     let mut tx = lock(store).await.context(DECODING)?;
     let mut last = None;
-    if newest(&history(store, &mut tx).await.context(DECODING)?) < DECODE {
+    if complete_format(&history(store, &mut tx).await.context(DECODING)?) < DECODE {
         tx.execute(SETTINGS).await.context(DECODING)?;
         let table = &store.outbox.settings().table;
         let sql = render(table, block!("sql/migrate.sql", decode));

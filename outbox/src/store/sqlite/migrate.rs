@@ -11,7 +11,11 @@ use super::{
     super::{
         Table,
         lent::Lent,
-        migrate::{DECODE, LATEST, MigrationScript, Migrations, SWITCH, Version, compatible},
+        migrate::{
+            DECODE, LATEST, MigrationScript, Migrations, SWITCH, Version, compatible,
+            complete_format, decoded_too_early, is_due,
+        },
+        scripts::name_is_taken,
     },
     DEFAULT_SCHEMA, Sqlite,
 };
@@ -93,7 +97,7 @@ async fn migrate_on(store: &Sqlite, connection: &mut SqliteConnection) -> Result
         connection,
         paused_at: Instant::now(),
     };
-    if (1..DECODE).contains(&newest(&known)) {
+    if (1..DECODE).contains(&complete_format(&known)) {
         steps.apply(SWITCH - 1).await?;
         for statement in statements(store, SWITCH) {
             if statement.contains(" INDEX IF NOT EXISTS ") {
@@ -106,9 +110,26 @@ async fn migrate_on(store: &Sqlite, connection: &mut SqliteConnection) -> Result
     steps.apply(LATEST).await
 }
 
-/// The format of tables with this history, or 0 if there are none.
-fn newest(history: &[Version]) -> i32 {
-    history.iter().map(|step| step.version).max().unwrap_or(0)
+/// Returns the SQL that brings tables with this history up to format `last`.
+fn missing_scripts(table: &Table, known: &[Version], last: i32) -> Vec<String> {
+    const UNDO_DECODE: &str = r#"DROP VIEW IF EXISTS "main"."outbox_status"; DELETE FROM "main"."outbox_history" WHERE "version" = 9;"#;
+    // If migration 3 was skipped, it must not add checks for later columns, which the way back could not drop then.
+    const COLUMNS_OF_FORMAT_2: &str = "WHERE cid <= ifnull((SELECT cid FROM pragma_table_info(sqlite_master.name, 'main') \
+        WHERE name IN ('settled_at', 'seen_at', 'discarded_at')), cid) ORDER BY cid";
+    if known.is_empty() {
+        return vec![table.render(outbox_migrations::SQLITE_INSTALL, DEFAULT_SCHEMA)];
+    }
+    let missing = scripts(table, false).into_iter().filter_map(|script| {
+        let version = script.version.cast_signed();
+        (version <= last && is_due(known, version)).then(|| match version {
+            3 => script.sql.replace("ORDER BY cid", COLUMNS_OF_FORMAT_2),
+            SWITCH if decoded_too_early(known) => {
+                table.render(UNDO_DECODE, DEFAULT_SCHEMA) + &script.sql
+            }
+            _ => script.sql,
+        })
+    });
+    missing.collect()
 }
 
 /// Splits a migration at the ends of its statements. The parts keep their comments, and a trigger is not one part.
@@ -132,14 +153,19 @@ impl Steps<'_> {
     /// Applies the missing scripts up to format `last`.
     async fn apply(&mut self, last: i32) -> Result<(), Error> {
         let table = &self.store.outbox.settings().table;
-        let missing = |found: i32| {
-            let mut scripts = scripts(table, found == 0);
-            scripts.retain(|script| (found + 1..=last).contains(&script.version.cast_signed()));
-            scripts.into_iter().map(|script| script.sql).collect()
+        let mut is_new = false;
+        let applied = self.step(|known| {
+            is_new = known.is_empty();
+            missing_scripts(table, known, last)
+        });
+        let known = match applied.await {
+            Err(sqlx::Error::Database(error)) if is_new && error.message().contains("already") => {
+                return Err(name_is_taken(error.message()));
+            }
+            applied => applied.context(OPERATION)?,
         };
-        let known = self.step(missing).await.context(OPERATION)?;
         // The tables may be newer than this build.
-        match newest(&known) >= LATEST {
+        match complete_format(&known) >= LATEST {
             true => compatible(&known),
             false => Ok(()),
         }
@@ -147,7 +173,9 @@ impl Steps<'_> {
 
     /// Runs a statement of migration `version` ahead of it, unless another migrator has applied that migration.
     async fn prepare(&mut self, version: i32, statement: String) -> Result<(), Error> {
-        let needed = |found| Vec::from_iter((found == version - 1).then_some(statement));
+        let needed = |known: &[Version]| {
+            Vec::from_iter((complete_format(known) == version - 1).then_some(statement))
+        };
         self.step(needed).await.map(drop).context(OPERATION)
     }
 
@@ -176,10 +204,10 @@ impl Steps<'_> {
         }
     }
 
-    /// Runs the SQL that `sql` returns for the tables' format, in one transaction. Returns the history from before that SQL.
+    /// Runs the SQL that `sql` returns for the tables' history, in one transaction. Returns the history from before that SQL.
     async fn step(
         &mut self,
-        sql: impl FnOnce(i32) -> Vec<String>,
+        sql: impl FnOnce(&[Version]) -> Vec<String>,
     ) -> Result<Vec<Version>, sqlx::Error> {
         if self.paused_at.elapsed() >= BETWEEN_PAUSES {
             tokio::time::sleep(PAUSE).await;
@@ -188,7 +216,7 @@ impl Steps<'_> {
         // SQLite allows one writer, so this waits for publishers and other migrators for up to the pool's busy timeout.
         let mut tx = self.connection.begin_with("BEGIN IMMEDIATE").await?;
         let known = history(self.store, &mut tx).await?;
-        for sql in sql(newest(&known)) {
+        for sql in sql(&known) {
             tx.execute(AssertSqlSafe(sql)).await?;
         }
         tx.commit().await.map(|()| known)

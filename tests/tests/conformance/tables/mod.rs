@@ -2,10 +2,15 @@
 
 mod format_12;
 mod format_6;
+mod grants;
+mod gaps;
+mod install;
 mod migrations;
+mod protection;
 mod released;
 mod released_programs;
 mod shop;
 mod status;
+mod take_over;
 mod transition;
 mod upgrades;

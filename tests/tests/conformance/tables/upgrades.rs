@@ -8,7 +8,7 @@ use std::{
     time::Instant,
 };
 
-use outbox::{MigrationScript, Outbox};
+use outbox::{MigrationScript, Outbox, operator::TableChange};
 use outbox_tests::{
     Db, Recorder,
     db::BEFORE_MYSQL_SCRIPTS,
@@ -39,6 +39,10 @@ on_every_database! {
 
 pub(super) fn scripts(db: &Db, outbox: &Outbox) -> Vec<MigrationScript> {
     each!(db, pool => outbox.migration_scripts(pool)).expect("there are some")
+}
+
+pub(super) fn script(db: &Db, change: TableChange<'_>) -> String {
+    each!(db, pool => db.outbox().script(pool, change)).expect("a script")
 }
 
 /// Runs scripts as a person would, each in one transaction.
@@ -263,7 +267,7 @@ async fn a_hand_written_outbox_can_be_migrated(db: Db) {
         "strftime('%Y-%m-%d %H:%M:%f', 'now')",
     );
     db.execute(&format!(
-        "CREATE TABLE my_outbox (id {uuid} PRIMARY KEY, topic text NOT NULL, payload {json} NOT NULL, \
+        "CREATE TABLE my_outbox (id {uuid} PRIMARY KEY, topic text NOT NULL, \"key\" text, payload {json} NOT NULL, \
          created_at {time} NOT NULL DEFAULT ({now}), published_at {time})"
     ))
     .await;

@@ -1,0 +1,351 @@
+-- Creates the tables of the outbox in table format 13. The manual describes every column, on the page about the tables.
+-- Run this script in one transaction. Times are milliseconds since 1970, in UTC.
+--
+-- The tables check their types themselves, because SQLite before 3.37 cannot open a file that has a strict table.
+
+-- The messages. A row that a relay could not read would stop its whole route, so the table rejects it. The column "erased_at" carries
+-- the constraints of the columns before it, so that the way back to format 6 can remove them.
+CREATE TABLE "main"."outbox" (
+    "id" TEXT PRIMARY KEY NOT NULL
+        DEFAULT (lower(printf('%s-%s-4%s-%s%s-%s',
+            hex(randomblob(4)), hex(randomblob(2)), substr(hex(randomblob(2)), 2),
+            substr('89AB', 1 + (random() & 3), 1), substr(hex(randomblob(2)), 2),
+            hex(randomblob(6)))))
+        CHECK (length("id") = 36 AND "id" NOT GLOB '*[^0-9a-f-]*' AND length(replace("id", '-', '')) = 32
+            AND substr("id", 9, 1) || substr("id", 14, 1) || substr("id", 19, 1) || substr("id", 24, 1) = '----')
+        CHECK (typeof("id") IN ('text')),
+    "topic" TEXT NOT NULL CHECK (typeof("topic") IN ('text')),
+    "version" INTEGER NOT NULL DEFAULT 1 CHECK ("version" BETWEEN 1 AND 2147483647) CHECK (typeof("version") IN ('integer')),
+    "key" TEXT CHECK (typeof("key") IN ('text', 'null')),
+    "payload" TEXT NOT NULL CHECK (json_valid("payload")) CHECK (typeof("payload") IN ('text')),
+    "headers" TEXT CHECK ("headers" IS NULL OR json_type("headers") = 'object') CHECK (typeof("headers") IN ('text', 'null')),
+    "state" TEXT NOT NULL DEFAULT 'pending'
+        CHECK ("state" IN ('pending', 'processing', 'delivered', 'dead'))
+        CHECK (typeof("state") IN ('text')),
+    "attempts" INTEGER NOT NULL DEFAULT 0 CHECK ("attempts" BETWEEN 0 AND 2000000000) CHECK (typeof("attempts") IN ('integer')),
+    "unsettled" INTEGER NOT NULL DEFAULT 0 CHECK ("unsettled" BETWEEN 0 AND 2000000000) CHECK (typeof("unsettled") IN ('integer')),
+    "fencing_token" TEXT CHECK (typeof("fencing_token") IN ('text', 'null')),
+    "available_at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
+        CHECK (typeof("available_at") IN ('integer')),
+    "leased_until" INTEGER CHECK (typeof("leased_until") IN ('integer', 'null')),
+    "dedup_key" TEXT CHECK (typeof("dedup_key") IN ('text', 'null')),
+    "errors" TEXT NOT NULL DEFAULT '[]' CHECK (json_type("errors") = 'array') CHECK (typeof("errors") IN ('text')),
+    "redrives" INTEGER NOT NULL DEFAULT 0 CHECK ("redrives" BETWEEN 0 AND 2000000000) CHECK (typeof("redrives") IN ('integer')),
+    "created_at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
+        CHECK (typeof("created_at") IN ('integer')),
+    "settled_at" INTEGER CHECK (typeof("settled_at") IN ('integer', 'null')),
+    "subscriber" TEXT NOT NULL DEFAULT '',
+    "lane" INTEGER NOT NULL DEFAULT 0,
+    "blocked_key" INTEGER NOT NULL DEFAULT 0,
+    "sealed" INTEGER NOT NULL DEFAULT 0,
+    "share" INTEGER NOT NULL DEFAULT 0,
+    "seq" INTEGER,
+    "claimed_by" TEXT,
+    "retry_at" INTEGER,
+    "message_id" TEXT,
+    "copies" INTEGER,
+    "subscribers_as_of" INTEGER,
+    "expires_from" INTEGER,
+    "expires_after_ms" INTEGER,
+    "on_expiry" TEXT,
+    "late_replacements" INTEGER,
+    "dedup_window_ms" INTEGER,
+    "remembered_until" INTEGER,
+    "erased_at" INTEGER
+        CONSTRAINT "outbox_route" CHECK (
+            typeof("subscriber") = 'text' AND typeof("lane") = 'integer' AND typeof("blocked_key") = 'integer'
+            AND typeof("share") = 'integer' AND "lane" BETWEEN 0 AND 16 AND "share" BETWEEN 0 AND 16 AND "sealed" IN (0, 1)
+            AND ("lane" > 0 OR "blocked_key" = 0) AND ("lane" = 0 OR "share" = 0))
+        CONSTRAINT "outbox_seq" CHECK ("seq" IS NULL OR typeof("seq") = 'integer')
+        CONSTRAINT "outbox_claimed_by" CHECK ("claimed_by" IS NULL OR (typeof("claimed_by") = 'text' AND length("claimed_by") = 36))
+        CONSTRAINT "outbox_retry_at" CHECK (
+            "retry_at" IS NULL OR (typeof("retry_at") = 'integer' AND "retry_at" BETWEEN 0 AND 253402300799999))
+        CONSTRAINT "outbox_message_id" CHECK ("message_id" IS NULL OR (
+            typeof("message_id") = 'text' AND "message_id" NOT GLOB '*[^0-9a-f-]*' AND length(replace("message_id", '-', '')) = 32
+            AND "message_id" GLOB '????????-????-????-????-????????????'))
+        CONSTRAINT "outbox_counts" CHECK (
+            ("copies" IS NULL OR typeof("copies") = 'integer')
+            AND ("late_replacements" IS NULL OR typeof("late_replacements") = 'integer'))
+        CONSTRAINT "outbox_as_of" CHECK ("subscribers_as_of" IS NULL OR typeof("subscribers_as_of") = 'integer')
+        CONSTRAINT "outbox_expiry" CHECK (
+            ("expires_from" IS NULL OR (typeof("expires_from") = 'integer' AND "expires_from" BETWEEN 0 AND 253402300799999))
+            AND ("expires_after_ms" IS NULL OR (typeof("expires_after_ms") = 'integer' AND "expires_after_ms" >= 0))
+            AND ("on_expiry" IS NULL OR "on_expiry" = 'dead' OR "on_expiry" = 'delete' OR "on_expiry" = 'deliver'))
+        CONSTRAINT "outbox_dedup_window" CHECK (
+            ("dedup_window_ms" IS NULL OR typeof("dedup_window_ms") = 'integer')
+            AND ("remembered_until" IS NULL OR typeof("remembered_until") = 'integer'))
+        CONSTRAINT "outbox_erased_at" CHECK (
+            "erased_at" IS NULL OR (typeof("erased_at") = 'integer' AND "erased_at" BETWEEN 0 AND 253402300799999)),
+    "source" TEXT,
+    "source_id" TEXT,
+    "reconvert" INTEGER,
+    CONSTRAINT "outbox_times" CHECK (
+        "available_at" BETWEEN 0 AND 253402300799999
+        AND "created_at" BETWEEN 0 AND 253402300799999
+        AND ("leased_until" IS NULL OR "leased_until" BETWEEN 0 AND 253402300799999)
+        AND ("settled_at" IS NULL OR "settled_at" BETWEEN 0 AND 253402300799999)),
+    CONSTRAINT "outbox_leased" CHECK ("unsettled" = 0 OR "leased_until" IS NOT NULL)
+);
+
+-- Rows that can be claimed, in claim order for each route.
+CREATE INDEX "main"."outbox_waiting"
+    ON "outbox" ("topic", "subscriber", "lane", "blocked_key", "version", "sealed", "share", "available_at", "id")
+    WHERE "state" = 'pending' AND "unsettled" = 0;
+
+-- Rows that were claimed and not settled, where relays look for expired leases.
+CREATE INDEX "main"."outbox_leases"
+    ON "outbox" ("topic", "subscriber", "lane", "blocked_key", "version", "sealed", "share", "leased_until")
+    WHERE "unsettled" > 0;
+
+-- Dead letters by time, and by route. A row that was settled by hand may lack "settled_at".
+CREATE INDEX "main"."outbox_died" ON "outbox" ((ifnull("settled_at", "created_at")), "id")
+    WHERE "state" = 'dead';
+
+CREATE INDEX "main"."outbox_dead_routes"
+    ON "outbox" ("topic", "subscriber", "lane", "blocked_key", "version", "sealed", "share",
+        (ifnull("settled_at", "created_at")), "id")
+    WHERE "state" = 'dead';
+
+-- Delivered rows that are kept until they are purged.
+CREATE INDEX "main"."outbox_kept"
+    ON "outbox" ("topic", "subscriber", "lane", "blocked_key", "version", "sealed", "share",
+        (ifnull("settled_at", "created_at")), "id")
+    WHERE "state" = 'delivered';
+
+CREATE UNIQUE INDEX "main"."outbox_dedup_keys" ON "outbox" ("topic", "dedup_key", "subscriber")
+    WHERE "dedup_key" IS NOT NULL;
+
+-- The subscribers' copies of a message.
+CREATE INDEX "main"."outbox_copies" ON "outbox" ("message_id")
+    WHERE "message_id" IS NOT NULL;
+
+-- Delivered messages that are only remembered, by the end of their dedup window.
+CREATE INDEX "main"."outbox_remembered" ON "outbox" ("remembered_until")
+    WHERE "remembered_until" IS NOT NULL;
+
+-- The running relays, and what they serve.
+CREATE TABLE "main"."outbox_relays" (
+    "id" TEXT PRIMARY KEY NOT NULL CHECK (typeof("id") IN ('text')),
+    "routes" TEXT NOT NULL CHECK (json_valid("routes")) CHECK (typeof("routes") IN ('text')),
+    "started_at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
+        CHECK (typeof("started_at") IN ('integer')),
+    "seen_at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
+        CHECK (typeof("seen_at") IN ('integer')),
+    "name" TEXT CHECK (typeof("name") IN ('text', 'null')),
+    "unavailable" TEXT CHECK ("unavailable" IS NULL OR json_valid("unavailable")),
+    "knows" INTEGER CHECK (typeof("knows") IN ('integer', 'null')),
+    "service_file" TEXT CHECK (typeof("service_file") IN ('text', 'null')),
+    "host" TEXT CHECK (typeof("host") IN ('text', 'null')),
+    "build" TEXT CHECK (typeof("build") IN ('text', 'null')),
+    "endpoints" TEXT CHECK (typeof("endpoints") IN ('text', 'null')),
+    "activity" TEXT CHECK (typeof("activity") IN ('text', 'null'))
+);
+
+-- Dead letters that an operator has discarded, without their payloads and headers.
+CREATE TABLE "main"."outbox_discarded" (
+    "id" TEXT PRIMARY KEY NOT NULL CHECK (typeof("id") IN ('text')),
+    "topic" TEXT NOT NULL CHECK (typeof("topic") IN ('text')),
+    "version" INTEGER NOT NULL CHECK (typeof("version") IN ('integer')),
+    "key" TEXT CHECK (typeof("key") IN ('text', 'null')),
+    "attempts" INTEGER NOT NULL CHECK (typeof("attempts") IN ('integer')),
+    "redrives" INTEGER NOT NULL CHECK (typeof("redrives") IN ('integer')),
+    "errors" TEXT NOT NULL CHECK (typeof("errors") IN ('text')),
+    "reason" TEXT NOT NULL CHECK (typeof("reason") IN ('text')),
+    "created_at" INTEGER NOT NULL CHECK (typeof("created_at") IN ('integer')),
+    "died_at" INTEGER NOT NULL CHECK (typeof("died_at") IN ('integer')),
+    "discarded_at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
+        CHECK (typeof("discarded_at") IN ('integer')),
+    "subscriber" TEXT,
+    "message_id" TEXT
+);
+
+CREATE INDEX "main"."outbox_discarded_at" ON "outbox_discarded" ("discarded_at", "id");
+CREATE INDEX "main"."outbox_discarded_of" ON "outbox_discarded" ("message_id") WHERE "message_id" IS NOT NULL;
+
+-- The discard of an older command writes no subscriber, so it fails here.
+CREATE TRIGGER "main"."outbox_discarded_for" BEFORE INSERT ON "outbox_discarded"
+WHEN new."subscriber" IS NULL
+BEGIN
+    SELECT RAISE(ABORT, 'a discarded message needs a subscriber, which may be empty; upgrade the program that discards it');
+END;
+
+-- Operators' changes. A long change has one part for each of its transactions.
+CREATE TABLE "main"."outbox_journal" (
+    "id" TEXT NOT NULL,
+    "part" INTEGER NOT NULL DEFAULT 0,
+    "at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)),
+    "operator" TEXT,
+    "role" TEXT,
+    "action" TEXT NOT NULL,
+    "topic" TEXT,
+    "message" TEXT,
+    "key" TEXT,
+    "filter" TEXT,
+    "count" INTEGER NOT NULL,
+    "reason" TEXT,
+    "replaced" TEXT,
+    "subscriber" TEXT NOT NULL DEFAULT '',
+    PRIMARY KEY ("id", "part")
+);
+
+CREATE INDEX "main"."outbox_journal_of" ON "outbox_journal" ("message", "id") WHERE "message" IS NOT NULL;
+CREATE INDEX "main"."outbox_journal_at" ON "outbox_journal" ("at");
+
+-- The subscribers of each topic.
+CREATE TABLE "main"."outbox_subscribers" (
+    "topic" TEXT NOT NULL,
+    "subscriber" TEXT NOT NULL,
+    "since" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)),
+    PRIMARY KEY ("topic", "subscriber")
+);
+
+-- Operators' pauses.
+CREATE TABLE "main"."outbox_pauses" (
+    "topic" TEXT NOT NULL CHECK (typeof("topic") = 'text'),
+    "subscriber" TEXT NOT NULL DEFAULT '' CHECK (typeof("subscriber") = 'text'),
+    "reason" TEXT CHECK (typeof("reason") IN ('text', 'null')),
+    "paused_at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
+        CHECK (typeof("paused_at") = 'integer'),
+    PRIMARY KEY ("topic", "subscriber")
+);
+
+-- Handlers that reported a dependency as unavailable. No relay calls them before the outage ends.
+CREATE TABLE "main"."outbox_outages" (
+    "topic" TEXT NOT NULL,
+    "subscriber" TEXT NOT NULL DEFAULT '',
+    "handler" TEXT,
+    "reason" TEXT NOT NULL,
+    "since" INTEGER NOT NULL CHECK (typeof("since") = 'integer'),
+    "until" INTEGER NOT NULL CHECK (typeof("until") = 'integer'),
+    PRIMARY KEY ("topic", "subscriber")
+);
+
+-- Facts about the whole outbox, such as its environment.
+CREATE TABLE "main"."outbox_settings" (
+    "name" TEXT PRIMARY KEY NOT NULL,
+    "value" TEXT NOT NULL
+);
+
+-- How relays serve each topic.
+CREATE TABLE "main"."outbox_topics" (
+    "topic" TEXT PRIMARY KEY NOT NULL,
+    "ordered" INTEGER NOT NULL DEFAULT 0 CHECK ("ordered" IN (0, 1)),
+    "has_unnamed_handler" INTEGER NOT NULL DEFAULT 0 CHECK ("has_unnamed_handler" IN (0, 1)),
+    "order_group" TEXT,
+    "received" INTEGER NOT NULL DEFAULT 0 CHECK ("received" IN (0, 1))
+);
+
+-- The lanes of ordered topics. One relay at a time holds a lane, and delivers its messages.
+CREATE TABLE "main"."outbox_lanes" (
+    "topic" TEXT NOT NULL,
+    "subscriber" TEXT NOT NULL DEFAULT '',
+    "lane" INTEGER NOT NULL CHECK (typeof("lane") = 'integer' AND "lane" BETWEEN 1 AND 16),
+    "holder" TEXT NOT NULL,
+    "held_until" INTEGER NOT NULL CHECK (typeof("held_until") = 'integer'),
+    PRIMARY KEY ("topic", "subscriber", "lane")
+);
+
+-- The progress of recurring messages.
+CREATE TABLE "main"."outbox_schedules" (
+    "topic" TEXT NOT NULL,
+    "pattern_hash" TEXT NOT NULL,
+    "last_tick" INTEGER CHECK (typeof("last_tick") IN ('integer', 'null')),
+    "enabled_at" INTEGER CHECK (typeof("enabled_at") IN ('integer', 'null')),
+    PRIMARY KEY ("topic", "pattern_hash")
+);
+
+-- Work that one relay at a time does, such as the purge.
+CREATE TABLE "main"."outbox_locks" (
+    "name" TEXT PRIMARY KEY NOT NULL,
+    "holder" TEXT NOT NULL,
+    "held_until" INTEGER NOT NULL CHECK (typeof("held_until") = 'integer')
+);
+
+-- The reader and the progress of each source.
+CREATE TABLE "main"."outbox_sources" (
+    "name" TEXT PRIMARY KEY NOT NULL,
+    "holder" TEXT,
+    "held_until" INTEGER CHECK (typeof("held_until") IN ('integer', 'null')),
+    "position" TEXT,
+    "records" INTEGER NOT NULL DEFAULT 0 CHECK (typeof("records") = 'integer'),
+    "unrouted" INTEGER NOT NULL DEFAULT 0 CHECK (typeof("unrouted") = 'integer'),
+    "routing" INTEGER CHECK (typeof("routing") IN ('integer', 'null')),
+    "routing_since" INTEGER NOT NULL DEFAULT 0 CHECK (typeof("routing_since") = 'integer'),
+    "gaps" INTEGER NOT NULL DEFAULT 0,
+    "lost" INTEGER NOT NULL DEFAULT 0,
+    "last_gap" TEXT,
+    "last_gap_at" INTEGER,
+    "caught_up_at" INTEGER
+);
+
+-- The ids by which sources detect duplicates.
+CREATE TABLE "main"."outbox_received" (
+    "source" TEXT NOT NULL,
+    "source_id" TEXT NOT NULL,
+    "received_at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER)),
+    "topic_hash" INTEGER,
+    "channel_hash" INTEGER,
+    "digest" TEXT,
+    "key_hash" INTEGER,
+    "written_at_ms" INTEGER,
+    "reuses" INTEGER,
+    PRIMARY KEY ("source_id", "source")
+);
+
+CREATE INDEX "main"."outbox_received_at" ON "outbox_received" ("source", "received_at");
+CREATE INDEX "main"."outbox_digest_keys" ON "outbox_received" ("key_hash") WHERE "key_hash" IS NOT NULL;
+
+-- One row for each minute and queue that had traffic or a backlog.
+CREATE TABLE "main"."outbox_traffic" (
+    "minute" INTEGER NOT NULL,
+    "topic" TEXT NOT NULL,
+    "subscriber" TEXT NOT NULL DEFAULT '',
+    "delivered" INTEGER NOT NULL DEFAULT 0,
+    "failed" INTEGER NOT NULL DEFAULT 0,
+    "delay_ms" INTEGER NOT NULL DEFAULT 0,
+    "backlog" INTEGER NOT NULL DEFAULT 0,
+    "backlog_capped" INTEGER NOT NULL DEFAULT 0,
+    "counted_at" INTEGER,
+    PRIMARY KEY ("minute", "topic", "subscriber")
+) WITHOUT ROWID;
+
+-- What each message is waiting for, with times in UTC. The view is for people: relays don't use it, and its wording may change.
+CREATE VIEW "main"."outbox_status" AS
+SELECT o.id, o.topic, o.subscriber, o.key, o.version, o.state,
+    CASE
+        WHEN o.remembered_until IS NOT NULL THEN 'delivered, and remembered until its dedup window ends'
+        WHEN o.state = 'delivered' THEN 'delivered, and kept until it is purged'
+        WHEN o.state = 'dead' AND o.blocked_key <> 0 THEN 'dead letter that blocks its key: waiting for an operator'
+        WHEN o.state = 'dead' THEN 'dead letter: waiting for an operator'
+        WHEN o.state = 'processing' AND o.leased_until > clock.now THEN 'in flight: waiting for its handler'
+        WHEN EXISTS (SELECT 1 FROM "outbox_pauses" AS p WHERE p.topic IN (o.topic, '*') AND p.subscriber IN ('', o.subscriber))
+            THEN 'paused: waiting for an operator to resume it'
+        WHEN o.state = 'processing' THEN 'lease expired: waiting for a relay to take it over'
+        WHEN o.retry_at > clock.now THEN 'failed, and blocks its key: waiting for its next attempt'
+        WHEN o.blocked_key <> 0 AND o.retry_at IS NULL THEN 'blocked: waiting for the earlier messages of its key'
+        WHEN o.available_at > clock.now AND o.attempts > 0 THEN 'failed: waiting for its next attempt'
+        WHEN o.available_at > clock.now THEN 'scheduled: waiting for its due time'
+        WHEN o.subscriber = '' AND EXISTS (SELECT 1 FROM "outbox_subscribers" AS s WHERE s.topic = o.topic)
+            THEN 'due: waiting to be copied for its subscribers'
+        WHEN EXISTS (SELECT 1 FROM "outbox_outages" AS u
+            WHERE u.topic = o.topic AND u.subscriber = replace(o.subscriber, '(unnamed)', '') AND u.until > clock.now)
+            THEN 'handler unavailable: waiting for the outage to end'
+        WHEN o.lane <> 0 THEN 'due: waiting for its turn in its lane'
+        ELSE 'due: waiting for a relay'
+    END AS status,
+    ifnull(o.message_id, o.id) AS message_id, o.attempts,
+    strftime('%Y-%m-%d %H:%M:%f', o.created_at / 1000.0, 'unixepoch') AS created_at,
+    strftime('%Y-%m-%d %H:%M:%f', ifnull(o.retry_at, o.available_at) / 1000.0, 'unixepoch') AS due_at,
+    strftime('%Y-%m-%d %H:%M:%f', o.settled_at / 1000.0, 'unixepoch') AS settled_at
+FROM "outbox" AS o, (SELECT CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) AS now) AS clock;
+
+-- The migrations that the tables include, each with the oldest table format whose builds can use the result.
+CREATE TABLE IF NOT EXISTS "main"."outbox_history" (
+    "version" INTEGER PRIMARY KEY CHECK (typeof("version") IN ('integer')),
+    "min_reader" INTEGER NOT NULL CHECK (typeof("min_reader") IN ('integer')),
+    "applied_at" INTEGER NOT NULL DEFAULT (CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER))
+        CHECK (typeof("applied_at") IN ('integer'))
+);
+
+INSERT INTO "main"."outbox_history" ("version", "min_reader")
+VALUES (1, 1), (2, 1), (3, 1), (4, 1), (5, 1), (6, 1), (7, 1), (8, 8), (9, 8), (10, 8), (11, 8), (12, 8), (13, 8);

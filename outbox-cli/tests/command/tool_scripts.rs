@@ -1,0 +1,212 @@
+//! `outbox migrate --print --for TOOL`, with sqlx and psql. The module `migration_tools` has the other tools.
+
+use outbox_tests::{
+    Db, each, on_every_database,
+    tables::{Owned, assert_same_tables},
+    wait::{LONG, within},
+};
+
+use crate::{Ran, outbox, program, run_with};
+
+on_every_database! {
+    unpooled: [the_scripts_fit_sqlx, contradictory_arguments_are_refused],
+    // The pooler uses one role for all connections.
+    direct: [
+        the_scripts_fit_psql,
+        psql_stops_at_a_lock_timeout_and_leaves_no_gap,
+        a_later_failure_rolls_the_install_back,
+        the_owner_of_a_schema_needs_no_privilege_on_the_database,
+        the_released_form_of_an_upgrade_ends_with_the_protection,
+    ],
+    mariadb: [an_open_reader_makes_the_script_time_out],
+}
+
+/// Installs, upgrades and takes back the tables as an ordinary role. `apply` runs the printed text as the tool's migration number n.
+pub(crate) async fn fits(db: &Db, tool: &str, apply: impl AsyncFn(&Db, usize, &str)) {
+    let new = [&[][..], &["--inbox"], &["--down"]];
+    let old = [
+        &["--from", "2", "--to", "7"][..],
+        &["--from", "7"],
+        &["--end-transition"],
+    ];
+    for (format, steps, is_current_after) in [(0, new, 0), (2, old, 2)] {
+        let mut owned = Owned::of_format(db, format).await;
+        // Flyway needs this for its own history.
+        owned.grant_on_mysql("INDEX").await;
+        for (n, args) in steps.into_iter().enumerate() {
+            apply(&owned.db, n + 1, &printed(db, tool, args).await).await;
+            if n == 0 {
+                let encoded = "INSERT INTO outbox (topic, payload, headers) VALUES ('a', '{}', '{\"outbox-expires\":\"never\"}')";
+                owned.db.execute(encoded).await;
+            }
+            if n == is_current_after {
+                assert_same_tables(&owned.admin, db).await;
+                assert_eq!(
+                    owned.db.count("on_expiry = 'deliver'").await,
+                    i64::from(format > 0)
+                );
+            }
+        }
+        let history = "SELECT count(*) FROM outbox_history";
+        let expected = if format == 0 {
+            6
+        } else {
+            db.scalar(history).await
+        };
+        assert_eq!(owned.db.scalar(history).await, expected);
+        owned.remove().await;
+    }
+}
+
+async fn printed(db: &Db, tool: &str, args: &[&str]) -> String {
+    let args = [&["migrate", "--print", "--for", tool], args].concat();
+    outbox(db, &args).await.ok().to_owned()
+}
+
+async fn psql(db: &Db, options: &[&str], sql: &str) -> Ran {
+    let url = db.url();
+    let args = [options, &["--no-psqlrc", "--quiet", "--file=-", &url]].concat();
+    within(LONG, run_with(program("psql", &args), &args, sql)).await
+}
+
+async fn sqlx_migrate(db: &Db, n: usize, sql: &str) -> Result<(), sqlx::migrate::MigrateError> {
+    let folder = tempfile::tempdir().expect("a folder");
+    std::fs::write(folder.path().join(format!("{n}_outbox.sql")), sql).expect("writes");
+    let mut migrator = sqlx::migrate::Migrator::new(folder.path()).await?;
+    migrator.set_ignore_missing(true);
+    each!(db, pool => migrator.run(pool).await)
+}
+
+async fn the_scripts_fit_psql(db: Db) {
+    fits(&db, "psql", async |db, _, sql| {
+        psql(db, &[], sql).await.ok();
+    })
+    .await;
+}
+
+async fn the_scripts_fit_sqlx(db: Db) {
+    fits(&db, "sqlx", async |db, n, sql| {
+        sqlx_migrate(db, n, sql).await.expect("migrates")
+    })
+    .await;
+}
+
+async fn psql_stops_at_a_lock_timeout_and_leaves_no_gap(db: Db) {
+    let old = Owned::of_format(&db, 7).await;
+    let sql = printed(&db, "psql", &["--from", "7"]).await;
+    let mut reader = old.db.begin().await;
+    reader.execute("SELECT count(*) FROM outbox").await;
+    let ran = psql(&old.db, &[], &sql).await;
+    assert!(
+        ran.code != 0 && ran.err.contains("lock timeout"),
+        "{}",
+        ran.shown()
+    );
+    assert_eq!(
+        old.db.scalar("SELECT count(*) FROM outbox_history").await,
+        7
+    );
+    reader.rollback().await;
+    psql(&old.db, &[], &sql).await.ok();
+    outbox(&old.db, &["migrate", "--check"]).await.ok();
+    old.remove().await;
+}
+
+async fn an_open_reader_makes_the_script_time_out(db: Db) {
+    let old = Owned::of_format(&db, 2).await;
+    let sql = printed(&db, "sqlx", &["--from", "2"]).await;
+    let mut reader = old.db.begin().await;
+    reader.execute("SELECT count(*) FROM outbox").await;
+    let error = within(LONG, sqlx_migrate(&old.db, 1, &sql))
+        .await
+        .expect_err("times out");
+    assert!(error.to_string().contains("Lock wait timeout"), "{error}");
+    reader.rollback().await;
+    old.db.execute(&sql).await;
+    outbox(&old.db, &["migrate", "--check"]).await.ok();
+    old.remove().await;
+}
+
+async fn a_later_failure_rolls_the_install_back(db: Db) {
+    let new = Owned::like(&db).await;
+    let sql = printed(&db, "plain", &[]).await;
+    let options = ["--single-transaction", "--set=ON_ERROR_STOP=1"];
+    let failed = psql(&new.db, &options, &format!("{sql}SELECT 1 / 0;")).await;
+    assert!(
+        failed.err.contains("division by zero"),
+        "{}",
+        failed.shown()
+    );
+    psql(&new.db, &options, &sql).await.ok();
+    new.remove().await;
+}
+
+async fn the_owner_of_a_schema_needs_no_privilege_on_the_database(db: Db) {
+    let new = Owned::like(&db).await;
+    new.admin
+        .execute(&format!(
+            "CREATE SCHEMA \"My-App\" AUTHORIZATION {}",
+            new.role
+        ))
+        .await;
+    let table = "--table=My-App.order";
+    psql(&new.db, &[], &printed(&db, "psql", &[table]).await)
+        .await
+        .ok();
+    outbox(&new.db, &["migrate", "--check", table]).await.ok();
+    new.remove().await;
+}
+
+async fn the_released_form_of_an_upgrade_ends_with_the_protection(db: Db) {
+    let old = Owned::of_format(&db, 6).await;
+    old.db
+        .execute("ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO PUBLIC")
+        .await;
+    old.db
+        .execute(
+            outbox(&db, &["migrate", "--print", "--from", "6"])
+                .await
+                .ok(),
+        )
+        .await;
+    let open = "SELECT count(*) FROM pg_class, aclexplode(relacl) WHERE relname LIKE 'outbox%' AND grantee = 0";
+    assert_eq!(old.db.scalar(open).await, 0);
+    old.remove().await;
+}
+
+async fn contradictory_arguments_are_refused(db: Db) {
+    for (args, code, text) in [
+        ("--for sqlx", 2, "--print"),
+        ("--take-over events", 2, "--for"),
+        ("--print --from 6 --to 7", 2, "--for"),
+        (
+            "--print --for sqlx --to 7",
+            2,
+            "no upgrade from table format 0",
+        ),
+        ("--print --for sqlx --from 7 --to 7", 2, "a later one"),
+        (
+            "--print --for sqlx --from 7 --to 4294967295",
+            2,
+            "a later one",
+        ),
+        (
+            "--print --for sqlx --from 4294967295",
+            3,
+            "no table format after",
+        ),
+        ("--print --for plain --take-over outbox", 2, "--table"),
+        (
+            "--print --for psql --database sqlite://a.db",
+            2,
+            "--for plain",
+        ),
+    ] {
+        let ran = outbox(
+            &db,
+            &Vec::from_iter(["migrate"].into_iter().chain(args.split(' '))),
+        )
+        .await;
+        assert!(ran.fails(code).contains(text), "{}", ran.shown());
+    }
+}

@@ -1,0 +1,50 @@
+//! The scripts for migration tools on MySQL and MariaDB.
+
+use outbox_migrations::MYSQL;
+
+use super::{
+    super::{
+        Table,
+        scripts::{OLD_TABLE, TableChange, old_table, upgrade},
+    },
+    migrate, rendered,
+};
+use crate::Error;
+
+const SETTINGS: &str = "\
+-- Publishers queue behind a statement that waits for a lock. If the script times out, run it again.
+-- With NO_ZERO_DATE, early versions of MySQL 8.0 refuse to alter these tables.
+SET @outbox_wait = @@SESSION.lock_wait_timeout, @outbox_mode = @@SESSION.sql_mode;
+SET SESSION lock_wait_timeout = 2, sql_mode = REPLACE(REPLACE(@@SESSION.sql_mode, 'TRADITIONAL', ''), 'NO_ZERO_DATE', '');
+";
+
+/// The tool runs the application's own migrations in the same session.
+const RESTORE: &str = "SET SESSION lock_wait_timeout = @outbox_wait, sql_mode = @outbox_mode;\n";
+
+/// Accepts later formats too, because an interrupted file of several migrations is run again from its beginning.
+const GUARD: &str = "\
+-- A script cannot raise an error, but sql_mode rejects this text, and the server's error quotes it.
+SET @outbox_refusal = (SELECT IF(COUNT(*) >= <<previous>> AND COUNT(*) = MAX(`version`), NULL,
+    '<<refusal>>') FROM `outbox_history`);
+SET SESSION sql_mode = IFNULL(CONVERT(@outbox_refusal USING utf8mb4), @@SESSION.sql_mode);
+";
+
+pub(super) fn script(table: &Table, change: TableChange<'_>) -> Result<String, Error> {
+    let sql = match change {
+        TableChange::Install => migrate::install_script(table),
+        TableChange::Upgrade { to } => {
+            upgrade(&migrate::scripts(table, false), to, &rendered(table, GUARD))?
+        }
+        // A grant covers either all tables of a database or no new one.
+        TableChange::Protect { .. } => return Ok(String::new()),
+        TableChange::EndTransition => migrate::transition_end_script(table),
+        TableChange::Down => migrate::down_script(table),
+        TableChange::Inbox => migrate::inbox_script(table),
+        TableChange::TakeOver { table: old } => {
+            let old = rendered(&old_table(old, table, "")?, "`outbox`");
+            rendered(table, &MYSQL.take_over.replace("my_outbox", OLD_TABLE))
+                .replace(OLD_TABLE, old.trim_matches('`'))
+        }
+    };
+    Ok(format!("{SETTINGS}\n{sql}\n{RESTORE}"))
+}

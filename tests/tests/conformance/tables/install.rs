@@ -1,0 +1,120 @@
+//! A first install creates the current tables directly.
+
+use outbox::operator::TableChange;
+use outbox_tests::{
+    Db, Server, each, on_every_database,
+    tables::{Owned, assert_same_tables},
+};
+
+use super::upgrades::{go_down, run, run_by_client, script, scripts, upgrade, versions};
+
+on_every_database! {
+    unpooled: [
+        an_install_gives_the_same_tables_as_the_migrations,
+        installed_tables_can_be_taken_back_and_upgraded_again,
+        the_install_script_refuses_older_tables,
+    ],
+    mariadb: [
+        an_install_needs_no_super_with_a_binary_log,
+        an_interrupted_install_is_completed,
+        released_tables_are_restored_by_another_account_without_the_definer,
+    ],
+}
+
+async fn an_install_gives_the_same_tables_as_the_migrations(db: Db) {
+    let sql = script(&db, TableChange::Install);
+    for word in ["DROP", "RENAME", "ADD COLUMN", "PRAGMA", "COMMIT"] {
+        assert!(!sql.contains(word), "{word}");
+    }
+    let (installed, migrated) = (Owned::like(&db).await, Owned::like(&db).await);
+    run_by_client(&installed.db, &sql).expect("installs");
+    let replay = each!(db, pool => db.outbox().creation_scripts(pool)).expect("the scripts");
+    run(&migrated.db, &replay).await;
+    assert_same_tables(&installed.admin, &migrated.admin).await;
+    assert_same_tables(&db, &migrated.admin).await;
+    installed.remove().await;
+    migrated.remove().await;
+}
+
+async fn installed_tables_can_be_taken_back_and_upgraded_again(db: Db) {
+    let owned = Owned::like(&db).await;
+    upgrade(&owned.db).await;
+    owned
+        .db
+        .execute("INSERT INTO outbox (topic, lane, payload) VALUES ('a', 8, '{}')")
+        .await;
+    go_down(&owned.db).expect("goes back");
+    assert_eq!(owned.db.count("topic = 'a/07'").await, 1);
+    upgrade(&owned.db).await;
+    assert_eq!(owned.db.count("topic = 'a' AND lane = 8").await, 1);
+    owned.remove().await;
+}
+
+async fn the_install_script_refuses_older_tables(db: Db) {
+    let old = Owned::of_format(&db, 2).await;
+    let refusal = run_by_client(&old.db, &script(&db, TableChange::Install)).expect_err("refuses");
+    assert!(refusal.contains("already exists"), "{refusal}");
+    assert_eq!(versions(&old.db).await, [1, 2]);
+    old.remove().await;
+}
+
+async fn an_install_needs_no_super_with_a_binary_log(_: Db) {
+    let server = Server::mariadb(&["log-bin=binlog", "server-id=1"]);
+    let db = Db::on(&server).await;
+    let replay = each!(db, pool => db.outbox().creation_scripts(pool)).expect("the scripts");
+    // The release with format 12 stopped at format 8 on such a server.
+    for format in [0, 8] {
+        let owned = Owned::like(&db).await;
+        run(&owned.db, &replay[..format]).await;
+        upgrade(&owned.db).await;
+        assert_same_tables(&owned.admin, &db).await;
+    }
+    let by_hand = Owned::like(&db).await;
+    run_by_client(&by_hand.db, &script(&db, TableChange::Install)).expect("installs");
+}
+
+/// MySQL commits each DDL statement by itself. The other databases install in one transaction.
+async fn an_interrupted_install_is_completed(db: Db) {
+    let install = script(&db, TableChange::Install);
+    let first_migration = scripts(&db, &db.outbox()).swap_remove(0).sql;
+    for (sql, by_script) in [
+        (&install, false),
+        (&install, true),
+        (&first_migration, false),
+    ] {
+        let ends = sql
+            .match_indices("\nINSERT ")
+            .chain(sql.match_indices("\nCREATE "));
+        for (end, _) in ends.step_by(outbox_tests::scaled(9, 1)) {
+            let owned = Owned::like(&db).await;
+            run_by_client(&owned.db, &sql[..end]).expect("the first part runs");
+            each!(owned.db, pool => outbox::check(pool).await).expect_err("is incomplete");
+            match by_script {
+                true => run_by_client(&owned.db, sql).expect("runs again"),
+                false => upgrade(&owned.db).await,
+            }
+            assert_same_tables(&owned.admin, &db).await;
+            owned.remove().await;
+        }
+    }
+}
+
+async fn released_tables_are_restored_by_another_account_without_the_definer(db: Db) {
+    const PAGE: &str = include_str!("../../../../outbox/docs/operate/migrations.md");
+    const DUMP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released/fbb09a8/mariadb.sql");
+    let (_, command) = PAGE.split_once("sed -E '").expect("the advice");
+    let (edit, _) = command.split_once('\'').expect("its end");
+    for (edit, is_restored) in [("", false), (edit, true)] {
+        let mut owned = Owned::like(&db).await;
+        owned.grant_on_mysql("LOCK TABLES").await;
+        let sed = std::process::Command::new("sed")
+            .args(["-E", edit, DUMP])
+            .output();
+        let dump = String::from_utf8(sed.expect("runs").stdout).expect("UTF-8");
+        match run_by_client(&owned.db, &dump) {
+            Ok(()) => assert!(is_restored),
+            Err(error) => assert!(!is_restored && error.contains("ERROR 1227"), "{error}"),
+        }
+        owned.remove().await;
+    }
+}

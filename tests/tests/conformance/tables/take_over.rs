@@ -1,0 +1,137 @@
+//! Moving over from a hand-written outbox table.
+
+use outbox::{HandlerError, operator::TableChange};
+use outbox_tests::{
+    Db,
+    accounts::{ACCOUNTS, Judge, change},
+    each, eventually, on_every_database, relay,
+    tables::Owned,
+    wait::{LONG, secs},
+};
+
+use super::upgrades::{run_by_client, script, upgrade};
+
+on_every_database! {
+    unpooled: [rows_keep_their_keys_and_their_order, a_table_named_outbox_is_taken_over],
+    // The pooler uses one role for all connections.
+    direct: [the_script_names_the_grant_that_the_old_writers_need],
+}
+
+const TAKE_OVER: TableChange<'_> = TableChange::TakeOver { table: "events" };
+
+async fn with_old_table(db: &Db, table: &str) -> Owned {
+    let mut owned = Owned::like(db).await;
+    owned.grant_on_mysql("LOCK TABLES").await;
+    let time = db.pick("timestamptz", "DATETIME(6)", "TEXT");
+    owned.db.execute(&format!(
+        "CREATE TABLE {table} (id bigint PRIMARY KEY, topic text, \"key\" text, payload text, created_at {time}, published_at {time})"
+    ))
+    .await;
+    owned
+}
+
+/// The times are often equal, and contradict the ids, as the start times of transactions do.
+fn insert(table: &str, id: u32, account: &str, number: u32) -> String {
+    format!(
+        r#"INSERT INTO {table} (id, topic, "key", payload, created_at) VALUES
+           ({id}, 'lab.account', '{account}', '{{"account":"{account}","number":{number}}}', '2024-01-01 00:00:0{}');"#,
+        number % 3
+    )
+}
+
+async fn rows_keep_their_keys_and_their_order(db: Db) {
+    let owned = with_old_table(&db, "events").await;
+    let db = &owned.db;
+    upgrade(db).await;
+    let judge = Judge::new(secs(0), |account, _, _| match account {
+        "bad" => Err(HandlerError::dead_letter("refused")),
+        _ => Ok(()),
+    });
+    // The relay has already passed the old rows' times in their lane.
+    let relay = relay!(db, ACCOUNTS, judge).spawn();
+    change(db, &["a"], 1..=1).await;
+    eventually(LONG, || async { judge.count() }, |count| *count == 1).await;
+    let rows: String = (2..=30)
+        .rev()
+        .map(|n| insert("events", n, "a", n))
+        .collect();
+    db.execute(&(rows + &insert("events", 1, "bad", 1))).await;
+
+    run_by_client(db, &script(db, TAKE_OVER)).expect("takes over");
+    db.execute(&insert("events", 31, "a", 31)).await;
+    run_by_client(db, &script(db, TAKE_OVER)).expect("runs again");
+    change(db, &["a"], 32..=32).await;
+    eventually(LONG, || async { judge.count() }, |count| *count >= 32).await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(judge.done()["a"], Vec::from_iter(1..=32));
+    owned.remove().await;
+}
+
+async fn a_table_named_outbox_is_taken_over(db: Db) {
+    let owned = with_old_table(&db, "outbox").await;
+    let db = &owned.db;
+    db.execute(&insert("outbox", 1, "a", 1)).await;
+    let change = TableChange::TakeOver { table: "outbox" };
+    for error in [
+        each!(db, pool => outbox::migrate(pool).await).expect_err("the name is taken"),
+        each!(db, pool => db.outbox().script(pool, change)).expect_err("the names are equal"),
+    ] {
+        assert!(
+            error.is_config() && error.to_string().contains("--table"),
+            "{error}"
+        );
+    }
+
+    // The template uses these two names the other way round.
+    let outbox = db
+        .outbox_builder()
+        .table("my_outbox")
+        .build()
+        .expect("a name");
+    each!(db, pool => outbox.migrate(pool).await).expect("installs");
+    let sql = each!(db, pool => outbox.script(pool, change)).expect("a script");
+    run_by_client(db, &sql).expect("takes over");
+    db.execute(&insert("outbox", 2, "a", 2)).await;
+    assert_eq!(
+        db.scalar("SELECT count(*) FROM my_outbox WHERE \"key\" = 'a'")
+            .await,
+        2
+    );
+    assert_eq!(db.count("published_at IS NULL").await, 0);
+    let injected = TableChange::TakeOver { table: "a\"; --" };
+    assert!(
+        each!(db, pool => outbox.script(pool, injected))
+            .expect_err("no name")
+            .is_config()
+    );
+    owned.remove().await;
+}
+
+async fn the_script_names_the_grant_that_the_old_writers_need(db: Db) {
+    let owned = with_old_table(&db, "events").await;
+    let Owned { admin, db, role } = &owned;
+    upgrade(db).await;
+    let writer = format!("\"{role} Writer\"");
+    admin
+        .execute(&format!(
+            "CREATE ROLE {writer}; GRANT INSERT ON events TO {writer}"
+        ))
+        .await;
+    let write = |n| {
+        format!(
+            "BEGIN; SET LOCAL ROLE {writer}; {} COMMIT",
+            insert("events", n, "a", n)
+        )
+    };
+    let sql = script(db, TAKE_OVER);
+    assert!(!sql.contains("SECURITY DEFINER"));
+    let refusal = run_by_client(db, &sql).expect_err("would break the writer");
+    admin.execute(&write(1)).await;
+
+    let (_, grants) = refusal.split_once("run: ").expect("the statements");
+    db.execute(grants.lines().next().expect("a line")).await;
+    run_by_client(db, &sql).expect("takes over");
+    admin.execute(&write(2)).await;
+    assert_eq!(db.count("key = 'a'").await, 2);
+    owned.remove().await;
+}
