@@ -2,8 +2,8 @@
 
 mod format_12;
 mod format_6;
-mod grants;
 mod gaps;
+mod grants;
 mod install;
 mod migrations;
 mod protection;
