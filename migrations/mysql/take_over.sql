@@ -31,15 +31,16 @@ UPDATE `my_outbox` SET published_at = UTC_TIMESTAMP(6) WHERE published_at IS NUL
 
 COMMIT;
 
-CREATE TRIGGER `my_outbox_handed_over` BEFORE INSERT ON `my_outbox` FOR EACH ROW
+-- The second trigger marks a row with a fixed time. The first copies it, unless it was skipped as a duplicate.
+CREATE TRIGGER `my_outbox_handed_over` AFTER INSERT ON `my_outbox` FOR EACH ROW
     INSERT INTO `outbox` (`id`, `topic`, `key`, `payload`, `created_at`)
     SELECT IF(LENGTH(NEW.id) = 16, CONCAT(NEW.id),
             UNHEX(REPLACE(IF(LENGTH(NEW.id) = 36, CONCAT(NEW.id), CONCAT(UUID())), '-', ''))),
         NEW.topic, NEW.`key`, NEW.payload, NEW.created_at
-    FROM DUAL WHERE NEW.published_at IS NULL;
+    FROM DUAL WHERE NEW.published_at = '2000-01-01';
 
 CREATE TRIGGER `my_outbox_noted` BEFORE INSERT ON `my_outbox` FOR EACH ROW
-    SET NEW.published_at = IFNULL(NEW.published_at, UTC_TIMESTAMP(6));
+    SET NEW.published_at = IFNULL(NEW.published_at, '2000-01-01');
 
 UNLOCK TABLES;
 SET SESSION autocommit = @outbox_autocommit;

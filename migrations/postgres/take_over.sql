@@ -5,11 +5,17 @@
 -- An id that is a UUID is kept. Rows are ordered by their id if it is a number, and otherwise by created_at.
 -- Run the script in one transaction.
 
+-- No row may be written between the copy and the triggers.
+LOCK TABLE "my_outbox" IN SHARE ROW EXCLUSIVE MODE;
+
 -- The trigger has the privileges of the role that writes the old table, so that role's INSERT would fail without these grants.
 DO $$
 DECLARE
     writers text;
 BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE 'an older snapshot can hide rows of "my_outbox"; begin with SET TRANSACTION ISOLATION LEVEL READ COMMITTED';
+    END IF;
     SELECT string_agg(DISTINCT quote_ident(writer), ', ') INTO writers
     FROM (SELECT coalesce(relacl, acldefault('r', relowner)) FROM pg_class WHERE oid = '"my_outbox"'::regclass
             UNION ALL SELECT attacl FROM pg_attribute WHERE attrelid = '"my_outbox"'::regclass) AS lists (acl),
@@ -25,19 +31,25 @@ $$;
 
 CREATE OR REPLACE FUNCTION "public"."my_outbox_handed_over"() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
+    IF TG_WHEN = 'BEFORE' THEN
+        NEW.published_at := '2000-01-01 +00';
+        RETURN NEW;
+    END IF;
     -- Ordered topics rely on the transaction having its id before the clock is read.
     PERFORM pg_current_xact_id();
     INSERT INTO "public"."outbox" ("id", "topic", "key", "payload", "created_at")
     VALUES (coalesce(substring(NEW.id::text FROM '^[0-9a-fA-F-]{36}$')::uuid, gen_random_uuid()),
         NEW.topic, NEW.key, NEW.payload::json, NEW.created_at);
-    NEW.published_at := clock_timestamp();
     RETURN NEW;
 END
 $$;
 
--- This locks the old table against writers, so that no row is written between the trigger and the copy.
-CREATE OR REPLACE TRIGGER "my_outbox_handed_over" BEFORE INSERT ON "my_outbox"
+-- The first trigger marks a row with a fixed time. The second copies it, unless ON CONFLICT has skipped it.
+CREATE OR REPLACE TRIGGER "my_outbox_noted" BEFORE INSERT ON "my_outbox"
     FOR EACH ROW WHEN (NEW.published_at IS NULL)
+    EXECUTE FUNCTION "public"."my_outbox_handed_over"();
+CREATE OR REPLACE TRIGGER "my_outbox_handed_over" AFTER INSERT ON "my_outbox"
+    FOR EACH ROW WHEN (NEW.published_at = '2000-01-01 +00')
     EXECUTE FUNCTION "public"."my_outbox_handed_over"();
 
 -- Messages are delivered in the order of their due times. Those are counted back from the oldest row, so newer messages come later.
@@ -45,7 +57,7 @@ INSERT INTO "public"."outbox" ("id", "topic", "key", "payload", "created_at", "a
 SELECT coalesce(substring(unsent.id::text FROM '^[0-9a-fA-F-]{36}$')::uuid, gen_random_uuid()),
     unsent.topic, unsent.key, unsent.payload::json, unsent.created_at,
     LEAST(min(unsent.created_at) OVER (), now()) - interval '1 microsecond' * row_number() OVER (
-        ORDER BY substring(unsent.id::text FROM '^[0-9]+$')::numeric DESC, unsent.created_at DESC, unsent.id DESC)
+        ORDER BY substring(unsent.id::text FROM '^[0-9]+$')::numeric DESC, unsent.created_at DESC, unsent.ctid DESC)
 FROM "my_outbox" AS unsent
 WHERE unsent.published_at IS NULL
 ON CONFLICT DO NOTHING;

@@ -14,7 +14,7 @@ use super::upgrades::{run_by_client, script, upgrade};
 on_every_database! {
     unpooled: [rows_keep_their_keys_and_their_order, a_table_named_outbox_is_taken_over],
     // The pooler uses one role for all connections.
-    direct: [the_script_names_the_grant_that_the_old_writers_need],
+    direct: [the_script_names_the_grant_that_the_old_writers_need, rows_of_one_transaction_keep_their_order_despite_random_ids],
 }
 
 const TAKE_OVER: TableChange<'_> = TableChange::TakeOver { table: "events" };
@@ -59,6 +59,13 @@ async fn rows_keep_their_keys_and_their_order(db: Db) {
 
     run_by_client(db, &script(db, TAKE_OVER)).expect("takes over");
     db.execute(&insert("events", 31, "a", 31)).await;
+    let skipped = db.pick(
+        " ON CONFLICT DO NOTHING",
+        " ON DUPLICATE KEY UPDATE id = id",
+        " ON CONFLICT DO NOTHING",
+    );
+    db.execute(&insert("events", 31, "a", 31).replace(';', skipped))
+        .await;
     run_by_client(db, &script(db, TAKE_OVER)).expect("runs again");
     change(db, &["a"], 32..=32).await;
     eventually(LONG, || async { judge.count() }, |count| *count >= 32).await;
@@ -134,4 +141,26 @@ async fn the_script_names_the_grant_that_the_old_writers_need(db: Db) {
     admin.execute(&write(2)).await;
     assert_eq!(db.count("key = 'a'").await, 2);
     owned.remove().await;
+}
+
+async fn rows_of_one_transaction_keep_their_order_despite_random_ids(db: Db) {
+    db.execute(
+        "CREATE TABLE events AS SELECT gen_random_uuid() AS id, 'a' AS topic, 'a' AS key, n::text AS payload, now() AS created_at, \
+         NULL::timestamp AS published_at FROM generate_series(1, 20) AS n",
+    ).await;
+    let sql = script(&db, TAKE_OVER);
+    let refusal = run_by_client(
+        &db,
+        &format!("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; {sql}"),
+    );
+    assert!(
+        refusal
+            .expect_err("could miss rows")
+            .contains("READ COMMITTED")
+    );
+    run_by_client(&db, &sql).expect("takes over");
+    let order = db
+        .scalars("SELECT payload::text::bigint FROM outbox ORDER BY available_at")
+        .await;
+    assert_eq!(order, Vec::from_iter(1..=20));
 }
