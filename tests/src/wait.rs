@@ -54,6 +54,7 @@ where
     async move {
         let start = Instant::now();
         loop {
+            let asked = Instant::now();
             let found = probe().await;
             if condition(&found) {
                 return found;
@@ -63,7 +64,8 @@ where
                 "still {found:?} after {timeout:?}, waited for at {caller}"
             );
             // Long waits poll less often, which leaves the processor to the work that they wait for.
-            tokio::time::sleep((start.elapsed() / 20).clamp(millis(10), millis(100))).await;
+            let longest = (10 * asked.elapsed()).max(millis(100));
+            tokio::time::sleep((start.elapsed() / 20).clamp(millis(10), longest)).await;
         }
     }
 }

@@ -14,10 +14,11 @@ pub(crate) async fn delivered(db: &Db, id: Uuid) {
 
 /// Waits until the outbox is empty.
 pub(crate) async fn all_delivered(db: &Db) {
-    // The limit applies to each step of progress, so that a large backlog on a busy machine does not exceed it.
+    // The limit applies to each step of progress, so that a large backlog on a busy machine does not exceed it. A fan-out
+    // makes progress by adding rows.
     let mut left = db.count("1 = 1").await;
     while left > 0 {
-        left = eventually(LONG, || db.count("1 = 1"), |rows| *rows < left).await;
+        left = eventually(LONG, || db.count("1 = 1"), |rows| *rows != left).await;
     }
 }
 

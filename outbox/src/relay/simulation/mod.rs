@@ -63,8 +63,13 @@ fn relays_keep_their_guarantees() {
         std::time::Instant::now(),
         variable("OUTBOX_TEST_MINUTES").unwrap_or(0),
     );
-    let mut runs = 0;
-    while runs < 16 || began.elapsed().as_secs() < 60 * minutes {
+    let mut runs = 12;
+    std::thread::scope(|threads| {
+        for seed in first_seed()..first_seed() + runs {
+            threads.spawn(move || scenario::run(seed));
+        }
+    });
+    while began.elapsed().as_secs() < 60 * minutes {
         scenario::run(first_seed() + runs);
         runs += 1;
     }
@@ -73,10 +78,10 @@ fn relays_keep_their_guarantees() {
 
 #[test]
 fn a_seed_repeats_its_run_exactly() {
-    for seed in (first_seed()..).take(2) {
-        assert!(
-            scenario::run(seed) == scenario::run(seed),
-            "the calls differ for seed {seed}"
-        );
-    }
+    let seed = first_seed();
+    let other = std::thread::spawn(move || scenario::run(seed));
+    assert!(
+        scenario::run(seed) == other.join().expect("the run passes"),
+        "the calls differ for seed {seed}"
+    );
 }

@@ -341,10 +341,10 @@ async fn operate(db: &Db, name: &str) {
 async fn handled(db: &Db) {
     let left = "(topic IN ('lab.task', 'lab.errand') OR topic LIKE 'lab.shared%' OR topic = 'lab.account' AND key <> 'a1') \
                 AND state IN ('pending', 'processing')";
-    // Logging every plan takes minutes on a busy machine, so the time limit restarts whenever the remaining rows have halved.
+    // Logging every plan takes minutes on a busy machine, so the time limit restarts whenever the remaining rows have fallen by a tenth.
     let mut rows = db.count(left).await;
     while rows > 0 {
-        rows = eventually(LONG * 2, || db.count(left), |now| *now <= rows / 2).await;
+        rows = eventually(LONG * 2, || db.count(left), |now| *now <= rows * 9 / 10).await;
     }
 }
 
