@@ -89,6 +89,8 @@ page!(running_relays, "operate/running-relays.md", needs ["postgres"], api
      [`Health`](crate::Health)");
 page!(many_outboxes, "operate/many-outboxes.md", needs ["postgres"], api
     "[`Outboxes`](crate::Outboxes), [`RelayBuilder::outboxes`](crate::RelayBuilder::outboxes), [`Origin`](crate::Origin)");
+page!(managed_databases, "operate/managed-databases.md", needs [], api
+    "[`with_credentials`](crate::with_credentials), [`Relay::is_ready`](crate::Relay::is_ready)");
 page!(failover, "operate/failover.md", needs [], api "[`connect`](crate::connect()), [`Relay::health`](crate::Relay::health)");
 page!(capacity, "operate/capacity.md", needs [], api "[`RelayBuilder`](crate::RelayBuilder)");
 page!(settings, "reference/settings.md", needs ["postgres"], api
@@ -118,6 +120,8 @@ page!(web_proxy, "operate/web-proxy.md", needs [], api "[`Outbox::journal`](crat
 page!(web_actions, "operate/web-actions.md", needs [], api
     "[`Messages`](crate::operator::Messages), [`DeadLetters`](crate::DeadLetters)");
 page!(cli, "operate/cli.md", needs [], api "[`Outbox`](crate::Outbox), whose methods do the same");
+page!(privileges, "operate/privileges.md", needs [], api
+    "[`Outbox::grant_script`](crate::Outbox::grant_script), [`Outbox::doctor`](crate::Outbox::doctor)");
 page!(observability, "operate/observability.md", needs ["postgres"], api
     "[`Outbox::stats`](crate::Outbox::stats), [`Relay::health`](crate::Relay::health), \
      [`RelayBuilder::on_dead_letter`](crate::RelayBuilder::on_dead_letter)");

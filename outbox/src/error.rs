@@ -90,6 +90,10 @@ pub(crate) enum Kind {
     Config(String),
     #[error("{0}")]
     Schema(String),
+    #[error("{0}")]
+    ReadOnly(String),
+    #[error("the database has moved to another server, or has restarted")]
+    Moved,
     #[error("{doing}: {}", without_line(&source.to_string()))]
     Database {
         doing: &'static str,
@@ -376,6 +380,7 @@ impl Error {
     #[must_use]
     pub fn is_connection(&self) -> bool {
         match &*self.0 {
+            Kind::Moved => true,
             Kind::Database { source, .. } => crate::store::is_connection(source),
             Kind::Driver {
                 dialect, source, ..
@@ -397,9 +402,18 @@ impl Error {
     pub(crate) fn is_down(&self) -> bool {
         match &*self.0 {
             Kind::Timeout { .. } => true,
-            Kind::Database { source, .. } => {
-                crate::store::is_down(source) || crate::store::is_replica(source)
-            }
+            Kind::Database { source, .. } if crate::store::is_down(source) => true,
+            _ => self.is_read_only(),
+        }
+    }
+
+    /// Returns true if the server is a replica, or if the server or the database is set read-only. A read-only SQLite file counts as
+    /// [`is_config`](Self::is_config) instead.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        match &*self.0 {
+            Kind::ReadOnly(_) => true,
+            Kind::Database { source, .. } => crate::store::is_replica(source),
             _ => false,
         }
     }

@@ -92,7 +92,7 @@ pub use self::{
     publish::Publish,
     relay::Relay,
     router::Router,
-    store::{DatabasePool, DatabaseUrl, Published, connect},
+    store::{DatabasePool, DatabaseUrl, Published, connect, with_credentials},
 };
 
 /// Batches, transactions and other types for handlers. The most common ones, such as [`Delivery`], are in the crate root.

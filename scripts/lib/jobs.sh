@@ -7,6 +7,7 @@ list_full() {
   build           the test programs
   debezium        Debezium on Postgres with the manual's settings, through Apache Kafka into the source
   galera          a cluster of three MariaDB nodes
+  migration-tools the printed scripts in Flyway, Alembic and Django
   packages        the crates as they would be published, and `cargo doc`
   semver          the public API and the features, compared with the last release
   rabbitmq-4      the sink and the source on RabbitMQ 4
@@ -48,8 +49,8 @@ mysql_9=9.6.0
 released_tests='test(/released_(relay|command|programs)_/)'
 feature_tests='binary(features)'
 broker_tests='(package(/^outbox-(http|kafka|nats|rabbitmq|redis|sns)$/) | test(/^relay_(receiving|tls)::.*::full_/))'
-mariadb_only='test(/::a_server_that_is_too_old_is_refused_by_its_version|::released_tables_/)'
-tests_with_own_servers='test(/^(packaged|apache|debezium|faults::galera)::/)'
+mariadb_only='test(/::a_server_that_is_too_old_is_refused_by_its_version|::an_engine_that_imitates_mysql_|::released_tables_/)'
+tests_with_own_servers='test(/^(packaged|apache|debezium|migration_tools|faults::galera)::/)'
 
 # usage: tests_on DATABASE
 tests_on() {
@@ -114,8 +115,9 @@ run_tests() {
 at_full_size() {
     local modules
     modules=$(cd tests/tests/conformance && git grep --untracked -lE 'scaled\(|OUTBOX_TEST_FULL' | sed 's/\.rs$//; s#/#::#g' | paste -sd '|')
+    export OUTBOX_TEST_FULL=1
     storage=disk prepare "${@:2}"
-    OUTBOX_TEST_FULL=1 run_tests "test(/^($modules)::$1::/) - $released_tests - $mariadb_only" --test conformance
+    run_tests "test(/^($modules)::$1::/) - $released_tests - $mariadb_only" --test conformance
 }
 
 on_postgres_version() {
@@ -179,6 +181,13 @@ job_debezium() {
     start_kafka
     scripts/fetch debezium >/dev/null
     run_tests 'test(/^debezium::/)' --test kafka
+}
+
+job_migration_tools() {
+    prepare
+    scripts/setup --java
+    provide OUTBOX_TEST_MIGRATION_TOOLS scripts/fetch migration-tools
+    run_tests 'test(/^migration_tools::/)' --test command
 }
 
 job_released() {

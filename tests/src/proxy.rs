@@ -165,8 +165,13 @@ impl Proxy {
 
     /// Closes the existing connections, and directs new ones to the server at this port.
     pub fn move_to(&self, port: u16) {
-        self.state.port.store(port, Ordering::SeqCst);
+        self.redirect(port);
         self.cut();
+    }
+
+    /// Directs new connections to the server at this port, and leaves the existing ones open.
+    pub fn redirect(&self, port: u16) {
+        self.state.port.store(port, Ordering::SeqCst);
     }
 
     /// Lets new connections through again.

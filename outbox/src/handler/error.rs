@@ -192,7 +192,7 @@ impl HandlerError {
     /// assert!(too_many(30).is_unavailable());
     /// ```
     ///
-    /// [privileges]: crate::docs::migrations
+    /// [privileges]: crate::docs::privileges
     pub fn until(mut self, time: SystemTime) -> Self {
         self.0.until = self.0.is_unavailable.then_some(time);
         self

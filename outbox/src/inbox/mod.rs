@@ -199,6 +199,8 @@ impl Inbox {
     /// Take `position` from [`Delivery::position`](crate::Delivery::position) or from the header `outbox-position`. Only messages of
     /// ordered topics have a position.
     ///
+    /// Positions come from the clock of the publisher's database. After that clock steps back, a newer message can count as stale.
+    ///
     /// ```no_run
     /// # #[cfg(feature = "postgres")]
     /// # async fn example(pool: sqlx::PgPool, account: &str, cents: i64, position: &str) -> Result<(), Box<dyn std::error::Error>> {

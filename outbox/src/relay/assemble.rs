@@ -15,6 +15,7 @@ use super::{
     fan_out::subscribed::Subscribed,
     ordered,
     served::{Ordered, Served},
+    server::ServerTracker,
 };
 use crate::{
     DatabasePool, Error, Outbox, handler::AnyState, meter, router::AnyEntry, row::lane::Order,
@@ -121,7 +122,9 @@ impl AnyBuilder {
         Ok(Setup {
             sources: self.plan_sources(&state, &outbox)?,
             name: self.name.clone(),
+            database: pool.handle(),
             store,
+            server: ServerTracker::new(&self.config),
             environment: Arc::new(Environment::of(&outbox)?),
             outbox,
             routes,

@@ -414,8 +414,8 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// Listens for commits with Postgres's LISTEN, so that messages are handled within milliseconds instead of at the next poll.
     /// Default: none, so the relay only polls.
     ///
-    /// `address` is a URL such as `postgres://user@host/database`, or a `PgConnectOptions`. It must point to the database itself,
-    /// not to a pooler. The relay detects and logs a listener that receives no notifications.
+    /// `address` is a URL such as `postgres://user@host/database`, a `PgConnectOptions` or a `&PgPool`. It must not point to a
+    /// pooler in transaction mode. The relay detects and logs a listener that receives no notifications.
     ///
     /// The listener needs one additional connection. One of the listening relays, the notify leader, needs a second one, which it
     /// uses to signal to publishers whether a relay is waiting. This keeps NOTIFY out of most transactions. If either connection

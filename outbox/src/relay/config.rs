@@ -19,6 +19,8 @@ pub(super) struct Config {
     pub(super) keep_delivered: bool,
     pub(super) retention: Retention,
     pub(super) store_timeout: Duration,
+    pub(super) max_connection_age: Duration,
+    pub(super) ignore_read_only: bool,
     pub(super) sink_check_timeout: Option<Duration>,
     pub(super) otel_conventions: bool,
     /// Topics that have tenants although the router does not declare them.
@@ -51,6 +53,8 @@ impl Default for Config {
             keep_delivered: false,
             retention: Retention::new(),
             store_timeout: Duration::from_secs(10),
+            max_connection_age: Duration::from_secs(600),
+            ignore_read_only: false,
             sink_check_timeout: None,
             otel_conventions: false,
             tenants: Vec::new(),
@@ -109,6 +113,11 @@ impl Config {
             ),
             ("backoff's base", base, Duration::from_millis(1)),
             ("backoff's cap", cap, Duration::from_millis(1)),
+            (
+                "max_connection_age",
+                self.max_connection_age,
+                Duration::from_secs(1),
+            ),
             ("grace", self.grace, Duration::ZERO),
             (
                 "store_timeout",

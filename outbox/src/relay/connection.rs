@@ -1,22 +1,34 @@
 //! One of the relay's own connections, which is replaced whenever its state becomes uncertain.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    ops::{Deref, DerefMut},
+    sync::Arc,
+    time::Duration,
+};
 
+use futures_util::future::BoxFuture;
 use tokio::{
     sync::{Mutex, OwnedMutexGuard},
     time::Instant,
 };
 
+use super::server::ServerTracker;
 use crate::{
     Error,
     error::{Context as _, Kind},
-    store::{Fault, Limits, Session, Store, fault, is_outdated},
+    store::{DbTime, Fault, Limits, ServerId, Session, Store, fault, is_outdated},
 };
 
 /// One of the relay's connections. Each belongs to a single task, so a slow statement of one kind does not block other kinds.
 pub(super) struct Connection {
     store: Arc<dyn Store>,
+    tracker: Arc<ServerTracker>,
     session: Kept,
+    /// Whether the task has state that is only valid on one server.
+    reports_moves: bool,
+    /// The server of the previous operation.
+    server: Option<ServerId>,
     /// Holds the session between operations, if this task shares it with others.
     shared: Option<SharedSession>,
     /// Whether the last operation left a session in `shared`.
@@ -27,8 +39,39 @@ pub(super) struct Connection {
     limits: Limits,
 }
 
-/// A session between operations, with the time of its last use.
-type Kept = Option<(Instant, Box<dyn Session>)>;
+/// A session between operations.
+type Kept = Option<OpenSession>;
+
+pub(super) struct OpenSession {
+    session: Box<dyn Session>,
+    generation: u64,
+    used_at: Instant,
+    checked_at: Instant,
+    /// The tracker's count at that time.
+    check_requests: u64,
+    expires_at: Instant,
+}
+
+impl Deref for OpenSession {
+    type Target = dyn Session;
+
+    fn deref(&self) -> &Self::Target {
+        &*self.session
+    }
+}
+
+impl DerefMut for OpenSession {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut *self.session
+    }
+}
+
+impl OpenSession {
+    /// Closes the connection gracefully, unless the server is slow.
+    async fn retire(self) {
+        let _ = tokio::time::timeout(ANSWER, self.session.close()).await;
+    }
+}
 
 /// The single session that all tasks of an outbox share when the relay serves many outboxes.
 #[derive(Clone)]
@@ -52,10 +95,20 @@ const IDLE: Duration = Duration::from_millis(1_500);
 /// Time limit for that ping.
 const ANSWER: Duration = Duration::from_secs(1);
 
+/// How often a session checks its own server. The heartbeat usually finds a change first, but drains and surveys have none.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+
 impl Connection {
-    pub(super) fn new(store: Arc<dyn Store>, limits: impl Into<Limits>) -> Self {
+    pub(super) fn new(
+        store: Arc<dyn Store>,
+        tracker: Arc<ServerTracker>,
+        limits: impl Into<Limits>,
+    ) -> Self {
         Self {
             store,
+            tracker,
+            reports_moves: false,
+            server: None,
             session: None,
             shared: None,
             has_shared: false,
@@ -68,9 +121,27 @@ impl Connection {
     pub(super) async fn connect(&mut self) -> Result<(), Error> {
         let shared = self.lock_shared().await;
         let session = self.take().await?;
-        self.session = Some((Instant::now(), session));
+        self.keep(session);
         self.unlock_shared(shared);
         Ok(())
+    }
+
+    /// Fails if the server has become read-only. Returns the database's time.
+    pub(super) async fn check_server(&mut self) -> Result<DbTime, Error> {
+        let shared = self.lock_shared().await;
+        let mut session = self.take().await?;
+        let now = self.check(&mut session).await?;
+        self.keep(session);
+        self.unlock_shared(shared);
+        Ok(now)
+    }
+
+    /// Makes the first operation on another server fail like a lost connection, so that the task drops its watermarks and lanes.
+    pub(super) fn reporting_moves(self) -> Self {
+        Self {
+            reports_moves: true,
+            ..self
+        }
     }
 
     /// Makes the connection use the given shared session instead of its own.
@@ -100,18 +171,124 @@ impl Connection {
 
     /// Takes the session for one operation, connecting if necessary. If the operation is dropped halfway, the session is dropped
     /// with it, which closes the connection.
-    pub(super) async fn take(&mut self) -> Result<Box<dyn Session>, Error> {
-        if let Some((used_at, mut session)) = self.session.take()
-            && (used_at.elapsed() < IDLE || self.answers(&mut *session).await)
-        {
-            self.is_new = false;
-            return Ok(session);
+    pub(super) async fn take(&mut self) -> Result<OpenSession, Error> {
+        let now = Instant::now();
+        self.is_new = false;
+        let session = match self.session.take() {
+            Some(open)
+                if self.is_current(&open)
+                    && self.is_checked(&open)
+                    && now < (open.used_at + IDLE).min(open.expires_at) =>
+            {
+                open
+            }
+            kept => self.verified(kept).await?,
+        };
+        let before = self.server.replace(session.server());
+        if self.reports_moves && before.is_some() && before != self.server {
+            session.retire().await;
+            return Err(Error::new(Kind::Moved));
         }
-        let of_shared = self.shared.as_ref().map(|shared| shared.limits);
-        let open = self.store.open(of_shared.unwrap_or(self.limits));
-        let session = within(self.limits.statement, "connecting the relay", open).await?;
-        self.is_new = true;
         Ok(session)
+    }
+
+    fn is_checked(&self, session: &OpenSession) -> bool {
+        session.checked_at.elapsed() < CHECK_INTERVAL
+            && session.check_requests == self.tracker.check_requests()
+    }
+
+    fn is_current(&self, session: &OpenSession) -> bool {
+        session.generation == self.tracker.generation()
+    }
+
+    /// Returns the session if it passes the checks that are due, and otherwise a new one. Boxed, because every operation awaits it.
+    fn verified(&mut self, kept: Kept) -> BoxFuture<'_, Result<OpenSession, Error>> {
+        Box::pin(async move {
+            if let Some(mut session) = kept {
+                let tracker = Arc::clone(&self.tracker);
+                if self.is_current(&session)
+                    && session.expires_at <= Instant::now()
+                    && let Ok(_turn) = tracker.replacing.try_lock()
+                {
+                    match self.open().await {
+                        Ok(new) => {
+                            session.retire().await;
+                            return Ok(new);
+                        }
+                        // A session can outlive its password, and is then worth keeping.
+                        Err(error) => tracing::warn!(
+                            "keeping a connection beyond `max_connection_age`: {error}"
+                        ),
+                    }
+                    session.expires_at = self.tracker.next_expiry();
+                }
+                if !self.is_current(&session) {
+                    session.retire().await;
+                } else if (session.used_at.elapsed() < IDLE || self.answers(&mut *session).await)
+                    && (self.is_checked(&session) || self.check(&mut session).await.is_ok())
+                    && self.is_current(&session)
+                {
+                    return Ok(session);
+                }
+            }
+            let opened = self.open().await;
+            if opened.as_ref().is_err_and(Error::is_read_only) {
+                // The other connections may be on the primary, if the address leads to a replica only for a moment.
+                self.tracker.check_all();
+            }
+            opened
+        })
+    }
+
+    async fn open(&mut self) -> Result<OpenSession, Error> {
+        let limits = Limits {
+            ignores_read_only: self.tracker.ignores_read_only,
+            ..self
+                .shared
+                .as_ref()
+                .map_or(self.limits, |shared| shared.limits)
+        };
+        let session = within(
+            self.limits.statement,
+            "connecting the relay",
+            self.store.open(limits),
+        )
+        .await?;
+        self.tracker.reached(session.server());
+        self.is_new = true;
+        Ok(OpenSession {
+            session,
+            generation: self.tracker.generation(),
+            used_at: Instant::now(),
+            checked_at: Instant::now(),
+            check_requests: self.tracker.check_requests(),
+            expires_at: self.tracker.next_expiry(),
+        })
+    }
+
+    async fn check(&mut self, session: &mut OpenSession) -> Result<DbTime, Error> {
+        let status = self
+            .finish("checking the server", session.server_status())
+            .await?;
+        status
+            .check_writable(self.tracker.ignores_read_only)
+            .inspect_err(|error| self.failed(error))?;
+        // A pooler can change servers without closing the connection.
+        self.tracker.reached(status.id);
+        (session.checked_at, session.check_requests) =
+            (Instant::now(), self.tracker.check_requests());
+        Ok(status.now)
+    }
+
+    fn failed(&self, error: &Error) {
+        if error.is_read_only() {
+            self.tracker.reconnect_all();
+        }
+    }
+
+    fn keep(&mut self, mut session: OpenSession) {
+        session.used_at = Instant::now();
+        self.session = Some(session);
     }
 
     async fn answers(&self, session: &mut dyn Session) -> bool {
@@ -138,17 +315,14 @@ impl Connection {
     ///
     /// Returns true if the caller should immediately retry on a new session, because the operation had no effect and the old
     /// session caused the failure.
-    pub(super) fn put_back<T>(
-        &mut self,
-        session: Box<dyn Session>,
-        result: &Result<T, Error>,
-    ) -> bool {
+    pub(super) fn put_back<T>(&mut self, session: OpenSession, result: &Result<T, Error>) -> bool {
         let Err(error) = result else {
-            self.session = Some((Instant::now(), session));
+            self.keep(session);
             return false;
         };
+        self.failed(error);
         if fault(error) != Fault::Connection {
-            self.session = Some((Instant::now(), session));
+            self.keep(session);
         }
         !self.is_new && is_outdated(error)
     }
@@ -168,7 +342,7 @@ impl Connection {
     }
 
     pub(super) async fn close(&mut self) {
-        if let Some((_, session)) = self.session.take() {
+        if let Some(OpenSession { session, .. }) = self.session.take() {
             let close = async {
                 session.close().await;
                 Ok(())

@@ -5,7 +5,7 @@ use std::{
     fmt,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::SystemTime,
 };
@@ -73,6 +73,7 @@ pub(super) enum Operation {
     #[cfg(feature = "schedule")]
     Scheduling,
     ServingOutbox(&'static str),
+    StartingFanOut(&'static str),
     Surveying(Option<&'static str>),
     SurveyingOutbox(&'static str),
 }
@@ -90,7 +91,7 @@ impl Operation {
             Self::DeliveringAllKeys(_) => return,
             // No statement has failed.
             Self::DeliveringInOrder(_) | Self::ReceivingAll(_) | Self::ReceivingAlone(_) => return,
-            Self::FanningOut | Self::FanningOutTopic(_) => "hand out",
+            Self::FanningOut | Self::FanningOutTopic(_) | Self::StartingFanOut(_) => "hand out",
             Self::Listening => "listen",
             Self::Purging => "purge",
             Self::Receiving(source) => return meter::source_failed(source),
@@ -126,7 +127,7 @@ impl fmt::Display for Operation {
                 return write!(f, "delivering ordered messages of topic `{topic}`");
             }
             Self::FanningOut => "handing messages to subscribers",
-            Self::FanningOutTopic(topic) => {
+            Self::FanningOutTopic(topic) | Self::StartingFanOut(topic) => {
                 return write!(f, "handing messages of topic `{topic}` to subscribers");
             }
             Self::Listening => "listening for commits",
@@ -162,6 +163,8 @@ impl fmt::Display for Operation {
 pub(super) struct HealthState {
     /// The number of active runs.
     runs: AtomicUsize,
+    /// Whether a heartbeat or a survey has succeeded since the relay was started.
+    has_connected: AtomicBool,
     troubles: Mutex<BTreeMap<Operation, Trouble>>,
     /// The number of entries in `troubles`. Successes are frequent and rarely remove one, so they check this before taking the lock.
     open: AtomicUsize,
@@ -183,6 +186,9 @@ impl HealthState {
     /// Records the result of an operation. Logs only the first failure and the first success after it, however many failures lie
     /// between them.
     pub(super) fn note<E: fmt::Display>(&self, operation: Operation, result: Result<(), E>) {
+        if result.is_ok() && matches!(operation, Operation::Registering | Operation::Surveying(_)) {
+            self.has_connected.store(true, Ordering::Relaxed);
+        }
         if result.is_err() {
             operation.count_failure();
         } else if self.is_well() {
@@ -237,6 +243,22 @@ impl HealthState {
         self.open.load(Ordering::Relaxed) == 0
     }
 
+    pub(super) fn is_ready(&self) -> bool {
+        use Operation::{Claiming, ClaimingInOrder, Recording, Registering, Surveying};
+        let troubles = self.troubles();
+        let essential = [
+            Claiming,
+            ClaimingInOrder,
+            Recording,
+            Registering,
+            Surveying(None),
+        ];
+        self.has_connected.load(Ordering::Relaxed)
+            && !essential
+                .iter()
+                .any(|operation| troubles.contains_key(operation))
+    }
+
     pub(super) fn health(&self) -> Health {
         if self.runs.load(Ordering::SeqCst) == 0 {
             return Health::Stopped;
@@ -267,6 +289,7 @@ pub(super) struct Running(Arc<HealthState>);
 impl Drop for Running {
     fn drop(&mut self) {
         if self.0.runs.fetch_sub(1, Ordering::SeqCst) == 1 {
+            self.0.has_connected.store(false, Ordering::Relaxed);
             self.0.troubles().clear();
             self.0.open.store(0, Ordering::Relaxed);
             self.0.handlers.clear();

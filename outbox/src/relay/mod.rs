@@ -20,6 +20,7 @@ mod environment;
 mod error_text;
 mod failing;
 mod fan_out;
+mod handle;
 mod health;
 mod log_limit;
 mod many;
@@ -34,6 +35,7 @@ mod scheduler;
 #[cfg(feature = "schedule")]
 mod schedules;
 mod served;
+mod server;
 mod service_file;
 #[cfg(test)]
 mod simulation;
@@ -78,6 +80,7 @@ use self::{
     receive::plan::Plan,
     scheduler::Scheduler,
     served::{Ordered, Part, Served},
+    server::ServerTracker,
     traffic::tally::Tallies,
     wake::Wake,
 };
@@ -86,6 +89,7 @@ pub use self::{
     counts::Counts,
     dead_letter_hook::Died,
     failing::Failing,
+    handle::RelayHandle,
     health::{Health, Trouble},
     many::Outboxes,
     receive::status::{SourceState, SourceStatus},
@@ -96,9 +100,12 @@ use crate::{
     Error, Origin, Outbox,
     handler::{AnyState, PoolDemand},
     row::route::Route,
-    store::{Limits, ListenerFactory, Settlement, Store},
+    store::{Handle, Limits, ListenerFactory, Settlement, Store},
 };
-pub use crate::{operator::retention::Retention, store::ListenerAddress};
+pub use crate::{
+    operator::retention::Retention,
+    store::{Credentials, ListenerAddress, Login},
+};
 
 /// Delivers committed messages to the handlers of a router. Cheap to clone.
 ///
@@ -114,7 +121,9 @@ pub struct Relay<S: 'static = ()> {
 /// The state that all runs of a relay share.
 struct Setup {
     name: Option<String>,
+    database: Handle,
     store: Arc<dyn Store>,
+    server: Arc<ServerTracker>,
     outbox: Outbox,
     /// The routes of unordered topics. The last ones are the subscriber routes of unnamed handlers, which are used once their
     /// topics have other subscribers.
@@ -144,7 +153,11 @@ impl Setup {
     /// A connection for one task.
     fn connection(&self, limits: impl Into<Limits>) -> Connection {
         let shared = self.one_of_many.as_ref().map(|one| one.session.clone());
-        Connection::new(Arc::clone(&self.store), limits).sharing(shared)
+        self.unshared_connection(limits).sharing(shared)
+    }
+
+    fn unshared_connection(&self, limits: impl Into<Limits>) -> Connection {
+        Connection::new(Arc::clone(&self.store), Arc::clone(&self.server), limits)
     }
 
     /// Whether the relay may claim from this outbox. Always true unless the relay serves many outboxes.
@@ -405,6 +418,16 @@ impl<S: Send + Sync + 'static> Relay<S> {
         self.setup.health_state.health()
     }
 
+    /// Returns whether the relay is running and can use its database, for a readiness check. This method does no I/O.
+    ///
+    /// A relay is not ready before its first heartbeat, or while its database is unreachable, read-only or refuses its login. Handlers,
+    /// destinations, sources and the listener never affect the result. With [many outboxes](crate::docs::many_outboxes), it only says
+    /// whether the relay can look for work in the database of its pool.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        self.setup.health_state.is_ready()
+    }
+
     /// Returns the handlers and sinks that keep failing, by topic. This method does no I/O.
     ///
     /// A handler is listed when at least three attempts have failed over a period of at least 3 s, and fewer of the topic's
@@ -467,71 +490,6 @@ async fn unwrapped<T>(ended: Result<T, JoinError>) -> T {
     }
 }
 
-/// A handle to a relay that runs in the background. Created by [`Relay::spawn`].
-///
-/// Dropping the handle logs a warning and shuts the relay down in the background.
-#[must_use = "dropping the handle stops the relay"]
-pub struct RelayHandle {
-    sources: Arc<[Arc<Plan>]>,
-    stop: CancellationToken,
-    counters: Arc<Counters>,
-    health_state: Arc<HealthState>,
-    run: Option<JoinHandle<Result<Counts, Error>>>,
-}
-
-impl RelayHandle {
-    /// Shuts the relay down as [`Relay::run_until`] does, and waits for it to stop.
-    ///
-    /// ```no_run
-    /// # async fn example(relay: outbox::Relay) -> Result<(), outbox::Error> {
-    /// let handle = relay.spawn();
-    /// let counts = handle.shutdown().await?;
-    /// println!("delivered {}, released {}", counts.delivered, counts.given_back);
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// See [`Relay::run_until`].
-    pub async fn shutdown(mut self) -> Result<Counts, Error> {
-        self.stop.cancel();
-        match self.run.take() {
-            Some(run) => joined(run).await,
-            None => Ok(self.counters.read()),
-        }
-    }
-
-    /// Returns the relay's health. See [`Relay::health`].
-    #[must_use]
-    pub fn health(&self) -> Health {
-        self.health_state.health()
-    }
-
-    /// Returns the handlers and sinks that keep failing. See [`Relay::failing`].
-    #[must_use]
-    pub fn failing(&self) -> Vec<Failing> {
-        self.health_state.handlers.failing()
-    }
-
-    /// Returns the relay's counts so far.
-    #[must_use]
-    pub fn counts(&self) -> Counts {
-        self.counters.read()
-    }
-}
-
-impl Drop for RelayHandle {
-    fn drop(&mut self) {
-        if self.run.is_some() {
-            tracing::warn!(
-                "`RelayHandle` dropped: stopping the relay in the background; call `shutdown().await` to wait for it"
-            );
-            self.stop.cancel();
-        }
-    }
-}
-
 impl<S> Clone for Relay<S> {
     fn clone(&self) -> Self {
         Self {
@@ -547,14 +505,6 @@ impl<S> fmt::Debug for Relay<S> {
         f.debug_struct("Relay")
             .field("routes", &self.setup.all_routes())
             .field("config", &self.setup.config)
-            .finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for RelayHandle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RelayHandle")
-            .field("counts", &self.counts())
             .finish_non_exhaustive()
     }
 }

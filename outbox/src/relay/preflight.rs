@@ -1,7 +1,7 @@
 //! The checks that a relay makes before it claims: the database answers, the relay's role has the required privileges, and the
 //! tables have a format that this build can use.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::atomic::Ordering;
 
 use uuid::Uuid;
 
@@ -64,7 +64,7 @@ async fn check_privileges(store: &dyn Store, uses: Uses) -> Result<(), Error> {
 impl Setup {
     /// Checks the database, and registers the relay's topics and subscribers.
     pub(super) async fn preflight(&self) -> Result<(), Error> {
-        let mut connection = Connection::new(Arc::clone(&self.store), self.config.store_timeout);
+        let mut connection = self.unshared_connection(self.config.store_timeout);
         let result = async {
             if check(&*self.store, &mut connection, self.uses()).await? {
                 self.subscribed.join(&mut connection).await?;
@@ -79,7 +79,7 @@ impl Setup {
 
     /// Changes nothing. Returns false if the database is unreachable.
     pub(super) async fn check_database(&self) -> Result<bool, Error> {
-        let mut connection = Connection::new(Arc::clone(&self.store), self.config.store_timeout);
+        let mut connection = self.unshared_connection(self.config.store_timeout);
         let result = check(&*self.store, &mut connection, self.uses()).await;
         connection.close().await;
         result
@@ -102,13 +102,17 @@ impl Setup {
         false
     }
 
-    /// Checks the table format, if that was not possible when the relay was built, and then the tables' environment.
+    /// Checks the table format and the privileges, if that was not possible when the relay was built, and then the tables' environment.
     pub(super) async fn check_tables(&self, connection: &mut Connection) -> Result<(), Error> {
         if !self.checked.load(Ordering::Relaxed) {
+            // This leaves the application's pool alone while the server is down or read-only.
+            connection.connect().await?;
             let versions = self.store.versions();
             let versions =
                 within(self.config.store_timeout, "checking the tables", versions).await?;
             store::compatible(&versions)?;
+            let privileges = Box::pin(check_privileges(&*self.store, self.uses()));
+            within(self.config.store_timeout, "checking privileges", privileges).await?;
             Box::pin(self.subscribed.join(connection)).await?;
             self.checked.store(true, Ordering::Relaxed);
         }

@@ -127,7 +127,9 @@ impl<S: Send + Sync + 'static> Relay<S> {
         let setup = Setup {
             name: None,
             sources: Arc::clone(&self.setup.sources),
+            database: self.setup.database.clone(),
             store,
+            server: Arc::clone(&self.setup.server),
             outbox: outbox.clone(),
             routes: routes.clone(),
             subscribed: Arc::clone(subscribed),

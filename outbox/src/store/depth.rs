@@ -76,7 +76,13 @@ impl Database {
         let _ = depth;
         match *self {
             #[cfg(feature = "mysql")]
-            Self::Mysql(ref pool) => mysql(pool, depth).await,
+            Self::Mysql(_) if depth <= MARIADB.1 => Ok(None),
+            #[cfg(feature = "mysql")]
+            Self::Mysql(ref server) => {
+                use crate::error::Context as _;
+                let connection = server.pooled(|pool| Box::pin(pool.acquire())).await;
+                mysql(&mut *connection.context("connecting")?, depth).await
+            }
             #[cfg(feature = "postgres")]
             Self::Postgres(_) => Ok(beyond(POSTGRES, depth)),
             #[cfg(feature = "sqlite")]

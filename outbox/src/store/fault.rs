@@ -333,7 +333,8 @@ pub(crate) fn is_down(error: &Driver) -> bool {
 pub(crate) fn is_replica(error: &Driver) -> bool {
     match Code::of(error) {
         Some(Code::Sqlite(_)) | None => false,
-        Some(Code::Mysql(code)) => matches!(code, 1290 | 1836),
+        // 3989 is for a database that MySQL has set read-only.
+        Some(Code::Mysql(code)) => matches!(code, 1290 | 1836 | 3989),
         // A replica answers `BEGIN READ WRITE` with the second code.
         Some(Code::State(code)) => {
             code == "25006" || (code == "0A000" && raised_by(error, "call_bool_check_hook"))

@@ -2,9 +2,16 @@
 
 use std::fmt;
 
+#[cfg(feature = "postgres")]
+use super::{connector::Connector, credentials::Provider, postgres::Servers};
+
 /// The address of the database at which a relay listens for notifications.
 ///
-/// You can create one from a URL or from sqlx's `PgConnectOptions`, such as those that `pool.connect_options()` returns.
+/// You can create one from a URL, from sqlx's `PgConnectOptions`, or from a `&PgPool`. With a pool, the listener uses the options that
+/// the pool has when it connects, so it follows `Pool::set_connect_options`.
+///
+/// If the relay's database comes from [`with_credentials`](crate::with_credentials), the listener asks that function too, unless its
+/// address is a pool or a URL with a password.
 #[derive(Clone)]
 #[cfg_attr(
     not(feature = "postgres"),
@@ -21,6 +28,9 @@ enum Address {
     Url(String),
     #[cfg(feature = "postgres")]
     Postgres(Box<sqlx::postgres::PgConnectOptions>),
+    /// A released `ListenerAddress` is unwind safe, and only the options of the pool are read.
+    #[cfg(feature = "postgres")]
+    Pool(std::sync::Arc<std::panic::AssertUnwindSafe<sqlx::PgPool>>),
 }
 
 impl From<&str> for ListenerAddress {
@@ -63,10 +73,46 @@ impl From<std::sync::Arc<sqlx::postgres::PgConnectOptions>> for ListenerAddress 
 }
 
 #[cfg(feature = "postgres")]
+impl From<&sqlx::PgPool> for ListenerAddress {
+    fn from(pool: &sqlx::PgPool) -> Self {
+        Self(Address::Pool(
+            std::panic::AssertUnwindSafe(pool.clone()).into(),
+        ))
+    }
+}
+
+#[cfg(feature = "postgres")]
 impl ListenerAddress {
-    pub(super) fn postgres(&self) -> Result<Vec<sqlx::postgres::PgConnectOptions>, crate::Error> {
+    /// `provider` has the credentials of the relay's other connections.
+    pub(super) fn servers(
+        &self,
+        provider: Option<Provider>,
+    ) -> Result<std::sync::Arc<Servers>, crate::Error> {
+        let has_password = match &self.0 {
+            Address::Pool(pool) => {
+                return Ok(Servers::new(vec![Connector::borrowing(pool.0.clone())]));
+            }
+            Address::Postgres(_) => false,
+            Address::Url(url) => {
+                let login = url
+                    .split(['/', '?'])
+                    .nth(2)
+                    .and_then(|authority| authority.rsplit_once('@'));
+                login.is_some_and(|(login, _)| login.contains(':')) || url.contains("password=")
+            }
+        };
+        let provider = provider.filter(|_| !has_password);
+        Ok(Servers::at(
+            self.postgres()?,
+            &sqlx::postgres::PgPoolOptions::new(),
+            provider.as_ref(),
+        ))
+    }
+
+    fn postgres(&self) -> Result<Vec<sqlx::postgres::PgConnectOptions>, crate::Error> {
         match &self.0 {
             Address::Postgres(options) => Ok(vec![(**options).clone()]),
+            Address::Pool(pool) => Ok(vec![(*pool.connect_options()).clone()]),
             // The parser's error may quote the password.
             Address::Url(url) => {
                 let none = || {

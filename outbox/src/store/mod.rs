@@ -23,7 +23,11 @@ mod admin;
 mod amend;
 mod announcement;
 mod by_text;
+mod catalog;
 mod claim;
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+mod connector;
+mod credentials;
 mod depth;
 mod driver;
 mod fault;
@@ -42,11 +46,14 @@ mod pool;
 #[cfg(feature = "postgres")]
 mod postgres;
 mod prepared;
+mod privileges;
 mod publish;
 #[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
 mod reclaim;
 mod retry;
 mod row;
+mod scripts;
+mod server;
 mod session;
 mod settle;
 mod sql;
@@ -99,6 +106,7 @@ pub(crate) use self::{
         ASKING_THE_INBOX, Handled, Predecessor, advance, free_dedup_key, handled, is_free,
         keep_result, predecessor, receive, replace, settle, stored_spellings,
     },
+    catalog::{Catalog, ConnectionLimit, CurrentRole, Exposure, Restriction},
     claim::{Claim, Claimed, Claims, Probe, Reclaimed, Watermark, Withheld},
     depth::{Depth, DepthLimit, exceeded as depth_exceeded},
     driver::{Foreign, Open},
@@ -115,7 +123,9 @@ pub(crate) use self::{
     notify::{Listener, ListenerFactory, Notification, NotifyGate},
     pool::{Handle, connect_briefly},
     prepared::{Prepared, Settings},
+    privileges::{Privilege, Purpose},
     publish::{Due, Envelope, On, insert},
+    server::{ServerId, ServerStatus},
     session::{Limits, Session},
     settle::{Address, CommitReport, FailureText, LeaseId, Renewed, Settlement, Settles, Verdict},
     subscribers::{FanOut, FansOut, OrderedFanOut},
@@ -134,11 +144,14 @@ pub use self::{
         sources::SourceStats,
         story::Contents,
     },
+    credentials::{Credentials, Login},
     driver::{Answering, Dialect, Driver, DriverError},
     listener::ListenerAddress,
     migrate::MigrationScript,
-    pool::{DatabasePool, DatabaseUrl, connect},
+    pool::{DatabasePool, DatabaseUrl, connect, with_credentials},
+    privileges::Role,
     publish::{Fate, Published},
+    scripts::TableChange,
 };
 use crate::{Error, row::lane::LANES};
 
@@ -147,6 +160,11 @@ use crate::{Error, row::lane::LANES};
 pub(crate) trait Store: Send + Sync {
     /// The operations for operators.
     fn admin(&self) -> &Admin;
+
+    /// The server's roles and limits, on databases that have them.
+    fn catalog(&self) -> Option<&dyn Catalog> {
+        None
+    }
 
     /// The table's location: server, database and table name, without a password.
     fn place(&self) -> String;
@@ -157,6 +175,9 @@ pub(crate) trait Store: Send + Sync {
     /// The scripts that [`migrate`](Self::migrate) runs, oldest first. With `is_new` they are for tables that do not exist yet, and
     /// start no transition.
     fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript>;
+
+    /// The script of one change, for a migration tool.
+    fn script(&self, change: TableChange<'_>) -> Result<String, Error>;
 
     /// Runs the script that ends the transition, under the migration's lock. The caller has checked the table format, that a
     /// transition is running, and that no relay of an older format is. Another process may end the transition at the same time.
@@ -198,7 +219,7 @@ pub(crate) trait Store: Send + Sync {
         Ok(())
     }
 
-    /// Opens a dedicated connection for the relay, with the pool's connect options.
+    /// Opens a dedicated connection for the relay, with the pool's connect options. Fails if the database is read-only.
     async fn open(&self, limits: Limits) -> Result<Box<dyn Session>, Error>;
 
     /// Creates the factory for listeners, through which relays learn of commits before their next poll.
@@ -236,10 +257,6 @@ pub(crate) trait Store: Send + Sync {
 
 /// The optional activities of a relay that need additional privileges.
 #[derive(Debug, Clone, Copy, Default)]
-#[cfg_attr(
-    not(any(feature = "mysql", feature = "postgres")),
-    expect(dead_code, reason = "SQLite has no privileges")
-)]
 pub(crate) struct Uses {
     /// The relay purges, or otherwise takes locks that relays share.
     pub(crate) purges: bool,

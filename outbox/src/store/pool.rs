@@ -4,9 +4,14 @@ use std::sync::Arc;
 
 use sqlx::pool::PoolOptions;
 
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+use super::connector::Connector;
 #[cfg(feature = "postgres")]
 use super::postgres::Servers;
-use super::{DepthLimit, Dialect, Prepared, Store};
+use super::{
+    Credentials, DepthLimit, Dialect, Login, Prepared, Store,
+    credentials::{BoxError, Provider},
+};
 use crate::Error;
 
 /// A connection pool of a supported database: `sqlx::PgPool` (feature `postgres`), `sqlx::SqlitePool` (feature `sqlite`) or
@@ -30,7 +35,7 @@ pub struct Handle(Database);
 #[derive(Debug, Clone)]
 pub(super) enum Database {
     #[cfg(feature = "mysql")]
-    Mysql(sqlx::MySqlPool),
+    Mysql(Connector<sqlx::MySql>),
     #[cfg(feature = "postgres")]
     Postgres(Arc<Servers>),
     #[cfg(feature = "sqlite")]
@@ -62,14 +67,16 @@ impl<DB: PooledDatabase> DatabasePool for sqlx::Pool<DB> {
 #[cfg(feature = "mysql")]
 impl PooledDatabase for sqlx::MySql {
     fn handle(pool: sqlx::MySqlPool) -> Handle {
-        Handle(Database::Mysql(pool))
+        Handle(Database::Mysql(Connector::borrowing(pool)))
     }
 }
 
 #[cfg(feature = "postgres")]
 impl PooledDatabase for sqlx::Postgres {
     fn handle(pool: sqlx::PgPool) -> Handle {
-        Handle(Database::Postgres(Servers::new(vec![pool])))
+        Handle(Database::Postgres(Servers::new(vec![
+            Connector::borrowing(pool),
+        ])))
     }
 }
 
@@ -99,6 +106,27 @@ impl Handle {
         self.0.exceeded(depth).await
     }
 
+    /// The same database with a pool of its own.
+    pub(crate) fn with_separate_pool(&self) -> Self {
+        self.with_pool(None)
+    }
+
+    fn with_pool(&self, provider: Option<&Provider>) -> Self {
+        let _ = provider;
+        match self.0 {
+            #[cfg(feature = "mysql")]
+            Database::Mysql(ref server) => Self(Database::Mysql(
+                server.with_pool(options(true), provider.cloned()),
+            )),
+            #[cfg(feature = "postgres")]
+            Database::Postgres(ref servers) => Self(Database::Postgres(
+                servers.with_pools(&options(true), provider),
+            )),
+            #[cfg(feature = "sqlite")]
+            Database::Sqlite(_) => self.clone(),
+        }
+    }
+
     pub(crate) fn reach(self, outbox: &Prepared) -> Result<Arc<dyn Store>, Error> {
         let _ = outbox;
         match self.0 {
@@ -117,7 +145,7 @@ impl Handle {
 /// The size of the pool that `connect` creates. Statistics and manual purges take one connection each, and relays open their own.
 const POOL: u32 = 4;
 
-/// A database identified by its URL, for programs that have no sqlx pool. Returned by [`connect`].
+/// A database identified by its URL, for programs that have no sqlx pool. Returned by [`connect`] and [`with_credentials`].
 #[derive(Debug, Clone)]
 pub struct DatabaseUrl(Handle);
 
@@ -153,6 +181,47 @@ pub fn connect(url: &str) -> Result<DatabaseUrl, Error> {
     pool_of(url, true)
 }
 
+/// Creates a handle to the same database that calls `credentials` for each new connection, including that of a relay's listener.
+///
+/// Use it for passwords that rotate, and for tokens that expire. The handle takes only the address from `database`, and has a small
+/// pool of its own, so your application's pool needs its own way to refresh them. On SQLite, the function is never called. Call
+/// `with_credentials` inside a Tokio runtime.
+///
+/// A relay retries if the function fails or exceeds the store timeout. It logs the error, so keep secrets out of the error's text. The
+/// function can be called several times a second during an outage; cache an answer that is expensive.
+///
+/// ```no_run
+/// use outbox::relay::Credentials;
+///
+/// # async fn token_for(host: &str) -> std::io::Result<String> { Ok(String::new()) }
+/// # async fn example(router: &'static outbox::Router) -> Result<(), outbox::Error> {
+/// let url = "postgres://relay@db.example.com/shop?sslmode=verify-full";
+/// let database = outbox::with_credentials(&outbox::connect(url)?, |login| async move {
+///     Ok(Credentials::password(token_for(&login.host).await?).cleartext())
+/// });
+/// let relay = outbox::Relay::builder(&database, router).listener(url).build().await?;
+/// # Ok(())
+/// # }
+/// ```
+#[cfg_attr(
+    not(any(feature = "mysql", feature = "postgres", feature = "sqlite")),
+    allow(
+        unreachable_code,
+        unused_variables,
+        reason = "there is no pool without a database"
+    )
+)]
+pub fn with_credentials<F>(
+    database: &impl DatabasePool,
+    credentials: impl Fn(Login) -> F + Send + Sync + 'static,
+) -> DatabaseUrl
+where
+    F: Future<Output = Result<Credentials, BoxError>> + Send + 'static,
+{
+    let provider = Provider::new(Box::new(move |login| Box::pin(credentials(login))));
+    DatabaseUrl(database.handle().with_pool(Some(&provider)))
+}
+
 /// Like [`connect`], but with a single connection that is closed after each use.
 pub(crate) fn connect_briefly(url: &str) -> Result<DatabaseUrl, Error> {
     pool_of(url, false)
@@ -177,9 +246,9 @@ fn pool_of(url: &str, keeps_connections: bool) -> Result<DatabaseUrl, Error> {
             Servers::of_url(url, options(keeps_connections)).map(Database::Postgres)
         }
         #[cfg(feature = "mysql")]
-        "mysql" | "mariadb" => options(keeps_connections)
-            .connect_lazy(url)
-            .map(Database::Mysql),
+        "mysql" | "mariadb" => url.parse().map(|address| {
+            Database::Mysql(Connector::new(options(keeps_connections), address, None))
+        }),
         #[cfg(feature = "sqlite")]
         "sqlite" => options(keeps_connections)
             .connect_lazy(url)

@@ -7,7 +7,8 @@ use uuid::Uuid;
 
 use super::{
     Access, Claims, DbTime, Earlier, Entry, Executor, FansOut, Lanes, LeaseId, ListedClaims,
-    LiveRelay, Recorded, Registration, ServedTopic, Settles, Subscribed, Unavailable, retry::retry,
+    LiveRelay, Recorded, Registration, ServedTopic, ServerId, ServerStatus, Settles, Subscribed,
+    Unavailable, retry::retry,
 };
 use crate::row::route::Queue;
 
@@ -27,6 +28,15 @@ pub(crate) trait Session:
 
     /// Lends the connection to an operation of [`admin`](super::admin).
     async fn executor(&mut self, access: Access) -> Result<Executor<'_>, sqlx::Error>;
+
+    /// The server that answered when the session was opened.
+    fn server(&self) -> ServerId {
+        ServerId::default()
+    }
+
+    async fn server_status(&mut self) -> Result<ServerStatus, sqlx::Error> {
+        self.now().await.map(ServerStatus::writable)
+    }
 
     /// How long an operation is [retried](super::retry) while other transactions hold the locks that it needs.
     fn patience(&self) -> Duration {
@@ -167,12 +177,18 @@ pub(crate) trait Session:
     }
 }
 
-/// Timeouts for the operations on a relay's connection.
+/// Limits for the operations on a relay's connection.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) statement: Duration,
     /// How long to wait for a row lock, on databases that lock individual rows.
     pub(crate) lock: Duration,
+    /// Opens the connection even if the database is set read-only.
+    #[cfg_attr(
+        not(any(feature = "mysql", feature = "postgres")),
+        allow(dead_code, reason = "SQLite has no such setting")
+    )]
+    pub(crate) ignores_read_only: bool,
 }
 
 impl From<Duration> for Limits {
@@ -180,6 +196,7 @@ impl From<Duration> for Limits {
         Self {
             statement: timeout,
             lock: timeout,
+            ignores_read_only: false,
         }
     }
 }

@@ -25,8 +25,8 @@ use crate::{
         Access, Admin, BlockedKey, Claim, Claimed, Claims, DbTime, Executor, FanOut, FansOut,
         KeptLane, LaneProbe, Lanes, LeaseId, Limits, ListedClaims, ListenerAddress,
         ListenerFactory, MigrationScript, MissingPrivileges, OrderedClaim, OrderedFanOut,
-        OrderedRow, Probe, Reclaimed, Renewed, Restored, Restorer, Session, Settlement, Settles,
-        Store, Uses, Verdict, Version, Watermark,
+        OrderedRow, Probe, Reclaimed, Renewed, Restored, Restorer, ServerId, ServerStatus, Session,
+        Settlement, Settles, Store, Uses, Verdict, Version, Watermark,
     },
 };
 
@@ -153,6 +153,10 @@ impl Store for Arc<Rigged> {
 
     fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript> {
         self.store.migration_scripts(is_new)
+    }
+
+    fn script(&self, change: crate::operator::TableChange<'_>) -> Result<String, Error> {
+        self.store.script(change)
     }
 
     async fn end_transition(&self) -> Result<(), Error> {
@@ -401,6 +405,14 @@ impl Session for RiggedSession {
 
     async fn executor(&mut self, access: Access) -> Result<Executor<'_>, sqlx::Error> {
         self.session.executor(access).await
+    }
+
+    fn server(&self) -> ServerId {
+        self.session.server()
+    }
+
+    async fn server_status(&mut self) -> Result<ServerStatus, sqlx::Error> {
+        self.session.server_status().await
     }
 
     fn patience(&self) -> Duration {

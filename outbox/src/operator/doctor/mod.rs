@@ -193,7 +193,7 @@ fn undeclared_pooler() -> Finding {
     Finding::error(
         "pooler",
         "the address leads to a pooler that does not keep session settings",
-        "use the server's direct address, or declare the pooler with `--pooler` (in Rust, `Outbox::builder().pooler(true)`)",
+        "use the server's direct address, or declare the pooler with `--pooler` (in Rust, `Outbox::builder().transaction_pooling(true)`)",
     )
 }
 

@@ -51,7 +51,7 @@ pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
     }
     let mut claimer = Claimer {
         run,
-        connection: run.setup.connection(config.store_timeout),
+        connection: run.setup.connection(config.store_timeout).reporting_moves(),
         second: SecondConnection::default(),
         round: Round::new(run.setup.one_of_many.is_some()),
         watermarks: Watermarks::new(run.setup.routes.len(), config.lease),

@@ -76,8 +76,8 @@ pub(crate) async fn run(
 /// The timeouts for a session that settles.
 pub(crate) fn limits(timeout: Duration) -> Limits {
     Limits {
-        statement: timeout,
         lock: LOCK_TIMEOUT.min(timeout / 4),
+        ..timeout.into()
     }
 }
 
@@ -130,6 +130,8 @@ impl Settler<'_> {
         if !self.queue.is_empty() {
             return;
         }
+        // The outcomes of a failed settle may have been dropped with their leases, and no success would then clear the failure.
+        self.note(Ok(()));
         let next = self.parked.first().map(|parked| parked.retry_at);
         let again = async {
             match next {

@@ -19,7 +19,7 @@ use super::{
     Mode, Run,
     activity::Task,
     claim::watermarks::Watermarks,
-    connection::{Connection, with_session},
+    connection::{Connection, with_session, within},
     health::Operation,
     polling::{Idled, Poller, Step},
     wake::poll::committed,
@@ -47,6 +47,9 @@ pub(super) async fn run(run: Arc<Run>, done: CancellationToken) {
     task.connection.close().await;
 }
 
+/// How long all ordered topics may wait for a connection of the application's pool.
+const POOL_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Whether this relay may fan out messages. If all its handlers are unnamed, its startup checks did not require the privileges
 /// for fan-out. If it lacks them, it leaves fan-out to other relays.
 pub(super) async fn may_fan_out(run: &Run) -> Result<bool, Error> {
@@ -57,7 +60,24 @@ pub(super) async fn may_fan_out(run: &Run) -> Result<bool, Error> {
         subscribes: true,
         ..Uses::default()
     };
-    let lacking = run.setup.store.missing_privileges(uses).await?;
+    let setup = &run.setup;
+    let lacking =
+        match tokio::time::timeout(POOL_TIMEOUT, setup.store.missing_privileges(uses)).await {
+            Ok(Ok(lacking)) => lacking,
+            // Handlers may have exhausted the application's pool.
+            _ => {
+                let store = setup
+                    .database
+                    .with_separate_pool()
+                    .reach(setup.outbox.prepared())?;
+                within(
+                    setup.config.store_timeout,
+                    "checking privileges",
+                    store.missing_privileges(uses),
+                )
+                .await?
+            }
+        };
     if let Some(lacking) = &lacking {
         tracing::warn!(
             "only other relays can fan out messages to subscribers, because this relay's role \"{}\" lacks {}; \
@@ -151,7 +171,7 @@ impl<'r> FanningOut<'r> {
         let (setup, config) = (&run.setup, &run.setup.config);
         Self {
             run,
-            connection: setup.connection(config.store_timeout),
+            connection: setup.connection(config.store_timeout).reporting_moves(),
             changes,
             is_allowed: None,
             routes: Vec::new(),

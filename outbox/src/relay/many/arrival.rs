@@ -6,8 +6,11 @@ use std::collections::BTreeSet;
 use crate::{
     DatabasePool, Error,
     error::Context as _,
-    relay::Setup,
-    store::{self, Subscribing, Table},
+    relay::{
+        Setup,
+        connection::{Connection, with_session},
+    },
+    store::{self, Table},
 };
 
 /// How many poll intervals a subscriber waits before it fans out in an outbox that appeared while it was running. Other relays list
@@ -50,18 +53,18 @@ impl Arrival {
                 |it: &(String, String)| common.as_ref().is_none_or(|all| all.contains(it));
             common = Some(listed.filter(is_common).collect());
         }
+        let mut connection = setup.unshared_connection(setup.config.store_timeout);
         // The unnamed handler sorts first, but can only join a topic that has named subscribers.
         for (topic, name) in common.iter().flatten().rev() {
             if setup.served.iter().any(|served| served.topic == topic) {
-                let join = Subscribing::Join {
-                    topic,
-                    name,
-                    all_have_names: true,
-                };
-                let joined = setup.store.admin().change_subscribers(&join, None).await;
-                joined.context("registering the subscribers of the other outboxes")?;
+                with_session!(
+                    connection,
+                    "registering the subscribers of the other outboxes",
+                    |session| session.subscribe(topic, name, true)
+                )?;
             }
         }
+        connection.close().await;
         Ok(())
     }
 }

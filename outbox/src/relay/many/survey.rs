@@ -21,6 +21,7 @@ use crate::{
         connection::{Connection, with_session},
         deliver::settle,
         health::Operation,
+        server::ServerTracker,
         upkeep::purge,
     },
     router::forwards::kept,
@@ -98,7 +99,11 @@ impl<'m> Survey<'m> {
             name: other.map(|other| other.name),
             database: Arc::new(Database::new(pool, config.outboxes_at_once)),
             // A table that is locked by a migration must not block the survey of the others.
-            connection: Connection::new(store, settle::limits(config.store_timeout)),
+            connection: Connection::new(
+                store,
+                ServerTracker::new(config),
+                settle::limits(config.store_timeout),
+            ),
             members: BTreeMap::new(),
             refused: BTreeSet::new(),
             misnamed: None,

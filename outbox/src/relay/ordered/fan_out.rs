@@ -9,8 +9,9 @@ use crate::{
     Error,
     relay::{
         Mode,
-        connection::{Connection, with_session, within},
+        connection::{Connection, with_session},
         fan_out::may_fan_out,
+        health::Operation,
         served::{Ordered, Part},
     },
     store::{self, OrderedClaim, OrderedFanOut, Scan},
@@ -18,9 +19,6 @@ use crate::{
 
 /// The most messages that are fanned out at a time.
 pub(super) const MOST: usize = 1_000;
-
-/// How long all ordered topics may wait for a connection of the application's pool.
-const POOL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Who receives the messages of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,23 +76,27 @@ impl LaneHolder<'_> {
             .iter()
             .any(|listed| listed.topic == ordered.queue.topic);
         let has_handler = ordered.part == (Part::Published { has_handler: true });
-        if is_shared == (self.topics[topic].readers != Readers::One) {
-            return Ok(());
-        }
-        let mut readers = Readers::One;
-        if is_shared {
-            // This check uses the application's pool, which handlers may have exhausted. It is then repeated at the next poll.
-            let timeout = match run.mode {
-                Mode::Serve => POOL_TIMEOUT,
-                Mode::Drain => setup.config.store_timeout,
-            };
-            readers = match within(timeout, "checking privileges", may_fan_out(run)).await {
-                Ok(true) => Readers::Several,
-                Ok(false) => Readers::ServedByOthers,
-                Err(error) if error.is_timeout() && run.mode == Mode::Serve => return Ok(()),
-                Err(error) => return Err(error),
-            };
-        }
+        let readers = match (is_shared, self.topics[topic].readers) {
+            (false, _) => Ok(Readers::One),
+            (true, Readers::One) => may_fan_out(run).await.map(|may| {
+                if may {
+                    Readers::Several
+                } else {
+                    Readers::ServedByOthers
+                }
+            }),
+            (true, readers) => Ok(readers),
+        };
+        setup.health_state.note(
+            Operation::StartingFanOut(ordered.name),
+            readers.as_ref().map(drop),
+        );
+        let readers = match readers {
+            Ok(readers) if readers != self.topics[topic].readers => readers,
+            Err(error) if run.mode == Mode::Drain => return Err(error),
+            // A failure was on another connection, so the lanes are unaffected. The next poll checks again.
+            _ => return Ok(()),
+        };
         if has_handler && readers == Readers::Several {
             setup
                 .subscribed

@@ -110,7 +110,7 @@ pub(in crate::relay) async fn run(
         run: &run,
         hold,
         poll: config.poll_interval.min(hold / 3),
-        connection: run.setup.connection(limits),
+        connection: run.setup.connection(limits).reporting_moves(),
         backoffs: Backoffs::default(),
         first_topic: 0,
         topics: topics.collect(),

@@ -56,13 +56,16 @@ impl<E: Into<SourceError>> From<E> for Interruption {
 pub(super) async fn run(run: Arc<Run>, plan: Arc<Plan>, done: CancellationToken) {
     let limit = run.setup.config.store_timeout;
     let session = SharedSession::new(limit.into());
-    let connection =
-        || Connection::new(Arc::clone(&run.setup.store), limit).sharing(Some(session.clone()));
+    let connection = || {
+        run.setup
+            .unshared_connection(limit)
+            .sharing(Some(session.clone()))
+    };
     let mut task = Task {
         run: &run,
         plan: &plan,
         connection: connection(),
-        writer: Writer::new(&plan.converter, connection()),
+        writer: Writer::new(&plan.converter, connection().reporting_moves()),
         reader: None,
         progress: Progress::default(),
         backoff: Backoff::up_to(Duration::from_secs(5)),

@@ -16,6 +16,7 @@ use super::{
     writer::{Failure, Pending, Writer},
 };
 use crate::{
+    error::Kind,
     meter,
     relay::{
         Run,
@@ -332,6 +333,10 @@ impl<'r, 't> Reading<'r, 't> {
         let Failure::Error(error) = failure else {
             return Err(Interruption::Standby);
         };
+        if matches!(error.kind(), Kind::Moved) {
+            // The new server may lack the last commits, so the next reader starts from what that server has stored.
+            return Err(error.into());
+        }
         report(
             self.run,
             self.plan,

@@ -110,6 +110,10 @@ impl<'t> Writer<'t> {
             session.register_source(name, &topics).await?;
             session.source(name).await
         })?;
+        if source.records < self.records {
+            // The database has lost commits, so its count of unrouted records may be lower too.
+            (self.examined, self.examined_until) = (0, DbTime::default());
+        }
         self.records = source.records;
         Ok(())
     }

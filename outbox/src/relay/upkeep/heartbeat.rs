@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::description::HOST;
+use super::{clock::ClockWatch, description::HOST};
 use crate::{
     Error,
     relay::{
@@ -32,6 +32,7 @@ pub(crate) struct Heartbeat {
     /// The counts that the last heartbeat took for the history.
     unreported: Option<FiguresByQueue>,
     history: History,
+    clock: ClockWatch,
 }
 
 impl Heartbeat {
@@ -42,6 +43,7 @@ impl Heartbeat {
             has_begun: false,
             unreported: None,
             history: History::default(),
+            clock: ClockWatch::default(),
         }
     }
 
@@ -78,6 +80,8 @@ impl Heartbeat {
         let service_file = run.setup.config.service_file.as_ref();
         let taken = std::mem::replace(&mut self.has_begun, true).then(|| run.tallies.take());
         let (figures, activity) = taken.unzip();
+        let asked_at = Instant::now();
+        self.clock.read(connection.check_server().await?, asked_at);
         self.unreported = figures;
         let served = Registration {
             host: HOST.as_deref(),

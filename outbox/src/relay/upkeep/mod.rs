@@ -1,5 +1,6 @@
 //! A relay's maintenance work: heartbeats, purges, and the search for stranded rows.
 
+mod clock;
 mod description;
 pub(super) mod heartbeat;
 pub(super) mod purge;

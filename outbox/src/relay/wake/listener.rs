@@ -84,6 +84,7 @@ impl ListenerTask<'_> {
         let (mut backoff, mut listened_before) = (Backoff::default(), false);
         let health_state = &self.run.setup.health_state;
         loop {
+            let generation = self.run.setup.server.generation();
             let ended = match self.open().await {
                 Ok(listener) => {
                     health_state.note(Operation::Listening, Ok::<_, Ended>(()));
@@ -97,8 +98,13 @@ impl ListenerTask<'_> {
             };
             health_state.note(Operation::Listening, Err(&ended));
             let pause = match ended {
-                Ended::Unheard | Ended::Pooled => WRONG_PLACE,
-                Ended::Lost(_) => backoff.next(),
+                // If the database has just moved, the test may have been sent to the other server.
+                Ended::Unheard | Ended::Pooled
+                    if generation == self.run.setup.server.generation() =>
+                {
+                    WRONG_PLACE
+                }
+                _ => backoff.next(),
             };
             tokio::time::sleep(pause).await;
         }
@@ -115,7 +121,7 @@ impl ListenerTask<'_> {
             .map_err(lost)?
             .ok_or(Ended::Pooled)?;
         let test = Uuid::new_v4();
-        let mut connection = Connection::new(Arc::clone(&self.run.setup.store), self.timeout);
+        let mut connection = self.run.setup.unshared_connection(self.timeout);
         let sent = with_session!(connection, "testing the listener", |session| session
             .test_listeners(test));
         connection.close().await;
@@ -147,6 +153,7 @@ impl ListenerTask<'_> {
     /// not prevent another from taking the role.
     async fn listen(&self, listener: Box<dyn Listener>) -> Ended {
         let (chosen, received) = (Notify::new(), WakeCounter::default());
+        let server = &self.run.setup.server;
         let leader = async {
             chosen.notified().await;
             notify_gate::run(
@@ -160,6 +167,7 @@ impl ListenerTask<'_> {
         };
         tokio::select! {
             biased;
+            () = server.ended(server.generation()) => Ended::Lost(None),
             error = leader => Ended::Lost(Some(error)),
             ended = self.receive(listener, &chosen, &received) => ended,
         }

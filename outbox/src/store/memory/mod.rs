@@ -107,10 +107,11 @@ impl Store for MemoryStore {
     }
 
     async fn versions(&self) -> Result<Vec<Version>, Error> {
-        Ok(vec![Version {
-            version: LATEST,
-            min_reader: LATEST,
-        }])
+        let applied = |version| Version {
+            version,
+            min_reader: version,
+        };
+        Ok((1..=LATEST).map(applied).collect())
     }
 
     async fn missing_privileges(&self, _: Uses) -> Result<Option<MissingPrivileges>, Error> {
@@ -146,6 +147,10 @@ impl Store for MemoryStore {
     }
 
     fn migration_scripts(&self, _: bool) -> Vec<MigrationScript> {
+        panic!("{NOT_FOR_RELAYS}")
+    }
+
+    fn script(&self, _: super::TableChange<'_>) -> Result<String, Error> {
         panic!("{NOT_FOR_RELAYS}")
     }
 

@@ -15,7 +15,7 @@ use crate::{
     store::{
         ALIVE, Access, Claim, Claimed, Claims, DbTime, Earlier, Executor, FanOut, FansOut, LeaseId,
         ListedClaims, LiveRelay, OrderedFanOut, Probe, Reclaimed, Recorded, Registration, Renewed,
-        ServedTopic, Session, Settlement, Settles, Subscribed, Watermark,
+        ServedTopic, ServerStatus, Session, Settlement, Settles, Subscribed, Watermark,
     },
 };
 
@@ -190,6 +190,10 @@ impl Session for Connected {
             )
         })
         .await
+    }
+
+    async fn server_status(&mut self) -> Result<ServerStatus, sqlx::Error> {
+        Ok(ServerStatus::writable(self.store.table().now))
     }
 
     async fn last_error(&mut self, id: Uuid) -> Result<Option<String>, sqlx::Error> {

@@ -16,13 +16,16 @@
 //! * `LONGTEXT /*M! CHARACTER SET utf8mb4 */`: MariaDB defaults to the database's character set, which may not support four-byte
 //!   characters.
 
+mod catalog;
 mod claim;
+mod connect;
 mod in_order;
 mod lanes;
 mod listed;
 mod migrate;
 mod privileges;
 mod publish;
+mod scripts;
 mod session;
 mod settle;
 mod subscribers;
@@ -36,7 +39,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use sqlx::{
-    AssertSqlSafe, Executor as _, MySqlPool, Transaction,
+    AssertSqlSafe, Executor as _, Transaction,
     mysql::{MySqlArguments, MySqlDatabaseError},
 };
 use tokio::sync::watch;
@@ -48,7 +51,7 @@ pub(super) use self::{publish::insert, values::bind};
 use super::{
     Access, Admin, Dialect, Limits, ListenerAddress, ListenerFactory, MigrationScript,
     MissingPrivileges, Prepared, Session, Settings, Store, Table, Uses, Version, admin::Connection,
-    lent::Lent, pool::Database, sql::expand,
+    connector::Connector, lent::Lent, pool::Database, sql::expand,
 };
 use crate::Error;
 
@@ -97,11 +100,11 @@ fn rendered(table: &Table, sql: &str) -> String {
 pub(super) struct Mysql {
     admin: Admin,
     outbox: Prepared,
-    pool: MySqlPool,
+    pool: Connector<sqlx::MySql>,
 }
 
 impl Mysql {
-    pub(super) fn new(outbox: &Prepared, pool: MySqlPool) -> Self {
+    pub(super) fn new(outbox: &Prepared, pool: Connector<sqlx::MySql>) -> Self {
         Self {
             admin: Admin::new(outbox, Database::Mysql(pool.clone())),
             outbox: outbox.clone(),
@@ -111,18 +114,18 @@ impl Mysql {
 
     /// Borrows a pooled connection for a call that runs several statements.
     async fn lend(&self) -> Result<Lent<sqlx::MySql>, sqlx::Error> {
-        Lent::of(&self.pool).await
+        self.pool.pooled(|pool| Box::pin(Lent::of(pool))).await
     }
 }
 
 /// Lends a connection of the application's pool for an operator's call.
 pub(super) async fn from_pool(
-    pool: &MySqlPool,
+    pool: &Connector<sqlx::MySql>,
     access: Access,
 ) -> Result<Connection<'static>, sqlx::Error> {
     // At REPEATABLE READ, the statements would lock the gaps between rows, into which publishers insert.
     const ISOLATION: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE";
-    let mut lent = Lent::of(pool).await?;
+    let mut lent = pool.pooled(|pool| Box::pin(Lent::of(pool))).await?;
     let in_transaction = access == Access::Transaction;
     if in_transaction {
         lent.execute(ISOLATION).await?;
@@ -169,6 +172,10 @@ impl Store for Mysql {
         &self.admin
     }
 
+    fn catalog(&self) -> Option<&dyn super::Catalog> {
+        Some(self)
+    }
+
     fn place(&self) -> String {
         let options = self.pool.connect_options();
         let database = options.get_database().unwrap_or_default();
@@ -186,6 +193,10 @@ impl Store for Mysql {
 
     fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript> {
         migrate::scripts(&self.outbox.settings().table, is_new)
+    }
+
+    fn script(&self, change: super::TableChange<'_>) -> Result<String, Error> {
+        scripts::script(&self.outbox.settings().table, change)
     }
 
     async fn end_transition(&self) -> Result<(), Error> {
@@ -221,8 +232,7 @@ impl Store for Mysql {
     }
 
     async fn open(&self, limits: Limits) -> Result<Box<dyn Session>, Error> {
-        let options = self.pool.connect_options();
-        let session = Connected::open(&self.outbox, &options, limits).await?;
+        let session = Connected::open(&self.outbox, &self.pool, limits).await?;
         Ok(Box::new(session))
     }
 

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use sqlx::{
-    AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, MySqlConnection,
-    Transaction, mysql::MySqlConnectOptions,
-};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, MySqlConnection, Transaction};
 
 use super::{
-    super::{Access, Executor, Limits, On, Prepared, Session, admin::Connection},
+    super::{
+        Access, Executor, Limits, On, Prepared, ServerStatus, Session, admin::Connection,
+        connector::Connector,
+    },
+    connect::status,
     version::Server,
 };
 use crate::{Error, error::Context as _};
@@ -26,15 +27,21 @@ const CONNECTING: &str = "connecting the relay";
 impl Connected {
     pub(super) async fn open(
         outbox: &Prepared,
-        options: &MySqlConnectOptions,
+        connector: &Connector<sqlx::MySql>,
         limits: Limits,
     ) -> Result<Self, Error> {
-        let mut connection = options.connect().await.context(CONNECTING)?;
+        let mut connection = connector.connect().await.context(CONNECTING)?;
         let server = Server::of(&mut connection).await?;
         sqlx::raw_sql(AssertSqlSafe(server.settings(limits)))
             .execute(&mut connection)
             .await
             .context(CONNECTING)?;
+        let status = status(&mut connection).await.context(CONNECTING)?;
+        if let Err(error) = status.check_writable(limits.ignores_read_only) {
+            // The relay keeps retrying, and the server would log each connection that is only dropped.
+            let _ = connection.close().await;
+            return Err(error);
+        }
         Ok(Self {
             outbox: outbox.clone(),
             connection,
@@ -83,6 +90,10 @@ impl Session for Connected {
                 Executor::borrowing(&outbox, On::Mysql(&mut self.connection))
             }
         })
+    }
+
+    async fn server_status(&mut self) -> Result<ServerStatus, sqlx::Error> {
+        status(&mut self.connection).await
     }
 
     fn patience(&self) -> Duration {

@@ -1,6 +1,9 @@
 //! Postgres 14 and later.
 
+mod catalog;
 mod claim;
+mod connect;
+mod engine;
 mod in_order;
 mod indexes;
 mod lanes;
@@ -11,8 +14,10 @@ mod partitions;
 mod privileges;
 mod publish;
 mod row_security;
+mod scripts;
 mod servers;
 mod session;
+mod settings;
 mod settle;
 mod signals;
 mod subscribers;
@@ -25,7 +30,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use sqlx::{
     AssertSqlSafe, Transaction,
-    postgres::{PgArguments, PgPoolOptions, PgRow},
+    postgres::{PgArguments, PgRow},
 };
 
 #[cfg(feature = "testing")]
@@ -140,6 +145,10 @@ impl Store for Postgres {
         &self.admin
     }
 
+    fn catalog(&self) -> Option<&dyn super::Catalog> {
+        Some(self)
+    }
+
     fn place(&self) -> String {
         let options = self.servers.first();
         let database = options.get_database().unwrap_or_default();
@@ -156,11 +165,16 @@ impl Store for Postgres {
     }
 
     async fn migrate(&self) -> Result<(), Error> {
+        engine::check(self, "migrating the outbox's tables").await?;
         migrate::migrate(self).await
     }
 
     fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript> {
         migrate::scripts(&self.outbox.settings().table, is_new)
+    }
+
+    fn script(&self, change: super::TableChange<'_>) -> Result<String, Error> {
+        scripts::script(&self.outbox.settings().table, change)
     }
 
     async fn end_transition(&self) -> Result<(), Error> {
@@ -208,6 +222,7 @@ impl Store for Postgres {
     }
 
     async fn check_access(&self, uses: Uses) -> Result<(), Error> {
+        engine::check(self, "checking the outbox's tables").await?;
         row_security::check(self, uses).await?;
         partitions::check(self).await
     }
@@ -231,7 +246,7 @@ impl Store for Postgres {
 
     fn listeners(&self, address: &ListenerAddress) -> Result<Arc<dyn ListenerFactory>, Error> {
         Ok(Arc::new(notify::Listeners {
-            servers: Servers::at(address.postgres()?, &PgPoolOptions::new()),
+            servers: address.servers(self.servers.provider())?,
             signals: Signals::of(&self.outbox.settings().table),
         }))
     }

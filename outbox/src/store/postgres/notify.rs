@@ -4,14 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use sqlx::{
-    AssertSqlSafe, ConnectOptions as _, PgConnection, PgPool,
-    postgres::{PgConnectOptions, PgListener, PgPoolOptions},
+    AssertSqlSafe, PgConnection, PgPool,
+    postgres::{PgListener, PgPoolOptions},
 };
-use uuid::Uuid;
 
 use super::{
     super::{Announcement, Listener, ListenerFactory, Notification, NotifyGate, is_retryable},
-    servers::Servers,
+    servers::{Chosen, Servers},
+    settings::SessionSettings,
     signals::{LOOK, Signals},
 };
 use crate::{Error, error::Context as _};
@@ -28,44 +28,44 @@ pub(super) struct Listeners {
     pub(super) signals: Signals,
 }
 
-impl Listeners {
-    /// Returns connection options that make the server end the session, and so release its locks, if this process is frozen or cut
-    /// off for `silence`. They also override the role's lock timeout, which may be too short: a NOTIFY has to wait for the commits
-    /// of all other notifying transactions.
-    async fn ending(&self, silence: Duration, name: &str) -> Result<PgConnectOptions, Error> {
-        let silence = silence.as_millis().max(1).to_string();
-        let server = self.servers.choose().await.context(LISTENING)?;
-        let options = Arc::unwrap_or_clone(server.options()).application_name(name);
-        Ok(options.options([
-            ("idle_session_timeout", &silence),
-            ("lock_timeout", &silence),
-            ("tcp_user_timeout", &silence),
-        ]))
-    }
+/// Settings that make the server end the session, and so release its locks, if this process is frozen or cut off for `silence`. They
+/// also override the role's lock timeout, which may be too short: a NOTIFY has to wait for the commits of all other notifying
+/// transactions.
+fn ending_after(server: &Chosen, silence: Duration) -> SessionSettings<'_> {
+    let names = ["idle_session_timeout", "lock_timeout", "tcp_user_timeout"];
+    let values = names
+        .map(|name| (name, silence.as_millis().max(1).to_string()))
+        .into();
+    SessionSettings { server, values }
 }
 
 #[async_trait]
 impl ListenerFactory for Listeners {
     async fn open(&self, silence: Duration) -> Result<Option<Box<dyn Listener>>, Error> {
-        // A LISTEN through a pooler stays with the pooler's server session, so its notifications go to whichever client uses that
-        // session next, and not to the relay. A pooler either rejects or drops session settings, so setting a marker detects it.
-        let mark = Uuid::new_v4().to_string();
-        let options = self.ending(silence, "outbox listener").await?;
-        let options = options.options([(MARK, &mark)]);
+        let server = self
+            .servers
+            .choose()
+            .await
+            .context(LISTENING)?
+            .named("outbox listener");
+        let settings = ending_after(&server, silence);
         // sqlx's listener needs a pool, so give it one with a single connection.
         let pool = PgPoolOptions::new()
             .max_connections(1)
             .max_lifetime(None)
-            .idle_timeout(None)
-            .connect_with(options)
+            .idle_timeout(None);
+        let pool = settings
+            .connect(|options| pool.clone().connect_with(options))
             .await;
-        let pool = match pool {
-            Err(error) if refuses_settings(&error) => return Ok(None),
-            connected => connected.context(LISTENING)?,
+        let Some(pool) = pool.context(LISTENING)? else {
+            return Ok(None);
         };
-        let listener = PgListener::connect_with(&pool).await;
-        let mut listener = listener.context(LISTENING)?;
-        if marked(&mut listener).await.context(LISTENING)?.as_deref() != Some(&*mark) {
+        let mut listener = PgListener::connect_with(&pool).await.context(LISTENING)?;
+        let connection = sqlx::Acquire::acquire(&mut listener)
+            .await
+            .context(LISTENING)?;
+        // Behind a transaction pooler, the notifications would go to whichever client uses the session next.
+        if !settings.apply(connection).await.context(LISTENING)? {
             return Ok(None);
         }
         // Notifications sent during a reconnect are lost. So the relay opens a new listener instead, and polls after each LISTEN.
@@ -82,31 +82,23 @@ impl ListenerFactory for Listeners {
 
     async fn notify_gate(&self, silence: Duration) -> Result<Box<dyn NotifyGate>, Error> {
         // Keep this name: operators look for it in `pg_stat_activity`.
-        let options = self.ending(silence, "outbox lookout").await?;
+        let server = self
+            .servers
+            .choose()
+            .await
+            .context(GATING)?
+            .named("outbox lookout");
+        let connection = ending_after(&server, silence)
+            .open()
+            .await
+            .context(GATING)?;
         Ok(Box::new(SessionGate {
-            connection: options.connect().await.context(GATING)?,
+            connection: connection.ok_or_else(|| {
+                Error::config("the listener's address has become a transaction pooler")
+            })?,
             signals: self.signals,
         }))
     }
-}
-
-/// The session setting that identifies a listener's session.
-const MARK: &str = "outbox.listener";
-
-async fn marked(session: &mut PgListener) -> Result<Option<String>, sqlx::Error> {
-    sqlx::query_scalar("SELECT current_setting('outbox.listener', true)")
-        .persistent(false)
-        .fetch_one(session)
-        .await
-}
-
-/// Whether a pooler rejected the session settings. PgBouncer and its derivatives say "unsupported startup parameter", and Amazon RDS
-/// Proxy says "currently doesn't support command-line options". Their error codes differ, so this matches the text.
-pub(super) fn refuses_settings(error: &sqlx::Error) -> bool {
-    error.as_database_error().is_some_and(|error| {
-        let text = error.message();
-        text.contains("startup parameter") || text.contains("command-line options")
-    })
 }
 
 struct SessionListener {

@@ -6,14 +6,21 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use sqlx::{
-    ConnectOptions as _, Connection as _, PgPool, Row as _, Transaction,
+    Connection as _, Row as _, Transaction,
     postgres::{PgConnectOptions, PgPoolOptions},
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::super::{is_connection, is_down, sql::block};
+use super::super::{
+    connector::{self, Networked as _},
+    credentials::Provider,
+    is_connection, is_down, is_replica,
+    sql::block,
+};
+
+type Connector = connector::Connector<sqlx::Postgres>;
 
 /// How long a server may take to report whether it is a primary.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -21,10 +28,13 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// How long to wait for the other servers after one has reported that it is a primary.
 const AFTER_A_PRIMARY: Duration = Duration::from_millis(250);
 
+/// How long to wait for a released connection to become idle.
+const RETURN_TO_POOL: Duration = Duration::from_millis(100);
+
 /// A primary and its replicas, each with a pool.
 #[derive(Debug)]
 pub(in crate::store) struct Servers {
-    pools: Vec<PgPool>,
+    pools: Vec<Connector>,
     primary: Mutex<Option<Primary>>,
 }
 
@@ -32,19 +42,28 @@ pub(in crate::store) struct Servers {
 struct Primary {
     /// Increases with each promotion. `None` if the server refuses to report it.
     timeline: Option<i64>,
+    /// False if the server or the database is set read-only.
+    is_writable: bool,
     server: usize,
 }
 
 /// The server that was the primary when a connection was made.
-#[derive(Debug)]
 pub(super) struct Chosen {
+    /// With the credentials of that moment.
+    options: Box<PgConnectOptions>,
     servers: Arc<Servers>,
     server: usize,
 }
 
 impl Chosen {
-    pub(super) fn options(&self) -> Arc<PgConnectOptions> {
-        self.servers.pools[self.server].connect_options()
+    pub(super) fn options(&self) -> PgConnectOptions {
+        (*self.options).clone()
+    }
+
+    /// Sets the name under which sessions appear in `pg_stat_activity`.
+    pub(super) fn named(mut self, name: &str) -> Self {
+        *self.options = self.options().application_name(name);
+        self
     }
 
     /// Fails if another server has been chosen since, so that a relay does not claim on one server and settle on another.
@@ -58,7 +77,7 @@ impl Chosen {
 
 impl Servers {
     /// `pools` must not be empty.
-    pub(in crate::store) fn new(pools: Vec<PgPool>) -> Arc<Self> {
+    pub(in crate::store) fn new(pools: Vec<Connector>) -> Arc<Self> {
         let primary = Mutex::default();
         Arc::new(Self { pools, primary })
     }
@@ -72,14 +91,38 @@ impl Servers {
         if addresses.len() > 1 {
             pool = pool.acquire_timeout(PATIENCE);
         }
-        Ok(Self::at(addresses, &pool))
+        Ok(Self::at(addresses, &pool, None))
     }
 
-    pub(super) fn at(addresses: Vec<PgConnectOptions>, pool: &PgPoolOptions) -> Arc<Self> {
+    pub(in crate::store) fn at(
+        addresses: Vec<PgConnectOptions>,
+        pool: &PgPoolOptions,
+        provider: Option<&Provider>,
+    ) -> Arc<Self> {
         let pools = addresses
             .into_iter()
-            .map(|address| pool.clone().connect_lazy_with(address));
+            .map(|address| Connector::new(pool.clone(), address, provider.cloned()));
         Self::new(pools.collect())
+    }
+
+    /// The same servers with new pools.
+    pub(in crate::store) fn with_pools(
+        &self,
+        pool: &PgPoolOptions,
+        provider: Option<&Provider>,
+    ) -> Arc<Self> {
+        let pools = self
+            .pools
+            .iter()
+            .map(|server| server.with_pool(pool.clone(), provider.cloned()));
+        Arc::new(Self {
+            pools: pools.collect(),
+            primary: Mutex::new(*self.primary()),
+        })
+    }
+
+    pub(super) fn provider(&self) -> Option<Provider> {
+        self.pools[0].provider()
     }
 
     /// The first server's address, which identifies the whole group in metrics.
@@ -90,12 +133,12 @@ impl Servers {
     /// Finds the primary, for a new connection.
     pub(super) async fn choose(self: &Arc<Self>) -> Result<Chosen, sqlx::Error> {
         let (servers, server) = (Arc::clone(self), self.find().await?);
-        Ok(Chosen { servers, server })
-    }
-
-    /// The pool of the primary.
-    pub(super) async fn pool(&self) -> Result<&PgPool, sqlx::Error> {
-        Ok(&self.pools[self.find().await?])
+        let options = Box::new(self.pools[server].current_options().await?);
+        Ok(Chosen {
+            options,
+            servers,
+            server,
+        })
     }
 
     /// Begins a transaction on the primary. `begin` must specify READ WRITE, so that a replica rejects it.
@@ -104,12 +147,12 @@ impl Servers {
         begin: &'static str,
     ) -> Result<Transaction<'static, sqlx::Postgres>, sqlx::Error> {
         if let Some(server) = self.current() {
-            let begun = self.pools[server].begin_with(begin).await;
+            let begun = begin_on(&self.pools[server], begin).await;
             if begun.is_ok() || self.pools.len() == 1 {
                 return begun;
             }
         }
-        self.pool().await?.begin_with(begin).await
+        begin_on(&self.pools[self.find().await?], begin).await
     }
 
     fn current(&self) -> Option<usize> {
@@ -150,9 +193,13 @@ impl Servers {
             return Err(refusals.swap_remove(0));
         }
         let current = self.current();
-        let best = primaries
-            .into_iter()
-            .max_by_key(|found| (found.timeline, Some(found.server) == current));
+        let best = primaries.into_iter().max_by_key(|found| {
+            (
+                found.timeline,
+                found.is_writable,
+                Some(found.server) == current,
+            )
+        });
         let best = best.ok_or_else(|| self.no_primary(&said))?;
         let mut primary = self.primary();
         // Another connection may have found a newer primary in the meantime.
@@ -201,9 +248,30 @@ impl Primary {
     }
 }
 
+/// Closes the idle connections of the pool if one leads to a replica. The address may have pointed there only briefly, during a failover.
+fn begin_on<'s>(
+    server: &'s Connector,
+    begin: &'static str,
+) -> BoxFuture<'s, Result<Transaction<'static, sqlx::Postgres>, sqlx::Error>> {
+    Box::pin(server.pooled(move |pool| {
+        Box::pin(async move {
+            match pool.begin_with(begin).await {
+                Err(error) if is_replica(&error) => {}
+                begun => return begun,
+            }
+            // sqlx returns the refused connection to the pool in the background, and offers no way to keep it.
+            tokio::time::sleep(RETURN_TO_POOL).await;
+            for mut connection in Vec::from_iter(std::iter::from_fn(|| pool.try_acquire())) {
+                connection.close_on_drop();
+            }
+            pool.begin_with(begin).await
+        })
+    }))
+}
+
 /// Checks whether the server is a primary. Uses a dedicated connection, because a pool keeps retrying a refused connection.
-async fn as_primary(server: usize, pool: &PgPool) -> Result<Option<Primary>, sqlx::Error> {
-    let mut connection = pool.connect_options().connect().await?;
+async fn as_primary(server: usize, pool: &Connector) -> Result<Option<Primary>, sqlx::Error> {
+    let mut connection = pool.connect().await?;
     let asked = sqlx::raw_sql(block!("sql/servers.sql", timeline)).fetch_one(&mut connection);
     let (is_replica, timeline) = match asked.await {
         Ok(row) => {
@@ -216,9 +284,14 @@ async fn as_primary(server: usize, pool: &PgPool) -> Result<Option<Primary>, sql
             (asked.fetch_one(&mut connection).await?.try_get(0)?, None)
         }
     };
+    let is_writable = !is_replica && sqlx::Postgres::is_writable(&mut connection).await?;
     // The server has already answered, so a failure to close does not matter.
     let _ = connection.close().await;
-    Ok((!is_replica).then_some(Primary { timeline, server }))
+    Ok((!is_replica).then_some(Primary {
+        timeline,
+        is_writable,
+        server,
+    }))
 }
 
 /// One address for each host of the URL.

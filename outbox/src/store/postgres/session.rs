@@ -3,21 +3,27 @@
 //! On a direct connection, the session is configured once, and each statement is its own transaction, which takes one round trip.
 //! Behind a transaction pooler, the session can change between transactions, so each transaction applies the settings again.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use futures_util::StreamExt as _;
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Connection as _, Either, Executor as _, PgConnection,
-    Transaction,
-    postgres::{PgConnectOptions, PgRow},
+    Transaction, postgres::PgRow,
 };
 use uuid::Uuid;
 
 use super::{
-    super::{Access, Executor, Limits, On, Prepared, Session, admin::Connection},
-    Query, notify,
+    super::{
+        Access, Executor, Limits, On, Prepared, ServerId, ServerStatus, Session, admin::Connection,
+    },
+    Query,
+    connect::status,
     servers::{Chosen, Servers},
+    settings::SessionSettings,
     signals,
 };
 use crate::{Error, error::Context as _};
@@ -26,6 +32,7 @@ pub(super) struct Connected {
     pub(super) outbox: Prepared,
     connection: PgConnection,
     server: Chosen,
+    server_id: ServerId,
     begin: Arc<str>,
 }
 
@@ -44,9 +51,6 @@ const PLANS: [(&str, &str); 5] = [
 /// make it send keepalives so that the network does not drop the connection.
 const IDLE: [(&str, &str); 2] = [("idle_session_timeout", "0"), ("tcp_keepalives_idle", "60")];
 
-/// A marker that is read back to verify that the session's settings were applied.
-const MARK: (&str, &str) = ("outbox.session", "direct");
-
 impl Connected {
     pub(super) async fn open(
         outbox: &Prepared,
@@ -54,9 +58,8 @@ impl Connected {
         limits: Limits,
     ) -> Result<Self, Error> {
         let server = servers.choose().await.context(CONNECTING)?;
-        let options: &PgConnectOptions = &server.options();
         let millis = |limit: Duration| limit.as_millis().max(1).to_string();
-        let limits = [
+        let timeouts = [
             ("statement_timeout", millis(limits.statement)),
             ("lock_timeout", millis(limits.lock)),
             (
@@ -64,48 +67,56 @@ impl Connected {
                 millis(limits.statement),
             ),
         ];
-        let settings = PLANS.map(|(name, value)| (name, value.to_owned()));
-        let settings = settings.into_iter().chain(limits);
-        if outbox.settings().transaction_pooling {
-            let begin = settings.fold(
+        let owned = |(name, value): (&'static str, &str)| (name, value.to_owned());
+        let mut values = Vec::from_iter(PLANS.map(owned).into_iter().chain(timeouts));
+        let is_pooled = outbox.settings().transaction_pooling;
+        let (mut connection, begin) = if is_pooled {
+            let begin = values.iter().fold(
                 "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE".to_owned(),
                 |begin, (name, value)| format!("{begin}; SET LOCAL {name} = {value}"),
             );
-            return Ok(Self {
-                outbox: outbox.clone(),
-                connection: options.connect().await.context(CONNECTING)?,
-                server,
-                begin: begin.into(),
-            });
-        }
-        let isolation = [
-            ("default_transaction_isolation", "read committed"),
-            ("default_transaction_read_only", "off"),
-            MARK,
-        ];
-        let options = options
-            .clone()
-            .options(isolation)
-            .options(IDLE)
-            .options(settings);
-        let mut connection = match options.connect().await {
-            Err(error) if notify::refuses_settings(&error) => return Err(pooled()),
-            connected => connected.context(CONNECTING)?,
+            (server.options().connect().await.context(CONNECTING)?, begin)
+        } else {
+            values.extend(IDLE.map(owned));
+            values.push(owned(("default_transaction_isolation", "read committed")));
+            if limits.ignores_read_only {
+                values.push(owned(("default_transaction_read_only", "off")));
+            }
+            let settings = SessionSettings {
+                server: &server,
+                values,
+            };
+            (
+                settings
+                    .open()
+                    .await
+                    .context(CONNECTING)?
+                    .ok_or_else(pooled)?,
+                "BEGIN".to_owned(),
+            )
         };
-        let mark: Option<String> =
-            sqlx::query_scalar("SELECT current_setting('outbox.session', true)")
-                .persistent(false)
-                .fetch_one(&mut connection)
+        let (status, is_read_only_by_default) =
+            status(&mut connection).await.context(CONNECTING)?;
+        if let Err(error) = status.check_writable(limits.ignores_read_only) {
+            // The relay keeps retrying, and the server would log each connection that is only dropped.
+            let _ = connection.close().await;
+            return Err(error);
+        }
+        if is_read_only_by_default && !is_pooled {
+            static WARNING: Once = Once::new();
+            WARNING.call_once(|| tracing::warn!("overriding `default_transaction_read_only` of the relay's role or URL; remove that default, or the relay cannot notice a server that is set read-only"));
+            // The role has that default. Other sessions leave the setting alone, because an override would hide the server's.
+            connection
+                .execute("SET default_transaction_read_only = off")
                 .await
                 .context(CONNECTING)?;
-        if mark.as_deref() != Some(MARK.1) {
-            return Err(pooled());
         }
         Ok(Self {
             outbox: outbox.clone(),
             connection,
             server,
-            begin: "BEGIN".into(),
+            server_id: status.id,
+            begin: begin.into(),
         })
     }
 
@@ -186,8 +197,7 @@ const CONNECTING: &str = "connecting the relay";
 fn pooled() -> Error {
     Error::config(
         "the relay is connected through a transaction pooler, which does not keep session settings: \
-         build the outbox with `Outbox::builder().transaction_pooling(true)`, or give the relay a pool with the \
-         direct address",
+         configure the outbox with `Outbox::builder().transaction_pooling(true)`, or give the relay the direct address",
     )
 }
 
@@ -215,6 +225,14 @@ impl Session for Connected {
             &outbox,
             On::Postgres(&mut self.connection),
         ))
+    }
+
+    fn server(&self) -> ServerId {
+        self.server_id
+    }
+
+    async fn server_status(&mut self) -> Result<ServerStatus, sqlx::Error> {
+        Ok(status(&mut self.connection).await?.0)
     }
 
     async fn test_listeners(&mut self, test: Uuid) -> Result<(), sqlx::Error> {

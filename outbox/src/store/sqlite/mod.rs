@@ -12,6 +12,7 @@ mod packed;
 #[cfg(test)]
 mod plans;
 mod publish;
+mod scripts;
 mod settle;
 mod subscribers;
 #[cfg(feature = "testing")]
@@ -166,6 +167,10 @@ impl Store for Sqlite {
 
     fn migration_scripts(&self, is_new: bool) -> Vec<MigrationScript> {
         migrate::scripts(&self.outbox.settings().table, is_new)
+    }
+
+    fn script(&self, change: super::TableChange<'_>) -> Result<String, Error> {
+        scripts::script(&self.outbox.settings().table, change)
     }
 
     async fn end_transition(&self) -> Result<(), Error> {

@@ -7,10 +7,7 @@ use outbox_tests::{
     wait::{LONG, SAFE_LEASE, secs, within},
 };
 
-use crate::{
-    fan_out::subscriptions,
-    support::{all_delivered, delivered, in_state, insert, old_traces},
-};
+use crate::support::{all_delivered, delivered, in_state, insert};
 
 on_every_database! {
     all: [handlers_can_use_the_whole_pool_without_starving_the_relay, the_relay_holds_none_of_the_pools_connections],
@@ -21,7 +18,6 @@ on_every_database! {
         role_timeouts_do_not_affect_the_relay,
         no_statement_is_compiled,
         a_relay_needs_no_ddl_privileges,
-        the_documented_privileges_are_sufficient,
     ]
 }
 
@@ -150,7 +146,6 @@ async fn database_defaults_do_not_affect_the_relay(db: Db) {
             &db,
             &[
                 ("default_transaction_isolation", isolation),
-                ("default_transaction_read_only", "on"),
                 ("default_transaction_deferrable", "on"),
                 ("search_path", ""),
                 ("timezone", "Asia/Kathmandu"),
@@ -276,93 +271,4 @@ async fn a_relay_needs_no_ddl_privileges(db: Db) {
         .expect("the check needs no more rights either");
     db.execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
         .await;
-}
-
-async fn the_documented_privileges_are_sufficient(db: Db) {
-    let Db::Postgres(inner) = &db else {
-        unreachable!("this test is for Postgres")
-    };
-    const ROLES: [&str; 5] = ["app", "relay", "operator", "auditor", "privacy"];
-    let page = include_str!("../../../../outbox/docs/operate/migrations.md");
-    let (_, rest) = page.split_once("```sql").expect("the GRANTs");
-    let (grants, _) = rest.split_once("```").expect("their end");
-    let role = |name: &str| format!("{}_{name}", inner.name());
-    let mut sql = String::new();
-    for name in ROLES {
-        sql.push_str(&format!("CREATE ROLE {} LOGIN;", role(name)));
-    }
-    // Some roles need another role's privileges in addition to their own.
-    for (of, to) in [("relay", "operator"), ("operator", "privacy")] {
-        sql.push_str(&format!("GRANT {} TO {};", role(of), role(to)));
-    }
-    for line in grants.lines() {
-        let line = ROLES.iter().fold(line.to_owned(), |line, name| {
-            line.replace(&format!("TO {name};"), &format!("TO {};", role(name)))
-        });
-        sql.push_str(&line);
-        sql.push('\n');
-    }
-    each!(db, pool => db.outbox().migrate_inbox(pool).await).expect("there is an inbox");
-    db.execute(&sql).await;
-
-    let id = db
-        .as_role(&role("app"))
-        .publish(&Task::named("ok"))
-        .await
-        .id;
-    let bad = db
-        .as_role(&role("app"))
-        .publish(&Task::named("bad"))
-        .await
-        .id;
-    let recorder = Recorder::new(|call: Call| async move {
-        match call.name.as_str() {
-            "bad" => Err(outbox::HandlerError::cancel("no use")),
-            _ => Ok(()),
-        }
-    });
-    let retention = outbox::Retention::new()
-        .discarded(secs(3_600))
-        .journal(secs(3_600));
-    let old = old_traces(&db).await;
-    assert_eq!(db.scalar(old).await, 3);
-    let relay = db.as_role(&role("relay"));
-    let relay = relay!(relay, TASKS, recorder; retention(retention)).spawn();
-    delivered(&db, id).await;
-    in_state(&db, bad, "dead").await;
-    eventually(LONG, || db.scalar(old), |left| *left == 0).await;
-    relay.shutdown().await.expect("stops");
-
-    let operator = db.as_role(&role("operator"));
-    each!(operator, pool => {
-        let outbox = db.outbox();
-        outbox.stats(pool).await.expect("counts");
-        assert!(outbox.dead_letters(pool).redrive(bad).await.expect("redrives"));
-        outbox.pause(pool, "lab.task", None).await.expect("pauses");
-        outbox.resume(pool, "lab.task").await.expect("resumes");
-        let dead = insert(&db, "dead", &[("state", "'dead'")]).await;
-        assert!(outbox.dead_letters(pool).discard(dead, "no").await.expect("discards"));
-        outbox.purge(pool).dead(secs(1)).discarded(secs(1)).run().await.expect("purges");
-    });
-    let auditor = db.as_role(&role("auditor"));
-    let journal = each!(auditor, pool => db.outbox().journal(pool).list().await);
-    assert_eq!(journal.expect("lists").len(), 4);
-    subscriptions::rights_are_enough(&db.as_role(&role("relay")), &operator).await;
-    let privacy = db.as_role(&role("privacy"));
-    let erase = each!(privacy, pool => db.outbox().erase(pool, "lab.task", "ok").await);
-    erase.expect("erases");
-
-    db.execute("DELETE FROM outbox; DELETE FROM outbox_pauses")
-        .await;
-    let [relay, operator, privacy] =
-        ["relay", "operator", "privacy"].map(|name| db.as_role(&role(name)));
-    Box::pin(crate::receive::redrives::receive_with_roles(
-        &relay, &operator, &privacy,
-    ))
-    .await;
-    for name in ROLES.into_iter().rev() {
-        let role = role(name);
-        db.execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
-            .await;
-    }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use outbox::{Fate, HandlerError, Relay, Retention};
+use outbox::{Fate, HandlerError, Relay};
 use outbox_tests::{
     Call, Db, Recorder, Server, Tx,
     db::BEFORE_MYSQL_SCRIPTS,
@@ -14,10 +14,7 @@ use outbox_tests::{
 
 use sqlx::{Connection as _, mysql::MySqlSslMode};
 
-use crate::{
-    fan_out::subscriptions,
-    support::{all_delivered, delivered, in_state, insert, old_traces},
-};
+use crate::support::{all_delivered, delivered, in_state, insert};
 
 on_every_database! {
     mariadb: [
@@ -30,7 +27,6 @@ on_every_database! {
         a_migration_interrupted_at_any_point_can_be_completed,
         names_are_quoted_and_a_schema_is_a_database,
         a_relay_needs_no_ddl_privileges,
-        the_documented_privileges_are_sufficient,
         a_payload_nested_too_deeply_is_rejected_and_not_lost,
         a_publish_in_the_same_process_is_noticed,
         polling_cost_does_not_grow_with_unrelated_rows,
@@ -357,89 +353,6 @@ async fn a_relay_needs_no_ddl_privileges(_: Db) {
     running.shutdown().await.expect("stops");
     each!(limited, pool => outbox::check(pool).await)
         .expect("the check needs no more rights either");
-}
-
-async fn the_documented_privileges_are_sufficient(_: Db) {
-    let page = include_str!("../../../../outbox/docs/reference/databases.md");
-    let (_, rest) = page.split_once("```sql").expect("the GRANTs");
-    let (grants, _) = rest.split_once("```").expect("their end");
-    let server = Server::mariadb(&[]);
-    let db = Db::on(&server).await;
-    let names = ["app", "relay", "operator", "auditor", "privacy"];
-    for name in names {
-        db.execute(&format!("CREATE USER {name}@'127.0.0.1'")).await;
-    }
-    let to = |name: &str| format!("TO {name}@'127.0.0.1';");
-    let granted = |grants: &str| {
-        names.iter().fold(grants.to_owned(), |grants, name| {
-            grants.replace(&format!("TO {name};"), &to(name))
-        })
-    };
-    each!(db, pool => db.outbox().migrate_inbox(pool).await).expect("there is an inbox");
-    db.execute(&granted(grants)).await;
-    // An operator also needs the relay's privileges, and a role that erases also needs the operator's.
-    let of_operator = granted(grants).replace(&to("relay"), &to("operator"));
-    db.execute(&of_operator).await;
-    db.execute(&of_operator.replace(&to("operator"), &to("privacy")))
-        .await;
-    let account =
-        async |name: &str| Db::open(&db.url().replace("root@", &format!("{name}@"))).await;
-
-    let app = account("app").await;
-    let task = Task::named("ok");
-    let keyed = task.publication().dedup_key("once");
-    let mut tx = app.begin().await;
-    let id = keyed.clone().publish(&mut tx).await.expect("publishes").id;
-    let again = keyed.publish(&mut tx).await.expect("publishes");
-    assert_ne!(again.fate, Fate::New);
-    tx.commit().await;
-    let bad = app.publish(&Task::named("bad")).await.id;
-    let recorder = Recorder::new(|call: Call| async move {
-        match call.name.as_str() {
-            "bad" => Err(HandlerError::cancel("no use")),
-            _ => Ok(()),
-        }
-    });
-    let retention = Retention::new().discarded(secs(3_600)).journal(secs(3_600));
-    let old = old_traces(&db).await;
-    assert_eq!(db.scalar(old).await, 3);
-    let relay = account("relay").await;
-    let relay = relay!(relay, TASKS, recorder; retention(retention)).spawn();
-    delivered(&db, id).await;
-    in_state(&db, bad, "dead").await;
-    eventually(LONG, || db.scalar(old), |left| *left == 0).await;
-    relay.shutdown().await.expect("stops");
-
-    let operator = account("operator").await;
-    each!(operator, pool => {
-        let outbox = db.outbox();
-        outbox.stats(pool).await.expect("counts");
-        assert!(outbox.dead_letters(pool).redrive(bad).await.expect("redrives"));
-        outbox.pause(pool, "lab.task", None).await.expect("pauses");
-        outbox.resume(pool, "lab.task").await.expect("resumes");
-        let dead = insert(&db, "dead", &[("state", "'dead'")]).await;
-        assert!(outbox.dead_letters(pool).discard(dead, "no").await.expect("discards"));
-        outbox.purge(pool).dead(secs(1)).discarded(secs(1)).run().await.expect("purges");
-    });
-    let auditor = account("auditor").await;
-    let journal = each!(auditor, pool => db.outbox().journal(pool).list().await);
-    assert_eq!(journal.expect("lists").len(), 4);
-    subscriptions::rights_are_enough(&account("relay").await, &operator).await;
-    let privacy = account("privacy").await;
-    let erase = each!(privacy, pool => db.outbox().erase(pool, "lab.task", "ok").await);
-    erase.expect("erases");
-
-    db.execute("DELETE FROM outbox; DELETE FROM outbox_pauses")
-        .await;
-    let (relay, operator, privacy) = (
-        account("relay").await,
-        account("operator").await,
-        account("privacy").await,
-    );
-    Box::pin(crate::receive::redrives::receive_with_roles(
-        &relay, &operator, &privacy,
-    ))
-    .await;
 }
 
 async fn a_payload_nested_too_deeply_is_rejected_and_not_lost(db: Db) {

@@ -7,5 +7,6 @@ mod kills;
 mod load;
 mod lost_sessions;
 mod outages;
+mod switchovers;
 mod unknown_timeline;
 mod volume;

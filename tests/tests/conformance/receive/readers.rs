@@ -6,6 +6,7 @@ use outbox::{
 };
 use outbox_tests::{
     Db, Gate, on_every_database,
+    switchover::{Switchover, set_read_only},
     wait::{LONG, SAFE_LEASE, eventually},
 };
 
@@ -26,6 +27,7 @@ on_every_database! {
         a_copy_in_another_environment_reads_nothing,
     ],
     direct: [
+        a_source_follows_its_database,
         only_the_service_whose_database_works_acknowledges,
         a_table_that_refuses_all_rows_causes_no_dead_letter,
         metrics_show_the_outcomes_and_the_state,
@@ -190,4 +192,23 @@ async fn metrics_show_the_outcomes_and_the_state(db: Db) {
     );
     assert_eq!(metrics["outbox_source_stuck source=log"], 2.0);
     assert_eq!(metrics["outbox_source_lag source=log"], 0.0);
+}
+
+async fn a_source_follows_its_database(db: Db) {
+    let (log, servers) = (Log::new("log"), Switchover::to(&db).await);
+    let app = App::new(&log);
+    let relay = app.spawn(&servers.current, &ROUTER).await;
+    log.append(bookings("a", 1..=3));
+    app.recorder.started(3).await;
+    all_delivered(&servers.old).await;
+    set_read_only(&servers.old, true).await;
+    troubled(&relay, "read-only").await;
+    log.append(bookings("a", 4..=6));
+    troubled(&relay, "receiving from source").await;
+    assert_eq!(log.state().acknowledged, 3);
+    servers.change_address();
+    app.recorder.started(6).await;
+    assert_eq!(app.handled("a"), Vec::from_iter(1..=6));
+    assert_eq!(db.scalar("SELECT records FROM outbox_sources").await, 3);
+    relay.shutdown().await.expect("stops");
 }

@@ -10,6 +10,7 @@ use outbox_tests::{
     eventually,
     keys::Keys,
     on_every_database,
+    readers::{self, Readers},
     recorder::{MIXED, OrderedTask, TASKS, Task},
     relay,
     wait::{HARDLY_EVER, LONG, SAFE_LEASE, millis, secs},
@@ -32,6 +33,7 @@ on_every_database! {
         a_row_that_is_locked_during_its_backoff_stops_only_its_key,
         a_row_that_is_locked_during_its_delivery_stops_only_its_lane,
         a_relay_continues_while_the_application_uses_its_whole_pool,
+        a_fan_out_begins_while_the_application_uses_its_whole_pool,
     ],
 }
 
@@ -289,6 +291,23 @@ async fn a_relay_continues_while_the_application_uses_its_whole_pool(db: Db) {
         db.publish(&ordered("ordered", 0)).await;
         all_delivered(&db).await;
     }
+    relay.shutdown().await.expect("stops");
+    only_connection.rollback().await;
+}
+
+async fn a_fan_out_begins_while_the_application_uses_its_whole_pool(db: Db) {
+    let (application, readers) = (db.another_pool(1).await, Readers::content());
+    let relay = relay!(application, readers::PLAIN, readers);
+    let _subscribed = relay!(db, readers::AUDIT, readers);
+    let only_connection = application.begin().await;
+    let relay = relay.spawn();
+    change(&db, &["a"], 1..=3).await;
+    eventually(
+        LONG,
+        async || readers.counts(),
+        |counts| *counts == [0, 0, 3],
+    )
+    .await;
     relay.shutdown().await.expect("stops");
     only_connection.rollback().await;
 }

@@ -1,0 +1,161 @@
+//! Opens connections to one server, with its current credentials.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use sqlx::{ConnectOptions as _, Connection, Pool, pool::PoolOptions};
+
+use super::{
+    credentials::{Credentials, Login, Provider},
+    is_connection, is_down,
+};
+
+/// The lifetime of a connection in the library's own pools.
+const LIFETIME: Duration = Duration::from_secs(600);
+
+/// A pooled connection that has been idle for this long is checked before it is used.
+const IDLE: Duration = Duration::from_secs(1);
+
+type Options<DB> = <<DB as sqlx::Database>::Connection as Connection>::Options;
+
+/// A database that runs on a server.
+pub(super) trait Networked: sqlx::Database {
+    /// The URL parameter that verifies the server's certificate and name.
+    const VERIFIED_TLS: &'static str;
+
+    fn login(options: &Options<Self>) -> Login;
+
+    fn has_verified_tls(options: &Options<Self>) -> bool;
+
+    fn apply(options: Options<Self>, credentials: &Credentials) -> Options<Self>;
+
+    fn is_writable(connection: &mut Self::Connection) -> BoxFuture<'_, Result<bool, sqlx::Error>>;
+}
+
+/// A pool, whose connect options also serve for dedicated connections.
+pub(super) struct Connector<DB: Networked> {
+    pool: Pool<DB>,
+    /// With the options to which the credentials are applied. Only the library's own pools have a provider.
+    provider: Option<(Provider, Arc<Options<DB>>)>,
+}
+
+impl<DB: Networked> Connector<DB> {
+    /// Uses the application's pool as it is.
+    pub(super) fn borrowing(pool: Pool<DB>) -> Self {
+        Self {
+            pool,
+            provider: None,
+        }
+    }
+
+    /// Creates a pool that does not stay on a server which has become read-only.
+    pub(super) fn new(
+        pool: PoolOptions<DB>,
+        options: Options<DB>,
+        provider: Option<Provider>,
+    ) -> Self {
+        let pool = pool
+            .max_lifetime(LIFETIME)
+            .before_acquire(|connection, about| {
+                Box::pin(async move {
+                    Ok(about.idle_for < IDLE || DB::is_writable(connection).await.unwrap_or(false))
+                })
+            });
+        Self {
+            provider: provider.map(|provider| (provider, Arc::new(options.clone()))),
+            pool: pool.connect_lazy_with(options),
+        }
+    }
+
+    /// Creates another pool for the same address. Without a `provider`, it keeps the current one.
+    pub(super) fn with_pool(&self, pool: PoolOptions<DB>, provider: Option<Provider>) -> Self {
+        let limits = self.pool.options();
+        let size = pool.get_max_connections().min(limits.get_max_connections());
+        let pool = pool
+            .max_connections(size)
+            .acquire_timeout(limits.get_acquire_timeout());
+        Self::new(
+            pool,
+            Arc::unwrap_or_clone(self.connect_options()),
+            provider.or_else(|| self.provider()),
+        )
+    }
+
+    pub(super) fn provider(&self) -> Option<Provider> {
+        Some(self.provider.as_ref()?.0.clone())
+    }
+
+    #[cfg(feature = "mysql")]
+    pub(super) fn is_closed(&self) -> bool {
+        self.pool.is_closed()
+    }
+
+    /// The address, without current credentials.
+    pub(super) fn connect_options(&self) -> Arc<Options<DB>> {
+        match &self.provider {
+            Some((_, options)) => Arc::clone(options),
+            None => self.pool.connect_options(),
+        }
+    }
+
+    /// The options for a new connection.
+    pub(super) async fn current_options(&self) -> Result<Options<DB>, sqlx::Error> {
+        let options = Arc::unwrap_or_clone(self.connect_options());
+        let Some((provider, _)) = &self.provider else {
+            return Ok(options);
+        };
+        let credentials = provider.ask(DB::login(&options)).await?;
+        if credentials.is_cleartext && !DB::has_verified_tls(&options) {
+            let text = format!(
+                "a cleartext password needs verified TLS; add `{}` to the database's URL",
+                DB::VERIFIED_TLS
+            );
+            return Err(sqlx::Error::Configuration(text.into()));
+        }
+        Ok(DB::apply(options, &credentials))
+    }
+
+    /// Opens a connection outside the pool.
+    pub(super) async fn connect(&self) -> Result<DB::Connection, sqlx::Error> {
+        self.current_options().await?.connect().await
+    }
+
+    /// Calls `acquire` to take a connection from the pool.
+    ///
+    /// sqlx has no hook that runs before a login. So the pool gets current credentials when it is about to grow, and when it has
+    /// tried to replace a connection and was refused.
+    pub(super) async fn pooled<T>(
+        &self,
+        acquire: impl Fn(&Pool<DB>) -> BoxFuture<'_, Result<T, sqlx::Error>> + Send,
+    ) -> Result<T, sqlx::Error> {
+        let pool = &self.pool;
+        let will_grow = pool.num_idle() == 0 && pool.size() < pool.options().get_max_connections();
+        if self.provider.is_none() || !will_grow {
+            let acquiring = acquire(pool);
+            match acquiring.await {
+                Err(error)
+                    if self.provider.is_some() && is_connection(&error) && !is_down(&error) => {}
+                result => return result,
+            }
+        }
+        pool.set_connect_options(self.current_options().await?);
+        let acquiring = acquire(pool);
+        acquiring.await
+    }
+}
+
+impl<DB: Networked> Clone for Connector<DB> {
+    fn clone(&self) -> Self {
+        Self {
+            pool: self.pool.clone(),
+            provider: self.provider.clone(),
+        }
+    }
+}
+
+/// Leaves out the options, which contain the password.
+impl<DB: Networked> fmt::Debug for Connector<DB> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.pool.fmt(f)
+    }
+}
