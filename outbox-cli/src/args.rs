@@ -6,6 +6,8 @@ pub(crate) mod generate;
 mod id;
 mod install;
 mod look;
+mod migrate;
+mod roles;
 mod time;
 mod web;
 
@@ -19,6 +21,8 @@ pub(crate) use self::{
     dead::{Add, Dead, Discard, Filter, List, Reasons, Redrive, Show},
     install::{Completions, ManPages},
     look::{Erase, Find, Journal, Story},
+    migrate::{Migrate, Tool},
+    roles::{Doctor, Grants},
     web::Web,
 };
 
@@ -49,7 +53,7 @@ Exit codes:
   1  database error, or missing or incompatible tables
   2  invalid arguments, or the change was not confirmed
   3  no matching message, or the message is not in the required state
-  4  `check` found that the deploy would break something
+  4  `check` found that the deploy would break something, or `doctor` found an error
   5  `check` could not determine whether the deploy is safe"
 )]
 pub(crate) struct Args {
@@ -74,6 +78,20 @@ pub(crate) struct Database {
     /// Set this if the URL points to a transaction-mode pooler, such as PgBouncer
     #[arg(long, global = true)]
     pub(crate) pooler: bool,
+    /// Read the password from this file, for each connection
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        conflicts_with = "password_command"
+    )]
+    pub(crate) password_file: Option<PathBuf>,
+    /// Run this program, without a shell, for each connection's password
+    #[arg(long, global = true, value_name = "CMD")]
+    pub(crate) password_command: Option<String>,
+    /// Send the password in cleartext, as tokens need; requires verified TLS
+    #[arg(long, global = true)]
+    pub(crate) cleartext: bool,
 }
 
 /// The operator name and reason that the journal records.
@@ -92,6 +110,8 @@ pub(crate) struct Who {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Migrate(Migrate),
+    Grants(Grants),
+    Doctor(Doctor),
     Stats(Stats),
     Show(Story),
     Find(Find),
@@ -121,40 +141,6 @@ pub(crate) enum Command {
     Completions(Completions),
     #[command(hide = true)]
     ManPages(ManPages),
-}
-
-/// Create or update the outbox's tables
-///
-/// You can run several migrations at once, and while publishers are running. If a migration is interrupted, run it again to finish it.
-///
-/// An upgrade from table format 7 or earlier stops the relays of those formats. It starts a transition, during which their publishers
-/// keep working. End the transition once you have updated them all.
-#[derive(Debug, Group)]
-#[command(after_help = "\
-Examples:
-  outbox migrate
-  outbox migrate --check && deploy
-  outbox migrate --print --from 6 | psql        upgrade from table format 6 manually
-  outbox migrate --end-transition               once every program is updated")]
-pub(crate) struct Migrate {
-    /// Only check that this command supports the table format; exit with code 1 if it does not
-    #[arg(long, conflicts_with = "print")]
-    pub(crate) check: bool,
-    /// Print the SQL without connecting to the database
-    #[arg(long)]
-    pub(crate) print: bool,
-    /// With --print, print the upgrade from table format N; 0 means a new database
-    #[arg(long, requires = "print", value_name = "N", default_value_t = 0)]
-    pub(crate) from: u32,
-    /// Create the inbox table instead, which deduplicates messages from other services
-    #[arg(long, conflicts_with_all = ["check", "from"])]
-    pub(crate) inbox: bool,
-    /// End the transition, after which publishers of older table formats no longer work
-    #[arg(long, conflicts_with_all = ["check", "from", "inbox"])]
-    pub(crate) end_transition: bool,
-    /// With --print, print the script that takes the tables back to format 6
-    #[arg(long, requires = "print", conflicts_with_all = ["check", "from", "inbox", "end_transition"])]
-    pub(crate) down: bool,
 }
 
 /// Show message counts by topic and state, and the live relays
@@ -499,6 +485,9 @@ pub(crate) struct Relay {
     /// Dead-letter messages that break their schema file in this folder; can be repeated
     #[arg(long, value_name = "DIR")]
     pub(crate) schemas: Vec<PathBuf>,
+    /// Deliver the messages that are due, and exit
+    #[arg(long, conflicts_with = "dry_run")]
+    pub(crate) once: bool,
     /// Make the checks of a start and print each topic's destination, but send no messages
     #[arg(long)]
     pub(crate) dry_run: bool,

@@ -5,13 +5,14 @@ use std::{str::FromStr as _, time::Duration};
 use outbox::{DatabaseUrl, Outbox};
 use sqlx::{
     ConnectOptions as _, Connection as _, MySqlPool, PgPool, SqlitePool,
-    mysql::{MySqlConnectOptions, MySqlPoolOptions},
-    postgres::{PgConnectOptions, PgPoolOptions},
+    mysql::{MySqlConnectOptions, MySqlPoolOptions, MySqlSslMode},
+    postgres::{PgConnectOptions, PgPoolOptions, PgSslMode},
     sqlite::{SqliteConnectOptions, SqlitePoolOptions},
 };
 
 use crate::{
     args,
+    credentials::PasswordSource,
     failure::{self, Failure},
     show::word,
     url::{self, ENCODING, FORMS},
@@ -20,7 +21,11 @@ use crate::{
 /// An outbox and a pool for its database. The pool connects lazily.
 pub(crate) struct Database {
     pub(crate) outbox: Outbox,
+    /// For the library's calls. It gets the current password for each connection.
+    pub(crate) handle: DatabaseUrl,
+    /// For the command's own transactions, after [`reach`](Self::reach).
     pub(crate) pool: Pool,
+    password: PasswordSource,
     /// The operator's name, if one was given.
     #[cfg(feature = "web")]
     pub(crate) operator: Option<String>,
@@ -51,19 +56,6 @@ pub(crate) enum Pool {
     Sqlite(SqlitePool),
 }
 
-/// Evaluates an expression with the pool of whichever database it is.
-macro_rules! each {
-    ($database:expr, $pool:ident => $body:expr) => {
-        match &$database.pool {
-            crate::database::Pool::Mysql($pool) => $body,
-            crate::database::Pool::Postgres($pool) => $body,
-            crate::database::Pool::Replicated($pool, _) => $body,
-            crate::database::Pool::Sqlite($pool) => $body,
-        }
-    };
-}
-pub(crate) use each;
-
 /// How long to wait for a connection.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -79,7 +71,10 @@ impl Database {
             .map_err(|error| Failure::Usage(error.to_string()))?;
         let url = url::url(args.database.as_deref())?;
         let pool = Pool::of(&url, args.pooler, may_be_new)?;
+        let password = PasswordSource::new(args, &url)?;
         Ok(Self {
+            handle: pool.handle(&password),
+            password,
             outbox,
             read: pool.read_in(&url),
             pool,
@@ -113,9 +108,12 @@ impl Database {
     /// Returns the same outbox with a new pool, whose users cannot take the connections of this one.
     #[cfg(feature = "web")]
     pub(crate) fn with_separate_pool(&self) -> Result<Self, Failure> {
+        let pool = Pool::of(&self.url, self.is_pooled, false)?;
         Ok(Self {
             outbox: self.outbox.clone(),
-            pool: Pool::of(&self.url, self.is_pooled, false)?,
+            handle: pool.handle(&self.password),
+            pool,
+            password: self.password.clone(),
             operator: self.operator.clone(),
             is_pooled: self.is_pooled,
             url: self.url.clone(),
@@ -126,6 +124,7 @@ impl Database {
 
     /// Opens one connection directly to get the real error, because a pool would only report a timeout.
     pub(crate) async fn reach(&self) -> Result<(), Failure> {
+        self.pool.set_password(&self.password).await?;
         let connected = async {
             match &self.pool {
                 Pool::Mysql(pool) => pool.connect_options().connect().await?.close().await,
@@ -171,7 +170,7 @@ impl Database {
 
     /// Checks that the tables exist and that this command supports their format.
     pub(crate) async fn check(&self) -> Result<(), Failure> {
-        let checked = each!(self, pool => self.outbox.check(pool).await);
+        let checked = self.outbox.check(&self.handle).await;
         match (checked, &self.table) {
             (Ok(()), _) => Ok(()),
             (Err(error), Some(table)) if failure::lacks_tables(&error) => {
@@ -239,6 +238,69 @@ impl Pool {
                 "the database URL has an unsupported scheme; {FORMS}"
             ))),
         }
+    }
+
+    fn handle(&self, source: &PasswordSource) -> DatabaseUrl {
+        let source = source.clone();
+        let credentials = move |login| {
+            let source = source.clone();
+            async move { Ok(source.credentials(&login).await?) }
+        };
+        match self {
+            Self::Mysql(pool) => outbox::with_credentials(pool, credentials),
+            Self::Postgres(pool) => outbox::with_credentials(pool, credentials),
+            Self::Replicated(servers, _) => outbox::with_credentials(servers, credentials),
+            Self::Sqlite(pool) => outbox::with_credentials(pool, credentials),
+        }
+    }
+
+    async fn set_password(&self, source: &PasswordSource) -> Result<(), Failure> {
+        macro_rules! set {
+            ($pool:expr, $options:expr, $verified:pat, $parameter:literal) => {{
+                let mut options = $options;
+                if source.is_cleartext && !matches!(options.get_ssl_mode(), $verified) {
+                    let text = concat!(
+                        "--cleartext needs verified TLS; add `",
+                        $parameter,
+                        "` to the URL"
+                    );
+                    return Err(Failure::Usage(text.to_owned()));
+                }
+                let secret = source.read(
+                    options.get_host(),
+                    options.get_port(),
+                    options.get_username(),
+                );
+                if let Some(secret) = secret.await.map_err(Failure::Failed)? {
+                    options = options.password(&secret.password);
+                    if let Some(name) = &secret.username {
+                        options = options.username(name);
+                    }
+                }
+                $pool.set_connect_options(options);
+            }};
+        }
+        match self {
+            Self::Mysql(pool) => {
+                let options = (*pool.connect_options())
+                    .clone()
+                    .enable_cleartext_plugin(source.is_cleartext);
+                set!(
+                    pool,
+                    options,
+                    MySqlSslMode::VerifyIdentity,
+                    "ssl-mode=verify_identity"
+                );
+            }
+            Self::Postgres(pool) => set!(
+                pool,
+                (*pool.connect_options()).clone(),
+                PgSslMode::VerifyFull,
+                "sslmode=verify-full"
+            ),
+            Self::Replicated(..) | Self::Sqlite(_) => {}
+        }
+        Ok(())
     }
 
     /// Describes the connection parameters in the URL, without the password.

@@ -20,7 +20,7 @@ pub(crate) enum Failure {
     Usage(String),
     /// Nothing matches the request.
     Nothing(String),
-    /// `check` has reported that the deploy would break something.
+    /// `check` has reported that the deploy would break something, or `doctor` has reported an error.
     Breaks,
     /// `check` has reported that it cannot decide.
     Unknown,
@@ -108,7 +108,8 @@ impl From<outbox::Error> for Failure {
     }
 }
 
-const WORDS: [(&str, &str); 3] = [
+/// Advice in the library's errors, and its equivalent for the command.
+pub(crate) const WORDS: [(&str, &str); 3] = [
     ("`outbox::migrate(&pool)`", "`outbox migrate`"),
     (
         "configure the outbox with `Outbox::builder().transaction_pooling(true)`",
@@ -130,6 +131,9 @@ pub(crate) fn tls_problem(error: &sqlx::Error) -> Option<String> {
             if reason.to_string().starts_with("RSA auth backend disabled") =>
         {
             None
+        }
+        sqlx::Error::Protocol(reason) if reason.contains("mysql_cleartext_plugin") => {
+            return Some("the server asks for the password in cleartext; add --cleartext, and `ssl-mode=verify_identity` in the URL".to_owned());
         }
         sqlx::Error::Tls(reason) => Some(reason.to_string()),
         // rustls reports a failed handshake, such as a rejected certificate, as this kind of I/O error.

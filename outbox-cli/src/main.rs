@@ -5,6 +5,7 @@ mod bulk;
 mod commands;
 #[cfg(any(feature = "relay", feature = "web"))]
 mod config;
+mod credentials;
 mod database;
 mod failure;
 mod file;

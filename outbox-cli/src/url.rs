@@ -34,7 +34,7 @@ pub(crate) fn url(given: Option<&str>) -> Result<String, Failure> {
         })
 }
 
-fn holds_password(url: &str) -> bool {
+pub(crate) fn holds_password(url: &str) -> bool {
     has_password_before_host(url) || url.contains("password=")
 }
 

@@ -4,7 +4,7 @@ use super::topics;
 use crate::{
     args::Adopt,
     bulk::{Verb, confirm},
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     show::{print, word},
 };
@@ -25,7 +25,10 @@ pub(crate) async fn adopt(database: &Database, args: &Adopt) -> Result<(), Failu
         };
         confirm(&verb, waiting, args.yes)?;
     }
-    each!(database, pool => database.outbox.adopt(pool, &args.environment).await)?;
+    database
+        .outbox
+        .adopt(&database.handle, &args.environment)
+        .await?;
     let before = stats.environment.as_deref().map(word);
     print(&match before {
         Some(before) => format!("the tables belong to {name} (previously {before})"),

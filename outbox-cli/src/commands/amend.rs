@@ -4,7 +4,7 @@ use outbox::{Cancellation, MessageRef, Rescheduling, operator::MessageAction};
 
 use crate::{
     args::{Cancel, Reschedule, Which},
-    database::{Database, Pool, each},
+    database::{Database, Pool},
     failure::Failure,
     show::print,
 };
@@ -55,7 +55,7 @@ pub(crate) async fn cancel(database: &Database, args: Cancel) -> Result<(), Fail
 }
 
 pub(crate) async fn reschedule(database: &Database, args: Reschedule) -> Result<(), Failure> {
-    let messages = || each!(database, pool => database.outbox.messages(pool));
+    let messages = || database.outbox.messages(&database.handle);
     // An ordered message cannot be moved, but its backoff can be ended. A role that may not read histories can still reschedule.
     if args.when.now
         && let Some(id) = args.message.id

@@ -13,7 +13,7 @@ use outbox_contracts::{
 
 use crate::{
     args,
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     file,
     show::{print, print_json, safe},
@@ -68,7 +68,7 @@ pub(super) async fn check(database: Option<&Database>, args: &args::Check) -> Re
 }
 
 async fn live(database: &Database) -> Result<Live, Failure> {
-    let inventory = each!(database, pool => database.outbox.inventory(pool).await)?;
+    let inventory = database.outbox.inventory(&database.handle).await?;
     let relays = inventory.relays.into_iter().map(|relay| Relay {
         name: relay.name.unwrap_or_else(|| relay.id.to_string()),
         service: match relay.service_file {

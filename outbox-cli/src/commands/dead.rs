@@ -14,7 +14,7 @@ use super::{story, topics};
 use crate::{
     args::{Add, Dead, Discard, Filter, How, Redrive},
     bulk::{self, Verb},
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     show::print,
 };
@@ -32,7 +32,7 @@ pub(crate) async fn dead(database: &Database, args: Dead) -> Result<(), Failure>
 
 /// All dead letters.
 fn letters(database: &Database) -> DeadLetters {
-    each!(database, pool => database.outbox.dead_letters(pool))
+    database.outbox.dead_letters(&database.handle)
 }
 
 /// The dead letters that match the filter.

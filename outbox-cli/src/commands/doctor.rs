@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::{
     args::Doctor,
-    database::{Database, each},
+    database::Database,
     failure::{Failure, WORDS},
     show::{counted, print, print_json, safe, wrapped},
 };
@@ -17,7 +17,7 @@ pub(super) async fn doctor(database: &Database, args: &Doctor) -> Result<(), Fai
         reached => reached?,
     }
     let roles = Vec::from_iter(args.kinds.iter().map(Role::from));
-    let mut findings = each!(database, pool => database.outbox.doctor(pool, &roles).await)?;
+    let mut findings = database.outbox.doctor(&database.handle, &roles).await?;
     for finding in &mut findings {
         for (in_rust, in_a_shell) in WORDS {
             finding.fix = finding.fix.replace(in_rust, in_a_shell);

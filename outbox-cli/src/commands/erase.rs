@@ -3,7 +3,7 @@
 use crate::{
     args::Erase,
     bulk::{self, Verb},
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     show::{counted, messages, print, tell},
 };
@@ -16,7 +16,7 @@ pub(crate) async fn erase(database: &Database, args: &Erase) -> Result<(), Failu
     };
     let work = |dry_run| {
         let (topic, key) = (&args.topic, &args.key);
-        let erase = each!(database, pool => database.outbox.erase(pool, topic, key));
+        let erase = database.outbox.erase(&database.handle, topic, key);
         erase.waiting(args.waiting).dry_run(dry_run)
     };
     let would_be = work(true).await?;

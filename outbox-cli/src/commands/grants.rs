@@ -4,7 +4,7 @@ use outbox::operator::Role;
 
 use crate::{
     args::Grants,
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     show::{print, steers},
 };
@@ -19,7 +19,7 @@ pub(super) fn grants(database: &Database, args: &Grants) -> Result<(), Failure> 
     let outbox = &database.outbox;
     let roles = Vec::from_iter(args.kinds.iter().map(Role::from));
     print(&match args.inbox {
-        true => each!(database, pool => outbox.grant_script_with_inbox(pool, &roles, &args.to))?,
-        false => each!(database, pool => outbox.grant_script(pool, &roles, &args.to))?,
+        true => outbox.grant_script_with_inbox(&database.handle, &roles, &args.to)?,
+        false => outbox.grant_script(&database.handle, &roles, &args.to)?,
     })
 }

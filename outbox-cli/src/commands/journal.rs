@@ -6,13 +6,13 @@ use uuid::Uuid;
 
 use crate::{
     args,
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     show::{cut, print, print_json, short, table, thousands, time},
 };
 
 pub(crate) async fn journal(database: &Database, args: &args::Journal) -> Result<(), Failure> {
-    let mut journal = each!(database, pool => database.outbox.journal(pool)).limit(args.limit);
+    let mut journal = database.outbox.journal(&database.handle).limit(args.limit);
     if let Some(topic) = &args.topic {
         journal = journal.topic(topic);
     }
@@ -32,7 +32,7 @@ pub(crate) async fn journal(database: &Database, args: &args::Journal) -> Result
 
 /// Formats the journal entries of one message. Errors are ignored, because the role may lack the privilege to read the journal.
 pub(super) async fn of_message(database: &Database, id: Uuid) -> String {
-    let journal = each!(database, pool => database.outbox.journal(pool));
+    let journal = database.outbox.journal(&database.handle);
     match journal.message(id).limit(10).list().await {
         Ok(entries) if !entries.is_empty() => format!("\n{}", listed(&entries)),
         _ => String::new(),

@@ -6,12 +6,7 @@ use std::fmt::Write as _;
 
 use outbox::operator::TableChange;
 
-use crate::{
-    args::Migrate,
-    database::{Database, each},
-    failure::Failure,
-    show::print,
-};
+use crate::{args::Migrate, database::Database, failure::Failure, show::print};
 
 pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), Failure> {
     let outbox = &database.outbox;
@@ -19,10 +14,10 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
         return print(&tools::text(database, args, tool)?);
     }
     if args.inbox && args.print {
-        return print(&each!(database, pool => outbox.inbox_script(pool))?);
+        return print(&outbox.inbox_script(&database.handle)?);
     }
     if args.inbox {
-        each!(database, pool => outbox.migrate_inbox(pool).await)?;
+        outbox.migrate_inbox(&database.handle).await?;
         return print("the inbox table is ready");
     }
     if args.print {
@@ -38,22 +33,26 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
             "the tables are compatible with this command: table format {latest}, or a later compatible format"
         ))?;
         // A role that cannot purge the inbox can still run a relay, so this is only a warning.
-        match each!(database, pool => outbox.check_inbox(pool).await) {
+        match outbox.check_inbox(&database.handle).await {
             Err(error) if error.is_config() => print(&error.to_string())?,
             checked => checked?,
         }
     } else {
-        each!(database, pool => outbox.migrate(pool).await)?;
+        outbox.migrate(&database.handle).await?;
         print("the tables are up to date")?;
     }
     // These are only notes, and a role that can check the format may not be able to read the other tables.
-    if each!(database, pool => outbox.is_in_transition(pool).await).unwrap_or(false) {
+    if outbox
+        .is_in_transition(&database.handle)
+        .await
+        .unwrap_or(false)
+    {
         print(
             "a transition is running, so publishers of older table formats still work; \
              once none is left, run `outbox migrate --end-transition`",
         )?;
     }
-    match each!(database, pool => outbox.check_capture(pool).await) {
+    match outbox.check_capture(&database.handle).await {
         Err(error) if error.is_config() => print(&error.to_string()),
         _ => Ok(()),
     }
@@ -61,7 +60,7 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
 
 async fn end_transition(database: &Database) -> Result<(), Failure> {
     database.check().await?;
-    match each!(database, pool => database.outbox.end_transition(pool).await) {
+    match database.outbox.end_transition(&database.handle).await {
         Ok(true) => print("the transition has ended"),
         Ok(false) => print("no transition is running"),
         // The arguments are right, so a running relay is no usage error.
@@ -72,9 +71,9 @@ async fn end_transition(database: &Database) -> Result<(), Failure> {
 fn sql(database: &Database, args: &Migrate) -> Result<String, Failure> {
     let outbox = &database.outbox;
     let script = if args.down {
-        each!(database, pool => outbox.down_script(pool))?
+        outbox.down_script(&database.handle)?
     } else if args.end_transition {
-        each!(database, pool => outbox.transition_end_script(pool))?
+        outbox.transition_end_script(&database.handle)?
     } else {
         return scripts(database, args.from);
     };
@@ -83,8 +82,8 @@ fn sql(database: &Database, args: &Migrate) -> Result<String, Failure> {
 
 fn scripts(database: &Database, from: u32) -> Result<String, Failure> {
     let scripts = match from {
-        0 => each!(database, pool => database.outbox.creation_scripts(pool))?,
-        _ => each!(database, pool => database.outbox.migration_scripts(pool))?,
+        0 => database.outbox.creation_scripts(&database.handle)?,
+        _ => database.outbox.migration_scripts(&database.handle)?,
     };
     let mut text = String::new();
     for script in scripts.iter().filter(|script| script.version > from) {
@@ -98,8 +97,9 @@ fn scripts(database: &Database, from: u32) -> Result<String, Failure> {
     if text.is_empty() {
         return Err(no_later_format(from, latest(database)?));
     }
-    let protection =
-        each!(database, pool => database.outbox.script(pool, TableChange::Protect { from }))?;
+    let protection = database
+        .outbox
+        .script(&database.handle, TableChange::Protect { from })?;
     if from > 0 && !protection.is_empty() {
         let _ = write!(
             text,
@@ -111,7 +111,7 @@ fn scripts(database: &Database, from: u32) -> Result<String, Failure> {
 
 /// The newest table format that this command supports.
 fn latest(database: &Database) -> Result<u32, Failure> {
-    let scripts = each!(database, pool => database.outbox.migration_scripts(pool))?;
+    let scripts = database.outbox.migration_scripts(&database.handle)?;
     Ok(scripts.last().map_or(0, |script| script.version))
 }
 

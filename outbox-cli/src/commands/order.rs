@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::{
     args::{Keys, PassOver, Ungroup, Unorder},
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     show::{print, short, table, time, word},
 };
@@ -15,7 +15,7 @@ const COUNTED: u64 = 10_000;
 
 pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure> {
     let topic = &args.topic;
-    let keys = each!(database, pool => database.outbox.held_up(pool, topic).await)?;
+    let keys = database.outbox.held_up(&database.handle, topic).await?;
     if args.json {
         let keys: Vec<_> = keys.iter().map(as_json).collect();
         return print(&format!("{:#}", json!(keys)));
@@ -84,7 +84,10 @@ fn as_json(held_up: &HeldUpKey) -> serde_json::Value {
 
 pub(crate) async fn pass_over(database: &Database, args: &PassOver) -> Result<(), Failure> {
     let PassOver { topic, key } = args;
-    let passed = each!(database, pool => database.outbox.pass_over(pool, topic, key).await)?;
+    let passed = database
+        .outbox
+        .pass_over(&database.handle, topic, key)
+        .await?;
     let (topic, key) = (word(topic), word(key));
     match passed {
         true => print(&format!(
@@ -97,7 +100,10 @@ pub(crate) async fn pass_over(database: &Database, args: &PassOver) -> Result<()
 }
 
 pub(crate) async fn unorder(database: &Database, args: &Unorder) -> Result<(), Failure> {
-    let moved = each!(database, pool => database.outbox.unorder(pool, &args.topic).await)?;
+    let moved = database
+        .outbox
+        .unorder(&database.handle, &args.topic)
+        .await?;
     print(&format!(
         "messages of {} made unordered: {moved}",
         word(&args.topic)
@@ -106,7 +112,11 @@ pub(crate) async fn unorder(database: &Database, args: &Unorder) -> Result<(), F
 
 pub(crate) async fn ungroup(database: &Database, args: &Ungroup) -> Result<(), Failure> {
     let topic = word(&args.topic);
-    match each!(database, pool => database.outbox.ungroup(pool, &args.topic).await)? {
+    match database
+        .outbox
+        .ungroup(&database.handle, &args.topic)
+        .await?
+    {
         true => print(&format!("{topic} has left its order group")),
         false => print(&format!("{topic} is in no order group")),
     }

@@ -3,7 +3,7 @@
 use super::topics;
 use crate::{
     args::{Pause, Resume},
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     show::{print, tell},
 };
@@ -11,7 +11,7 @@ use crate::{
 pub(crate) async fn pause(database: &Database, args: &Pause) -> Result<(), Failure> {
     let reason = args.reason.as_deref();
     let Some(topic) = &args.what.topic else {
-        let paused = each!(database, pool => database.outbox.pause_all(pool, reason).await);
+        let paused = database.outbox.pause_all(&database.handle, reason).await;
         return match paused? {
             true => print("all topics are paused; run `outbox resume --all` to resume them"),
             false => Err(Failure::Nothing(
@@ -19,7 +19,7 @@ pub(crate) async fn pause(database: &Database, args: &Pause) -> Result<(), Failu
             )),
         };
     };
-    let paused = each!(database, pool => database.outbox.pause(pool, topic, reason).await);
+    let paused = database.outbox.pause(&database.handle, topic, reason).await;
     if !paused? {
         return Err(Failure::Nothing(format!(
             "{topic} is already paused; `outbox stats` shows since when and why"
@@ -43,7 +43,7 @@ pub(crate) async fn resume(database: &Database, args: &Resume) -> Result<(), Fai
     let Some(topic) = &args.what.topic else {
         return resume_all(database).await;
     };
-    let resumed = each!(database, pool => database.outbox.resume(pool, topic).await)?;
+    let resumed = database.outbox.resume(&database.handle, topic).await?;
     let stats = topics::stats(database).await;
     let waits = stats.as_ref().is_ok_and(|stats| stats.all_paused.is_some());
     match (resumed, waits) {
@@ -62,7 +62,7 @@ pub(crate) async fn resume(database: &Database, args: &Resume) -> Result<(), Fai
 }
 
 async fn resume_all(database: &Database) -> Result<(), Failure> {
-    let resumed = each!(database, pool => database.outbox.resume_all(pool).await)?;
+    let resumed = database.outbox.resume_all(&database.handle).await?;
     let stats = topics::stats(database).await;
     if !resumed {
         return Err(Failure::Nothing(format!(

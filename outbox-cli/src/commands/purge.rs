@@ -3,7 +3,7 @@
 use crate::{
     args::Purge,
     bulk::{self, Verb},
-    database::{Database, each},
+    database::Database,
     failure::Failure,
 };
 
@@ -14,7 +14,7 @@ pub(crate) async fn purge(database: &Database, args: &Purge) -> Result<(), Failu
         next: None,
     };
     bulk::run(&VERB, &args.how, || {
-        let mut purge = each!(database, pool => database.outbox.purge(pool));
+        let mut purge = database.outbox.purge(&database.handle);
         if let Some(age) = args.what.delivered {
             purge = purge.delivered(age);
         }

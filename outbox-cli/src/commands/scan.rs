@@ -6,7 +6,7 @@ use serde_json::json;
 use super::story::as_json;
 use crate::{
     args,
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     show::{ago, counted, cut, print, print_json, table, tell, time},
 };
@@ -24,7 +24,7 @@ pub(super) async fn find(database: &Database, args: &args::Find) -> Result<(), F
     if let Some(topic) = &args.topic {
         scan = scan.topic(topic);
     }
-    let messages = each!(database, pool => database.outbox.messages(pool));
+    let messages = database.outbox.messages(&database.handle);
     let found = messages.scan(&scan, args.after).await?;
     let mut progress = format!("searched {}", counted(found.looked_at, "message"));
     if let Some(reached) = found.reached {

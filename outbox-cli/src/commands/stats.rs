@@ -14,14 +14,14 @@ use serde_json::json;
 
 use crate::{
     args,
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     show::{print, print_json, time},
 };
 
 pub(crate) async fn stats(database: &Database, args: &args::Stats) -> Result<(), Failure> {
     loop {
-        let query = each!(database, pool => database.outbox.stats(pool));
+        let query = database.outbox.stats(&database.handle);
         let query = if args.exact { query.exact() } else { query };
         let stats = query.await?;
         if args.prometheus {

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::journal;
 use crate::{
     args,
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     show::{
         ago, counted, cut, print, print_json, safe, safe_json, short, table, tell, thousands, time,
@@ -23,7 +23,7 @@ pub(crate) async fn show(database: &Database, args: &args::Story) -> Result<(), 
         return Err(unknown(id));
     };
     let contents = match args.payload {
-        true => each!(database, pool => database.outbox.contents(pool, story.id).await)?,
+        true => database.outbox.contents(&database.handle, story.id).await?,
         false => None,
     };
     if args.json {
@@ -55,7 +55,7 @@ pub(crate) async fn find(database: &Database, args: &args::Find) -> Result<(), F
     };
     if let Some(key) = &args.by.dedup_key {
         let message = MessageRef::dedup_key_of(topic, key);
-        let story = each!(database, pool => database.outbox.story(pool, message).await)?;
+        let story = database.outbox.story(&database.handle, message).await?;
         let Some(story) = story else {
             return Err(Failure::Nothing(format!(
                 "no message of {} has this dedup key: it was delivered and deleted, or was never committed",
@@ -68,8 +68,13 @@ pub(crate) async fn find(database: &Database, args: &args::Find) -> Result<(), F
         return listed(&[story]);
     }
     let found = match &args.by.key {
-        Some(key) => each!(database, pool => database.outbox.find_by_key(pool, topic, key).await),
-        None => each!(database, pool => database.outbox.some_messages(pool, topic).await),
+        Some(key) => {
+            database
+                .outbox
+                .find_by_key(&database.handle, topic, key)
+                .await
+        }
+        None => database.outbox.some_messages(&database.handle, topic).await,
     };
     let Found {
         messages,
@@ -127,7 +132,7 @@ fn listed(stories: &[Story]) -> Result<(), Failure> {
 
 /// Loads the history of a message.
 pub(super) async fn of(database: &Database, id: Uuid) -> Result<Option<Story>, Failure> {
-    Ok(each!(database, pool => database.outbox.story(pool, id).await)?)
+    Ok(database.outbox.story(&database.handle, id).await?)
 }
 
 pub(super) fn unknown(id: Uuid) -> Failure {

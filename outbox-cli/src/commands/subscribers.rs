@@ -9,13 +9,13 @@ use super::topics;
 use crate::{
     args::{Replay, Subscribers, Unsubscribe},
     bulk::{self, Verb},
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     show::{messages, print, table, tell, word},
 };
 
 async fn listed(database: &Database) -> Result<Vec<Subscriber>, Failure> {
-    Ok(each!(database, pool => database.outbox.subscribers(pool).await)?)
+    Ok(database.outbox.subscribers(&database.handle).await?)
 }
 
 /// The number of pending messages of this subscriber.
@@ -105,11 +105,9 @@ pub(crate) async fn unsubscribe(database: &Database, args: &Unsubscribe) -> Resu
     };
     let outbox = &database.outbox;
     let bulk = || match (args.all, &args.to) {
-        (true, _) => each!(database, pool => outbox.unsubscribe_all(pool, &args.subscriber)),
-        (false, Some(to)) => {
-            each!(database, pool => outbox.hand_over(pool, &args.subscriber, to))
-        }
-        (false, None) => each!(database, pool => outbox.unsubscribe(pool, &args.subscriber)),
+        (true, _) => outbox.unsubscribe_all(&database.handle, &args.subscriber),
+        (false, Some(to)) => outbox.hand_over(&database.handle, &args.subscriber, to),
+        (false, None) => outbox.unsubscribe(&database.handle, &args.subscriber),
     };
     let count = bulk().dry_run(true).await?;
     if args.dry_run {
@@ -157,10 +155,8 @@ pub(crate) async fn replay(database: &Database, args: &Replay) -> Result<(), Fai
     let since = SystemTime::now()
         .checked_sub(args.since)
         .unwrap_or(SystemTime::UNIX_EPOCH);
-    bulk::run(
-        &VERB,
-        &args.how,
-        || each!(database, pool => database.outbox.replay(pool, &subscriber, since)),
-    )
+    bulk::run(&VERB, &args.how, || {
+        database.outbox.replay(&database.handle, &subscriber, since)
+    })
     .await
 }

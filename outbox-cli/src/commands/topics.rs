@@ -2,14 +2,10 @@
 
 use outbox::Stats;
 
-use crate::{
-    database::{Database, each},
-    failure::Failure,
-    show::word,
-};
+use crate::{database::Database, failure::Failure, show::word};
 
 pub(crate) async fn stats(database: &Database) -> Result<Stats, Failure> {
-    Ok(each!(database, pool => database.outbox.stats(pool)).await?)
+    Ok(database.outbox.stats(&database.handle).await?)
 }
 
 /// Whether a topic has rows, or a live relay that serves it.

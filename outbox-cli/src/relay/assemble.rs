@@ -7,7 +7,7 @@ use outbox::{Forwards, Relay, RelayBuilder, relay::HasState, sink::Forward};
 
 use super::{config::Config, destination::Destination, plan::Plan};
 use crate::{
-    database::{Database, Pool, each},
+    database::{Database, Pool},
     failure::Failure,
 };
 
@@ -108,7 +108,7 @@ pub(crate) fn refusal(error: outbox::Error) -> Failure {
 }
 
 fn configured(database: &Database, config: &Config, forwards: Forwards<Destination>) -> Builder {
-    let builder = each!(database, pool => Relay::forwarding(pool, forwards))
+    let builder = Relay::forwarding(&database.handle, forwards)
         .outbox(&database.outbox)
         .name(config.identity.name())
         .schedule(config.schedules.schedule.clone());

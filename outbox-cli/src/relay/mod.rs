@@ -6,6 +6,7 @@ mod destination;
 mod dry_run;
 mod identity;
 mod logs;
+mod once;
 mod patterns;
 mod plan;
 mod schemas;
@@ -47,7 +48,7 @@ pub(crate) async fn relay(database: &Database, args: &Relay) -> Result<(), Failu
     schemas::apply(&args.schemas, &config)?;
     let served = match args.dry_run {
         true => dry_run::run(database, &config, &secrets).await,
-        false => serve(database, &config, Arc::clone(&secrets)).await,
+        false => serve(database, &config, Arc::clone(&secrets), args.once).await,
     };
     served.map_err(|failure| failure.worded(|text| secrets.hidden_in(text)))
 }
@@ -56,12 +57,16 @@ async fn serve(
     database: &Database,
     config: &Config,
     secrets: Arc<Variables>,
+    is_once: bool,
 ) -> Result<(), Failure> {
     logs::begin(Arc::clone(&secrets))?;
     for option in &config.ignored_tls {
         tracing::warn!("{option}");
     }
     let status = Arc::new(Status::new(secrets)?);
+    if is_once {
+        return once::run(database, config, status).await;
+    }
     if let Listen(Some(address)) = &config.relay.listen {
         let listener = TcpListener::bind(address).await.map_err(|error| {
             Failure::Failed(format!(

@@ -8,12 +8,7 @@ use super::{
     config::{Config, Target},
     patterns::{Found, Patterns, split_queue},
 };
-use crate::{
-    commands::topics,
-    database::{Database, each},
-    failure::Failure,
-    show::word,
-};
+use crate::{commands::topics, database::Database, failure::Failure, show::word};
 
 /// The topics that a scan found in the database.
 pub(crate) struct Scan {
@@ -32,7 +27,7 @@ impl Scan {
         let mut received = BTreeSet::new();
         if patterns.has_prefixes() {
             // A source registers a topic before it stores a row, so this later query covers every received row in `stats`.
-            received.extend(each!(database, pool => database.outbox.received_topics(pool).await)?);
+            received.extend(database.outbox.received_topics(&database.handle).await?);
             received.retain(|topic| {
                 topic != UNROUTED && matches!(patterns.of(topic), Found::Prefix(..))
             });

@@ -75,7 +75,7 @@ impl<'c> Server<'c> {
     /// Runs until `stop` completes.
     pub(crate) async fn run(mut self, stop: impl Future<Output = ()>) {
         let mut stop = pin!(stop);
-        let mut wait = LOOK;
+        let (mut wait, mut previous) = (LOOK, Duration::ZERO);
         loop {
             tokio::select! {
                 () = &mut stop => break,
@@ -86,8 +86,14 @@ impl<'c> Server<'c> {
                 () = &mut stop => break,
                 looked = self.look() => looked,
             };
+            // A timeout during an outage, or one slow login, says nothing about the cost of a scan.
+            let took = if looked.is_ok() {
+                began.elapsed()
+            } else {
+                Duration::ZERO
+            };
+            (wait, previous) = (LOOK.max(took.min(previous) * PART), took);
             self.status.looked(looked);
-            wait = LOOK.max(began.elapsed() * PART);
             while self.ending.try_join_next().is_some() {}
         }
         tracing::info!("shutting down: waiting for in-flight messages");
@@ -134,7 +140,9 @@ impl<'c> Server<'c> {
     }
 
     async fn scan(&mut self) -> Result<Plan<'c>, Failure> {
-        let scan = Scan::of(self.database, &self.config.patterns).await?;
+        let scan = Scan::of(self.database, &self.config.patterns).await;
+        self.status.scanned(scan.is_ok());
+        let scan = scan?;
         self.status.counted(&scan.stats);
         self.warn_of_left(&scan.stats);
         for topic in scan.received.difference(&self.received) {

@@ -1,8 +1,11 @@
-//! The relay's `/health` and `/metrics` endpoints.
+//! The relay's `/health`, `/ready` and `/metrics` endpoints.
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::SystemTime,
 };
 
@@ -28,6 +31,8 @@ pub(crate) struct Status {
     counted: Mutex<BTreeSet<(String, String)>>,
     /// The error of the last scan for new topics, and the time when scans began to fail.
     looking: Mutex<Option<(String, SystemTime)>>,
+    /// Whether the database answered the last scan.
+    has_scanned: AtomicBool,
 }
 
 impl Status {
@@ -42,6 +47,7 @@ impl Status {
             relay: Mutex::default(),
             counted: Mutex::default(),
             looking: Mutex::default(),
+            has_scanned: AtomicBool::new(false),
         })
     }
 
@@ -54,6 +60,10 @@ impl Status {
     /// Sets the relay whose health is reported.
     pub(crate) fn runs(&self, relay: Option<Relay<Forwards<Destination>>>) {
         *locked(&self.relay) = relay;
+    }
+
+    pub(crate) fn scanned(&self, has_answered: bool) {
+        self.has_scanned.store(has_answered, Ordering::Relaxed);
     }
 
     /// Records the result of a scan for new topics.
@@ -93,15 +103,28 @@ impl Status {
         }
     }
 
-    /// Serves `/health` and `/metrics`.
+    /// Serves `/health`, `/ready` and `/metrics`.
     pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener) {
-        let health = Arc::clone(&self);
+        let (health, ready) = (Arc::clone(&self), Arc::clone(&self));
         let pages = Router::new()
             .route("/health", get(async move || health.health()))
+            .route("/ready", get(async move || ready.ready()))
             .route("/metrics", get(async move || self.metrics.render()));
         if let Err(error) = axum::serve(listener, pages).await {
             tracing::error!("the health and metrics server failed: {error}");
         }
+    }
+
+    /// Returns 503 while the database is unusable. `/health` says why.
+    fn ready(&self) -> impl IntoResponse + use<> {
+        let is_ready = self.has_scanned.load(Ordering::Relaxed)
+            && locked(&self.relay).as_ref().is_none_or(Relay::is_ready);
+        let code = if is_ready {
+            StatusCode::OK
+        } else {
+            StatusCode::SERVICE_UNAVAILABLE
+        };
+        (code, Json(json!({"ready": is_ready})))
     }
 
     /// Returns 503 only if the relay has stopped. A relay whose broker is unavailable keeps retrying, and needs no restart.

@@ -12,11 +12,7 @@ use tokio::{net::TcpListener, sync::oneshot, task::JoinHandle};
 #[cfg(unix)]
 use super::socket::SocketFile;
 use super::{Mode, Page, proxy::Address};
-use crate::{
-    database::{Database, each},
-    failure::Failure,
-    show::print,
-};
+use crate::{database::Database, failure::Failure, show::print};
 
 /// How long a shutdown waits for the requests in progress.
 const GRACE: Duration = Duration::from_secs(5);
@@ -38,7 +34,7 @@ impl Page {
     ) -> Result<Server, Failure> {
         // Slow pages must not use up the connections that a relay needs.
         let database = database.with_separate_pool()?;
-        let page = each!(database, pool => outbox_web::builder(pool)).outbox(database.outbox);
+        let page = outbox_web::builder(&database.handle).outbox(database.outbox);
         let failed = |error| Failure::Failed(self.cannot_listen(&error));
         let (running, stopped) = oneshot::channel();
         let stopped = async { stopped.await.unwrap_or_default() };

@@ -10,10 +10,13 @@ mod connecting;
 mod contracts;
 mod dead;
 mod diagnosis;
+mod doctor;
 mod generate;
+mod grants;
 mod install;
 mod journal;
 mod lost;
+mod migration_tools;
 mod mysql_login;
 mod order;
 mod others;
@@ -33,6 +36,8 @@ mod relay_dry_run;
 #[cfg(feature = "brokers")]
 mod relay_forwards;
 #[cfg(feature = "brokers")]
+mod relay_managed;
+#[cfg(feature = "brokers")]
 mod relay_receiving;
 #[cfg(feature = "brokers")]
 mod relay_tls;
@@ -45,6 +50,7 @@ mod story;
 mod stuck;
 mod subscribers;
 mod terminal;
+mod tool_scripts;
 mod web;
 mod web_proxy;
 

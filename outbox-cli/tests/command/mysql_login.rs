@@ -47,21 +47,7 @@ fn stand_in(offers_tls: bool, replies: &'static [&'static [u8]]) -> String {
     let address = listener.local_addr().expect("an address");
     std::thread::spawn(move || {
         let (mut client, _) = listener.accept().expect("a client");
-        let capabilities: u32 = 0x0008_8208 | if offers_tls { 0x800 } else { 0 };
-        let [low @ .., _, _] = capabilities.to_le_bytes();
-        let [_, _, high @ ..] = capabilities.to_le_bytes();
-        let greeting = [
-            &b"\x0a9.6.0\0\x01\0\0\0saltsalt\0"[..],
-            &low,
-            b"\xff\x02\0",
-            &high,
-            b"\x15\0\0\0\0\0\0\0\0\0\0saltsaltsalt\0caching_sha2_password\0",
-        ];
-        let greeting = greeting.concat();
-        let length = u32::try_from(greeting.len()).expect("short").to_le_bytes();
-        client
-            .write_all(&[&length[..], &greeting].concat())
-            .expect("greets");
+        client.write_all(&greeting(offers_tls)).expect("greets");
         for reply in replies {
             skip_packet(&mut client);
             client.write_all(reply).expect("replies");
@@ -70,6 +56,22 @@ fn stand_in(offers_tls: bool, replies: &'static [&'static [u8]]) -> String {
         let _ = client.read_to_end(&mut Vec::new());
     });
     format!("mysql://app:hunter2@{address}/shop")
+}
+
+pub(crate) fn greeting(offers_tls: bool) -> Vec<u8> {
+    let capabilities: u32 = 0x0008_8208 | if offers_tls { 0x800 } else { 0 };
+    let [low @ .., _, _] = capabilities.to_le_bytes();
+    let [_, _, high @ ..] = capabilities.to_le_bytes();
+    let greeting = [
+        &b"\x0a9.6.0\0\x01\0\0\0saltsalt\0"[..],
+        &low,
+        b"\xff\x02\0",
+        &high,
+        b"\x15\0\0\0\0\0\0\0\0\0\0saltsaltsalt\0caching_sha2_password\0",
+    ];
+    let greeting = greeting.concat();
+    let length = u32::try_from(greeting.len()).expect("short").to_le_bytes();
+    [&length[..], &greeting].concat()
 }
 
 fn skip_packet(client: &mut TcpStream) {

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use crate::{
     args::Redrive,
     bulk,
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     file,
     show::{tell, word},
@@ -95,7 +95,7 @@ fn headers(json: &str) -> Result<BTreeMap<String, String>, Failure> {
 
 /// Warns if the fields differ, which may be a typo. On a terminal, also asks for confirmation.
 async fn ask(database: &Database, id: Uuid, corrected: &str, yes: bool) -> Result<(), Failure> {
-    let contents = each!(database, pool => database.outbox.contents(pool, id).await)?;
+    let contents = database.outbox.contents(&database.handle, id).await?;
     let Some(before) = contents.filter(|contents| contents.sealed_with.is_none()) else {
         return Ok(());
     };

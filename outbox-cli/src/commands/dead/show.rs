@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     args::Show,
-    database::{Database, each},
+    database::Database,
     failure::Failure,
     show::{counted, print, print_json, safe, time},
 };
@@ -19,7 +19,7 @@ pub(super) async fn show(database: &Database, args: &Show) -> Result<(), Failure
         return Err(not_dead(database, id).await?);
     };
     let contents = match args.payload {
-        true => each!(database, pool => database.outbox.contents(pool, id).await)?,
+        true => database.outbox.contents(&database.handle, id).await?,
         false => None,
     };
     if args.json {

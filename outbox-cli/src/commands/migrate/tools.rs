@@ -4,7 +4,7 @@ use outbox::operator::TableChange;
 
 use crate::{
     args::{Migrate, Tool},
-    database::{Database, Pool, each},
+    database::{Database, Pool},
     failure::Failure,
 };
 
@@ -17,7 +17,7 @@ pub(super) fn text(database: &Database, args: &Migrate, tool: Tool) -> Result<St
     }
     let mut scripts = Vec::new();
     for change in changes(database, args)? {
-        scripts.push(each!(database, pool => database.outbox.script(pool, change))?);
+        scripts.push(database.outbox.script(&database.handle, change)?);
     }
     let sql = scripts.join("\n");
     Ok(match tool {

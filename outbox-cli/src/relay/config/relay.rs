@@ -21,6 +21,8 @@ pub(crate) struct Settings {
     backoff: Option<Backoff>,
     jitter: Option<f64>,
     store_timeout: Option<Time>,
+    max_connection_age: Option<Time>,
+    ignore_read_only: bool,
     timeout: Option<Time>,
     lease: Option<Time>,
     grace: Option<Time>,
@@ -46,6 +48,9 @@ impl Settings {
         }
         if let Some(Time(timeout)) = self.store_timeout {
             builder = builder.store_timeout(timeout);
+        }
+        if let Some(Time(age)) = self.max_connection_age {
+            builder = builder.max_connection_age(age);
         }
         if let Some(calls) = self.concurrency {
             builder = builder.concurrency(calls);
@@ -81,7 +86,9 @@ impl Settings {
         if let Some(Time(age)) = self.keep_dead {
             retention = retention.dead(age);
         }
-        builder.retention(retention)
+        builder
+            .retention(retention)
+            .ignore_read_only(self.ignore_read_only)
     }
 }
 
