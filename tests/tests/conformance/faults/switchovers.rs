@@ -111,7 +111,10 @@ async fn a_brief_visit_to_a_replica_does_not_stop_ordered_topics(_: Db) {
     change(&db, &["a", "b"], 1..=5).await;
     all_delivered(&db).await;
     assert_eq!((readers.counts(), readers.violations()), ([10; 3], vec![]));
-    pause().await.expect("the pool has left the replica");
+    // The pool uses its connections in rotation.
+    for _ in 0..2 * outbox_tests::db::POOL {
+        pause().await.expect("the pool has left the replica");
+    }
     relay.shutdown().await.expect("stops");
 }
 
