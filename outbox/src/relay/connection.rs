@@ -47,7 +47,7 @@ pub(super) struct OpenSession {
     generation: u64,
     used_at: Instant,
     checked_at: Instant,
-    /// The tracker's count at that time.
+    /// How many checks the tracker had requested by `checked_at`.
     check_requests: u64,
     expires_at: Instant,
 }

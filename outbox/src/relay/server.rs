@@ -40,7 +40,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
 #[derive(Debug)]
 pub(super) struct ServerTracker {
     pub(super) ignores_read_only: bool,
-    /// Old connections are replaced one at a time, because each stays open until its successor is.
+    /// Old connections are replaced one at a time, because each stays open until its successor has connected.
     pub(super) replacing: tokio::sync::Mutex<()>,
     max_age: Duration,
     created_at: Instant,

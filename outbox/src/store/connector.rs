@@ -35,7 +35,7 @@ pub(super) trait Networked: sqlx::Database {
 /// A pool, whose connect options also serve for dedicated connections.
 pub(super) struct Connector<DB: Networked> {
     pool: Pool<DB>,
-    /// With the options to which the credentials are applied. Only the library's own pools have a provider.
+    /// The provider, and the options that its credentials complete. Only the library's own pools have one.
     provider: Option<(Provider, Arc<Options<DB>>)>,
 }
 

@@ -1,4 +1,4 @@
-//! `outbox relay` under the conditions of managed databases, as a role with only the printed grants.
+//! `outbox relay` under the conditions of managed databases. Where a test creates a role, that role has only the printed grants.
 
 mod credentials;
 mod once;

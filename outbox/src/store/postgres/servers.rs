@@ -49,7 +49,7 @@ struct Primary {
 
 /// The server that was the primary when a connection was made.
 pub(super) struct Chosen {
-    /// With the credentials of that moment.
+    /// Includes the credentials that were current when the server was chosen.
     options: Box<PgConnectOptions>,
     servers: Arc<Servers>,
     server: usize,
