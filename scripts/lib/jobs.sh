@@ -24,7 +24,11 @@ list_full() {
   mariadb         every behaviour on Debian's MariaDB, the oldest supported one that Debian or conda-forge has
   mysql-8         every behaviour on the oldest supported MySQL
   mysql-9         every behaviour on MySQL 9
-  large-sqlite    the load and fault tests at full size, such as a million rows, on SQLite
+  random-sqlite   long runs of random faults and actions, against the declared order and the models, on SQLite
+  random-postgres the same on Postgres
+  random-mariadb  the same on MariaDB
+  random-mysql    the same on MySQL 9
+  large-sqlite    the load tests at full size, such as a million rows, on SQLite
   large-postgres  the same on Postgres
   large-mariadb   the same on MariaDB
   large-mysql     the same on MySQL 9
@@ -68,8 +72,8 @@ run_full() {
     postgres-18) on_postgres_version 18.6 ;;
     mysql-8) on_mysql_version 8.0.21 ;;
     mysql-9) on_mysql_version "$mysql_9" ;;
-    large-mysql) at_full_size mariadb "mysql-server=$mysql_9" ;;
-    large-*) at_full_size "${1#large-}" ;;
+    random-mysql | large-mysql) at_full_size "${1%-*}" mariadb "mysql-server=$mysql_9" ;;
+    random-* | large-*) at_full_size "${1%-*}" "${1#*-}" ;;
     *) OUTBOX_TEST_FULL=1 "job_${1//-/_}" ;;
     esac
 }
@@ -110,14 +114,15 @@ run_tests() {
     cargo nextest run --no-tests fail --final-status-level fail "${workspace[@]}" -E "$1" "${@:2}" -- "${filters[@]}"
 }
 
-# usage: at_full_size DATABASE [CONDA_PACKAGE]
+# usage: at_full_size random|large DATABASE [CONDA_PACKAGE]
 # Runs the modules of the conformance suite in which a size depends on the tier.
 at_full_size() {
-    local modules
+    local modules part='test(/^(combinations|order|relay::against_reference|databases::deadlocks)::/)'
+    [[ $1 == random ]] || part="not $part"
     modules=$(cd tests/tests/conformance && git grep --untracked -lE 'scaled\(|OUTBOX_TEST_FULL' | sed 's/\.rs$//; s#/#::#g' | paste -sd '|')
     export OUTBOX_TEST_FULL=1
-    storage=disk prepare "${@:2}"
-    run_tests "test(/^($modules)::$1::/) - $released_tests - $mariadb_only" --test conformance
+    storage=disk prepare "${@:3}"
+    run_tests "test(/^($modules)::$2::/) & ($part) - $released_tests - $mariadb_only" --test conformance
 }
 
 on_postgres_version() {
