@@ -36,6 +36,13 @@ page!(choosing, "start/choosing.md", needs [], api "[`Relay`](crate::Relay), [`O
 page!(processes, "handle/processes.md", needs [], api
     "[`Delivery::begin`](crate::Delivery::begin), [`Publication`](crate::Publication), [`Outbox::cancel`](crate::Outbox::cancel)");
 page!(combinations, "reference/combinations.md", needs [], api "[`Publication`](crate::Publication)");
+page!(design, "reference/design.md", needs [], api "[`Relay`](crate::Relay)");
+page!(message_limits, "reference/message-limits.md", needs [], api "[`Publication`](crate::Publication)");
+page!(operating_limits, "reference/operating-limits.md", needs [], api "[`Outbox`](crate::Outbox)");
+page!(relay_file, "reference/relay-file.md", needs [], api "[`RelayBuilder`](crate::RelayBuilder)");
+page!(schema_files, "reference/schema-files.md", needs [], api "[`message`](macro@crate::message)");
+page!(sources, "reference/sources.md", needs [], api "[`source`](crate::source)");
+page!(telemetry, "reference/telemetry.md", needs [], api "[`Relay`](crate::Relay)");
 page!(glossary, "reference/glossary.md", needs [], api "the [crate root](crate)");
 page!(upgrading, "upgrade/upgrading.md", needs [], api "[`migrate`](crate::migrate()), [`check`](crate::check())");
 page!(brokers, "brokers/brokers.md", needs [], api
