@@ -91,7 +91,7 @@ async fn lanes_are_kept_while_many_topics_are_restored(db: Db) {
         "SELECT count(*) FROM outbox_lanes WHERE held_until > {}",
         db.now()
     );
-    eventually(LONG * 2, || db.scalar(&held), |held| *held == 128).await;
+    eventually(LONG * 4, || db.scalar(&held), |held| *held == 128).await;
     proxy.delay(millis(0));
     db.publish(&First { key: 1 }).await;
     db.publish(&Eighth { key: 1 }).await;

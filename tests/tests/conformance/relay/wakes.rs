@@ -1,7 +1,10 @@
 //! Publishers send notifications only while a relay is listening and the load is light, because a NOTIFY in every transaction
 //! serializes all commits in the database. The relays here poll so rarely that a timely delivery cannot be the result of a poll.
 
-use std::time::{Duration, Instant};
+use std::{
+    cell::Cell,
+    time::{Duration, Instant},
+};
 
 use futures_util::future::join_all;
 use outbox::Outbox;
@@ -49,7 +52,11 @@ pub(super) async fn armed(db: &Db) {
 }
 
 /// Receives the same notifications as the relays.
-struct Overheard(PgListener);
+struct Overheard {
+    listener: PgListener,
+    /// The notifications of plain SQL have no payload.
+    counts_plain_sql: bool,
+}
 
 impl Overheard {
     async fn of(db: &Db) -> Self {
@@ -60,7 +67,10 @@ impl Overheard {
         let channel = format!("outbox_{:08x}", db.scalar(number).await);
         let mut listener = PgListener::connect(&db.url()).await.expect("connects");
         listener.listen(&channel).await.expect("listens");
-        Self(listener)
+        Self {
+            listener,
+            counts_plain_sql: true,
+        }
     }
 
     /// The number of notifications since the last call.
@@ -68,11 +78,14 @@ impl Overheard {
         let mut wakes = 0;
         // All earlier notifications have arrived by the time this query returns.
         sqlx::query("SELECT 1")
-            .execute(&mut self.0)
+            .execute(&mut self.listener)
             .await
             .expect("answers");
-        while let Some(heard) = self.0.next_buffered() {
-            wakes += usize::from(heard.payload().is_empty() || heard.payload().starts_with("due "));
+        while let Some(heard) = self.listener.next_buffered() {
+            wakes += usize::from(
+                (self.counts_plain_sql && heard.payload().is_empty())
+                    || heard.payload().starts_with("due "),
+            );
         }
         wakes
     }
@@ -101,9 +114,35 @@ async fn a_burst_sends_few_notifications(db: Db) {
     let relay = relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), listener(db.url())).spawn();
     armed(&db).await;
     let mut overheard = Overheard::of(&db).await;
-    few_wakes_of_a_burst(&db, &mut overheard).await;
+    match db.pooled() {
+        true => few_wakes_beside_plain_publishes(&db, &mut overheard).await,
+        false => few_wakes_of_a_burst(&db, &mut overheard).await,
+    }
     crate::support::all_delivered(&db).await;
     relay.shutdown().await.expect("stops");
+}
+
+/// Through a pooler, unoptimized publishers on a small machine stay below the rate at which notifications are turned off. So a loop in
+/// the server adds load, and only the notifications of the pooled publishers are counted.
+async fn few_wakes_beside_plain_publishes(db: &Db, overheard: &mut Overheard) {
+    const LOAD: &str = "DO $$ BEGIN FOR n IN 1..200 LOOP \
+        PERFORM outbox_publish('lab.load', '1'); COMMIT; PERFORM pg_sleep(0.001); END LOOP; END $$";
+    overheard.counts_plain_sql = false;
+    delivered(db, db.publish(&Task::named("before the load")).await.id).await;
+    assert_eq!(overheard.wakes().await, 1);
+    let is_over = Cell::new(false);
+    let load = async {
+        while !is_over.get() {
+            db.execute(LOAD).await;
+        }
+    };
+    let burst = async {
+        few_wakes_of_a_burst(db, overheard).await;
+        is_over.set(true);
+    };
+    tokio::join!(load, burst);
+    db.execute("DELETE FROM outbox WHERE topic = 'lab.load'")
+        .await;
 }
 
 /// The relay can turn notifications off only if it gets CPU time, so it is enough that one of five bursts passes.
