@@ -9,8 +9,11 @@ use syn::{
 
 use crate::{errors::Errors, span::unraw, suggest::repair};
 
-/// The only argument that accepts values in parentheses: `ordered(pass, group = "orders")`.
+/// An argument that accepts values in parentheses: `ordered(pass, group = "orders")`.
 pub(crate) const ORDERED: &str = "ordered";
+
+/// The other such argument, and the only one that may be repeated.
+pub(crate) const ANNOUNCES: &str = "announces";
 
 /// One argument.
 pub(crate) struct Arg {
@@ -86,10 +89,11 @@ impl Args {
                     repair(&name, valid)
                 ),
             );
-        } else if self
-            .given
-            .iter()
-            .any(|earlier| unraw(&earlier.name) == name)
+        } else if name != ANNOUNCES
+            && self
+                .given
+                .iter()
+                .any(|earlier| unraw(&earlier.name) == name)
         {
             errors.at(&arg.name, format!("`{name}` is given twice; remove one"));
         } else {
@@ -136,7 +140,7 @@ fn parse_one(input: ParseStream<'_>, valid: &[&str]) -> syn::Result<Arg> {
             ));
         }
         Some(input.parse()?)
-    } else if input.peek(syn::token::Paren) && unraw(&name) == ORDERED {
+    } else if input.peek(syn::token::Paren) && [ORDERED, ANNOUNCES].contains(&&*unraw(&name)) {
         // An expression in parentheses, or a tuple.
         Some(input.parse()?)
     } else {

@@ -68,6 +68,13 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     #[doc(hidden)]
     const SEALED_ONLY: bool = false;
 
+    /// The changes that must come with the message. Set by `announces`, or inherited.
+    #[doc(hidden)]
+    const OUTBOX_ANNOUNCES: &'static [TableChanges] = match Self::EARLIER {
+        Some(earlier) => earlier.announces,
+        None => &[],
+    };
+
     /// Whether a field is marked `#[outbox(tenant)]`.
     #[doc(hidden)]
     const HAS_TENANT: bool = false;
@@ -155,6 +162,17 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     fn from_earlier(version: u32, _payload: &str) -> Result<Self, Undecodable> {
         Err(Undecodable::of_version(version))
     }
+}
+
+/// One `announces(...)` of a message. An empty list stands for the default: all columns, the primary key, or all operations.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct TableChanges {
+    pub table: &'static str,
+    pub columns: &'static [&'static str],
+    /// Fixed texts that alternate with column names.
+    pub key: &'static [&'static str],
+    pub operations: &'static [&'static str],
 }
 
 #[cfg(feature = "schema")]

@@ -21,6 +21,7 @@ pub use crate::{
         Answering, Answers, Batched, CallItem, Decided, Delivery, FromState, IntoOutcome,
         IntoOutcomes, Outcome, Outcomes, Policy, Raw, Started, decide,
     },
+    message::TableChanges,
     publish::Publishing,
     router::{
         Entry, Handle, Handler, Router,

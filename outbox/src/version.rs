@@ -5,6 +5,7 @@ use crate::message::MessageInfo;
 use crate::{
     Message,
     decode::{Undecodable, decode},
+    message::TableChanges,
     row::lane::Order,
 };
 
@@ -22,6 +23,7 @@ pub struct Lineage {
     pub(crate) group: &'static str,
     /// Whether this version or an earlier one has `ordered = false`.
     pub(crate) declines_order: bool,
+    pub(crate) announces: &'static [TableChanges],
     earlier: Option<&'static Lineage>,
     #[cfg(feature = "schema")]
     message: Option<fn() -> MessageInfo>,
@@ -40,6 +42,7 @@ impl Lineage {
             group: M::ORDER_GROUP,
             declines_order: M::DECLINES_ORDER
                 || matches!(M::EARLIER, Some(earlier) if earlier.declines_order),
+            announces: M::OUTBOX_ANNOUNCES,
             earlier: M::EARLIER,
             #[cfg(feature = "schema")]
             message: Some(MessageInfo::of::<M>),
@@ -61,6 +64,7 @@ impl Lineage {
             order: Order::None,
             group: "",
             declines_order: false,
+            announces: &[],
             earlier: None,
             #[cfg(feature = "schema")]
             message: None,

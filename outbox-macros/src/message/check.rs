@@ -4,6 +4,7 @@ use proc_macro2::Ident;
 use syn::{Attribute, ExprPath, Generics, Path, Type, Visibility, spanned::Spanned as _};
 
 use super::{
+    announces::Announces,
     expires::Expires,
     key::{Key, check_order},
     order::Order,
@@ -28,6 +29,7 @@ pub(super) struct Message {
     pub(super) is_unordered: bool,
     pub(super) subscribers: bool,
     pub(super) sealed: bool,
+    pub(super) announces: Vec<Announces>,
     pub(super) expires: Option<Expires>,
     pub(super) schema: Schema,
     pub(super) methods: bool,
@@ -57,6 +59,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
         is_unordered,
         subscribers,
         sealed,
+        announces,
         expires,
         schema,
         validate,
@@ -71,6 +74,12 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
     let [key, tenant] = ["key", "tenant"].map(|name| Key::of(&shape, name, errors));
     if let Some(order) = &order {
         check_order(order, &key, &tenant, errors);
+    }
+    if let (Some(announces), Key::None) = (announces.first(), &key) {
+        errors.at(
+            &announces.at,
+            "a message that announces changes needs a key, which says which row has changed; mark a field with `#[outbox(key)]`",
+        );
     }
     let garde = rules(garde, errors);
     let (version, from) = lineage(version, errors);
@@ -96,6 +105,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
         is_unordered,
         subscribers,
         sealed,
+        announces,
         expires,
         schema,
         methods,

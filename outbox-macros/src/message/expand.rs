@@ -4,6 +4,7 @@ use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
 
 use super::{
+    announces::Announces,
     check::Message,
     key::{Key, KeyField},
     schema,
@@ -64,6 +65,7 @@ pub(super) fn expand(message: &Message, sound: bool, terms: &TokenStream) -> Tok
         .expires
         .as_ref()
         .map(|expires| expires.item(&message.krate));
+    let announces = Announces::item(&message.announces, &message.krate);
     let Lineage {
         items: lineage,
         successor,
@@ -82,6 +84,7 @@ pub(super) fn expand(message: &Message, sound: bool, terms: &TokenStream) -> Tok
             #subscribers
             #sealed
             #expires
+            #announces
             #tenant
 
             fn key(#this: &Self) -> #private::Option<#private::Cow<'_, #private::str>> {

@@ -4,6 +4,7 @@
 //! There are two macros because an attribute sees the fields before `#[cfg]` and `#[cfg_attr]`
 //! apply, and a derive sees them after.
 
+mod announces;
 mod attribute;
 mod check;
 #[cfg(feature = "schema")]
@@ -32,6 +33,7 @@ const ARGUMENTS: &[&str] = &[
     "sealed",
     "expires",
     "then",
+    "announces",
     "validate",
     "schema",
     "role",

@@ -6,7 +6,8 @@ use syn::{
 };
 
 use super::{
-    ARGUMENTS, CARRIER, attribute::derives, expires::Expires, order::Order, schema::Schema,
+    ARGUMENTS, CARRIER, announces::Announces, attribute::derives, expires::Expires, order::Order,
+    schema::Schema,
 };
 use crate::{
     args::{Arg, Args, ORDERED},
@@ -33,6 +34,7 @@ pub(super) struct Parsed {
     pub(super) subscribers: bool,
     /// `sealed`: only an outbox with a seal may store the message.
     pub(super) sealed: bool,
+    pub(super) announces: Vec<Announces>,
     pub(super) expires: Option<Expires>,
     pub(super) schema: Schema,
     pub(super) validate: Option<ExprPath>,
@@ -154,6 +156,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         "write `sealed` without a value: the cipher belongs to the outbox, as in `Outbox::builder().seal(keys)`",
         errors,
     );
+    let announces = Announces::parse_all(&mut args, errors);
     let expires = Expires::parse(&mut args, errors);
     let schema = Schema::parse(&mut args, errors);
 
@@ -190,6 +193,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         is_unordered,
         subscribers,
         sealed,
+        announces,
         expires,
         schema,
         validate,

@@ -16,6 +16,8 @@ mod connection;
 mod counts;
 mod dead_letter_hook;
 mod deliver;
+#[cfg(feature = "testing")]
+mod deliver_one;
 mod environment;
 mod error_text;
 mod failing;
@@ -62,6 +64,8 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
+#[cfg(feature = "testing")]
+pub(crate) use self::deliver_one::Receiver;
 use self::{
     activity::Activity,
     builder::AnyBuilder,

@@ -199,7 +199,7 @@ impl Run {
         emptied.await.is_ok()
     }
 
-    async fn emptied(&self) {
+    pub(super) async fn emptied(&self) {
         while !self.in_flight.is_empty() {
             self.in_flight.left(|| !self.in_flight.is_empty()).await;
         }

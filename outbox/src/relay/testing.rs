@@ -1,6 +1,7 @@
 //! Support for the test kit, which delivers through a copy of a relay on a different store.
 
 use std::{
+    marker::PhantomData,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -46,6 +47,15 @@ impl<S: 'static, G> RelayBuilder<S, G> {
 impl<S: Send + Sync + 'static> Relay<S> {
     pub(crate) fn store(&self) -> &Arc<dyn Store> {
         &self.setup.store
+    }
+
+    /// Keeps the callers from being compiled again for each type of state.
+    pub(crate) fn without_state_type(self) -> Relay {
+        Relay {
+            setup: self.setup,
+            many: self.many,
+            state_type: PhantomData,
+        }
     }
 
     pub(crate) fn routes(&self) -> &[Route] {
@@ -99,8 +109,12 @@ impl<S: Send + Sync + 'static> Relay<S> {
         ordered.any(|ordered| ordered.queue.topic == topic)
     }
 
-    /// Returns a copy of this relay that uses `store`, has a lease of at most `longest_lease`, and has no listener.
-    pub(crate) fn on(&self, store: Arc<dyn Store>, longest_lease: Duration) -> Self {
+    /// Returns a copy of this relay that uses `store`, has a changed lease, and has no listener.
+    pub(crate) fn on(
+        &self,
+        store: Arc<dyn Store>,
+        lease: impl FnOnce(Duration) -> Duration,
+    ) -> Self {
         let Setup {
             outbox,
             routes,
@@ -123,7 +137,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
             ..*served
         });
         let mut config = config.clone();
-        config.lease = config.lease.min(longest_lease);
+        config.lease = lease(config.lease);
         let setup = Setup {
             name: None,
             sources: Arc::clone(&self.setup.sources),

@@ -398,7 +398,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
         } else {
             Duration::MAX
         };
-        self.relay.on(store, longest_lease)
+        self.relay.on(store, |lease| lease.min(longest_lease))
     }
 }
 

@@ -5,6 +5,8 @@
     doc = include_str!("../../docs/start/testing.md")
 )]
 
+mod enforce;
+mod explore;
 mod kit;
 mod receive;
 mod recording;
@@ -12,6 +14,8 @@ mod rigged;
 mod undelivered;
 
 pub use self::{
+    enforce::{Announces, enforce, enforce_in},
+    explore::{Difference, ExploreError, Explored, explore, explore_up_to},
     kit::{Kit, Outcome},
     recording::{Recording, Sent},
     undelivered::{Undelivered, published, published_to, undelivered, undelivered_in},

@@ -26,7 +26,7 @@ use crate::{
         KeptLane, LaneProbe, Lanes, LeaseId, Limits, ListedClaims, ListenerAddress,
         ListenerFactory, MigrationScript, MissingPrivileges, OrderedClaim, OrderedFanOut,
         OrderedRow, Probe, Reclaimed, Renewed, Restored, Restorer, ServerId, ServerStatus, Session,
-        Settlement, Settles, Store, Uses, Verdict, Version, Watermark,
+        Settlement, Settles, Store, Uses, Version, Watermark,
     },
 };
 
@@ -117,19 +117,6 @@ impl Rigged {
         }
         Ok(())
     }
-}
-
-fn without_backoff(mut settlement: Settlement) -> Settlement {
-    if let Verdict::Retry { delay, .. }
-    | Verdict::Blocked { delay, .. }
-    | Verdict::Behind {
-        delay: Some(delay), ..
-    }
-    | Verdict::Postpone { delay, .. } = &mut settlement.verdict
-    {
-        *delay = Duration::ZERO;
-    }
-    settlement
 }
 
 struct RiggedSession {
@@ -366,7 +353,11 @@ impl Settles for RiggedSession {
         if !self.rigged.retries_at_once {
             return self.session.settle(batch).await;
         }
-        let batch: Vec<_> = batch.iter().cloned().map(without_backoff).collect();
+        let batch: Vec<_> = batch
+            .iter()
+            .cloned()
+            .map(Settlement::without_backoff)
+            .collect();
         self.session.settle(&batch).await
     }
 }

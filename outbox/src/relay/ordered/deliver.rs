@@ -39,6 +39,19 @@ impl Job for KeyDelivery {
     }
 }
 
+/// Starts delivering a row that the test kit has claimed.
+#[cfg(feature = "testing")]
+pub(in crate::relay) fn spawn_one(
+    run: &Arc<crate::relay::Run>,
+    topic: usize,
+    row: crate::store::OrderedRow,
+) {
+    let rows = super::fetch::lease(run, topic, vec![row], 1, Instant::now());
+    for (key, first) in run.ordered_topics[topic].add(rows, false) {
+        run.deliveries.spawn(deliver(topic, key, first));
+    }
+}
+
 /// Delivers the waiting rows of one key until one fails or none are left.
 async fn deliver(topic: usize, key: LaneKey, first: InOrder) {
     let run = Arc::clone(&first.leased.run);

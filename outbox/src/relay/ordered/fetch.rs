@@ -1,6 +1,6 @@
 //! Claims from the lanes that the relay holds.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::Arc};
 
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -13,7 +13,7 @@ use crate::{
     handler::lease::Lease,
     lifecycle::Reclaim,
     relay::{
-        Mode,
+        Mode, Run,
         activity::Task,
         connection::{Connection, with_session},
         counts::add,
@@ -305,7 +305,7 @@ impl LaneHolder<'_> {
             }
         }
         let (mut rows, state) = (
-            self.lease(topic, rows, room.filling, sent),
+            lease(self.run, topic, rows, room.filling, sent),
             &self.run.ordered_topics[topic],
         );
         if source == Source::Suspect
@@ -328,46 +328,44 @@ impl LaneHolder<'_> {
         );
         Ok(claimed)
     }
+}
 
-    /// Puts claimed rows in flight.
-    fn lease(
-        &self,
-        topic: usize,
-        rows: Vec<OrderedRow>,
-        filling: usize,
-        claimed_at: Instant,
-    ) -> Vec<(LaneKey, InOrder)> {
-        let setup = &self.run.setup;
-        let leases = Lease::of_claim(rows.len(), claimed_at + setup.config.lease);
-        let rows = rows.into_iter().zip(leases).map(|(found, lease)| {
-            let (key, crashes) = (LaneKey::of(found.row.key.as_deref()), found.crashes());
-            let route = setup.ordered[topic].route_of(found.version);
-            let attempts = found.row.attempts.saturating_sub(1);
-            let needs_isolation = setup.served[route].retry.reclaim(attempts, crashes)
-                == Reclaim::Alone
-                && !self.run.ordered_topics[topic].is_cleared(key, found.row.id);
-            let slot = self.run.ordered_topics[topic]
-                .lanes
-                .add(key, found.row.due_at);
-            let mut leased = Leased::new(
-                self.run,
-                route,
-                found.row,
-                lease,
-                found.token,
-                filling,
-                Some(slot),
-            );
-            (leased.crashes, leased.seq, leased.is_sealed) = (crashes, found.seq, found.sealed);
-            (
-                key,
-                InOrder {
-                    leased,
-                    claimed_at,
-                    needs_isolation,
-                },
-            )
-        });
-        rows.collect()
-    }
+/// Puts claimed rows in flight.
+pub(super) fn lease(
+    run: &Arc<Run>,
+    topic: usize,
+    rows: Vec<OrderedRow>,
+    filling: usize,
+    claimed_at: Instant,
+) -> Vec<(LaneKey, InOrder)> {
+    let setup = &run.setup;
+    let leases = Lease::of_claim(rows.len(), claimed_at + setup.config.lease);
+    let rows = rows.into_iter().zip(leases).map(|(found, lease)| {
+        let (key, crashes) = (LaneKey::of(found.row.key.as_deref()), found.crashes());
+        let route = setup.ordered[topic].route_of(found.version);
+        let attempts = found.row.attempts.saturating_sub(1);
+        let needs_isolation = setup.served[route].retry.reclaim(attempts, crashes)
+            == Reclaim::Alone
+            && !run.ordered_topics[topic].is_cleared(key, found.row.id);
+        let slot = run.ordered_topics[topic].lanes.add(key, found.row.due_at);
+        let mut leased = Leased::new(
+            run,
+            route,
+            found.row,
+            lease,
+            found.token,
+            filling,
+            Some(slot),
+        );
+        (leased.crashes, leased.seq, leased.is_sealed) = (crashes, found.seq, found.sealed);
+        (
+            key,
+            InOrder {
+                leased,
+                claimed_at,
+                needs_isolation,
+            },
+        )
+    });
+    rows.collect()
 }

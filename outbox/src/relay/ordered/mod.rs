@@ -5,7 +5,7 @@
 //! lane's state, for example after it lost a lease, it *restarts* the lane by restoring it in the same way.
 
 mod blocked;
-mod deliver;
+pub(super) mod deliver;
 mod fan_out;
 mod fetch;
 mod gather;

@@ -147,8 +147,11 @@ pub(crate) struct MessageRow {
 }
 
 impl MessageRow {
+    #[cfg(feature = "testing")]
+    pub(super) const COLUMNS: usize = 25;
+
     /// Reads the columns in the order of the fields.
-    fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
+    pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
         let dedup_key = row.whole_text(9)?;
         Ok(Self {
             id: row.id(0)?,

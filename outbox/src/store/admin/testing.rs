@@ -13,7 +13,9 @@ use crate::{
     error::Context as _,
     lifecycle::Retry,
     row::route::Route,
-    store::{Claim, On, Prepared, Reclaimed, by_text, row::Columns},
+    store::{
+        Claim, MessageRow, On, Prepared, Reclaimed, Settlement, Verdict, by_text, row::Columns,
+    },
 };
 
 const SQL: &File = sql_file!("testing");
@@ -68,6 +70,62 @@ impl Admin {
             .map(drop)
     }
 
+    /// Makes a claimed row pending again, at its old position, with this number of attempts.
+    pub(crate) async fn forget_claim(&self, id: Uuid, attempts: u32) -> Result<(), sqlx::Error> {
+        let db = self.executor(Access::Write).await?;
+        db.only(SQL.statement("forget_claim").bind(id).bind(attempts))
+            .await
+            .map(drop)
+    }
+
+    /// Reads all rows that are not delivered, in the order of a lane.
+    pub(crate) async fn stored_rows(&self) -> Result<Vec<StoredRow>, sqlx::Error> {
+        let rows = self.read(SQL.statement("stored")).await?;
+        let rows = rows.iter().map(|row| {
+            Ok(StoredRow {
+                message: MessageRow::read(row)?,
+                seq: row.maybe_big(MessageRow::COLUMNS)?.unwrap_or_default(),
+            })
+        });
+        let mut rows = rows.collect::<Result<Vec<_>, sqlx::Error>>()?;
+        rows.sort_by_key(|row| (row.message.due_at, row.seq, row.message.id));
+        Ok(rows)
+    }
+
+    /// Fans out one message. Returns 0 if its topic has no subscribers.
+    pub(crate) async fn fan_out_one(&self, row: &MessageRow) -> Result<u64, sqlx::Error> {
+        let mut tx = self.executor(Access::Transaction).await?;
+        let count = tx
+            .fan_out(&row.route.queue.topic, &[(row.id, row.dedup_key.is_some())])
+            .await;
+        Ok(tx.end(count).await?.unwrap_or_default())
+    }
+
+    /// Installs the triggers of `testing::enforce`, with this JSON array of rules.
+    pub(crate) async fn enforce(&self, rules: &str) -> Result<(), Error> {
+        const INSTALLING: &str = "installing the checks for announced changes";
+        let mut tx = self
+            .executor(Access::Transaction)
+            .await
+            .context(INSTALLING)?;
+        #[cfg(feature = "postgres")]
+        if let On::Postgres(connection) = tx.on() {
+            let installed = crate::store::postgres::enforce(&self.outbox, connection, rules).await;
+            return match tx.end(installed).await {
+                // The script raises its own errors with this code.
+                Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some("P0001") => {
+                    Err(Error::config(error.message()))
+                }
+                other => other.context(INSTALLING),
+            };
+        }
+        let _ = (rules, tx.on());
+        tx.finish(false).await.context(INSTALLING)?;
+        Err(Error::config(
+            "`testing::enforce` is unsupported on this database, which has no deferred triggers; run the test on Postgres",
+        ))
+    }
+
     /// Makes all messages that wait for a retry due now.
     pub(crate) async fn end_backoffs(&self) -> Result<(), sqlx::Error> {
         for name in ["end_backoffs", "end_held_up"] {
@@ -101,6 +159,26 @@ impl Admin {
         .await;
         tx.end(advanced).await
     }
+}
+
+impl Settlement {
+    pub(crate) fn without_backoff(mut self) -> Self {
+        if let Verdict::Retry { delay, .. }
+        | Verdict::Blocked { delay, .. }
+        | Verdict::Behind {
+            delay: Some(delay), ..
+        }
+        | Verdict::Postpone { delay, .. } = &mut self.verdict
+        {
+            *delay = Duration::ZERO;
+        }
+        self
+    }
+}
+
+pub(crate) struct StoredRow {
+    pub(crate) message: MessageRow,
+    pub(crate) seq: i64,
 }
 
 /// The state of a row.

@@ -34,7 +34,7 @@ use sqlx::{
 };
 
 #[cfg(feature = "testing")]
-pub(super) use self::testing::take_one;
+pub(super) use self::testing::{enforce, take_one};
 pub(super) use self::{
     publish::insert,
     servers::{Servers, addresses},

@@ -1,6 +1,6 @@
-//! Claims a single row, for the test kit.
+//! Claims a single row and installs triggers, for the test kit.
 
-use sqlx::PgConnection;
+use sqlx::{AssertSqlSafe, Executor as _, PgConnection};
 use uuid::Uuid;
 
 use super::{
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::lifecycle::Retry;
 
-statements!("sql/testing.sql": claim, expired);
+statements!("sql/testing.sql": claim, expired, install_rules);
 
 pub(crate) async fn take_one(
     outbox: &Prepared,
@@ -30,4 +30,18 @@ pub(crate) async fn take_one(
     }
     let expired = super::query(outbox, &statements.expired).bind(id);
     reclaim(&mut Rows::new(outbox, tx, claim, expired), retry, true).await
+}
+
+pub(crate) async fn enforce(
+    outbox: &Prepared,
+    tx: &mut PgConnection,
+    rules: &str,
+) -> Result<(), sqlx::Error> {
+    let script = outbox
+        .settings()
+        .table
+        .render(include_str!("sql/enforce.sql"), "public");
+    tx.execute(AssertSqlSafe(script)).await?;
+    let install = super::query(outbox, &outbox.postgres().testing.install_rules);
+    install.bind(rules.to_owned()).execute(tx).await.map(drop)
 }

@@ -1,5 +1,8 @@
 //! The users' test kit.
 
+mod enforce;
+mod explore;
+mod planted_faults;
 mod repeats;
 mod testing;
 pub(crate) mod testing_published;

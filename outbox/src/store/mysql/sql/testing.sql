@@ -26,6 +26,13 @@ UPDATE `outbox`
 SET fencing_token = ?2, leased_until = UTC_TIMESTAMP(6) + INTERVAL 1000 MICROSECOND
 WHERE id = ?1 AND unsettled > 0 AND state = 'processing';
 
+-- name: forget_claim
+UPDATE `outbox` SET state = 'pending', attempts = ?2, unsettled = 0, fencing_token = NULL, leased_until = NULL
+WHERE id = ?1 AND state = 'processing';
+
+-- name: stored
+SELECT {{message_row_columns}}, o.seq FROM `outbox` AS o WHERE o.state <> 'delivered';
+
 -- name: advance_messages
 UPDATE `outbox`
 SET retry_at = GREATEST(retry_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),

@@ -34,6 +34,18 @@ SET fencing_token = $2, leased_until = statement_timestamp() + interval '1 milli
     state = 'processing', attempts = attempts + (state = 'pending')::int, unsettled = GREATEST(unsettled, 1)
 WHERE id = $1 AND state || '' IN ('pending', 'processing') AND fencing_token IS NOT NULL;
 
+-- name: forget_claim
+UPDATE "public"."outbox" SET state = 'pending', attempts = $2, unsettled = 0, fencing_token = NULL, leased_until = NULL
+WHERE id = $1 AND state = 'processing';
+
+-- name: stored
+SELECT found.*, m.seq
+FROM ({{select_message_rows}} WHERE o.state <> 'delivered') AS found JOIN "public"."outbox" AS m USING (id);
+
+-- name: install_rules
+-- See `enforce.sql`.
+SELECT "public"."outbox_test_install"($1::jsonb);
+
 -- name: advance_messages
 -- Locks the rows in the same order as a settle does.
 WITH locked AS MATERIALIZED (SELECT id AS locked_id FROM "public"."outbox" ORDER BY id FOR UPDATE)

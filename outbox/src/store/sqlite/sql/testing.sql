@@ -27,6 +27,13 @@ UPDATE "main"."outbox"
 SET fencing_token = ?2, leased_until = {{now}} + 1
 WHERE id = ?1 AND unsettled > 0 AND state = 'processing';
 
+-- name: forget_claim
+UPDATE "main"."outbox" SET state = 'pending', attempts = ?2, unsettled = 0, fencing_token = NULL, leased_until = NULL
+WHERE id = ?1 AND state = 'processing';
+
+-- name: stored
+SELECT {{message_row_columns}}, ifnull(o.seq, o.rowid) FROM "main"."outbox" AS o WHERE o.state <> 'delivered';
+
 -- name: advance_messages
 UPDATE "main"."outbox"
 SET retry_at = max(retry_at - ?1, 0),
