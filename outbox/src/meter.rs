@@ -1,4 +1,4 @@
-//! Reports the metrics that `docs/operate/observability.md` describes. Without the feature `metrics`, these functions do nothing.
+//! Reports the metrics that the manual describes. Without the feature `metrics`, these functions do nothing.
 
 #![cfg_attr(
     not(feature = "metrics"),

@@ -134,7 +134,7 @@ impl<'m> Publication<'m> {
     /// duration must be greater than zero and at most 100 years.
     ///
     /// An expired message becomes a dead letter whose reason begins with `expired`, or is deleted if its type has `then = "delete"`.
-    /// See [Publish](crate::docs::publishing).
+    /// See [Publish](crate::docs::publishing) and its [limits](crate::docs::message_limits).
     ///
     /// Default: the duration in `#[outbox::message(expires = "10m")]`, or no expiry if the type has none.
     ///
@@ -182,7 +182,7 @@ impl<'m> Publication<'m> {
     /// Remembers the message's [id](Self::id) and [dedup key](Self::dedup_key) for at least this long after its delivery, up to
     /// 100 years. During that time, publishing either of them again is a [`Fate::Duplicate`](crate::Fate::Duplicate).
     ///
-    /// The payload and the headers are not kept. See [Publish](crate::docs::publishing).
+    /// The payload and the headers are not kept. See [Publish](crate::docs::publishing) and its [limits](crate::docs::message_limits).
     ///
     /// Default: both are forgotten when the delivered message is deleted.
     ///

@@ -54,7 +54,7 @@ impl Publication<'_> {
     /// Replaces the message that has the same [dedup key](Self::dedup_key), as part of the transaction `tx`.
     ///
     /// If there is no such message, or it has already been attempted, this one is published as a new message. See
-    /// [Replace](crate::docs::replacing).
+    /// [Replace](crate::docs::replacing) and its [limits](crate::docs::message_limits).
     ///
     /// ```no_run
     /// # #[outbox::message(topic = "carts.changed")]

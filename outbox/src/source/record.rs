@@ -14,7 +14,7 @@ pub(super) const LONGEST_PROPERTY: usize = 2_048;
 /// A record as a broker delivered it. It may contain any bytes: the relay checks them.
 ///
 /// The relay looks for the id, topic, key and version where the source's [`Options`](super::Options) say. Otherwise it takes the values
-/// that are set here, and then those of the [usual headers](crate::docs::receiving#record-formats).
+/// that are set here, and then those of the [usual headers](crate::docs::sources#record-formats).
 ///
 /// ```
 /// let record = outbox::source::Record::new(r#"{"order": 42}"#).id("evt_1").topic("orders.placed");

@@ -152,7 +152,7 @@ impl IntoResponse for Rollback {
 ///
 /// A request without a key gets 400, unless its method is GET, HEAD, OPTIONS or TRACE. A key that was used for another method, URI or
 /// body gets 422. A replay has the original's headers, except `Set-Cookie` and other credentials. Request and response bodies can
-/// have up to 2 MiB. [Exactly once](crate::docs::exactly_once) has the details.
+/// have up to 2 MiB. The [reference](crate::docs::message_limits) has the details.
 pub async fn idempotent<DB: EnlistedDatabase>(
     State(idempotency): State<Idempotency<DB>>,
     request: Request,

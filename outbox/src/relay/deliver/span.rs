@@ -15,7 +15,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// both get the `messaging.*` attributes.
     ///
     /// Turn this on if your tracing backend has views for messaging. Leave it off if queries or alerts rely on the default
-    /// names. See [Observability](crate::docs::observability). Default: false.
+    /// names. See [Telemetry](crate::docs::telemetry). Default: false.
     ///
     /// ```no_run
     /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
