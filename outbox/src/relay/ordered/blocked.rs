@@ -25,15 +25,15 @@ impl LaneHolder<'_> {
         mut keys: Vec<LaneKey>,
         source: Source,
     ) -> Result<Step, Error> {
-        let known = &self.topics[topic];
+        let holding = &self.topics[topic];
         keys.retain(|key| self.is_open(topic, key.lane()));
-        keys.sort_unstable_by_key(|key| (Some(*key) <= known.last_key, *key));
+        keys.sort_unstable_by_key(|key| (Some(*key) <= holding.last_key, *key));
         // A fan-out does not report its rows by key.
-        let at_once = match known.readers == Readers::Several || source == Source::Suspect {
+        let at_once = match holding.readers == Readers::Several || source == Source::Suspect {
             true => 1,
             false => 2 * self.run.setup.store.lanes_at_once().max(2),
         };
-        for keys in known.backoffs.batches(
+        for keys in holding.backoffs.batches(
             &keys,
             |key| (key.lane(), Some(key)),
             at_once,
@@ -64,25 +64,25 @@ impl LaneHolder<'_> {
         };
         let scans = scans(keys, &lanes, &room);
         let asked = Vec::from_iter(scans.iter().filter_map(|scan| scan.blocked_key));
-        let known = &mut self.topics[topic];
-        known.last_key = asked.last().copied();
+        let holding = &mut self.topics[topic];
+        holding.last_key = asked.last().copied();
         if source == Source::Suspect {
             self.run.ordered_topics[topic].remove_suspect(keys[0]);
         }
         let Some(claimed) = self.claim(topic, scans, &room, source).await? else {
             return Ok(true);
         };
-        let known = &mut self.topics[topic];
+        let holding = &mut self.topics[topic];
         let mut has_changed = source == Source::Suspect;
         for key in asked {
             if claimed.keys.contains(&key) {
-                known.empty_claims.remove(&key);
-                (known.lanes_go_first, has_changed) = (true, true);
-            } else if let Entry::Vacant(empty_claims) = known.empty_claims.entry(key) {
+                holding.empty_claims.remove(&key);
+                (holding.lanes_go_first, has_changed) = (true, true);
+            } else if let Entry::Vacant(empty_claims) = holding.empty_claims.entry(key) {
                 // The queue is empty, or its first message was postponed. Listing the blocked keys again shows which. That listing
                 // ignores which versions this relay reads, so a key can also be listed and still have nothing to claim.
                 empty_claims.insert(Instant::now());
-                (known.polled_at, has_changed) = (None, true);
+                (holding.polled_at, has_changed) = (None, true);
             }
         }
         Ok(has_changed)

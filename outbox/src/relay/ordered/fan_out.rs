@@ -55,11 +55,11 @@ impl LaneHolder<'_> {
     /// Whether the relay needs to check the topic for subscribers. While it claims from the topic it does not, because the probe
     /// reports them.
     pub(super) fn may_be_shared(&self, topic: usize) -> bool {
-        let known = &self.topics[topic];
+        let holding = &self.topics[topic];
         match self.run.setup.ordered[topic].part {
             Part::Published { has_handler: true } => {
-                let has_lanes = known.lanes.iter().any(|lane| lane.is_ours());
-                !has_lanes || known.readers != Readers::One
+                let has_lanes = holding.lanes.iter().any(|lane| lane.is_ours());
+                !has_lanes || holding.readers != Readers::One
             }
             Part::Published { has_handler: false } => true,
             Part::Subscriber | Part::Unnamed => false,
@@ -125,7 +125,7 @@ impl LaneHolder<'_> {
         scans: Vec<Scan>,
         from_queue: bool,
     ) -> Result<Claimed, Error> {
-        let (ordered, known) = (&self.run.setup.ordered[topic], &mut self.topics[topic]);
+        let (ordered, holding) = (&self.run.setup.ordered[topic], &mut self.topics[topic]);
         let blocked = match from_queue {
             true => HashSet::new(),
             false => self.run.ordered_topics[topic].blocked(),
@@ -133,11 +133,11 @@ impl LaneHolder<'_> {
         let first = scans.first().map(|scan| (scan.number, scan.blocked_key));
         let next = OrderedClaim {
             relay: self.run.id,
-            held_by: known.token,
+            held_by: holding.token,
             in_flight: store::InFlightRows::default(),
             queue: ordered.queue,
             scans,
-            limit: number_of(known.fan_out_limit),
+            limit: number_of(holding.fan_out_limit),
             // A fan-out does not read the payloads.
             versions: 1..=i32::MAX,
             token: Uuid::nil(),
@@ -149,9 +149,9 @@ impl LaneHolder<'_> {
         let fanned_out = with_session!(self.connection, "fanning out messages", |session| {
             session.fan_out_in_order(&fan_out)
         });
-        known.fan_out_limit = match fanned_out {
-            Ok(_) => (known.fan_out_limit * 2).min(MOST),
-            Err(_) => (known.fan_out_limit / 10).max(1),
+        holding.fan_out_limit = match fanned_out {
+            Ok(_) => (holding.fan_out_limit * 2).min(MOST),
+            Err(_) => (holding.fan_out_limit / 10).max(1),
         };
         let rows = usize::try_from(fanned_out?).unwrap_or(usize::MAX);
         let mut claimed = Claimed::default();

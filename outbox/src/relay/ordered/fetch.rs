@@ -79,14 +79,14 @@ impl LaneHolder<'_> {
                 lanes[*lane].is_ours() && key.is_none_or(|key| blocked.contains(&key))
             });
         }
-        let known = &self.topics[topic];
+        let holding = &self.topics[topic];
         if !(0..LANES).any(|lane| self.is_open(topic, lane)) {
             return Ok(Step::Idle(None));
         }
         let mut round = Step::Idle(None);
-        let source = if known.probed_at.elapsed() >= self.poll {
+        let source = if holding.probed_at.elapsed() >= self.poll {
             Source::Lanes
-        } else if !known.due.is_empty() {
+        } else if !holding.due.is_empty() {
             Source::UnprobedLanes
         } else if self.expects_rows(topic) {
             self.topics[topic].due = Vec::from_iter(0..LANES);
@@ -147,14 +147,14 @@ impl LaneHolder<'_> {
     ) -> Result<Turn, Error> {
         let mut due = std::mem::take(&mut self.topics[topic].due);
         due.retain(|lane| self.is_open(topic, *lane));
-        let (known, sent) = (&mut self.topics[topic], Instant::now());
-        let batches = known.backoffs.batches(
+        let (holding, sent) = (&mut self.topics[topic], Instant::now());
+        let batches = holding.backoffs.batches(
             &due,
             |lane| (lane, None),
             self.run.setup.store.lanes_at_once(),
             sent,
         );
-        known.lanes_go_first &= !batches.is_empty();
+        holding.lanes_go_first &= !batches.is_empty();
         let (mut round, mut has_empty_lane) = (Step::Idle(None), false);
         let (mut next, mut last) = (Vec::new(), Vec::new());
         for lanes in &batches {
@@ -197,14 +197,14 @@ impl LaneHolder<'_> {
                 round = Step::Again;
             }
         }
-        let known = &mut self.topics[topic];
-        known.due = [next, last].concat();
-        known.had_rows = round == Step::Again;
-        if !known.due.is_empty() {
+        let holding = &mut self.topics[topic];
+        holding.due = [next, last].concat();
+        holding.had_rows = round == Step::Again;
+        if !holding.due.is_empty() {
             self.cooldown.left_behind();
         }
         // A fan-out does not cool down, because its copies would then wait twice.
-        if round == Step::Again && self.run.mode == Mode::Serve && known.readers == Readers::One {
+        if round == Step::Again && self.run.mode == Mode::Serve && holding.readers == Readers::One {
             let is_notified = self.is_notified || self.run.wake.lanes.is_notified();
             self.cooldown.claimed(Instant::now(), is_notified);
             self.cooldown.emptied(sent, Instant::now());

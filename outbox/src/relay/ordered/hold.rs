@@ -27,8 +27,8 @@ impl LaneHolder<'_> {
     /// The lanes that this relay holds.
     fn ours(&self) -> Vec<KeptLane> {
         let topics = self.run.setup.ordered.iter().zip(&self.topics);
-        let ours = topics.flat_map(|(ordered, known)| {
-            let ours = known
+        let ours = topics.flat_map(|(ordered, holding)| {
+            let ours = holding
                 .lanes
                 .iter()
                 .enumerate()
@@ -36,7 +36,7 @@ impl LaneHolder<'_> {
             ours.map(|(number, lane)| KeptLane {
                 queue: ordered.queue,
                 lane: number,
-                token: known.restored_with[number].filter(|_| lane.is_in_order()),
+                token: holding.restored_with[number].filter(|_| lane.is_in_order()),
             })
         });
         ours.collect()
@@ -93,17 +93,17 @@ impl LaneHolder<'_> {
 
     /// Resumes the stopped lanes that have no rows in flight. After a loss, a lane has to be restored first.
     pub(super) fn resume_lanes(&mut self, topic: usize) {
-        let known = &mut self.topics[topic];
+        let holding = &mut self.topics[topic];
         for lane in 0..LANES {
             let Some(stop) = self.run.ordered_topics[topic].lanes.resume(lane) else {
                 continue;
             };
             // The released rows are behind the watermark.
-            known.watermarks[lane] = LaneWatermark::default();
+            holding.watermarks[lane] = LaneWatermark::default();
             if stop == Stop::Lost {
-                known.polled_at = None;
-                if known.lanes[lane].is_ours() {
-                    known.lanes[lane] = Lane::Taken(Instant::now());
+                holding.polled_at = None;
+                if holding.lanes[lane].is_ours() {
+                    holding.lanes[lane] = Lane::Taken(Instant::now());
                 }
             }
         }
@@ -136,10 +136,10 @@ impl LaneHolder<'_> {
 
     /// Releases surplus lanes to relays that hold fewer.
     pub(super) async fn rebalance(&mut self, topic: usize) -> Result<(), Error> {
-        let known = &mut self.topics[topic];
+        let holding = &mut self.topics[topic];
         let queue = self.run.setup.ordered[topic].queue;
-        if self.run.mode == Mode::Serve && known.shared_at.elapsed() >= SHARING {
-            known.shared_at = Instant::now();
+        if self.run.mode == Mode::Serve && holding.shared_at.elapsed() >= SHARING {
+            holding.shared_at = Instant::now();
             let relays = with_session!(self.connection, "listing relays", |session| session
                 .live_relays())?;
             let is_other = |relay: &&LiveRelay| {
@@ -149,12 +149,12 @@ impl LaneHolder<'_> {
             let share = LANES.div_ceil(relays.iter().filter(is_other).count() + 1);
             // The lanes with the fewest rows leave. The choice is made anew each time, because a call may hang in one of them.
             let mut held =
-                Vec::from_iter((0..LANES).filter(|lane| known.lanes[*lane].is_in_order()));
+                Vec::from_iter((0..LANES).filter(|lane| holding.lanes[*lane].is_in_order()));
             held.sort_by_cached_key(|lane| {
                 Reverse(self.run.ordered_topics[topic].lanes.in_flight(*lane))
             });
             for (rank, lane) in held.into_iter().enumerate() {
-                known.lanes[lane] = if rank < share {
+                holding.lanes[lane] = if rank < share {
                     Lane::Held
                 } else {
                     Lane::Leaving
@@ -163,7 +163,7 @@ impl LaneHolder<'_> {
         }
         let state = &self.run.ordered_topics[topic];
         let mut left = Vec::new();
-        for (number, lane) in known.lanes.iter_mut().enumerate() {
+        for (number, lane) in holding.lanes.iter_mut().enumerate() {
             if *lane == Lane::Leaving && state.lanes.in_flight(number) == 0 {
                 *lane = Lane::Left(Instant::now());
                 left.push(number);
@@ -268,8 +268,8 @@ impl LaneHolder<'_> {
         let blocked_keys = with_session!(self.connection, "listing blocked keys", |session| {
             session.blocked_keys(ordered.queue)
         })?;
-        let known = &mut self.topics[topic];
-        let is_held = |key: &LaneKey| known.lanes[key.lane()].is_ours();
+        let holding = &mut self.topics[topic];
+        let is_held = |key: &LaneKey| holding.lanes[key.lane()].is_ours();
         let blocked_keys = blocked_keys
             .into_iter()
             .filter(|queue| is_held(&queue.key))
@@ -285,8 +285,8 @@ impl LaneHolder<'_> {
             });
         let blocked_keys: HashMap<_, _> = blocked_keys.collect();
         state.found(&blocked_keys, |key| !busy.contains(key));
-        known.polled_at = Some(began);
-        known.next_listing_at = Instant::now() + LISTING_TIME_SHARE * began.elapsed();
+        holding.polled_at = Some(began);
+        holding.next_listing_at = Instant::now() + LISTING_TIME_SHARE * began.elapsed();
         let dead = blocked_keys
             .values()
             .filter(|blocked| **blocked == Blocked::ByDeadLetter);

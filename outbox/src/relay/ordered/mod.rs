@@ -410,11 +410,11 @@ impl LaneHolder<'_> {
         }
         if is_poll {
             self.rebalance(topic).await?;
-            let known = &mut self.topics[topic];
-            match known.polled_at {
+            let holding = &mut self.topics[topic];
+            match holding.polled_at {
                 // With many blocked keys the listing is slow and delays other keys, so it runs less often.
-                Some(_) if Instant::now() < known.next_listing_at => {
-                    known.polled_at = Some(Instant::now())
+                Some(_) if Instant::now() < holding.next_listing_at => {
+                    holding.polled_at = Some(Instant::now())
                 }
                 _ => self.list_blocked_keys(topic).await?,
             }
@@ -435,8 +435,10 @@ impl LaneHolder<'_> {
     /// Waits until there may be new work.
     async fn wait_for_work(&mut self, next: Option<Duration>) {
         // Only a pause lets these keys be listed again. If they expired between rounds, slow rounds would never end.
-        for known in &mut self.topics {
-            known.empty_claims.retain(|_, at| at.elapsed() < self.poll);
+        for holding in &mut self.topics {
+            holding
+                .empty_claims
+                .retain(|_, at| at.elapsed() < self.poll);
         }
         let wait = next.map_or(self.poll, |next| next.min(self.poll));
         let until = Instant::now() + self.cooldown.idle_wait(wait, Instant::now());

@@ -37,33 +37,33 @@ impl LaneHolder<'_> {
         if probe.has_subscribers && self.topics[topic].readers == Readers::One {
             self.check_subscribers(topic).await?;
         }
-        let known = &mut self.topics[topic];
+        let holding = &mut self.topics[topic];
         // A fan-out continues while the topic is paused.
-        let fans_out = known.readers == Readers::Several;
-        known.is_paused = !fans_out && (probe.is_paused || probe.has_subscribers);
-        (known.due, known.probed_at) = (Vec::new(), Instant::now());
-        if known.is_paused {
+        let fans_out = holding.readers == Readers::Several;
+        holding.is_paused = !fans_out && (probe.is_paused || probe.has_subscribers);
+        (holding.due, holding.probed_at) = (Vec::new(), Instant::now());
+        if holding.is_paused {
             return Ok(Step::Idle(None));
         }
 
         let is_due = |at: Option<DbTime>| at.is_some_and(|at| at <= probe.now);
-        known.written = [false; LANES];
+        holding.written = [false; LANES];
         for ((number, _), first) in lanes.iter().zip(&probe.lanes) {
-            known.written[*number] = is_due(first.written);
+            holding.written[*number] = is_due(first.written);
             if is_due(first.written) || is_due(first.unwritten) {
-                known.due.push(*number);
+                holding.due.push(*number);
             }
         }
         // No claim would end the backoff of a lane that has nothing left.
-        known.backoffs.retain(|(lane, key)| {
-            key.is_some() || known.lanes[*lane] != Lane::Held || known.due.contains(lane)
+        holding.backoffs.retain(|(lane, key)| {
+            key.is_some() || holding.lanes[*lane] != Lane::Held || holding.due.contains(lane)
         });
         // Start with a different lane each time.
-        let first = (known.first + 1) % LANES;
-        known
+        let first = (holding.first + 1) % LANES;
+        holding
             .due
             .sort_by_key(|number| (number + LANES - first) % LANES);
-        known.first = first;
+        holding.first = first;
 
         // All lanes linger together, because messages from any of them can join the same batch.
         let linger = match self.run.mode == Mode::Serve && !fans_out {
@@ -79,7 +79,7 @@ impl LaneHolder<'_> {
         };
         let begins = times().min().map(|first| first.plus(linger));
         if !is_due(begins) {
-            known.due.clear();
+            holding.due.clear();
         }
         let later = times().chain(begins).filter(|at| *at > probe.now).min();
         let round = Step::Idle(later.map(|at| at.since(probe.now)));
@@ -108,21 +108,21 @@ impl LaneHolder<'_> {
     fn held_lanes(&mut self, topic: usize) -> Vec<(usize, Option<DbTime>)> {
         const TICK: Duration = Duration::from_micros(1);
         let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
-        let known = &mut self.topics[topic];
-        let is_whole = known.full_scan_at.elapsed() >= self.poll;
+        let holding = &mut self.topics[topic];
+        let is_whole = holding.full_scan_at.elapsed() >= self.poll;
         if is_whole {
             // Periodically scan from the beginning, in case the server's clock was set back.
-            known.full_scan_at = Instant::now();
-            known.watermarks = Default::default();
+            holding.full_scan_at = Instant::now();
+            holding.watermarks = Default::default();
         }
         let from = match served.linger.is_zero() || is_whole {
-            true => known.watermarks.map(|watermark| watermark.at()),
+            true => holding.watermarks.map(|watermark| watermark.at()),
             false => {
                 let last = self.run.ordered_topics[topic].last_due(&self.run.in_flight);
                 last.map(|last| last.map(|at| at.plus(TICK)))
             }
         };
-        let held = (0..LANES).filter(|number| known.lanes[*number] == Lane::Held);
+        let held = (0..LANES).filter(|number| holding.lanes[*number] == Lane::Held);
         held.map(|number| (number, from[number])).collect()
     }
 }

@@ -17,9 +17,12 @@ impl<'r> LaneHolder<'r> {
         lanes: &[usize],
         source: Source,
     ) -> Option<(Room, Option<Permit<'r>>)> {
-        let (run, known) = (self.run, &self.topics[topic]);
-        if known.readers == Readers::Several {
-            let (rows, per_lane) = (known.fan_out_limit, vec![known.fan_out_limit; lanes.len()]);
+        let (run, holding) = (self.run, &self.topics[topic]);
+        if holding.readers == Readers::Several {
+            let (rows, per_lane) = (
+                holding.fan_out_limit,
+                vec![holding.fan_out_limit; lanes.len()],
+            );
             return Some((
                 Room {
                     rows,
@@ -69,7 +72,7 @@ impl<'r> LaneHolder<'r> {
         source: Source,
         is_idle: bool,
     ) -> Room {
-        let (run, known) = (self.run, &mut self.topics[topic]);
+        let (run, holding) = (self.run, &mut self.topics[topic]);
         let (states, capacity) = (&run.ordered_topics[topic].lanes, run.in_flight.capacity());
         let served = &run.setup.served[run.setup.ordered[topic].first];
         // Reading past a stalled call is only useful if another call can start.
@@ -80,13 +83,13 @@ impl<'r> LaneHolder<'r> {
         };
         let now = Instant::now();
         let rooms = lanes.iter().map(|&lane| {
-            let stalled = known
+            let stalled = holding
                 .prefetch
                 .iter()
                 .enumerate()
                 .map(|(other, prefetch)| prefetch.stalled.min(states.in_flight(other)));
             let spare = most_stalled.saturating_sub(stalled.sum());
-            known.prefetch[lane].room(states.in_flight(lane), states.finished(lane), spare, now)
+            holding.prefetch[lane].room(states.in_flight(lane), states.finished(lane), spare, now)
         });
         let mut room = capacity.for_lanes(&LaneDemand {
             lanes: rooms.collect(),
@@ -95,7 +98,7 @@ impl<'r> LaneHolder<'r> {
             // After a cooldown, the claim is as large as it is going to be.
             may_wait: !is_idle && !matches!(source, Source::KeyQueues | Source::BusyLanes),
             updates_rows: source != Source::KeyQueues
-                && lanes.iter().any(|lane| known.written[*lane]),
+                && lanes.iter().any(|lane| holding.written[*lane]),
         });
         let is_awaited = run.gate.is_stalled() && run.setup.subscribed.is_grouped(served.topic);
         if is_awaited && !served.availability.is_unavailable() {

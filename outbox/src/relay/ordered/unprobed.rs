@@ -21,10 +21,10 @@ impl LaneHolder<'_> {
         let lanes = Vec::from_iter(lanes);
         for of_topic in lanes.chunk_by(|one, other| one.0 == other.0) {
             let topic = of_topic[0].0;
-            let known = &self.topics[topic];
+            let holding = &self.topics[topic];
             // The holders of the other lanes have received the same announcement.
             let held = of_topic.iter().map(|(_, lane)| *lane);
-            let held: Vec<_> = held.filter(|it| known.lanes[*it] == Lane::Held).collect();
+            let held: Vec<_> = held.filter(|it| holding.lanes[*it] == Lane::Held).collect();
             if held.is_empty() {
                 continue;
             }
@@ -50,24 +50,24 @@ impl LaneHolder<'_> {
     /// Whether the topic's lanes have probably received rows during the cooldown. A claim from all of them then costs less than a probe
     /// and a claim from some.
     pub(super) fn expects_rows(&self, topic: usize) -> bool {
-        let known = &self.topics[topic];
+        let holding = &self.topics[topic];
         self.has_cooled_down
-            && known.had_rows
-            && !known.written.contains(&true)
+            && holding.had_rows
+            && !holding.written.contains(&true)
             && self.run.setup.store.has_unprobed_claims()
             && self.is_plain(topic)
     }
 
     /// Whether the last probe found nothing that needs another one before the topic's next claim.
     fn is_plain(&self, topic: usize) -> bool {
-        let known = &self.topics[topic];
+        let holding = &self.topics[topic];
         let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
         self.is_served(topic)
-            && known.readers == Readers::One
-            && known.due.is_empty()
-            && !known.is_paused
-            && known.polled_at.is_some()
-            && known.backoffs.is_empty()
+            && holding.readers == Readers::One
+            && holding.due.is_empty()
+            && !holding.is_paused
+            && holding.polled_at.is_some()
+            && holding.backoffs.is_empty()
             && !self.backoffs.has_failed(topic)
             && !self.run.ordered_topics[topic].lanes.is_any_stopped()
             && served.linger.is_zero()

@@ -1,7 +1,7 @@
 //! Tracks outages of a handler's dependency, such as its mail server or broker. During an outage the handler's messages wait, and a
 //! round of trials after each wait tests for recovery.
 //!
-//! A round normally has one trial. If the failures are doubtful (see [`Suspects`]), the messages at the front may be the only ones
+//! A round normally has one trial. If the failures are doubtful (see [`Blame`]), the messages at the front may be the only ones
 //! that fail, so the rounds grow until they reach the others.
 
 use std::{
@@ -15,7 +15,7 @@ use std::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::suspects::{Answer, Attempt, Finding, Suspects};
+use super::blame::{Answer, Attempt, Blame, Finding};
 
 /// The first wait of an outage. The wait doubles after each failed trial, up to `LONGEST_WAIT`.
 pub(crate) const FIRST_WAIT: Duration = Duration::from_millis(250);
@@ -33,7 +33,7 @@ const LARGEST_ROUND: usize = 256;
 pub(crate) struct Availability {
     /// True during an outage.
     is_unavailable: AtomicBool,
-    /// True while there are suspects, or a failure that no answer has followed. While both flags are false, no delivery takes the
+    /// True while `blame` has messages, or a failure that no answer has followed. While both flags are false, no delivery takes the
     /// lock on `state`.
     has_failures: AtomicBool,
     state: Mutex<Outage>,
@@ -55,7 +55,7 @@ struct Outage {
     doubtful: usize,
     /// A failure was reported to the relay's health, and no answer has followed.
     is_reported: bool,
-    suspects: Suspects,
+    blame: Blame,
     /// A wait that has not yet been reported to the other relays.
     unreported: Option<UnreportedWait>,
 }
@@ -170,7 +170,7 @@ impl Availability {
 
     /// Whether this message must be delivered in a call of its own.
     pub(crate) fn goes_alone(&self, message: Uuid) -> bool {
-        self.is_unavailable() || (!self.is_quiet() && self.locked().suspects.goes_alone(message))
+        self.is_unavailable() || (!self.is_quiet() && self.locked().blame.goes_alone(message))
     }
 
     /// Records an ambiguous answer. Returns how long to postpone the message, or `None` if the message is to blame.
@@ -204,7 +204,7 @@ impl Availability {
             ended: Instant::now(),
             answer,
         };
-        match outage.suspects.failed(attempt) {
+        match outage.blame.failed(attempt) {
             Finding::Doubtful(failures) => Some(self.doubtful(&mut outage, admitted, failures)),
             Finding::Outage | Finding::Blamed => None,
         }
@@ -249,7 +249,7 @@ impl Availability {
         };
         let (now, mut outage) = (attempt.ended, self.locked());
         self.has_failures.store(true, Ordering::Relaxed);
-        if let Finding::Doubtful(failures) = outage.suspects.failed(attempt)
+        if let Finding::Doubtful(failures) = outage.blame.failed(attempt)
             && asked.is_zero()
         {
             return self.doubtful(&mut outage, admitted, failures);
@@ -349,9 +349,9 @@ impl Availability {
         }
         let mut outage = self.locked();
         if is_success {
-            outage.suspects.succeeded(message, Instant::now());
+            outage.blame.succeeded(message, Instant::now());
         }
-        outage.suspects.forget(message);
+        outage.blame.forget(message);
         // In a round of several trials, another one may already have started the next wait.
         let is_in_round = admitted.is_trial && outage.further_trials > 0;
         let is_news = match outage.wait {
@@ -363,14 +363,14 @@ impl Availability {
             outage.single_trials();
             self.is_unavailable.store(false, Ordering::Relaxed);
         }
-        let has_failures = outage.is_reported || !outage.suspects.is_empty();
+        let has_failures = outage.is_reported || !outage.blame.is_empty();
         self.has_failures.store(has_failures, Ordering::Relaxed);
         is_news
     }
 
     /// Forgets the failures of a message.
     pub(crate) fn forget(&self, message: Uuid) {
-        self.locked().suspects.forget(message);
+        self.locked().blame.forget(message);
     }
 
     /// Records that the sink answered for a message.

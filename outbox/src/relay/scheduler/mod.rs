@@ -6,6 +6,7 @@
 pub(super) mod availability;
 pub(super) mod backlogs;
 pub(super) mod backoff;
+mod blame;
 pub(super) mod capacity;
 pub(super) mod cooldown;
 mod evidence;
@@ -14,7 +15,6 @@ pub(super) mod lane_prefetch;
 pub(super) mod limits;
 pub(super) mod prefetch;
 pub(super) mod round_robin;
-mod suspects;
 
 use std::{
     sync::{Mutex, MutexGuard},

@@ -24,14 +24,14 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The messages of one handler or sink whose last attempt was reported as unavailable or ambiguous.
 #[derive(Debug, Default)]
-pub(super) struct Suspects {
-    of: HashMap<Uuid, Suspect>,
+pub(super) struct Blame {
+    of: HashMap<Uuid, FailureRecord>,
     last_success: Option<Instant>,
-    /// A sample of the destination's health. Further failures of suspects are left out, or two refused messages would shield each other.
+    /// A sample of the destination's health. Repeated failures of a message are left out, or two refused messages would shield each other.
     answers: Answers,
     /// The message that gave the sample its latest answer, if that was a failure, and when it last failed.
     last_failed: Option<(Uuid, Instant)>,
-    /// The suspects that have failed since the sample's latest answer.
+    /// The remembered messages that have failed since the sample's latest answer.
     uncompared: HashSet<Uuid>,
     /// The latest message that was reported as unavailable again after others had succeeded. This suggests that only a part of the
     /// dependency is down, such as one partition, until the message is removed from `of`.
@@ -40,7 +40,7 @@ pub(super) struct Suspects {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Suspect {
+struct FailureRecord {
     /// The number of failures since other messages last did well. It sets the delay.
     failures: u32,
     first_failure: Instant,
@@ -84,7 +84,7 @@ pub(super) enum Finding {
     Blamed,
 }
 
-impl Suspects {
+impl Blame {
     pub(super) fn is_empty(&self) -> bool {
         self.of.is_empty()
     }
@@ -96,7 +96,7 @@ impl Suspects {
 
     pub(super) fn succeeded(&mut self, message: Uuid, now: Instant) {
         self.last_success = Some(now);
-        // The success of a suspect proves that the destination has failed a good message.
+        // The success of a remembered message proves that the destination has failed a good message.
         self.sample(self.of.contains_key(&message).then_some((message, now)));
         self.sweep(now);
     }
@@ -106,8 +106,8 @@ impl Suspects {
         self.answers.failed += u64::from(failed.is_some());
         self.last_failed = failed;
         for message in std::mem::take(&mut self.uncompared) {
-            if let Some(suspect) = self.of.get_mut(&message) {
-                suspect.evidence.next_failed = failed.is_some();
+            if let Some(record) = self.of.get_mut(&message) {
+                record.evidence.next_failed = failed.is_some();
             }
         }
     }
@@ -133,7 +133,7 @@ impl Suspects {
         if known.is_none() && !matches!(attempt.answer, Answer::MissingKey) {
             self.sample(Some((attempt.message, now)));
         }
-        let mut suspect = known.unwrap_or(Suspect {
+        let mut record = known.unwrap_or(FailureRecord {
             failures: 0,
             first_failure: now,
             last_failure: now,
@@ -141,13 +141,13 @@ impl Suspects {
             is_ambiguous: false,
             others_passed: false,
         });
-        (suspect.failures, suspect.last_failure) = (suspect.failures.saturating_add(1), now);
-        let doubtful = Finding::Doubtful(suspect.failures);
+        (record.failures, record.last_failure) = (record.failures.saturating_add(1), now);
+        let doubtful = Finding::Doubtful(record.failures);
         let finding = match attempt.answer {
             Answer::Unavailable { others_passed } => {
-                let since = |ended| ended > suspect.first_failure;
-                suspect.others_passed |= others_passed || self.last_success.is_some_and(since);
-                if known.is_some() && suspect.others_passed {
+                let since = |ended| ended > record.first_failure;
+                record.others_passed |= others_passed || self.last_success.is_some_and(since);
+                if known.is_some() && record.others_passed {
                     self.partial_outage = Some(attempt.message);
                 }
                 match self
@@ -162,28 +162,28 @@ impl Suspects {
             Answer::Ambiguous {
                 was_alone: false, ..
             } => {
-                suspect.is_ambiguous = true;
+                record.is_ambiguous = true;
                 doubtful
             }
             Answer::Ambiguous { was_blamed, .. } => {
-                suspect.is_ambiguous = true;
+                record.is_ambiguous = true;
                 self.uncompared.insert(attempt.message);
-                if suspect
+                if record
                     .evidence
                     .failed(self.answers)
                     .is_some_and(|rate| rate < 1.0)
                 {
                     // Collect the evidence quickly, while the destination works.
-                    suspect.failures = 1;
+                    record.failures = 1;
                 }
-                match (was_blamed || suspect.evidence.is_conclusive()) && !others_fail {
+                match (was_blamed || record.evidence.is_conclusive()) && !others_fail {
                     true => Finding::Blamed,
-                    false => Finding::Doubtful(suspect.failures),
+                    false => Finding::Doubtful(record.failures),
                 }
             }
         };
         if known.is_some() || self.of.len() < MOST {
-            self.of.insert(attempt.message, suspect);
+            self.of.insert(attempt.message, record);
         }
         finding
     }
@@ -208,11 +208,11 @@ mod tests {
         others_passed: false,
     };
 
-    struct Clocked(Suspects, Instant);
+    struct Clocked(Blame, Instant);
 
     impl Clocked {
         fn new() -> Self {
-            Self(Suspects::default(), Instant::now())
+            Self(Blame::default(), Instant::now())
         }
 
         fn succeeds(&mut self, at: u64) {
