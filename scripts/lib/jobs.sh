@@ -118,7 +118,8 @@ run_tests() {
 # Runs the modules of the conformance suite in which a size depends on the tier.
 at_full_size() {
     local modules part='test(/^(combinations|order|relay::against_reference|databases::deadlocks)::/)'
-    [[ $1 == random ]] || part="not $part"
+    # The test of migrations has one size, and runs in the database's own job. Beside a million inserts, its migrators would time out.
+    [[ $1 == random ]] || part="not ($part | test(::a_migration_interrupted_at_any_point_))"
     modules=$(cd tests/tests/conformance && git grep --untracked -lE 'scaled\(|OUTBOX_TEST_FULL' | sed 's/\.rs$//; s#/#::#g' | paste -sd '|')
     export OUTBOX_TEST_FULL=1
     storage=disk prepare "${@:3}"
