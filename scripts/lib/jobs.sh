@@ -123,7 +123,8 @@ at_full_size() {
     modules=$(cd tests/tests/conformance && git grep --untracked -lE 'scaled\(|OUTBOX_TEST_FULL' | sed 's/\.rs$//; s#/#::#g' | paste -sd '|')
     export OUTBOX_TEST_FULL=1
     storage=disk prepare "${@:3}"
-    run_tests "test(/^($modules)::$2::/) & ($part) - $released_tests - $mariadb_only" --test conformance
+    # Each of these tests keeps a processor busy, so more threads would only make them miss their time limits.
+    run_tests "test(/^($modules)::$2::/) & ($part) - $released_tests - $mariadb_only" --test conformance --test-threads 5
 }
 
 on_postgres_version() {
