@@ -11,7 +11,7 @@ use self::{plan::Schedule, run::Trace};
 use super::Kit;
 use crate::Error;
 
-/// Enough for every schedule of eleven unordered messages.
+/// Enough for every schedule of twelve unordered messages.
 const MAX_SCHEDULES: usize = 200;
 
 /// Checks that a scenario has the same result if its messages are repeated, or overtake each other.
