@@ -5,23 +5,21 @@
 list_full() {
     cat <<'TEXT'
   build           the test programs
-  debezium        Debezium on Postgres with the manual's settings, through Apache Kafka into the source
   galera          a cluster of three MariaDB nodes
-  migration-tools the printed scripts in Flyway, Alembic and Django
-  packages        the crates as they would be published, and `cargo doc`
+  debezium        Debezium on Postgres with the manual's settings, through Apache Kafka into the source
   semver          the public API and the features, compared with the last release
-  rabbitmq-4      the sink and the source on RabbitMQ 4
-  kafka           the sink and the source on three Apache Kafka brokers, with faults, compression, TLS and SCRAM
+  migration-tools the printed scripts in Flyway, Alembic and Django
   released        released programs, and the TypeScript and Python that the last release generates, on the current tables
-  brokers         all sinks and sources, with faults at full size
+  kafka           the sink and the source on three Apache Kafka brokers, with faults, compression, TLS and SCRAM
+  packages        the crates as they would be published, and `cargo doc`
+  sqlite          every behaviour on SQLite
+  postgres-14     every behaviour on the oldest supported Postgres
+  rabbitmq-4      the sink and the source on RabbitMQ 4
+  mariadb         every behaviour on Debian's MariaDB, the oldest supported one that Debian or conda-forge has
   other           the tests that belong to no other job, such as the largest model search, at full size
   pooler          every behaviour through PgBouncer
-  postgres-14     every behaviour on the oldest supported Postgres
   postgres-18     every behaviour on the newest Postgres
-  features        clippy with each feature by itself
-  sqlite          every behaviour on SQLite
   postgres        every behaviour on Debian's Postgres
-  mariadb         every behaviour on Debian's MariaDB, the oldest supported one that Debian or conda-forge has
   mysql-8         every behaviour on the oldest supported MySQL
   mysql-9         every behaviour on MySQL 9
   random-sqlite   long runs of random faults and actions, against the declared order and the models, on SQLite
@@ -32,6 +30,8 @@ list_full() {
   large-postgres  the same on Postgres
   large-mariadb   the same on MariaDB
   large-mysql     the same on MySQL 9
+  brokers         all sinks and sources, with faults at full size
+  features        clippy with each feature by itself
   dist            the command's release packages, installed without Rust and in a bare Debian; needs root
 TEXT
 }
