@@ -55,7 +55,7 @@ def to_redis() -> None:
 
 
 def to_sqs() -> None:
-    import botocore.session
+    import botocore.session  # type: ignore[import-untyped, import-not-found, unused-ignore]
 
     client = botocore.session.Session().create_client(
         "sqs", "eu-central-1", endpoint_url=f"http://{ADDRESS}", aws_access_key_id="test", aws_secret_access_key="test"
