@@ -85,7 +85,7 @@ pub trait Announces {
     fn outbox_rules() -> Result<Vec<Json>, Error>;
 }
 
-/// An event lists its messages only for a router's entry, so this stands in for one.
+/// A placeholder for the router entry that `Leaves` requires in order to list the messages of an event.
 struct NoEntry;
 
 impl Way for NoEntry {
