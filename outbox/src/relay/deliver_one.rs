@@ -1,4 +1,4 @@
-//! Delivers one row that the test kit has chosen. Only the claim differs from that of a running relay.
+//! Delivers one row that the test kit has chosen. It uses the relay's delivery code, without renewals, rate limits or backoff.
 
 use std::{sync::Arc, time::Duration};
 

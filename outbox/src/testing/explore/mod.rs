@@ -26,7 +26,7 @@ const MAX_SCHEDULES: usize = 200;
 /// Two plain runs deliver the messages in publish order. Each further run makes one change, the smallest first:
 ///
 /// * A message loses its lease while its handler runs, and is repeated at once or after one of the later messages. In an ordered
-///   topic, the key's later messages are then repeated too.
+///   topic, the key's later messages are then repeated too. With `max_attempts = 1`, a message is never repeated.
 /// * A message overtakes an earlier one, unless `ordered` or an order group forbids it, or it was published because of that one.
 ///
 /// A failed message is retried without a backoff, after the others. A run also differs if a topic or a subscriber ends with more or fewer

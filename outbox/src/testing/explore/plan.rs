@@ -18,8 +18,7 @@ pub(super) struct Schedule {
     pub(super) plain: Arc<[Step]>,
 }
 
-/// Lists the schedules by the distance between their two messages. So the first one that fails is the shortest, and differs from a
-/// schedule that has passed in little more than the order of those two.
+/// Lists the schedules by the distance between their two messages. The first schedule that fails is therefore the shortest.
 pub(super) fn schedules(plain: &Trace) -> Vec<Schedule> {
     let mut steps: Vec<&Step> = Vec::new();
     for step in &plain.steps {

@@ -43,7 +43,8 @@ pub enum ExploreError {
         /// The result of the other one.
         second: String,
     },
-    /// The database failed, the scenario had no message to deliver, or a run did not end within 300 deliveries.
+    /// The database failed, the relay serves many outboxes, the scenario had no message to deliver, a message could not be claimed, or
+    /// a run did not end within 300 deliveries.
     Failed(Error),
 }
 

@@ -59,7 +59,7 @@ pub(super) enum End {
     Dead(String),
 }
 
-/// Messages are delivered in order if they agree in all of this.
+/// Messages are delivered in order if all of these fields are equal.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Order {
     group: Option<String>,
