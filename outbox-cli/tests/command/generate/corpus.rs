@@ -94,6 +94,13 @@ fn mutated(case: &Case, rng: &mut Rng) -> Option<Case> {
         _ => drop(value.remove(at)),
     }
     let payload = format!("{name}:{}", String::from_iter(value));
+    // Publishers refuse a set with duplicates, which readers accept.
+    let parsed = serde_json::from_str::<Value>(&payload).unwrap_or_default();
+    if let Some(items) = parsed["set"].as_array()
+        && (1..items.len()).any(|at| items[..at].contains(&items[at]))
+    {
+        return None;
+    }
     Some(Case {
         topic: case.topic.clone(),
         is_valid: in_rust(&case.topic, &payload).is_some(),

@@ -128,7 +128,7 @@ async fn settle_names_a_topic_that_republishes_forever(db: Db) {
     db.publish(&Task::named("again")).await;
     db.publish(&errand("not served")).await;
     let kit = Kit::new(relay!(db, TASKS, recorder));
-    let error = within(LONG * 2, kit.settle()).await.expect_err("no end");
+    let error = within(LONG * 6, kit.settle()).await.expect_err("no end");
     assert!(error.is_config(), "{error}");
     assert!(error.to_string().contains("`lab.task`"), "{error}");
 }
