@@ -17,7 +17,7 @@ use clap::{Args as Group, Parser, Subcommand};
 use uuid::Uuid;
 
 pub(crate) use self::{
-    contracts::{Catalogue, Check},
+    contracts::{Catalogue, Check, Describe},
     dead::{Add, Dead, Discard, Filter, List, Reasons, Redrive, Show},
     install::{Completions, ManPages},
     look::{Erase, Find, Journal, Story},
@@ -132,6 +132,7 @@ pub(crate) enum Command {
     Replay(Replay),
     Journal(Journal),
     Erase(Erase),
+    Describe(Describe),
     Check(Check),
     Catalogue(Catalogue),
     Generate(generate::Generate),

@@ -1,7 +1,11 @@
 //! Parses JSON with errors that name the place, and writes it in a fixed order.
 
+use std::collections::HashSet;
+
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+
+use crate::document::excerpt;
 
 /// Parses a file. A caller that reads the file itself may leave the byte-order mark in the text.
 pub(crate) fn parse(text: &str) -> Result<Value, String> {
@@ -13,6 +17,36 @@ pub(crate) fn parse(text: &str) -> Result<Value, String> {
             "nested more than 127 levels deep",
         )
     })
+}
+
+/// The paths of the members that occur twice in one object of valid JSON. Parsing silently keeps the last one.
+pub(crate) fn repeated(text: &str) -> Vec<String> {
+    // For each open object: the names of its members so far, and the last of them.
+    let (mut open, mut found) = (Vec::<(HashSet<String>, String)>::new(), Vec::new());
+    let mut rest = text;
+    while let Some(at) = rest.find(['{', '}', '"']) {
+        let token = &rest[at..];
+        rest = &token[1..];
+        if token.starts_with('{') {
+            open.push(Default::default());
+        } else if token.starts_with('}') {
+            open.pop();
+        } else {
+            let mut strings = serde_json::Deserializer::from_str(token).into_iter::<String>();
+            let Some(Ok(name)) = strings.next() else {
+                break;
+            };
+            rest = token[strings.byte_offset()..].trim_start();
+            if let Some((names, last)) = open.last_mut().filter(|_| rest.starts_with(':')) {
+                *last = excerpt(&name);
+                if !names.insert(name) {
+                    let path = Vec::from_iter(open.iter().map(|(_, name)| name.as_str()));
+                    found.push(excerpt(&path.join(".")));
+                }
+            }
+        }
+    }
+    found
 }
 
 /// Converts a parsed value. The error begins with the path of the offending member.

@@ -4,8 +4,10 @@
 //! `outbox catalogue` instead. It is separate because the library's feature `schema` affects every message of a build, so the
 //! command can't turn that feature on.
 
+pub mod build;
 pub mod catalogue;
 pub mod check;
+pub mod document;
 mod json;
 pub mod schema;
 pub mod service;

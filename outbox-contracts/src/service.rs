@@ -3,8 +3,9 @@
 use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use crate::{json, schema::Schema};
+use crate::{build::Build, json, schema::Schema};
 
 /// The member that marks a service file, and holds the number of its format.
 const MARK: &str = "x-outbox-service";
@@ -74,14 +75,21 @@ impl Service {
     /// Returns the contents of the service file.
     #[must_use]
     pub fn to_json(&self) -> String {
-        let mut file = serde_json::json!(self);
-        file[MARK] = FORMAT.into();
-        json::pretty(&file)
+        json::pretty(&self.to_value())
     }
 
-    /// Parses a service file, or says what is wrong with it and where.
+    /// Parses a service file without its routing, or says what is wrong with it and where.
     pub fn from_json(text: &str) -> Result<Self, String> {
-        let mut file = json::parse(text).map_err(|error| format!("not valid JSON: {error}"))?;
+        Ok(Build::from_json(text)?.service)
+    }
+
+    pub(crate) fn to_value(&self) -> Value {
+        let mut file = serde_json::json!(self);
+        file[MARK] = FORMAT.into();
+        file
+    }
+
+    pub(crate) fn from_value(mut file: Value) -> Result<Self, String> {
         match file
             .as_object_mut()
             .and_then(|file| file.remove(MARK)?.as_u64())
@@ -95,7 +103,7 @@ impl Service {
             _ => {
                 return Err(format!(
                     "not a service file, because the top level has no integer `{MARK}`; use the file that \
-                     `outbox::schema::Service` writes"
+                     `outbox::schema::Service` or `outbox describe` writes"
                 ));
             }
         }

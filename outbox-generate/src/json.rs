@@ -86,23 +86,32 @@ impl Json {
             }
         })
     }
+}
 
-    /// The path of the first member that occurs twice in one object.
-    pub(crate) fn repeated(&self) -> Option<String> {
-        match self {
-            Self::Array(items) => items.iter().find_map(Self::repeated),
-            Self::Object(members) => {
-                let mut seen = std::collections::HashSet::new();
-                members
-                    .iter()
-                    .find_map(|(name, value)| match seen.insert(name) {
-                        true => Some(format!("{name}.{}", value.repeated()?)),
-                        false => Some(name.clone()),
-                    })
-            }
-            _ => None,
+/// Whether one JSON number is a multiple of another, as decimals. As floats, 0.07 is no multiple of 0.01.
+pub(crate) fn is_multiple(number: &str, divisor: &str) -> bool {
+    match (decimal(number), decimal(divisor)) {
+        (Some((0, _)), _) => true,
+        (Some((digits, power)), Some((divisor @ 1.., least))) if power >= least => {
+            (least..power).fold(digits % divisor, |rest, _| {
+                rest.saturating_mul(10) % divisor
+            }) == 0
         }
+        _ => false,
     }
+}
+
+/// A number's digits without trailing zeros, and its power of ten.
+fn decimal(number: &str) -> Option<(u128, i64)> {
+    let (mantissa, power) = number.split_once('e').unwrap_or((number, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let whole = whole.trim_start_matches('-');
+    let digits = format!("{whole}{fraction}");
+    let digits = digits.trim_end_matches('0');
+    Some((
+        format!("0{digits}").parse().ok()?,
+        power.parse::<i64>().ok()? + whole.len() as i64 - digits.len() as i64,
+    ))
 }
 
 struct Members;

@@ -7,6 +7,7 @@
 
 mod emit;
 mod json;
+mod pattern;
 mod read;
 mod shape;
 mod validate;

@@ -1,7 +1,13 @@
 //! Validates a payload as a reader does. Keep this file in step with `validate.ts` and `validate.py` in `runtime/`.
 
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, HashMap},
+    ptr,
+};
+
 use crate::{
-    json::{Integer, Json},
+    json::{Integer, Json, is_multiple},
     shape::{Definitions, Object, Shape, Size, Unit},
 };
 
@@ -13,7 +19,10 @@ pub(crate) fn validate(
 ) -> Result<(), String> {
     let value = Json::parse(payload)
         .map_err(|error| format!("the payload is not readable JSON: {error}"))?;
-    let validator = Validator(definitions);
+    let validator = Validator {
+        definitions,
+        unions: RefCell::default(),
+    };
     validator
         .below(shape, &value, String::new)
         .map_err(|violation| match violation {
@@ -25,6 +34,7 @@ pub(crate) fn validate(
         })
 }
 
+#[derive(Clone)]
 enum Violation {
     /// The value is of another JSON type or variant, so a union reports the violation of a different alternative.
     Kind,
@@ -65,7 +75,19 @@ fn sized(count: usize, Size { min, max }: Size, unit: impl std::fmt::Display) ->
     })
 }
 
-struct Validator<'d>(&'d Definitions);
+fn divisible(number: impl Fn() -> String, divisors: &[String]) -> Verdict {
+    divisors.iter().try_for_each(|divisor| {
+        require(is_multiple(&number(), divisor), || {
+            format!("must be a multiple of {divisor}")
+        })
+    })
+}
+
+struct Validator<'d> {
+    definitions: &'d Definitions,
+    /// The verdicts of unions on arrays and objects. Each alternative of a recursive union would repeat them, in exponential time.
+    unions: RefCell<HashMap<(*const Shape, *const Json), Verdict>>,
+}
 
 impl Validator<'_> {
     /// Checks a member or an item, and adds its step to the path of a violation.
@@ -74,7 +96,7 @@ impl Validator<'_> {
             .map_err(|violation| match violation {
                 Violation::Kind => Violation::Rule {
                     path: step(),
-                    reason: shape.expected(self.0),
+                    reason: shape.expected(self.definitions),
                 },
                 Violation::Rule { path, reason } => Violation::Rule {
                     path: step() + &path,
@@ -88,7 +110,8 @@ impl Validator<'_> {
             (Shape::Any, _) | (Shape::Null, Json::Null) | (Shape::Boolean, Json::Boolean(_)) => {
                 Ok(())
             }
-            (Shape::Reference(name), _) => self.check(&self.0[name].shape, value),
+            (Shape::Reference(name), _) => self.check(&self.definitions[name].shape, value),
+            (Shape::Unpublished(shape), _) => self.check(shape, value),
             (Shape::Literal(values), _) => {
                 let is_listed = values.iter().any(|listed| match value {
                     Json::Text(text) => listed == text,
@@ -100,29 +123,47 @@ impl Validator<'_> {
             }
             (
                 Shape::Integer {
-                    min, max, nonzero, ..
+                    min,
+                    max,
+                    divisors,
+                    nonzero,
+                    ..
                 },
                 Json::Number(_, Some(number)),
             ) => {
                 within(number, Some(min), Some(max))?;
+                divisible(|| number.to_string(), divisors)?;
                 require(!nonzero || *number != Integer::Natural(0), || {
                     "must not be 0".to_owned()
                 })
             }
-            (Shape::Float { min, max, single }, Json::Number(number, _)) => {
+            (
+                Shape::Float {
+                    min,
+                    max,
+                    single,
+                    divisors,
+                    ..
+                },
+                Json::Number(number, whole),
+            ) => {
+                let text =
+                    || whole.map_or_else(|| format!("{number:e}"), |whole| whole.to_string());
                 let number = if *single {
                     f64::from(*number as f32)
                 } else {
                     *number
                 };
                 require(number.is_finite(), || "must be finite".to_owned())?;
-                within(number, *min, *max)
+                within(number, *min, *max)?;
+                divisible(text, divisors)
             }
             (
                 Shape::Text {
                     size,
                     unit,
                     patterns,
+                    taken,
                     ..
                 },
                 Json::Text(text),
@@ -132,17 +173,24 @@ impl Validator<'_> {
                     Unit::Characters => text.chars().count(),
                     Unit::Utf16 => text.encode_utf16().count(),
                 };
+                require(!taken.iter().flatten().any(|tag| tag == text), || {
+                    "is the tag of another variant".to_owned()
+                })?;
                 sized(length, *size, unit)?;
                 patterns.iter().try_for_each(|pattern| {
-                    require(pattern.regex.is_match(text), || pattern.reason.clone())
+                    require(pattern.is_match(text), || pattern.reason.clone())
                 })
             }
-            (Shape::List { item, size, .. }, Json::Array(items)) => {
+            (
+                Shape::List {
+                    prefix, item, size, ..
+                },
+                Json::Array(items),
+            ) => {
                 sized(items.len(), *size, "items")?;
-                items
-                    .iter()
-                    .enumerate()
-                    .try_for_each(|(n, value)| self.below(item, value, || format!("[{n}]")))
+                items.iter().enumerate().try_for_each(|(n, value)| {
+                    self.below(prefix.get(n).unwrap_or(item), value, || format!("[{n}]"))
+                })
             }
             (Shape::Tuple(shapes), Json::Array(items)) => {
                 require(items.len() == shapes.len(), || {
@@ -154,19 +202,28 @@ impl Validator<'_> {
                     .try_for_each(|(n, value)| self.below(&shapes[n], value, || format!("[{n}]")))
             }
             (Shape::Object(object), Json::Object(members)) => self.object(object, members),
-            (Shape::Union(shapes), _) => {
-                let mut first = Violation::Kind;
-                for shape in shapes {
-                    match (self.check(shape, value), &first) {
-                        (Ok(()), _) => return Ok(()),
-                        (Err(violation), Violation::Kind) => first = violation,
-                        _ => {}
-                    }
-                }
-                Err(first)
+            (Shape::Union(shapes), Json::Array(_) | Json::Object(_)) => {
+                let key = (ptr::from_ref(shape), ptr::from_ref(value));
+                let known = self.unions.borrow().get(&key).cloned();
+                let verdict = known.unwrap_or_else(|| self.union(shapes, value));
+                self.unions.borrow_mut().insert(key, verdict.clone());
+                verdict
             }
+            (Shape::Union(shapes), _) => self.union(shapes, value),
             _ => Err(Violation::Kind),
         }
+    }
+
+    fn union(&self, shapes: &[Shape], value: &Json) -> Verdict {
+        let mut first = Violation::Kind;
+        for shape in shapes {
+            match (self.check(shape, value), &first) {
+                (Ok(()), _) => return Ok(()),
+                (Err(violation), Violation::Kind) => first = violation,
+                _ => {}
+            }
+        }
+        Err(first)
     }
 
     fn object(&self, object: &Object, members: &[(String, Json)]) -> Verdict {
@@ -181,32 +238,58 @@ impl Validator<'_> {
             }
         }
         sized(members.len(), object.size, "members")?;
-        for field in &object.fields {
-            let step = || format!(".{}", field.name);
-            let violation = |reason: &str| {
-                Err(Violation::Rule {
-                    path: step(),
-                    reason: reason.to_owned(),
-                })
-            };
-            let mut found = members.iter().filter(|(name, _)| *name == field.name);
-            match (found.next(), found.next()) {
-                (Some((_, value)), None) => self.below(&field.shape, value, step)?,
-                (Some(_), Some(_)) => return violation("occurs twice"),
-                (None, _) if field.optional => {}
-                (None, _) => return violation("is missing"),
+        // The value of each member that no field has taken yet, or `None` if the member is repeated.
+        let mut others = BTreeMap::new();
+        for (name, value) in members {
+            others
+                .entry(name)
+                .and_modify(|known| *known = None)
+                .or_insert(Some(value));
+        }
+        let violation = |name: &str, reason: &str| {
+            Err(Violation::Rule {
+                path: format!(".{name}"),
+                reason: reason.to_owned(),
+            })
+        };
+        for field in object
+            .fields
+            .iter()
+            .filter(|field| !field.requires.is_empty() && others.contains_key(&field.name))
+        {
+            if let Some(name) = field
+                .requires
+                .iter()
+                .find(|name| !others.contains_key(name))
+            {
+                return violation(name, &format!("is required with `{}`", field.name));
             }
         }
-        for (name, value) in members
-            .iter()
-            .filter(|(name, _)| object.fields.iter().all(|field| field.name != *name))
-        {
-            match object.rest.as_deref() {
-                Some([names, values]) => {
-                    self.below(names, &Json::Text(name.clone()), || ".(name)".to_owned())?;
-                    self.below(values, value, || ".*".to_owned())?;
+        for field in &object.fields {
+            match others.remove(&field.name) {
+                Some(Some(value)) => {
+                    self.below(&field.shape, value, || format!(".{}", field.name))?
                 }
-                None => require(!object.closed, || "has an unknown field".to_owned())?,
+                Some(None) => return violation(&field.name, "occurs twice"),
+                None if field.optional => {}
+                None => return violation(&field.name, "is missing"),
+            }
+        }
+        for (name, value) in members.iter().filter(|(name, _)| others.contains_key(name)) {
+            if let Some(names) = &object.names {
+                self.below(names, &Json::Text(name.clone()), || ".(name)".to_owned())?;
+            }
+            let matching = object
+                .patterns
+                .iter()
+                .filter(|(pattern, _)| pattern.is_match(name));
+            let mut shapes = matching.map(|(_, shape)| shape);
+            let first = shapes.next().or(object.rest.as_deref());
+            require(first.is_some() || !object.closed, || {
+                "has an unknown field".to_owned()
+            })?;
+            for shape in first.into_iter().chain(shapes) {
+                self.below(shape, value, || ".*".to_owned())?;
             }
         }
         Ok(())

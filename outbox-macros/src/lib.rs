@@ -5,14 +5,12 @@ mod args;
 mod duration;
 mod errors;
 mod event;
-#[cfg(feature = "schema")]
+#[cfg(feature = "contracts")]
 mod file;
 mod from_ref;
 mod handler;
 mod krate;
 mod message;
-#[cfg(feature = "schema")]
-mod patch;
 mod policy;
 mod publish;
 mod router;
@@ -37,7 +35,7 @@ pub fn message(args: TokenStream, item: TokenStream) -> TokenStream {
 /// The derive that `#[outbox::message]` adds. Unlike the attribute, it sees the fields after `#[cfg]` and `#[cfg_attr]` are
 /// applied. It declares `garde` as a helper attribute, so that a rule without garde's derive produces only our error.
 #[doc(hidden)]
-#[proc_macro_derive(Message, attributes(outbox, garde))]
+#[proc_macro_derive(Message, attributes(outbox, garde, schemars))]
 pub fn derive_message(item: TokenStream) -> TokenStream {
     message::derive(item.into()).into()
 }
@@ -71,4 +69,18 @@ pub fn schedule(input: TokenStream) -> TokenStream {
 #[proc_macro_derive(FromRef, attributes(from_ref))]
 pub fn from_ref(item: TokenStream) -> TokenStream {
     from_ref::derive(item.into()).into()
+}
+
+#[cfg_attr(not(doctest), doc = include_str!("../docs/payload.md"))]
+#[proc_macro_attribute]
+pub fn payload(args: TokenStream, item: TokenStream) -> TokenStream {
+    message::payload::attribute(args.into(), item.into()).into()
+}
+
+/// The derive that describes a type to the schema test. It declares `schemars` as a helper attribute, so that the type also compiles
+/// without schemas.
+#[doc(hidden)]
+#[proc_macro_derive(Declare, attributes(outbox_declare, schemars))]
+pub fn derive_declare(item: TokenStream) -> TokenStream {
+    message::declaration(item.into()).into()
 }

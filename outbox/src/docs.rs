@@ -140,6 +140,9 @@ page!(tables, "reference/tables.md", needs [], api "[`migrate`](crate::migrate()
 page!(plain_sql, "publish/plain-sql.md", needs [], api "[`Outbox::plain_sql`](crate::Outbox::plain_sql)");
 page!(typescript, "languages/typescript.md", needs [], api "[`Publication`](crate::Publication), [`Inbox`](crate::Inbox)");
 page!(python, "languages/python.md", needs [], api "[`Publication`](crate::Publication), [`Inbox`](crate::Inbox)");
+page!(orms, "languages/orms.md", needs [], api "[`Publication`](crate::Publication), [`Inbox`](crate::Inbox)");
+page!(models, "languages/models.md", needs [], api "[`Publication`](crate::Publication)");
+page!(deploy_check, "languages/deploy-check.md", needs [], api "[`Publication`](crate::Publication)");
 page!(generated_code, "languages/generated-code.md", needs [], api "[`Publication`](crate::Publication), [`Inbox`](crate::Inbox)");
 page!(change_data_capture, "brokers/change-data-capture.md", needs ["postgres"], api
     "[`OutboxBuilder::captured`](crate::OutboxBuilder::captured), [`Outbox::purge`](crate::Outbox::purge)");

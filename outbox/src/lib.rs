@@ -58,7 +58,7 @@ pub mod operator;
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("docs/links.md"))]
 pub mod testing;
 
-#[cfg(feature = "schema")]
+#[cfg(feature = "contracts")]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("docs/links.md"))]
 pub mod schema;
 
@@ -79,7 +79,7 @@ pub mod __private;
 
 #[cfg(feature = "schedule")]
 pub use outbox_macros::schedule;
-pub use outbox_macros::{Event, FromRef, handler, message, router};
+pub use outbox_macros::{Event, FromRef, handler, message, payload, router};
 
 #[cfg(feature = "schedule")]
 pub use self::schedule::{Schedule, Tick};

@@ -128,17 +128,17 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     fn validate(this: &Self) -> Result<(), Invalid>;
 
     /// The names of the fields that form the key. Empty if there is no key.
-    #[cfg(feature = "schema")]
+    #[cfg(feature = "contracts")]
     #[doc(hidden)]
     const KEY: &'static str = "";
 
     /// The key, the tenant and the custom code, as in a schema file. Anything can be custom in a manual implementation.
-    #[cfg(feature = "schema")]
+    #[cfg(feature = "contracts")]
     #[doc(hidden)]
     const OUTBOX_TERMS: &'static str = r#"{"custom": [{"kind": "validate"}]}"#;
 
     /// Runs garde's rules, without the `validate` function.
-    #[cfg(feature = "schema")]
+    #[cfg(feature = "contracts")]
     #[doc(hidden)]
     const OUTBOX_RULES: Option<CheckRules<Self>> = None;
 
@@ -151,7 +151,7 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     const IS_READ: bool = true;
 
     /// Generates the JSON Schema of the message.
-    #[cfg(feature = "schema")]
+    #[cfg(feature = "contracts")]
     #[doc(hidden)]
     fn json_schema(_: schemars::SchemaGenerator) -> Option<schemars::Schema> {
         None
@@ -175,11 +175,11 @@ pub struct TableChanges {
     pub operations: &'static [&'static str],
 }
 
-#[cfg(feature = "schema")]
+#[cfg(feature = "contracts")]
 type CheckRules<M> = fn(&M) -> Result<(), Invalid>;
 
 /// The properties of a message type that schema files and catalogues list.
-#[cfg(feature = "schema")]
+#[cfg(feature = "contracts")]
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MessageInfo {
     pub(crate) topic: &'static str,
@@ -197,15 +197,18 @@ pub(crate) struct MessageInfo {
     pub(crate) expires: Option<Expires>,
     pub(crate) subscribers: bool,
     pub(crate) has_rules: bool,
-    /// Decodes a payload, and runs garde's rules on it. Returns `None` if it can't be decoded.
-    pub(crate) probe: fn(&str) -> Option<Result<(), Invalid>>,
+    /// Decodes a payload, and runs garde's rules on it.
+    pub(crate) probe: fn(&str) -> serde_json::Result<Result<(), Invalid>>,
+    /// Decodes a payload, and runs all its validation.
+    pub(crate) is_valid: fn(&str) -> bool,
+    pub(crate) key_and_tenant: fn(&str) -> Option<[Option<String>; 2]>,
     /// Decodes a payload, and serializes it again.
     pub(crate) rewrite: fn(&str) -> Option<String>,
     /// Decodes a payload with a deserializer that looks for custom code. Returns whether it was decoded.
     pub(crate) trace: fn(outbox_contracts::schema::Tracer<'_>) -> bool,
 }
 
-#[cfg(feature = "schema")]
+#[cfg(feature = "contracts")]
 impl MessageInfo {
     pub(crate) const fn of<M: Message>() -> Self {
         Self {
@@ -225,8 +228,16 @@ impl MessageInfo {
                 serde_json::to_string(&serde_json::from_str::<M>(payload).ok()?).ok()
             },
             probe: |payload| {
+                let message = serde_json::from_str(payload)?;
+                Ok(M::OUTBOX_RULES.map_or(Ok(()), |check| check(&message)))
+            },
+            is_valid: |payload| {
+                serde_json::from_str(payload).is_ok_and(|message| M::validate(&message).is_ok())
+            },
+            key_and_tenant: |payload| {
                 let message = serde_json::from_str(payload).ok()?;
-                Some(M::OUTBOX_RULES.map_or(Ok(()), |check| check(&message)))
+                let keys = [M::key(&message), M::outbox_tenant(&message)];
+                Some(keys.map(|key| key.map(Cow::into_owned)))
             },
         }
     }

@@ -9,7 +9,7 @@ pub use core::{
 };
 pub use std::{borrow::Cow, vec::Vec};
 
-pub use outbox_macros::Message;
+pub use outbox_macros::{Declare, Message};
 pub use serde;
 
 pub use crate::{
@@ -42,14 +42,27 @@ use crate::{Decision, Invalid, handler::decoded};
 
 #[cfg(feature = "schedule")]
 pub use crate::schedule::{Recurring, Schedule};
-#[cfg(feature = "schema")]
+#[cfg(feature = "contracts")]
 pub use crate::schema::{
     contract::{Role, check as check_contract},
+    declare::{
+        Declared, HasSchema, add_example, assert_schema, declare, declare_payload, root_schema,
+    },
     json_kind::{Field, KindsOf, Optional, UnknownKinds, UnknownOption, assert_field_kind},
     lockfile::check as check_schema,
 };
-#[cfg(feature = "schema")]
-pub use schemars;
+#[cfg(feature = "contracts")]
+pub use {
+    outbox_contracts::schema::Declaration,
+    schemars,
+    serde_json::{Value as Json, value::Serializer as JsonSerializer},
+};
+
+/// Stand-ins for other crates' types in schemas.
+#[cfg(feature = "contracts")]
+pub mod common {
+    pub use crate::schema::common::*;
+}
 
 /// The supertraits of a message. They bound the stub impl that accompanies the compile error for a generic message.
 pub trait Plain: serde::Serialize + serde::de::DeserializeOwned + Send + Sync + 'static {}

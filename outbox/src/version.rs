@@ -1,6 +1,6 @@
 //! The versions of a message that a build reads, and the conversion of older payloads.
 
-#[cfg(feature = "schema")]
+#[cfg(feature = "contracts")]
 use crate::message::MessageInfo;
 use crate::{
     Message,
@@ -25,7 +25,7 @@ pub struct Lineage {
     pub(crate) declines_order: bool,
     pub(crate) announces: &'static [TableChanges],
     earlier: Option<&'static Lineage>,
-    #[cfg(feature = "schema")]
+    #[cfg(feature = "contracts")]
     message: Option<fn() -> MessageInfo>,
 }
 
@@ -44,7 +44,7 @@ impl Lineage {
                 || matches!(M::EARLIER, Some(earlier) if earlier.declines_order),
             announces: M::OUTBOX_ANNOUNCES,
             earlier: M::EARLIER,
-            #[cfg(feature = "schema")]
+            #[cfg(feature = "contracts")]
             message: Some(MessageInfo::of::<M>),
         }
     }
@@ -66,7 +66,7 @@ impl Lineage {
             declines_order: false,
             announces: &[],
             earlier: None,
-            #[cfg(feature = "schema")]
+            #[cfg(feature = "contracts")]
             message: None,
         }
     }
@@ -81,13 +81,13 @@ impl Lineage {
     }
 
     /// The message type of the previous version.
-    #[cfg(feature = "schema")]
+    #[cfg(feature = "contracts")]
     pub(crate) fn earlier_message(&self) -> Option<MessageInfo> {
         self.earlier?.message()
     }
 
     /// The message type. `None` if its handler did not compile, or if the topic has no type.
-    #[cfg(feature = "schema")]
+    #[cfg(feature = "contracts")]
     pub(crate) fn message(&self) -> Option<MessageInfo> {
         self.message.map(|message| message())
     }

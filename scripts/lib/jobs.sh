@@ -5,6 +5,7 @@
 list_full() {
     cat <<'TEXT'
   build           the test programs
+  frameworks      the manual's code for Prisma, Drizzle, Kysely, Knex, zod and pydantic
   galera          a cluster of three MariaDB nodes
   debezium        Debezium on Postgres with the manual's settings, through Apache Kafka into the source
   semver          the public API and the features, compared with the last release
@@ -54,7 +55,7 @@ released_tests='test(/released_(relay|command|programs)_/)'
 feature_tests='binary(features)'
 broker_tests='(package(/^outbox-(http|kafka|nats|rabbitmq|redis|sns)$/) | test(/^relay_(receiving|tls)::.*::full_/))'
 mariadb_only='test(/::a_server_that_is_too_old_is_refused_by_its_version|::an_engine_that_imitates_mysql_|::released_tables_/)'
-tests_with_own_servers='test(/^(packaged|apache|debezium|migration_tools|faults::galera)::/)'
+tests_with_own_servers='test(/^(packaged|apache|debezium|migration_tools|generate::frameworks|faults::galera)::/)'
 
 # usage: tests_on DATABASE
 tests_on() {
@@ -195,6 +196,12 @@ job_migration_tools() {
     scripts/setup --java
     provide OUTBOX_TEST_MIGRATION_TOOLS scripts/fetch migration-tools
     run_tests 'test(/^migration_tools::/)' --test command
+}
+
+job_frameworks() {
+    prepare
+    provide OUTBOX_TEST_FRAMEWORKS scripts/fetch frameworks
+    run_tests 'test(/^generate::frameworks::/)' --test command
 }
 
 job_released() {

@@ -1,13 +1,60 @@
-//! The arguments of the commands that read service files.
+//! The arguments of the commands that write and read service files.
 
 use std::path::PathBuf;
 
-use clap::Args as Group;
+use clap::{ArgGroup, Args as Group};
+
+/// Write the service file of a service in another language, or of a ready-made relay
+///
+/// `outbox check` and `outbox catalogue` read the file. Each PATH is a schema file, or a folder that contains them. Needs no database,
+/// and none of the relay's secrets.
+#[derive(Debug, Group)]
+#[command(
+    group = ArgGroup::new("contents").required(true).multiple(true),
+    after_help = "\
+Examples:
+  outbox describe orders --publishes schemas --relay outbox.toml --out service.json
+  outbox describe mailer --handles schemas --out service.json --check
+  outbox describe orders-relay --relay outbox.toml --outbox-of orders --out relay.json
+
+Exit codes:
+  0  the file is written, or is up to date
+  1  the file can't be written, or --check found that it is out of date
+  2  invalid arguments, or an invalid file"
+)]
+pub(crate) struct Describe {
+    /// Name of the service, which all its builds share
+    pub(crate) name: String,
+    /// Messages that the service publishes
+    #[arg(long, value_name = "PATH", num_args = 1.., group = "contents")]
+    pub(crate) publishes: Vec<PathBuf>,
+    /// Messages that the service gets from a webhook or a broker
+    #[arg(long, value_name = "PATH", num_args = 1.., group = "contents")]
+    pub(crate) handles: Vec<PathBuf>,
+    /// Topics that a program without a service file publishes or forwards
+    #[arg(long, value_name = "TOPICS", value_delimiter = ',')]
+    pub(crate) external: Vec<String>,
+    /// TOML file of the `outbox relay` that runs on the service's table
+    #[arg(long, value_name = "FILE", group = "contents")]
+    pub(crate) relay: Option<PathBuf>,
+    /// Schemas that the relay gets with --schemas
+    #[arg(long, value_name = "PATH", num_args = 1.., requires = "relay")]
+    pub(crate) relay_schemas: Vec<PathBuf>,
+    /// Other services that publish into the relay's table
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', requires = "relay")]
+    pub(crate) outbox_of: Vec<String>,
+    /// File to write
+    #[arg(long, value_name = "FILE")]
+    pub(crate) out: PathBuf,
+    /// Write nothing, and fail if the file is missing or out of date
+    #[arg(long)]
+    pub(crate) check: bool,
+}
 
 /// Check whether a build can be deployed without breaking other services
 ///
-/// Compares the build's service file with the files of the deployed builds, including the service's own. A test writes the file with
-/// `outbox::schema::Service`. Only --live needs a database.
+/// Compares the build's service file with the files of the deployed builds, including the service's own. `outbox describe` writes
+/// the file, or in Rust a test with `outbox::schema::Service`. Only --live needs a database.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:

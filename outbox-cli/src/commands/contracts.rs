@@ -6,6 +6,7 @@ use std::{
 };
 
 use outbox_contracts::{
+    build::Build,
     catalogue::Catalogue,
     check::{self, Live, Options, Relay, Route, Stored, Verdict},
     service::Service,
@@ -53,7 +54,7 @@ pub(super) async fn check(database: Option<&Database>, args: &args::Check) -> Re
         allow_unknown: args.allow_unknown.clone(),
         allow_breaking: args.allow_breaking.clone(),
     };
-    let mut report = check::check(&new, &deployed, live.as_ref(), &options);
+    let mut report = check::check_builds(&new, &deployed, live.as_ref(), &options);
     empty.iter().for_each(|place| report.lacks_files(place));
     let printed = match args.json {
         true => print_json(&serde_json::json!(report)),
@@ -113,7 +114,7 @@ pub(super) fn catalogue(args: &args::Catalogue) -> Result<(), Failure> {
             )));
         }
         for file in files {
-            services.push(read(&file)?);
+            services.push(read(&file)?.service);
         }
     }
     let catalogue = Catalogue::new(&args.title, &services);
@@ -146,11 +147,11 @@ pub(super) fn catalogue(args: &args::Catalogue) -> Result<(), Failure> {
     )))
 }
 
-fn read(path: &Path) -> Result<Service, Failure> {
-    let service = file::read(path)
+fn read(path: &Path) -> Result<Build, Failure> {
+    let build = file::read(path)
         .map_err(|error| error.to_string())
-        .and_then(|text| Service::from_json(&text));
-    service.map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))
+        .and_then(|text| Build::from_json(&text));
+    build.map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))
 }
 
 /// Returns a file itself, or the JSON files in a folder and its subfolders, except hidden ones. A missing path has no files.

@@ -4,6 +4,7 @@ mod adopt;
 mod amend;
 mod contracts;
 mod dead;
+mod describe;
 mod doctor;
 mod erase;
 mod generate;
@@ -12,6 +13,7 @@ mod install;
 mod journal;
 mod migrate;
 mod order;
+mod output;
 mod pause;
 mod plain_sql;
 mod purge;
@@ -38,6 +40,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         Command::ManPages(args) => return install::man_pages(args),
         Command::Check(args) if !args.live => return contracts::check(None, args).await,
         Command::Catalogue(args) => return contracts::catalogue(args),
+        Command::Describe(args) => return describe::describe(args),
         Command::Generate(own) => return generate::generate(own, args.database.table.as_deref()),
         _ => {}
     }
@@ -79,6 +82,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         Command::Check(args) => contracts::check(Some(&database), &args).await,
         Command::Catalogue(_)
         | Command::Completions(_)
+        | Command::Describe(_)
         | Command::Generate(_)
         | Command::ManPages(_) => {
             unreachable!("it has run without a database")

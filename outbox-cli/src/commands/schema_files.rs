@@ -5,11 +5,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use outbox_contracts::document::Files;
 use outbox_generate::Message;
 use serde_json::Value;
 
 use super::contracts::files_in;
-use crate::{failure::Failure, file};
+use crate::{failure::Failure, file, show::tell};
 
 /// Returns the messages in the order of their topics and versions, without those that `skip` names.
 pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, Failure> {
@@ -30,14 +31,23 @@ pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, 
     }
     let (mut messages, mut errors, mut unused) =
         (BTreeMap::new(), Vec::new(), BTreeSet::from_iter(skip));
+    let allowed = Vec::from_iter(places.iter().flat_map(|place| place.canonicalize()));
+    let mut files = Files::default();
+    paths
+        .iter()
+        .for_each(|path| files.load(path, &allowed, file::text));
+    let (mut others, mut used) = (Vec::new(), BTreeSet::new());
     for path in &paths {
-        let text = file::read(path).map_err(|error| error.to_string());
-        // A skipped file may use keywords that are not supported.
-        let json: Value = text
-            .as_ref()
-            .ok()
-            .and_then(|text| serde_json::from_str(text).ok())
-            .unwrap_or_default();
+        let name = path.to_string_lossy();
+        let json = files.json(&name).unwrap_or(&Value::Null);
+        // A file without any of our keywords holds definitions for the messages.
+        if json
+            .as_object()
+            .is_some_and(|json| !json.keys().any(|key| key.starts_with("x-outbox")))
+        {
+            others.push(name);
+            continue;
+        }
         let topic = json["x-outbox-topic"].as_str().unwrap_or_default();
         let names = [
             topic.to_owned(),
@@ -47,8 +57,9 @@ pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, 
         if json.get("x-outbox-service").is_some() || skip.iter().any(|name| names.contains(name)) {
             continue;
         }
-        match text.and_then(|text| Message::from_json(&text)) {
+        match Message::from_files(&files, &name) {
             Ok(message) => {
+                used.extend(message.sources().iter().cloned());
                 if let Some((first, message)) = messages.insert(
                     (message.topic().to_owned(), message.version()),
                     (path, message),
@@ -57,7 +68,7 @@ pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, 
                     errors.push(format!("{first} and {second} both describe {message}; remove one, or change its `x-outbox-version`"));
                 }
             }
-            Err(why) => errors.push(format!("{}: {why}", path.display())),
+            Err(more) => errors.extend(more),
         }
     }
     errors.extend(
@@ -65,6 +76,20 @@ pub(crate) fn read(places: &[PathBuf], skip: &[String]) -> Result<Vec<Message>, 
             .iter()
             .map(|name| format!("`--skip {name}` matches no schema file; check the spelling")),
     );
+    if errors.is_empty() {
+        for name in others.iter().filter(|name| !used.contains(name.as_ref())) {
+            let text = format!(
+                "{name} is not a message, and no message refers to it; set `x-outbox-topic`, `x-outbox-version` and `x-outbox-contract` to use it"
+            );
+            match messages.is_empty() {
+                true => errors.push(text),
+                false => tell(&format!("warning: {text}")),
+            }
+        }
+    }
+    // Each message that refers to a faulty file reports the same error.
+    let mut seen = BTreeSet::new();
+    errors.retain(|error| seen.insert(error.clone()));
     if errors.is_empty() && messages.is_empty() {
         errors.push(
             "every file is skipped or is a service file; name at least one message's schema"

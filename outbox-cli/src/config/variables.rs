@@ -25,7 +25,8 @@ impl Variables {
         Ok(())
     }
 
-    fn put_into_value(&mut self, value: &mut Spanned<DeValue<'_>>) -> Result<(), Wrong> {
+    /// Like `put_into`, for any value.
+    pub(crate) fn put_into_value(&mut self, value: &mut Spanned<DeValue<'_>>) -> Result<(), Wrong> {
         let at = value.span();
         match value.get_mut() {
             DeValue::String(text) if text.contains('$') => {

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use tokio::net::TcpListener;
 
+pub(crate) use self::config::read_routes;
 use self::{
     config::{Config, Listen},
     serve::Server,

@@ -66,6 +66,16 @@ impl<T> Patterns<T> {
         named.map(|(topic, _)| topic.as_str())
     }
 
+    /// All entries, as the file names them.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (String, Option<&T>)> {
+        let kinds = [(&self.exact, ""), (&self.prefixes, "*")].into_iter();
+        kinds.flat_map(|(entries, end)| {
+            entries
+                .iter()
+                .map(move |(name, target)| (format!("{name}{end}"), target.as_ref()))
+        })
+    }
+
     /// The targets of all entries.
     pub(crate) fn targets(&self) -> impl Iterator<Item = &T> {
         self.exact.values().chain(self.prefixes.values()).flatten()

@@ -47,7 +47,7 @@ impl Folder {
         let folder = Self(TempDir::new().expect("a folder"));
         fs::create_dir(folder.0.path().join("deployed")).expect("a folder");
         folder.write("added.json", orders(&["note", "coupon"]));
-        folder.write("removed.json", orders(&[]));
+        folder.write("removed.json", orders(&["coupon"]));
         folder.write("deployed/orders.json", orders(&["note"]));
         folder.write("deployed/mailer.json", reader("mailer", 1));
         folder
@@ -90,7 +90,7 @@ async fn service_files_as_windows_saves_them_give_the_same_verdict() {
     let (folder, line) = (Folder::new(), "check removed.json --against deployed");
     let clean = folder.run(None, line).await.shown();
     let marked = |text: String| format!("\u{feff}{}", text.replace('\n', "\r\n"));
-    folder.write("removed.json", marked(orders(&[])));
+    folder.write("removed.json", marked(orders(&["coupon"])));
     folder.write(
         "deployed/mailer.json",
         Vec::from_iter(

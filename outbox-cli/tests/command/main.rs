@@ -9,6 +9,8 @@ mod by_id;
 mod connecting;
 mod contracts;
 mod dead;
+#[cfg(feature = "brokers")]
+mod describe;
 mod diagnosis;
 mod doctor;
 mod generate;

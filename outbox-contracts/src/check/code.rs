@@ -1,303 +1,285 @@
 //! Decides when custom code makes a verdict unknown.
 //!
-//! A schema can't show what a function accepts. But a deploy can't break a writer and a reader as long as neither their
-//! code nor the values that reach it change. Other services' code is deployed and can't change. Only the user knows whether the
-//! checked build's code has.
+//! A schema can't show what a function accepts. But a deploy can't break a writer and a reader if both run the same code, or if neither
+//! their code nor the values that reach it change. Other services' code is deployed and can't change. For the checked build, paths and
+//! samples can prove a change, and only the user can vouch that there is none.
+
+use std::collections::BTreeSet;
 
 use super::{
     Finding, Kind, Options, Verdict,
+    edits::{Difference, affects_payloads, decodes, encodes, reader_sites},
     pair::Pair,
     topic::{Party, Topic, new, replaced},
 };
-use crate::{
-    schema::{Change, Code, Custom, Fields, Schema, advice::Step, has_rules, is_within},
-    service::{Nested, Reader},
+use crate::schema::{
+    Code, Fields, Schema, has_rules,
+    inventory::{Origin, Site, encloses, overlaps},
+    is_within,
 };
+
+/// The start of each finding that asks for a declaration.
+const UNDECLARED: &str = "the files can't show whether the type";
 
 impl<'s> Pair<'_, 's> {
     pub(super) fn custom_code(&self, read: &Schema, options: &Options) -> Vec<Finding> {
+        let mut findings = self.edited_code(read, options);
         let mut code = self.code(read);
         // A publisher validates with its own type, so the same type in the same build accepts the message.
         if self.from.is_new && self.to.is_new && read == self.written {
-            code.retain(|(_, custom)| custom.kind == Code::Conversion);
+            code.retain(|(_, site)| site.kind == Code::Conversion);
         }
         if code.is_empty() {
-            return Vec::new();
+            return findings;
         }
-        let (changes, wanted) = (self.changes(read), Fields::of(&read.reads));
-        let allow = format!("--allow-unknown {}", self.topic.name);
-        let mut findings = Vec::new();
-        for (owner, custom) in code {
+        let (differences, guards) = (self.differences(read), self.written.sites());
+        let (wanted, written) = (Fields::of(&read.reads), Fields::of(&self.written.writes));
+        // Files of earlier releases do not show whether an uninspected type rejects unknown fields.
+        let is_probed = !read.uninspected().is_empty();
+        let needs_declaration = |site: &Site| !site.is_trusted() && !options.is_code_unchanged;
+        for (party, site) in code {
+            let is_uninspected = site.origin == Origin::Uninspected;
             // A custom `Deserialize` also sees the fields that its schema omits.
-            let reaches = |path: &str| {
-                overlaps(path, &custom.field)
-                    && (custom.kind == Code::Deserialize || wanted.includes(path))
+            let sees_all =
+                site.kind == Code::Deserialize && !site.typed && !(is_uninspected && is_probed);
+            let reaches =
+                |path: &str| overlaps(path, &site.field) && (sees_all || wanted.includes(path));
+            if !reaches(&site.field) {
+                continue;
+            }
+            // Code that has not changed can't depend on a field that is new to its type.
+            let ignores_new_fields =
+                !self.from.is_new && (is_uninspected || site.stable && site.kind == Code::Validate);
+            let matters = |difference: &&Difference| {
+                reaches(&difference.path)
+                    && difference.concerns(&site)
+                    && (!ignores_new_fields || written.includes(&difference.path))
+                    && !(site.kind == Code::Serialize && site.typed)
             };
-            let guards = self
-                .written
-                .terms()
-                .custom
-                .iter()
-                .any(|ours| reaches(&ours.field));
-            let (field, why, advice) = match changes.iter().find(|path| reaches(path)) {
-                _ if !reaches(&custom.field) => continue,
-                Some(path) => (
-                    path,
-                    "that code may not accept this change",
-                    format!("Test it with real payloads, then pass {allow}."),
-                ),
-                None if !options.is_code_unchanged
-                    && (owner.is_new || self.from.is_new && guards) =>
-                {
-                    (
-                        &custom.field,
-                        "the files can't show whether this build's code has changed",
-                        format!(
-                            "If it has not, pass --assume-unchanged-code. Otherwise test it, then pass {allow}."
-                        ),
-                    )
+            match differences.iter().find(matters) {
+                _ if party.is_new && needs_declaration(&site) => {
+                    findings.push(self.topic.undeclared(party.name, &site))
                 }
-                None => continue,
-            };
-            let what = format!("{owner} has {custom}, and {why}");
-            findings.push(
-                self.finding(Verdict::Unknown, Kind::CustomCode, what)
-                    .at(field)
-                    .advise(advice),
-            );
+                Some(_) if is_uninspected && !site.stable => {
+                    findings.push(self.topic.undeclared(party.name, &site))
+                }
+                Some(difference) => findings.push(self.reached(party, &site, &difference.path)),
+                // The writer's own code decides which values reach the reader's code.
+                None if self.from.is_new => {
+                    let guards = guards.iter().filter(|guard| {
+                        guard.origin != Origin::Uninspected
+                            && reaches(&guard.field)
+                            && needs_declaration(guard)
+                    });
+                    findings
+                        .extend(guards.map(|guard| self.topic.undeclared(self.from.name, guard)));
+                }
+                None => {}
+            }
         }
         findings
     }
 
-    /// Reports the reader's nested types that may hide custom code. Only a change of a field that both sides have can reach it.
-    pub(super) fn uninspected_types(&self, read: &Schema, options: &Options) -> Vec<Finding> {
-        if self.reader.uninspected.is_empty()
-            || self.from.is_new && self.to.is_new && read == self.written
-        {
-            return Vec::new();
-        }
-        let (mut changes, wanted, written) = (
-            self.changes(read),
-            Fields::of(&read.reads),
-            Fields::of(&self.written.writes),
-        );
-        changes
-            .retain(|path| wanted.includes(path) && (self.from.is_new || written.includes(path)));
-        let (to, topic) = (self.to, self.topic.name);
-        let finding = |Nested { field, name, .. }: &Nested| {
-            let (field, otherwise) = match changes.iter().find(|path| overlaps(path, field)) {
-                Some(path) => (
-                    path,
-                    format!(
-                        "test this change with real payloads, then pass --allow-unknown {topic}"
-                    ),
-                ),
-                None if to.is_new && !options.is_code_unchanged => (
-                    field,
-                    "pass --assume-unchanged-code if that code has not changed".to_owned(),
-                ),
-                None => return None,
-            };
-            let what = format!(
-                "{to} reads it as `{name}`, and the files can't show whether that type has custom code"
-            );
-            let advice = format!(
-                "If it has none, add `.plain_type(\"{name}\")` to the `Service` of {}. Otherwise, {otherwise}.",
-                to.name
-            );
-            Some(
-                self.finding(Verdict::Unknown, Kind::CustomCode, what)
-                    .at(field)
-                    .advise(advice),
-            )
-        };
-        self.reader
-            .uninspected
-            .iter()
-            .filter(|nested| nested.version == read.version)
-            .filter_map(finding)
-            .collect()
-    }
-
     /// Whether custom code replaces a schema at this path, so that a difference between the schemas proves nothing.
     pub(super) fn is_opaque(&self, read: &Schema, path: &str) -> bool {
-        let replaces = |custom: &Custom| {
-            is_within(path, &custom.field)
-                && match custom.kind {
+        let replaces = |site: &Site| {
+            is_within(path, &site.field)
+                && !site.typed
+                && site.origin != Origin::Uninspected
+                && match site.kind {
                     // A reader can reject a field that it does not declare, however it is encoded.
-                    Code::Serialize => Fields::of(&read.reads).includes(&custom.field),
+                    Code::Serialize => Fields::of(&read.reads).includes(&site.field),
                     kind => kind == Code::Deserialize,
                 }
         };
-        self.code(read).iter().any(|(_, custom)| replaces(custom))
+        self.code(read).iter().any(|(_, site)| replaces(site))
     }
 
     pub(super) fn is_converted(&self) -> bool {
         self.is_remote() && decodes(self.reader)
     }
 
-    /// The code through which a payload passes after it has been validated by its publisher, and the build that has it.
-    fn code(&self, read: &Schema) -> Vec<(Party<'s>, Custom)> {
-        let whole = |kind| Custom {
-            field: String::new(),
-            kind,
-        };
-        let writing = self.written.terms().custom.iter().filter(|custom| {
-            custom.kind == Code::Serialize
-                || custom.kind == Code::Unprobed && has_rules(&read.reads)
-        });
-        let reading = read
-            .terms()
-            .custom
-            .iter()
-            .filter(|custom| custom.kind != Code::Serialize);
-        let mut code: Vec<_> = writing.map(|custom| (self.from, custom.clone())).collect();
-        code.extend(reading.map(|custom| (self.to, custom.clone())));
-        code.extend(
-            self.is_converted()
-                .then(|| (self.to, whole(Code::Deserialize))),
+    fn reached(&self, party: Party<'_>, site: &Site, path: &str) -> Finding {
+        let what = format!(
+            "{party} has {}, and that code may not accept this change",
+            site.custom()
         );
-        let mut forwarders = self
-            .topic
-            .readers
-            .iter()
-            .filter(|(party, _)| party.name == self.from.name);
-        code.extend(
-            (self.is_remote() && forwarders.any(|(_, reader)| encodes(reader)))
-                .then(|| (self.from, whole(Code::Serialize))),
+        let advice = format!(
+            "Test it with real payloads, then pass --allow-unknown {}.",
+            self.topic.name
         );
-        code
+        self.finding(Verdict::Unknown, Kind::CustomCode, what)
+            .at(path)
+            .advise(advice)
     }
 
-    /// The paths at which the checked build's side of this pair differs from a deployed build. An empty path means everything.
-    fn changes(&self, read: &Schema) -> Vec<String> {
-        let readers = &self.topic.readers;
-        let mut paths = Vec::new();
-        if self.from.is_new {
-            paths.extend(changed_paths(
-                self.topic.predecessors(self.written),
-                self.written,
-            ));
-            paths.extend(
-                (new(readers).any(encodes) != replaced(readers).any(encodes)).then(String::new),
-            );
-        }
-        if self.to.is_new {
-            // The rules of later versions also apply to a converted message.
-            for version in self
-                .reader
-                .versions
+    /// The code through which a payload passes after its publisher has validated it, and the build that has it. Code that both sides
+    /// share is left out.
+    fn code(&self, read: &Schema) -> Vec<(Party<'s>, Site)> {
+        let (of_writer, of_reader) = (self.written.sites(), reader_sites(self.reader, read));
+        let mut code = Vec::new();
+        if !of_writer.is_empty() || !of_reader.is_empty() {
+            let mut changes = self.written.payload_changes(read);
+            changes.retain(affects_payloads);
+            let is_shared = |site: &Site, others: &[Site]| {
+                let has_same_input = site.is_known()
+                    || !changes
+                        .iter()
+                        .any(|change| encloses(&site.field, &change.path));
+                has_same_input && others.iter().any(|other| is_same_code(site, other))
+            };
+            let writes = |site: &&Site| {
+                site.kind == Code::Serialize
+                    || site.kind == Code::Unprobed && has_rules(&read.reads)
+            };
+            let writing = of_writer
                 .iter()
-                .filter(|later| later.version >= read.version)
-            {
-                let before = replaced(readers).filter_map(|before| before.version(version.version));
-                let changed = changed_paths(before, version).into_iter();
-                match version.version == read.version {
-                    true => paths.extend(changed),
-                    false
-                        if read
-                            .terms()
-                            .custom
-                            .iter()
-                            .any(|custom| custom.kind == Code::Conversion) =>
-                    {
-                        paths.extend(changed.map(|_| String::new()))
-                    }
-                    false => {}
-                }
-            }
-            paths
-                .extend((decodes(self.reader) != replaced(readers).any(decodes)).then(String::new));
+                .filter(writes)
+                .filter(|site| !is_shared(site, &of_reader));
+            code.extend(writing.map(|site| (self.from, site.clone())));
+            let written = Fields::of(&self.written.writes);
+            let reads = |site: &&Site| {
+                // A rule also runs on a field's default, and an alias reads another field.
+                let needs_value = site.kind == Code::Deserialize
+                    && !matches!(site.origin, Origin::Alias | Origin::Unnamed);
+                site.kind != Code::Serialize
+                    && (!needs_value || written.includes(&site.field))
+                    && self.written.may_write(&site.variants)
+            };
+            let reading = of_reader
+                .iter()
+                .filter(|site| !is_shared(site, &of_writer))
+                .filter(reads);
+            code.extend(reading.map(|site| (self.to, site.clone())));
         }
-        paths
+        if self.is_converted() {
+            code.push((self.to, read.unnamed_site("", Code::Deserialize)));
+        }
+        let mut readers = self.topic.readers.iter();
+        if self.is_remote()
+            && readers.any(|(party, reader)| party.name == self.from.name && encodes(reader))
+        {
+            code.push((self.from, self.written.unnamed_site("", Code::Serialize)));
+        }
+        code
     }
 }
 
 impl Topic<'_> {
     /// Reports the functions that compute a key or a tenant in the checked build and in the build that it replaces.
     pub(super) fn key_functions(&self, options: &Options) -> Vec<Finding> {
-        let computed = |schema: &Schema| {
-            let terms = schema.terms();
-            terms
-                .key
-                .iter()
-                .chain(&terms.tenant)
-                .find(|key| key.computed)
-                .map(|key| key.field.clone())
+        let functions = |schema: &Schema| {
+            let (terms, mut sites) = (schema.terms(), schema.inventory().keys);
+            if sites.is_empty() {
+                let computed = terms
+                    .key
+                    .iter()
+                    .chain(&terms.tenant)
+                    .filter(|key| key.computed);
+                sites.extend(computed.map(|key| schema.unnamed_site(&key.field, Code::Serialize)));
+            }
+            sites
         };
         // A receiver computes the key again, with its own type.
         let received = new(&self.readers)
             .filter(|reader| !reader.sources.is_empty())
             .flat_map(|reader| &reader.versions);
-        let mut before = replaced(&self.writers)
+        let deployed = replaced(&self.writers)
             .chain(replaced(&self.readers).flat_map(|reader| &reader.versions));
-        if options.is_code_unchanged || before.all(|schema| computed(schema).is_none()) {
-            return Vec::new();
-        }
-        let finding = |field: String| {
-            let what = "a function computes the key or the tenant, and the files can't show whether it has changed";
-            self.finding(Verdict::Unknown, Kind::CustomCode, what.to_owned()).at(&field).affects(self.service).advise(format!(
-                "If it has not, pass --assume-unchanged-code. Otherwise wait until the stored messages are delivered, then pass --allow-unknown {}.",
-                self.name))
+        let deployed = Vec::from_iter(deployed.flat_map(functions));
+        let finding = |site: Site| {
+            let mut before = deployed
+                .iter()
+                .filter(|old| old.origin != Origin::Unnamed && old.has_place_of(&site));
+            let is_kept = before.clone().any(|old| old.matches(&site));
+            let Some(old) = before.next().filter(|_| !is_kept) else {
+                return (!site.is_trusted() && !options.is_code_unchanged)
+                    .then(|| self.undeclared(self.service, &site));
+            };
+            let (verdict, kind, flag, how) = match old.changed_sample(&site) {
+                Some(sample) => (Verdict::Breaks, Kind::Delivery, "breaking", sample),
+                None => (
+                    Verdict::Unknown,
+                    Kind::CustomCode,
+                    "unknown",
+                    format!("`{}` became `{}`", old.code, site.code),
+                ),
+            };
+            let what =
+                format!("the function that computes the key or the tenant has changed: {how}");
+            let advice = format!(
+                "Undo the change, or wait until the stored messages are delivered and pass --allow-{flag} {}.",
+                self.name
+            );
+            Some(
+                self.finding(verdict, kind, what)
+                    .at(&site.field)
+                    .affects(self.service)
+                    .advise(advice),
+            )
         };
-        Vec::from_iter(
-            new(&self.writers)
-                .chain(received)
-                .find_map(computed)
-                .map(finding),
-        )
+        new(&self.writers)
+            .chain(received)
+            .filter(|_| !deployed.is_empty())
+            .flat_map(functions)
+            .filter_map(finding)
+            .collect()
+    }
+
+    /// Asks for the declaration that a type of `service` lacks.
+    fn undeclared(&self, service: &str, site: &Site) -> Finding {
+        let name = &site.owner;
+        let (question, advice) = match site.origin {
+            Origin::Uninspected => (
+                "has custom code",
+                format!(
+                    "Add `#[outbox::payload]` to the type. If you can't, add `.stable_type({name:?})` to the `Service` of {service}."
+                ),
+            ),
+            _ => (
+                "has the same custom code as before",
+                format!(
+                    "To vouch that its code does not change, add `.stable_type({name:?})` to the `Service` of {service}."
+                ),
+            ),
+        };
+        let what = format!("{UNDECLARED} `{name}` of {service} {question}");
+        self.finding(Verdict::Unknown, Kind::CustomCode, what)
+            .at(&site.field)
+            .affects(service)
+            .advise(advice)
     }
 }
 
-/// The paths at which a schema differs from the most similar one that is deployed.
-fn changed_paths<'s>(deployed: impl Iterator<Item = &'s Schema>, new: &Schema) -> Vec<String> {
-    let paths = |before: &Schema| {
-        let is_of_payload = |change: &Change| match change.step {
-            // A field's default reaches a `validate` function like a written value.
-            Step::Annotation => change.is_breaking() || change.what == "default changed",
-            _ => true,
-        };
-        let changes = before
-            .payload_changes(new)
-            .into_iter()
-            .filter(is_of_payload)
-            .map(|change| change.path);
-        let (was, is) = (&before.terms().custom, &new.terms().custom);
-        let code = was
-            .iter()
-            .chain(is)
-            .filter(|custom| !was.contains(custom) || !is.contains(custom));
-        changes
-            .chain(code.map(|custom| custom.field.clone()))
-            .collect::<Vec<_>>()
-    };
-    let nearest = deployed
-        .filter(|before| before.version == new.version)
-        .map(paths)
-        .min_by_key(Vec::len);
-    nearest.unwrap_or_else(|| vec![String::new()])
+/// Keeps one request for each undeclared type. A topic that the user has allowed must not hide the type's other uses.
+pub(super) fn report_types_once(findings: &mut Vec<Finding>, options: &Options) {
+    findings.sort_by_cached_key(|finding| {
+        let is_allowed = finding
+            .topic
+            .as_ref()
+            .is_some_and(|topic| options.allow_unknown.contains(topic));
+        (is_allowed, finding.what.clone())
+    });
+    let mut reported = BTreeSet::new();
+    findings.retain(|finding| {
+        match finding
+            .what
+            .strip_prefix(UNDECLARED)
+            .and_then(|rest| rest.rsplit_once(" has "))
+        {
+            Some((name, _)) => reported.insert(name.to_owned()),
+            None => true,
+        }
+    });
 }
 
-/// Whether one path can lie within the other. The entries of a map and the items of a tuple may correspond to any part.
-fn overlaps(one: &str, other: &str) -> bool {
-    let steps = |path: &str| {
-        Vec::from_iter(
-            path.split(['.', '['])
-                .filter(|step| !step.is_empty())
-                .map(str::to_owned),
-        )
-    };
-    let is_vague = |step: &str| step == "*" || step == "]";
-    steps(one)
-        .iter()
-        .zip(steps(other))
-        .all(|(this, that)| *this == that || is_vague(this) || is_vague(&that))
-}
-
-fn encodes(reader: &Reader) -> bool {
-    reader.forwards.iter().any(|forward| forward.converts)
-}
-
-fn decodes(reader: &Reader) -> bool {
-    reader.sources.iter().any(|source| source.converts)
+fn is_same_code(one: &Site, other: &Site) -> bool {
+    let is_vouched =
+        one.stable && other.stable && one.owner == other.owner && one.origin != Origin::Unnamed;
+    (one.is_known() || is_vouched)
+        && one.origin == other.origin
+        && one.kind != Code::Unprobed
+        // Encoding without a name was found by output that does not fit the schema.
+        && !(one.kind == Code::Serialize && one.code.is_empty())
+        && one.matches(other)
 }

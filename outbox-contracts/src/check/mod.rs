@@ -4,6 +4,9 @@
 //! same service take part twice: they run beside the new build during a deploy, and they show what the new build changes.
 
 mod code;
+mod edits;
+mod ends;
+mod order;
 mod pair;
 mod report;
 mod routing;
@@ -12,12 +15,12 @@ mod topic;
 
 use std::collections::BTreeMap;
 
-use self::topic::{Party, Topic};
+use self::topic::{Party, Runtime, Topic};
 pub use self::{
     report::{Finding, Kind, Report, Verdict},
     stored::{Live, Relay, Route, Stored},
 };
-use crate::service::Service;
+use crate::{build::Build, service::Service};
 
 /// What the user knows beyond the files.
 #[derive(Debug, Clone, Default)]
@@ -36,11 +39,23 @@ pub struct Options {
     pub allow_breaking: Vec<String>,
 }
 
-/// Checks `new` against the deployed builds, and against its database if `live` is given.
+/// Like [`check_builds`], for files without routing.
 #[must_use]
 pub fn check(
     new: &Service,
     deployed: &[Service],
+    live: Option<&Live>,
+    options: &Options,
+) -> Report {
+    let deployed = Vec::from_iter(deployed.iter().cloned().map(Build::from));
+    check_builds(&new.clone().into(), &deployed, live, options)
+}
+
+/// Checks a build against the deployed builds, and against its database if `live` is given.
+#[must_use]
+pub fn check_builds(
+    checked: &Build,
+    deployed: &[Build],
     live: Option<&Live>,
     options: &Options,
 ) -> Report {
@@ -49,12 +64,14 @@ pub fn check(
         .enumerate()
         .map(|(at, build)| (build, options.files.get(at).cloned()));
     let relays = live.iter().flat_map(|live| &live.relays);
-    let running = relays.filter_map(|relay| {
-        Some((
-            relay.service.as_ref().ok()?,
-            Some(format!("the running relay {}", relay.name)),
-        ))
-    });
+    let running = Vec::from_iter(relays.filter_map(|relay| {
+        let service = relay.service.as_ref().ok()?;
+        let has_file = deployed.iter().any(|build| build.service == *service);
+        (!has_file).then(|| (Build::from(service.clone()), &relay.name))
+    }));
+    let running = running
+        .iter()
+        .map(|(build, name)| (build, Some(format!("the running relay {name}"))));
     let (mut builds, mut origins) = (Vec::new(), Vec::new());
     for (build, origin) in files.chain(running) {
         if !builds.contains(&build) {
@@ -62,12 +79,17 @@ pub fn check(
             origins.push(origin);
         }
     }
-    let mut findings = missing_files(new, &builds, options);
+    let new = &checked.service;
+    let mut findings = missing_files(checked, &builds, options);
+    let all = || builds.iter().copied().chain([checked]);
+    let relayed =
+        Vec::from_iter(all().map(|build| Some(build.routing.relay.as_ref()?.readers(all()))));
     let mut topics: BTreeMap<&str, Topic<'_>> = BTreeMap::new();
-    for (at, build) in builds.iter().copied().chain([new]).enumerate() {
+    for (at, file) in all().enumerate() {
+        let (build, routing) = (&file.service, &file.routing);
         let has_several = builds
             .iter()
-            .filter(|other| other.name == build.name)
+            .filter(|other| other.service.name == build.name)
             .count()
             > 1;
         let party = Party {
@@ -78,33 +100,57 @@ pub fn check(
                 .filter(|_| has_several),
             is_new: at == builds.len(),
             is_ours: build.name == new.name,
+            runtime: match routing.direct {
+                true => Runtime::Direct,
+                false => Runtime::Library,
+            },
         };
         for schema in &build.publishes {
-            let topic = topics
-                .entry(&schema.topic)
-                .or_insert_with(|| Topic::new(&schema.topic, &new.name));
-            topic.writers.push((party, schema));
+            topic(&mut topics, &schema.topic, new)
+                .writers
+                .push((party, schema));
         }
         for reader in &build.reads {
-            let topic = topics
-                .entry(&reader.topic)
-                .or_insert_with(|| Topic::new(&reader.topic, &new.name));
-            topic.readers.push((party, reader));
+            topic(&mut topics, &reader.topic, new)
+                .readers
+                .push((party, reader));
+        }
+        for reader in relayed[at].iter().flatten() {
+            topic(&mut topics, &reader.topic, new).add_relay(party, reader);
+        }
+        for name in routing.external.iter().filter(|_| !party.is_replaced()) {
+            topic(&mut topics, name, new).external.insert(party.name);
         }
     }
     for topic in topics.values() {
         findings.extend(topic.findings(options));
         findings.extend(stored::findings(topic, live));
     }
-    let against = builds.iter().map(|build| build.name.clone()).collect();
+    code::report_types_once(&mut findings, options);
+    order::advise(&mut findings, &topics);
+    let against = builds
+        .iter()
+        .map(|build| build.service.name.clone())
+        .collect();
     Report {
         relays: live.map(|live| live.relays.len()),
         ..Report::new(&new.name, against, findings, options)
     }
 }
 
-fn missing_files(new: &Service, builds: &[&Service], options: &Options) -> Vec<Finding> {
-    let lacks = |name: &String| builds.iter().all(|build| build.name != *name);
+fn topic<'t, 's>(
+    topics: &'t mut BTreeMap<&'s str, Topic<'s>>,
+    name: &'s str,
+    checked: &'s Service,
+) -> &'t mut Topic<'s> {
+    topics
+        .entry(name)
+        .or_insert_with(|| Topic::new(name, &checked.name))
+}
+
+fn missing_files(checked: &Build, builds: &[&Build], options: &Options) -> Vec<Finding> {
+    let (new, relay) = (&checked.service, &checked.routing.relay);
+    let lacks = |name: &String| builds.iter().all(|build| build.service.name != *name);
     let missing = |name: &String, advice: &str| {
         Finding::new(
             Verdict::Unknown,
@@ -117,6 +163,7 @@ fn missing_files(new: &Service, builds: &[&Service], options: &Options) -> Vec<F
     let others = options
         .expected
         .iter()
+        .chain(relay.iter().flat_map(|relay| &relay.outbox_of))
         .filter(|name| **name != new.name && lacks(name));
     let mut findings: Vec<_> = others
         .map(|name| missing(name, "Pass its file to --against."))

@@ -5,7 +5,7 @@ use super::{
     topic::{Party, Topic, replaced},
 };
 use crate::{
-    schema::{Fields, Incompatibility, Schema, Terms, key_name, same_key},
+    schema::{Fields, Mismatch, Schema, Terms, key_name, same_key},
     service::Reader,
 };
 
@@ -28,11 +28,10 @@ impl Pair<'_, '_> {
         };
         match read {
             Some(read) => {
-                let rejected = read.rejects(self.written);
+                let rejected = read.compare(self.written);
                 findings.extend(self.payloads(read, &rejected));
                 findings.extend(self.lost_fields(read, &rejected));
                 findings.extend(self.custom_code(read, options));
-                findings.extend(self.uninspected_types(read, options));
             }
             None => findings.push(self.unread_version()),
         }
@@ -84,15 +83,21 @@ impl Pair<'_, '_> {
         )
     }
 
-    fn payloads(&self, read: &Schema, rejected: &[Incompatibility]) -> Vec<Finding> {
+    fn payloads(&self, read: &Schema, rejected: &[Mismatch]) -> Vec<Finding> {
         let Self { from, to, .. } = self;
         let problems = rejected
             .iter()
             .filter(|problem| !self.is_opaque(read, &problem.path));
         let findings = problems.map(|problem| {
+            if !problem.is_certain {
+                let what = format!("{to} may be unable to read what {from} publishes: {}", problem.why);
+                let advice = format!("Give both schemas the same rule, or test it with real payloads and pass --allow-unknown {}.", self.topic.name);
+                return self.finding(Verdict::Unknown, Kind::Payload, what).at(&problem.path).advise(advice);
+            }
             let what = format!("{to} can't read what {from} publishes: {}", problem.why);
             let finding = self
                 .finding(Verdict::Breaks, Kind::Payload, what)
+                .shown_by(problem.payload.as_ref())
                 .at(&problem.path);
             self.in_order(
                 finding,
@@ -104,7 +109,7 @@ impl Pair<'_, '_> {
     }
 
     /// Reports the optional fields that a reader would no longer get, and those that it reads although the writer lacks them.
-    fn lost_fields(&self, read: &Schema, rejected: &[Incompatibility]) -> Vec<Finding> {
+    fn lost_fields(&self, read: &Schema, rejected: &[Mismatch]) -> Vec<Finding> {
         let Self { from, to, .. } = self;
         if self.reader.handlers.is_empty() || read == self.written {
             return Vec::new();

@@ -2,9 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
+use serde_json::Value;
 
 use super::Options;
+
+/// Separates a finding's description from its payload. A new field would break the programs that construct a `Finding`.
+const PAYLOAD: &str = "\nFor example: ";
+/// The longest payload that is printed in full, in bytes.
+const LONGEST_SHOWN: usize = 600;
 
 /// The result of a check. Serialized, it is the output of `outbox check --json`.
 #[derive(Debug, Clone, Serialize)]
@@ -77,7 +83,8 @@ pub struct Finding {
     pub kind: Kind,
     /// The service that is affected.
     pub service: Option<String>,
-    /// A description.
+    /// A description. Its last line can hold a payload that shows the break, which is serialized as `payload`.
+    #[serde(flatten, serialize_with = "serialize_description")]
     pub what: String,
     /// What to do about it.
     pub advice: Option<String>,
@@ -90,6 +97,12 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// A payload, as JSON text, that the writer's schema allows and the reader's schema rejects.
+    #[must_use]
+    pub fn payload(&self) -> Option<&str> {
+        split(&self.what).1
+    }
+
     pub(super) fn new(verdict: Verdict, kind: Kind, what: String) -> Self {
         Self {
             allowed: false,
@@ -119,6 +132,12 @@ impl Finding {
             field: (!field.is_empty()).then(|| field.to_owned()),
             ..self
         }
+    }
+
+    pub(super) fn shown_by(mut self, payload: Option<&Value>) -> Self {
+        self.what
+            .extend(payload.map(|payload| format!("{PAYLOAD}{payload}")));
+        self
     }
 
     pub(super) fn affects(self, service: &str) -> Self {
@@ -157,8 +176,16 @@ impl Finding {
         place.extend(self.field.as_ref().map(|field| format!(", `{field}`")));
         let ids = (!self.ids.is_empty()).then(|| format!("For example: {}", self.ids.join(", ")));
         let advice = self.advice.clone().filter(|_| !self.allowed);
-        let lines = [place, self.what.clone()]
+        let (what, payload) = split(&self.what);
+        let payload = payload.map(|payload| {
+            match payload.split_at(payload.floor_char_boundary(LONGEST_SHOWN)) {
+                (all, "") => format!("For example: {all}"),
+                (start, _) => format!("For example: {start}… (--json prints all of it)"),
+            }
+        });
+        let lines = [place, what.to_owned()]
             .into_iter()
+            .chain(payload)
             .chain(ids)
             .chain(advice)
             .filter(|line| !line.is_empty());
@@ -256,4 +283,17 @@ impl Report {
         });
         lines
     }
+}
+
+fn split(what: &str) -> (&str, Option<&str>) {
+    let parts = what
+        .rsplit_once(PAYLOAD)
+        .filter(|(_, payload)| payload.parse::<Value>().is_ok());
+    parts.map_or((what, None), |(what, payload)| (what, Some(payload)))
+}
+
+fn serialize_description<S: Serializer>(what: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    let (what, payload) = split(what);
+    let payload = payload.map(|payload| ("payload", payload));
+    serializer.collect_map([("what", what)].into_iter().chain(payload))
 }

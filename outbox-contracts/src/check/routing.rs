@@ -30,7 +30,7 @@ impl Topic<'_> {
         let others = remaining(&self.readers, |reader| {
             forwards(reader) && reader.sources.is_empty()
         });
-        let verdict = if others.is_empty() {
+        let verdict = if others.is_empty() && !self.external.contains(self.service) {
             Verdict::Breaks
         } else {
             Verdict::Unknown
@@ -129,9 +129,8 @@ impl Topic<'_> {
                 .into_iter()
                 .filter(|service| *service != self.service)
             {
-                // Two services that both publish the topic may well have a database each.
-                let may_be_apart =
-                    publishers.contains(service) && publishers.contains(self.service);
+                // Several publishers may well have a database each.
+                let may_be_apart = publishers.len() > 1;
                 let name = entry
                     .subscriber
                     .as_ref()

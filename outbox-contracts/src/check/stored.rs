@@ -6,7 +6,11 @@ use super::{
     topic::{Topic, new, replaced},
 };
 use crate::{
-    schema::{Code, Fields, advice::Step},
+    schema::{
+        Code, Fields,
+        advice::{self, Step},
+        inventory::{Origin, Site},
+    },
     service::{Reader, Service},
 };
 
@@ -54,6 +58,7 @@ pub struct Stored {
 
 pub(super) fn findings(topic: &Topic<'_>, live: Option<&Live>) -> Vec<Finding> {
     let mut findings = narrowed_versions(topic, live);
+    findings.extend(renamed_fields(topic));
     match live {
         Some(live) => {
             findings.extend(unread_rows(topic, live));
@@ -132,10 +137,20 @@ fn narrowed_versions(topic: &Topic<'_>, live: Option<&Live>) -> Vec<Finding> {
             let declared = Fields::of(&before.reads);
             let mut accepted = before.clone();
             accepted.writes.clone_from(&before.reads);
-            let added = read.terms().custom.iter().filter(|custom| {
-                !before.terms().custom.contains(custom)
-                    && custom.kind != Code::Serialize
-                    && declared.includes(&custom.field)
+            // A variant that the deployed build read as its fallback is compared with the writers that publish it.
+            accepted.close_fallbacks_of(read);
+            let known = before.sites();
+            let added = read.sites().into_iter().filter(|site| {
+                // A type's first declaration reveals code that it had before.
+                let is_known = |old: &Site| {
+                    old.custom() == site.custom()
+                        || old.origin == Origin::Uninspected && old.owner == site.owner
+                };
+                !known.iter().any(is_known)
+                    && site.kind != Code::Serialize
+                    && !matches!(site.origin, Origin::Uninspected | Origin::Alias)
+                    && declared.includes(&site.field)
+                    && accepted.may_write(&site.variants)
             });
             let rejected = read
                 .rejects(&accepted)
@@ -151,13 +166,49 @@ fn narrowed_versions(topic: &Topic<'_>, live: Option<&Live>) -> Vec<Finding> {
             let claims_less = was.ordered.is_some() && is.ordered.is_none()
                 || !was.tenant.is_empty() && is.tenant.is_empty();
             let rejected = rejected.chain(closed).chain(claims_less.then(String::new));
-            Vec::from_iter(rejected.chain(added.map(|custom| custom.field.clone())))
+            Vec::from_iter(rejected.chain(added.map(|site| site.field)))
         });
         findings.extend(problems.min_by_key(Vec::len).into_iter().flatten().map(|field| {
             let what = "this build may accept or claim less than the deployed build, and such messages may still be stored".to_owned();
             let advice = format!("Rehearse the stored messages with this build, then pass --allow-unknown {}.", topic.name);
             topic.finding(Verdict::Unknown, Kind::Stored, what).of_version(read.version).at(&field).affects(topic.service).advise(advice)
         }));
+    }
+    findings
+}
+
+/// A service that handles its own messages may drop an optional field, but loses the stored values if it renames one.
+fn renamed_fields(topic: &Topic<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let handled = new(&topic.readers).filter(|reader| !reader.handlers.is_empty());
+    for read in handled.flat_map(|reader| &reader.versions) {
+        let is_deployed = replaced(&topic.readers).any(|before| before.versions.contains(read));
+        for written in replaced(&topic.writers)
+            .filter(|written| !is_deployed && written.version == read.version)
+        {
+            for (old, new, is_certain) in advice::renamed_fields(&written.payload_changes(read)) {
+                let (verdict, flag) = if is_certain {
+                    (Verdict::Breaks, "breaking")
+                } else {
+                    (Verdict::Unknown, "unknown")
+                };
+                let what = format!(
+                    "the deployed build writes `{old}` instead, so the value is lost between the builds"
+                );
+                let advice = format!(
+                    "Restore the old name. If the fields are unrelated, pass --allow-{flag} {}.",
+                    topic.name
+                );
+                findings.push(
+                    topic
+                        .finding(verdict, Kind::LostField, what)
+                        .of_version(read.version)
+                        .at(new)
+                        .affects(topic.service)
+                        .advise(advice),
+                );
+            }
+        }
     }
     findings
 }
@@ -182,6 +233,7 @@ fn unread_rows(topic: &Topic<'_>, live: &Live) -> Vec<Finding> {
         match new(&topic.readers).find(takes) {
             Some(_) => new(&topic.readers)
                 .filter(takes)
+                .filter(|reader| !reader.handlers.is_empty() || !topic.has_new_relay())
                 .any(|reader| reader.version(route.version).is_none()),
             None => {
                 replaced(&topic.readers).find(takes).is_some()

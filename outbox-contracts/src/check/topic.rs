@@ -18,6 +18,18 @@ pub(super) struct Party<'s> {
     pub(super) is_new: bool,
     /// Whether it is any build of the checked service.
     pub(super) is_ours: bool,
+    pub(super) runtime: Runtime,
+}
+
+/// The kind of program that reads the messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Runtime {
+    /// A Rust router.
+    Library,
+    /// `outbox relay`. Its readers list only the versions that it validates, which may be none.
+    ReadyMadeRelay,
+    /// A webhook or a broker's consumer.
+    Direct,
 }
 
 impl Party<'_> {
@@ -45,6 +57,10 @@ pub(super) struct Topic<'s> {
     pub(super) service: &'s str,
     pub(super) writers: Vec<(Party<'s>, &'s Schema)>,
     pub(super) readers: Vec<(Party<'s>, &'s Reader)>,
+    /// The services that declare the topic external after the deploy.
+    pub(super) external: BTreeSet<&'s str>,
+    /// Whether the checked build has a ready-made relay that leaves the topic in its table.
+    pub(super) is_left_by_new_relay: bool,
 }
 
 /// The writers or readers of the checked build.
@@ -79,6 +95,8 @@ impl<'s> Topic<'s> {
             service,
             writers: Vec::new(),
             readers: Vec::new(),
+            external: BTreeSet::new(),
+            is_left_by_new_relay: false,
         }
     }
 
@@ -87,6 +105,21 @@ impl<'s> Topic<'s> {
             topic: Some(self.name.to_owned()),
             ..Finding::new(verdict, kind, what)
         }
+    }
+
+    /// Adds one of the topics in the table of a build's ready-made relay.
+    pub(super) fn add_relay(&mut self, party: Party<'s>, reader: &'s Reader) {
+        let runtime = Runtime::ReadyMadeRelay;
+        match reader.forwards.is_empty() {
+            true => self.is_left_by_new_relay |= party.is_new,
+            false => self.readers.push((Party { runtime, ..party }, reader)),
+        }
+    }
+
+    /// Whether the checked build has a ready-made relay that forwards the topic, and so takes rows of any version.
+    pub(super) fn has_new_relay(&self) -> bool {
+        let mut parties = self.readers.iter().map(|(party, _)| party);
+        parties.any(|party| party.is_new && party.runtime == Runtime::ReadyMadeRelay)
     }
 
     pub(super) fn findings(&self, options: &Options) -> Vec<Finding> {
@@ -111,79 +144,11 @@ impl<'s> Topic<'s> {
                         to,
                         reader,
                     }
-                    .findings(options),
+                    .findings_for_runtime(options),
                 );
             }
         }
         findings
-    }
-
-    /// Reports a topic without a reader or without a publisher. If the new build changes the topic, the verdict is unknown, because
-    /// the other side may exist and only lack a file.
-    fn loose_ends(&self) -> Vec<Finding> {
-        let (publishers, consumers) = (
-            remaining(&self.writers, |_| true),
-            remaining(&self.readers, Reader::consumes),
-        );
-        let forwarders = remaining(&self.readers, |reader| !reader.forwards.is_empty());
-        let receivers = remaining(&self.readers, |reader| !reader.sources.is_empty());
-        let (kind, services, what, other_side) = match (publishers.is_empty(), consumers.is_empty())
-        {
-            (false, false) if receivers.is_empty() => (
-                Kind::Unread,
-                forwarders,
-                "forwards it, but no service receives it",
-                "receiver",
-            ),
-            (false, false) => return Vec::new(),
-            (false, true) => (
-                Kind::Unread,
-                publishers,
-                "publishes it, but no service reads it",
-                "reader",
-            ),
-            (true, _) => (
-                Kind::Unpublished,
-                remaining(&self.readers, |_| true),
-                "reads it, but no service publishes it",
-                "publisher",
-            ),
-        };
-        let is_changed = !services.is_empty() && self.is_changed();
-        let finding = |service: &str| {
-            let verdict = if is_changed {
-                Verdict::Unknown
-            } else {
-                Verdict::Safe
-            };
-            let finding = self
-                .finding(verdict, kind, format!("{service} {what}"))
-                .affects(service);
-            match is_changed {
-                true => finding.advise(format!("Pass the file of its {other_side} to --against. If there is none, pass --allow-unknown {}.", self.name)),
-                false => finding,
-            }
-        };
-        services.into_iter().map(finding).collect()
-    }
-
-    /// Whether the new build writes or reads the topic differently than a build that it replaces.
-    fn is_changed(&self) -> bool {
-        let differ = |some: Vec<&Schema>, others: Vec<&Schema>| {
-            let lacks =
-                |all: &[&Schema], one: &Schema| all.iter().all(|other| !is_equivalent(one, other));
-            some.iter().any(|one| lacks(&others, one))
-                || others.iter().any(|other| lacks(&some, other))
-        };
-        let versions = |reader: &'s Reader| &reader.versions;
-        differ(
-            new(&self.writers).collect(),
-            replaced(&self.writers).collect(),
-        ) || differ(
-            new(&self.readers).flat_map(versions).collect(),
-            replaced(&self.readers).flat_map(versions).collect(),
-        ) || new(&self.readers).any(Reader::consumes)
-            != replaced(&self.readers).any(Reader::consumes)
     }
 
     /// Reports the guarantees that the published messages lose, also if they get a new version.
@@ -223,12 +188,41 @@ impl<'s> Topic<'s> {
     }
 }
 
-/// Whether two schemas differ at most in names and descriptions.
-fn is_equivalent(one: &Schema, other: &Schema) -> bool {
-    let is_cosmetic = || {
-        one.changes(other)
-            .iter()
-            .all(|change| change.step == Step::Annotation && !change.is_breaking())
-    };
-    one == other || one.version == other.version && is_cosmetic()
+impl Pair<'_, '_> {
+    /// Only the library claims rows by their version and terms. Other readers get every message.
+    fn findings_for_runtime(&self, options: &Options) -> Vec<Finding> {
+        let (Self { from, to, .. }, version) = (self, self.written.version);
+        let mut findings = match (to.runtime, self.reader.version(version)) {
+            (Runtime::Library, _) => return self.findings(options),
+            (Runtime::ReadyMadeRelay, None) => Vec::new(),
+            (Runtime::Direct, None) if to.is_replaced() => {
+                let what = format!(
+                    "{from} publishes v{version}, but {to} reads only {}",
+                    self.reader.versions_name()
+                );
+                let advice =
+                    format!("First deploy a build that handles v{version} without publishing it.");
+                vec![
+                    self.finding(Verdict::Breaks, Kind::Version, what)
+                        .advise(advice),
+                ]
+            }
+            _ => self.findings(options),
+        };
+        findings.retain(|finding| finding.kind != Kind::Delivery);
+        if to.runtime == Runtime::ReadyMadeRelay
+            && !to.is_replaced()
+            && !self.is_remote()
+            && self.written.terms().sealed
+        {
+            let what =
+                format!("{from} seals the messages, which the ready-made relay of {to} can't open");
+            let advice = "Forward the topic from a Rust router that has the seal, and set it to false in [forward].";
+            findings.push(
+                self.finding(Verdict::Breaks, Kind::Delivery, what)
+                    .advise(advice),
+            );
+        }
+        findings
+    }
 }

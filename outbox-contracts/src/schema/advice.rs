@@ -22,6 +22,16 @@ pub(crate) enum Step {
     Other,
 }
 
+impl Step {
+    /// The name of the variant that was added or removed.
+    pub(crate) fn variant(&self) -> Option<&str> {
+        match self {
+            Self::Added(part) | Self::Removed(part) if part.kind.is_none() => Some(&part.name),
+            _ => None,
+        }
+    }
+}
+
 /// A field or a variant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Part {
@@ -109,10 +119,29 @@ fn remedies(changes: &[Change]) -> Option<Vec<String>> {
                     change.path
                 ));
             }
+            // All variants of an enum share one path, and only the first change at a path is marked as breaking.
+            _ if change.backward.is_none() && only_gains_variants(changes, &change.path) => {
+                let added = changes
+                    .iter()
+                    .filter(|other| other.path == change.path)
+                    .filter_map(|other| other.step.variant());
+                remedies.extend(added.map(|name| format!(
+                    "  `{name}`: mark it as unpublished with `#[serde(skip_serializing)]`, and remove that attribute once every reader is deployed\n"
+                )));
+            }
             _ => return None,
         }
     }
     Some(remedies)
+}
+
+fn only_gains_variants(changes: &[Change], path: &str) -> bool {
+    let mut steps = changes
+        .iter()
+        .filter(|change| change.path == path && change.step != Step::Annotation)
+        .peekable();
+    steps.peek().is_some()
+        && steps.all(|change| matches!(change.step, Step::Added(Part { kind: None, .. })))
 }
 
 /// A removed field or variant, and an added one that may be the same under a new name.
@@ -134,7 +163,9 @@ fn renames(changes: &[Change]) -> Vec<Rename<'_>> {
         }
         let from = changes.iter().find_map(|from| match &from.step {
             Step::Removed(old)
-                if (&old.whole, &old.kind) == (&new.whole, &new.kind)
+                if old.whole == new.whole
+                    && old.name != new.name
+                    && (old.kind == new.kind || is_respelling(&old.name, &new.name))
                     && renames.iter().all(|rename| rename.from != from) =>
             {
                 Some((from, old))
@@ -162,9 +193,30 @@ impl Rename<'_> {
     }
 }
 
-/// Returns hints for optional fields that appear to be renamed. Such a rename breaks no reader, but the fields' values are lost.
+/// Returns hints for optional fields that appear to be renamed. Such a rename fails no reader, but the fields' values are lost.
 #[must_use]
 pub fn lost(changes: &[Change]) -> String {
-    let renames = renames(changes);
-    renames.iter().map(Rename::remedy).collect()
+    silent_renames(changes)
+        .map(|rename| rename.remedy())
+        .collect()
+}
+
+/// Returns the old and the new path of each such field, and whether the names differ only as `rename_all` would make them.
+pub(crate) fn renamed_fields(changes: &[Change]) -> Vec<(&str, &str, bool)> {
+    let renames = silent_renames(changes);
+    renames
+        .map(|Rename { from, to, old, new }| (&*from.path, &*to.path, is_respelling(old, new)))
+        .collect()
+}
+
+fn silent_renames(changes: &[Change]) -> impl Iterator<Item = Rename<'_>> {
+    let renames = renames(changes).into_iter();
+    renames.filter(|Rename { from, to, .. }| {
+        to.step.variant().is_none() && !from.is_breaking() && !to.is_breaking()
+    })
+}
+
+fn is_respelling(old: &str, new: &str) -> bool {
+    let letters = |name: &str| name.replace(['_', '-'], "").to_lowercase();
+    letters(old) == letters(new)
 }

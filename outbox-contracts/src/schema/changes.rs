@@ -1,15 +1,17 @@
 //! Compares two schemas of a message field by field, and determines what each change breaks.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use serde_json::Value;
 
 use super::{
     Fields, Schema,
     advice::{Part, Step},
-    compatibility::{DEEPEST, Incompatibility, MOST_STEPS, below, identity, is_annotation},
+    compatibility::{
+        DEEPEST, Incompatibility, MOST_STEPS, below, canonical, identity, is_annotation,
+    },
     normalize::{
-        Normalized, is_closed, name_of, normalize, properties, property, requires, tag, text,
+        Normalized, is_closed, name_of, normalize, properties, property, required, tag, text,
         type_of,
     },
     rules::{UNENFORCED, UNIT},
@@ -97,6 +99,7 @@ impl fmt::Display for Change {
 
 /// Lists the changes from the older schema to the newer one.
 pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
+    let (older, newer) = (&older.clone().derived(), &newer.clone().derived());
     let mut changes = Vec::new();
     // Compare the read schemas first, because they show whether a field is optional. Then add the differences that affect only
     // writing.
@@ -105,6 +108,7 @@ pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
             .iter()
             .map(|change: &Change| change.path.clone())
             .collect();
+        let (old, new) = (&*canonical(old), &*canonical(new));
         let mut search = Search {
             old,
             new,
@@ -129,6 +133,12 @@ pub(super) fn changes(older: &Schema, newer: &Schema) -> Vec<Change> {
         put(&mut changes, problem, |change| &mut change.backward);
     }
     for problem in older.rejects(newer) {
+        put(&mut changes, problem, |change| &mut change.forward);
+    }
+    for problem in newer.misreads(older) {
+        put(&mut changes, problem, |change| &mut change.backward);
+    }
+    for problem in older.misreads(newer) {
         put(&mut changes, problem, |change| &mut change.forward);
     }
     let fields = Fields::of(&older.writes);
@@ -292,6 +302,8 @@ impl Search<'_> {
     }
 
     fn fields(&mut self, old: &Normalized, new: &Normalized, path: &str) {
+        let [was_required, is_required] =
+            [old, new].map(|schema| BTreeSet::from_iter(required(schema)));
         for (name, was) in properties(old) {
             let at = below(path, name);
             let Some(is) = property(new, name) else {
@@ -300,7 +312,10 @@ impl Search<'_> {
                 self.step(&at, what, Step::Removed(field(name, path, kind)));
                 continue;
             };
-            match (requires(old, name), requires(new, name)) {
+            match (
+                was_required.contains(&**name),
+                is_required.contains(&**name),
+            ) {
                 (true, false) => self.note(&at, "became optional"),
                 (false, true) => self.note(&at, "became required"),
                 _ => {}
@@ -308,7 +323,7 @@ impl Search<'_> {
             self.schema(was, is, &at);
         }
         for (name, is) in properties(new).filter(|(name, _)| property(old, name).is_none()) {
-            let presence = if requires(new, name) {
+            let presence = if is_required.contains(&**name) {
                 "required"
             } else {
                 "optional"

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{
     Schema,
-    compatibility::{DEEPEST, MOST_STEPS, below, identity},
+    compatibility::{DEEPEST, MOST_STEPS, below, canonical, identity},
     is_within,
     normalize::{normalize, properties, tag, type_of, values},
 };
@@ -37,7 +37,7 @@ impl Schema {
 
 impl Fields {
     pub(crate) fn of(root: &Value) -> Self {
-        let mut fields = Self::default();
+        let (root, mut fields) = (&*canonical(root), Self::default());
         fields.add(root, root, "", &[], &mut Vec::new());
         fields
     }

@@ -1,9 +1,21 @@
 //! The format of a schema file.
 
+use std::{
+    io,
+    path::{Component, Path},
+};
+
 use serde_json::{Map, Value};
 
-use super::{Schema, Terms, patch::patched};
-use crate::json;
+use super::{
+    Schema, Terms,
+    inventory::{self, Inventory},
+    patch::patched,
+};
+use crate::{
+    document::{self, Document},
+    json,
+};
 
 const TOPIC: &str = "x-outbox-topic";
 const VERSION: &str = "x-outbox-version";
@@ -30,6 +42,25 @@ impl Schema {
     #[must_use]
     pub fn to_json(&self) -> String {
         json::pretty(&self.clone().into())
+    }
+
+    /// Loads the file that a message's `schema` argument names, relative to its package. References can reach the last two folders of
+    /// that path, such as `schemas` for `schemas/orders.placed/v1.json`.
+    pub fn load(
+        package: &Path,
+        file: &str,
+        decode: fn(Vec<u8>) -> io::Result<String>,
+    ) -> Result<Document, String> {
+        let is_named =
+            |path: &&Path| matches!(path.components().next_back(), Some(Component::Normal(_)));
+        let folder = Path::new(file)
+            .ancestors()
+            .take(3)
+            .take_while(is_named)
+            .last()
+            .unwrap_or(Path::new(file));
+        let document = document::load(&package.join(file), &package.join(folder), decode);
+        document.map_err(|errors| errors.replace(&*package.join("").to_string_lossy(), ""))
     }
 
     /// Parses a schema file, or says what is wrong with it.
@@ -72,6 +103,10 @@ impl TryFrom<Value> for Schema {
             .map(json::convert::<Terms>)
             .transpose();
         let terms = terms.map_err(|what| format!("`{CONTRACT}`: {what}"))?;
+        if let Some(code) = file.get(inventory::KEYWORD) {
+            json::convert::<Inventory>(code.clone())
+                .map_err(|what| format!("`{}`: {what}", inventory::KEYWORD))?;
+        }
         let patch = file.remove(READS);
         let writes = Value::Object(file);
         let reads = match patch {

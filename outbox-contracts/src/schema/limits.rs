@@ -2,21 +2,19 @@
 
 use serde_json::Value;
 
-use super::{
-    Schema,
-    walk::{NAMED, NESTED, resolve},
-};
+use super::Schema;
+use crate::document::{MOST_PARTS, canonical, children, excerpt, resolve};
 
 /// The deepest nesting of schemas, with references followed.
 const DEEPEST: usize = 64;
-/// The most parts that a schema may have, with references followed and alternatives multiplied out.
-const LARGEST: usize = 100_000;
 
 impl Schema {
     /// Checks the limits, and that each keyword has a value of the right kind. The error names the place.
     pub(crate) fn verify(&self) -> Result<(), String> {
         let reads = (self.reads != self.writes).then_some(&self.reads);
         for root in [&self.writes].into_iter().chain(reads) {
+            let root = &canonical(root)
+                .map_err(|errors| format!("{self}, {}", errors.replace('\n', "; ")))?;
             let mut walk = Walk {
                 root,
                 open: Vec::new(),
@@ -42,42 +40,34 @@ struct Walk<'s> {
 impl<'s> Walk<'s> {
     /// Returns the number of alternatives and of parts. The schemas from `same_value` on in `open` describe one and the same value.
     fn size(&mut self, schema: &'s Value, same_value: usize) -> Result<(usize, usize), String> {
-        let keywords = match schema {
-            Value::Object(keywords) => keywords,
-            Value::Bool(_) => return Ok((1, 1)),
-            _ => return Err("expected a schema".to_owned()),
+        let Value::Object(keywords) = schema else {
+            return Ok((1, 1));
         };
-        match self
-            .open
-            .iter()
-            .position(|open| std::ptr::eq(*open, schema))
-        {
-            Some(at) if at >= same_value => {
-                return Err("the reference leads back to itself".to_owned());
-            }
-            Some(_) => return Ok((1, 1)),
-            None if self.open.len() == DEEPEST || self.open.len() - same_value == DEEPEST / 4 => {
-                return Err(format!(
-                    "nested too deeply; the limit is {DEEPEST} levels, and {} for one value",
-                    DEEPEST / 4
-                ));
-            }
-            None => self.open.push(schema),
+        if self.open.iter().any(|open| std::ptr::eq(*open, schema)) {
+            return Ok((1, 1));
         }
+        if self.open.len() == DEEPEST || self.open.len() - same_value == DEEPEST / 4 {
+            return Err(format!(
+                "nested too deeply; the limit is {DEEPEST} levels, and {} for one value",
+                DEEPEST / 4
+            ));
+        }
+        self.open.push(schema);
         self.parts += 1;
         let (mut alternatives, mut parts) = (1_usize, 1_usize);
-        for (keyword, value) in keywords {
-            let keyword = keyword.as_str();
-            if !has_right_kind(keyword, value) {
-                return Err(format!(
-                    "the value of `{keyword}` is not valid in a JSON Schema"
-                ));
-            }
+        let target = schema["$ref"]
+            .as_str()
+            .and_then(|target| resolve(target, self.root));
+        let inner = Vec::from_iter(
+            children(keywords).chain(target.map(|target| ("$ref".to_owned(), target))),
+        );
+        for group in inner.chunk_by(|one, other| keyword_of(&one.0) == keyword_of(&other.0)) {
+            let keyword = keyword_of(&group[0].0);
             let is_choice = matches!(keyword, "anyOf" | "oneOf");
             let is_same_value = is_choice || matches!(keyword, "allOf" | "$ref");
             let mut sizes = Vec::new();
-            for (place, part) in self.parts_of(keyword, value)? {
-                self.place.push(place);
+            for (place, part) in group {
+                self.place.push(excerpt(place));
                 let size = self.size(
                     part,
                     if is_same_value {
@@ -102,69 +92,18 @@ impl<'s> Walk<'s> {
                     .saturating_mul(more)
                     .saturating_add(their_parts.saturating_mul(alternatives));
                 alternatives = alternatives.saturating_mul(more);
-                if parts.max(self.parts) > LARGEST {
-                    return Err(format!("the schema expands to more than {LARGEST} parts"));
+                if parts.max(self.parts) > MOST_PARTS {
+                    return Err(format!(
+                        "the schema expands to more than {MOST_PARTS} parts"
+                    ));
                 }
             }
         }
         self.open.pop();
         Ok((alternatives, parts))
     }
-
-    fn parts_of(
-        &self,
-        keyword: &str,
-        value: &'s Value,
-    ) -> Result<Vec<(String, &'s Value)>, String> {
-        Ok(match (keyword, value) {
-            ("$ref", Value::String(target)) => match resolve(target, self.root) {
-                Some(part) => vec![(keyword.to_owned(), part)],
-                None => return Err(format!("`{target}` is not defined in this schema")),
-            },
-            // A definition counts where it is used.
-            ("$defs", _) => Vec::new(),
-            (_, Value::Object(parts)) if NAMED.contains(&keyword) => parts
-                .iter()
-                .map(|(name, part)| (format!("{keyword}/{name}"), part))
-                .collect(),
-            _ if !NESTED.contains(&keyword) => Vec::new(),
-            (_, Value::Array(parts)) => (0..)
-                .zip(parts)
-                .map(|(at, part)| (format!("{keyword}/{at}"), part))
-                .collect(),
-            (_, part) => vec![(keyword.to_owned(), part)],
-        })
-    }
 }
 
-/// The comparison would ignore a keyword with a value of another kind, and so miss a difference.
-fn has_right_kind(keyword: &str, value: &Value) -> bool {
-    const TYPES: [&str; 7] = [
-        "null", "boolean", "integer", "number", "string", "array", "object",
-    ];
-    let is_type = |value: &Value| value.as_str().is_some_and(|name| TYPES.contains(&name));
-    match (keyword, value) {
-        ("type", Value::Array(types)) => {
-            !types.is_empty()
-                && types
-                    .iter()
-                    .enumerate()
-                    .all(|(at, name)| is_type(name) && !types[..at].contains(name))
-        }
-        ("type", name) => is_type(name),
-        ("required", names) => names
-            .as_array()
-            .is_some_and(|names| names.iter().all(Value::is_string)),
-        ("enum" | "allOf" | "anyOf" | "oneOf" | "prefixItems", _) => value.is_array(),
-        ("items" | "additionalProperties" | "unevaluatedProperties", _) => !value.is_array(),
-        ("properties" | "patternProperties" | "$defs", _) => value.is_object(),
-        ("$ref" | "format" | "pattern", _) => value.is_string(),
-        ("minimum" | "maximum", _) => value.is_number(),
-        (
-            "minLength" | "maxLength" | "minItems" | "maxItems" | "minProperties" | "maxProperties",
-            _,
-        ) => value.is_u64(),
-        (super::rules::UNIT, _) => super::rules::Unit::named(value).is_some(),
-        _ => true,
-    }
+fn keyword_of(path: &str) -> &str {
+    path.split_once('/').map_or(path, |(keyword, _)| keyword)
 }

@@ -3,10 +3,14 @@
 pub mod advice;
 mod bounds;
 mod changes;
+mod compare;
 mod compatibility;
 mod fields;
 mod file;
+mod inspect;
+pub(crate) mod inventory;
 mod limits;
+mod misreads;
 mod normalize;
 mod patch;
 mod probe;
@@ -15,6 +19,7 @@ mod sample;
 mod table;
 mod terms;
 mod trace;
+mod types;
 pub(crate) mod walk;
 
 use std::fmt;
@@ -24,10 +29,14 @@ use serde_json::Value;
 
 pub use self::{
     changes::Change,
+    compare::Mismatch,
     compatibility::Incompatibility,
+    inspect::{Subject, Trust},
+    probe::samples::sample_values,
     table::Row,
     terms::{Code, Custom, Expiry, KeyField, Order, Terms},
     trace::{Trace, Tracer},
+    types::Declaration,
 };
 pub(crate) use self::{
     changes::is_within,
@@ -58,6 +67,7 @@ impl Schema {
     pub fn short(&self) -> Self {
         let mut short = self.clone();
         short.terms = None;
+        short.forget_inspection();
         rules::forget_probes(&mut short.writes);
         rules::forget_probes(&mut short.reads);
         short
@@ -77,6 +87,7 @@ impl Schema {
     pub fn changes(&self, newer: &Self) -> Vec<Change> {
         let (older, newer) = self.comparable(newer);
         let mut changes = older.terms().changes(newer.terms());
+        changes.extend(older.code_changes(&newer));
         changes.extend(changes::changes(&older, &newer));
         changes
     }
@@ -88,29 +99,13 @@ impl Schema {
         changes::changes(&older, &newer)
     }
 
-    /// Finds every case in which `writer` may publish a payload that this schema can't read.
+    /// Like `compare`, for tests that accept only what is proved to be compatible.
     #[must_use]
     pub fn rejects(&self, writer: &Self) -> Vec<Incompatibility> {
-        let (reads, writes) = (
-            rules::enforced(&self.reads),
-            rules::enforced(&writer.writes),
-        );
-        let mut problems = compatibility::incompatibilities(&reads, &writes);
-        // Probing does not run a `validate` function, which may enforce the remaining rules.
-        if self
-            .terms()
-            .custom
-            .iter()
-            .any(|custom| custom.kind == Code::Validate)
-            && reads != self.reads
-        {
-            for problem in compatibility::incompatibilities(&self.reads, &writer.writes) {
-                if !problems.contains(&problem) {
-                    problems.push(problem);
-                }
-            }
-        }
-        problems
+        let mismatches = self.compare(writer).into_iter();
+        mismatches
+            .map(|Mismatch { path, why, .. }| Incompatibility { path, why })
+            .collect()
     }
 
     /// Generates a payload that satisfies the schema.

@@ -1,7 +1,9 @@
 //! Normal form of a JSON Schema: a list of alternatives without references, each of one type.
 //!
-//! It covers the keywords that schemars writes for serde's and garde's attributes. An unknown
-//! keyword is kept, and comparisons treat a difference in it as incompatible.
+//! It serves to describe and to probe a schema. Merging can lose a rule that two parts state differently, so no verdict of
+//! `compare` rests on it.
+
+use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
@@ -33,7 +35,7 @@ fn alternatives(schema: &Value, root: &Value, depth: u32) -> Vec<Normalized> {
             .collect(),
     ];
     if let Some(target) = map.get("$ref").and_then(Value::as_str) {
-        let target = super::walk::resolve(target, root);
+        let target = crate::document::resolve(target, root);
         all = both(&all, &target.map_or_else(|| vec![Normalized::new()], each));
     }
     for part in list("allOf").into_iter().flatten() {
@@ -83,11 +85,16 @@ fn and(one: &Normalized, other: &Normalized) -> Option<Normalized> {
                 ours.retain(|value| theirs.contains(value));
             }
             ("type", ours, theirs) => {
-                let theirs = words(theirs);
-                let common: Vec<_> = words(ours)
-                    .into_iter()
-                    .filter(|word| theirs.contains(word))
-                    .map(|word| Value::from(word.to_owned()))
+                let (some, others) = (words(ours), words(theirs));
+                let allows = |words: &[&str], word: &str| {
+                    words.contains(&word) || word == "integer" && words.contains(&"number")
+                };
+                let all = some
+                    .iter()
+                    .chain(others.iter().filter(|word| !some.contains(word)));
+                let common: Vec<_> = all
+                    .filter(|word| allows(&some, word) && allows(&others, word))
+                    .map(|word| Value::from(*word))
                     .collect();
                 if common.is_empty() {
                     return None;
@@ -121,7 +128,9 @@ fn by_type(schema: Normalized) -> Vec<Normalized> {
         let mut one = schema.clone();
         one.insert("type".to_owned(), word.into());
         // A keyword for numbers, for example, does not apply to null.
-        one.retain(|keyword, _| asked_of(keyword).is_none_or(|words| words.contains(&word)));
+        one.retain(|keyword, _| {
+            crate::document::types_of_rule(keyword).is_none_or(|words| words.contains(&word))
+        });
         if let Some(Value::Array(values)) = one.get_mut("enum") {
             values.retain(|value| is_of(value, word));
             if values.is_empty() {
@@ -132,26 +141,6 @@ fn by_type(schema: Normalized) -> Vec<Normalized> {
         fits.then_some(one)
     };
     types.split(' ').filter_map(of_type).collect()
-}
-
-/// The types that a keyword applies to; `None` means all.
-fn asked_of(keyword: &str) -> Option<&'static [&'static str]> {
-    match keyword {
-        "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf" => {
-            Some(&["integer", "number"])
-        }
-        "minLength" | "maxLength" | "pattern" | super::rules::UNIT => Some(&["string"]),
-        "format" => Some(&["integer", "number", "string"]),
-        "items" | "prefixItems" | "minItems" | "maxItems" | "uniqueItems" => Some(&["array"]),
-        "properties"
-        | "required"
-        | "additionalProperties"
-        | "patternProperties"
-        | "unevaluatedProperties"
-        | "minProperties"
-        | "maxProperties" => Some(&["object"]),
-        _ => None,
-    }
 }
 
 /// The type names in the keyword `type`, which holds one name or a list.
@@ -252,8 +241,11 @@ pub(super) fn name_of(schema: &Normalized, root: &Value) -> String {
 /// The tag by which serde recognizes a variant: a field with one possible value, or the name of the
 /// only field.
 pub(super) fn tag(schema: &Normalized, root: &Value) -> Option<String> {
+    let always = BTreeSet::from_iter(required(schema));
     let constant = properties(schema).find_map(|(name, field)| {
-        let one = requires(schema, name).then(|| normalize(field, root))?;
+        let one = always
+            .contains(name.as_str())
+            .then(|| normalize(field, root))?;
         let [one] = one.as_slice() else { return None };
         let value = one.get("const")?.as_str()?;
         Some(value.to_owned())

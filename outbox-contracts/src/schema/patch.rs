@@ -1,8 +1,5 @@
 //! JSON merge patches (RFC 7396). A patch describes how a message's schema for reading differs from its schema for writing.
 //!
-//! The library and the macros each have a copy of this file, and a test compares them. The library
-//! writes such a patch into a schema file, and the macro applies it.
-//!
 //! An object in the patch is merged into the corresponding object field by field, `null` removes a field, and any other
 //! value replaces the existing one.
 

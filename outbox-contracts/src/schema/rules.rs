@@ -1,13 +1,88 @@
 //! The keywords that say how a type really applies the rules of its JSON Schema.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::{normalize::Normalized, walk};
+use super::{Schema, normalize::Normalized, walk};
 
 /// The unit of `minLength` and `maxLength`. JSON Schema counts characters, but garde counts bytes by default.
 pub(super) const UNIT: &str = "x-outbox-length-unit";
 /// The keywords of a schema that the type does not enforce, such as the rules of a nested type without garde's `dive`.
 pub(super) const UNENFORCED: &str = "x-outbox-unenforced";
+/// Marks an object that writes no fields of its own. It exists only during a comparison.
+pub(super) const STRUCT: &str = "x-outbox-struct";
+
+impl Schema {
+    /// Records that a schema which schemars has derived has empty structs. schemars writes them as `{"type": "object"}`, which in any
+    /// other schema is a map of anything. A schema without schemars' `$schema` and `title` is returned as it is.
+    #[must_use]
+    pub fn derived(mut self) -> Self {
+        if self.writes["$schema"].is_string()
+            && self.writes["title"].is_string()
+            && mark_empty_structs(&self.writes) != self.writes
+        {
+            let mut inventory = self.inventory();
+            inventory.empty_structs = true;
+            self.set_inventory(&inventory);
+        }
+        self
+    }
+}
+
+pub(super) fn mark_empty_structs(schema: &Value) -> Value {
+    let mut schema = schema.clone();
+    walk::each(&mut schema, &mut |keywords| {
+        let is_object = keywords
+            .get("type")
+            .is_some_and(|name| name == "object" || name[0] == "object");
+        if is_object
+            && keywords
+                .keys()
+                .all(|keyword| keyword == "type" || !crate::document::is_rule(keyword))
+        {
+            keywords.insert(STRUCT.to_owned(), true.into());
+        }
+    });
+    schema
+}
+
+/// Returns the schema of the values that a reader accepts. Its variant with `#[serde(other)]`, whose tag is not enforced, takes
+/// every tag except those of the other variants.
+pub(super) fn accepted(schema: &Value) -> Value {
+    let is_open = |schema: &Value| {
+        schema[UNENFORCED]
+            .as_array()
+            .is_some_and(|rules| rules.iter().any(|rule| rule == "const" || rule == "enum"))
+    };
+    let mut schema = schema.clone();
+    walk::each(&mut schema, &mut |keywords| {
+        let Some(Value::Array(variants)) = keywords.get_mut("oneOf") else {
+            return;
+        };
+        for at in 0..variants.len() {
+            let mut fields = variants[at]["properties"].as_object().into_iter().flatten();
+            if let Some(tag) = fields
+                .find(|(_, field)| is_open(field) && field["const"].is_string())
+                .map(|(name, _)| name.clone())
+            {
+                let others = variants
+                    .iter()
+                    .map(|variant| &variant["properties"][&tag])
+                    .filter(|field| !is_open(field));
+                let taken =
+                    Value::from_iter(others.filter_map(|field| field.get("const").cloned()));
+                variants[at]["properties"][&tag]["not"] = json!({ "enum": taken });
+            }
+        }
+        // Each plain name now stands for any text, so the alternatives overlap.
+        if variants.iter().any(is_open)
+            && !keywords.contains_key("anyOf")
+            && let Some(variants) = keywords.remove("oneOf")
+        {
+            keywords.insert("anyOf".to_owned(), variants);
+        }
+    });
+    enforced(&schema)
+}
 
 /// Returns the schema without the rules that the type does not enforce.
 pub(super) fn enforced(schema: &Value) -> Value {
@@ -90,12 +165,26 @@ impl Unit {
         }
     }
 
-    /// Returns the length of a text, and its unit. Graphemes are counted as characters, for lack of Unicode's tables.
-    pub(super) fn measure(self, text: &str) -> (usize, Self) {
+    /// The length of a character. Of the characters that extend a grapheme, only one accent is known.
+    pub(super) fn width(self, character: char) -> u64 {
         match self {
-            Self::Bytes => (text.len(), self),
-            Self::Utf16 => (text.encode_utf16().count(), self),
-            _ => (text.chars().count(), Self::Characters),
+            Self::Graphemes => (character != '\u{301}').into(),
+            Self::Characters => 1,
+            Self::Utf16 => character.len_utf16() as u64,
+            Self::Bytes => character.len_utf8() as u64,
+        }
+    }
+
+    /// The least and the greatest length that a text can have. They differ for graphemes, for lack of Unicode's tables.
+    pub(super) fn measure(self, text: &str) -> [u64; 2] {
+        let length: u64 = text.chars().map(|character| self.width(character)).sum();
+        let is_known = |character| matches!(character, ' '..='ÿ' | '€' | '🦀' | '\u{301}');
+        match self {
+            Self::Graphemes if text.chars().all(is_known) => {
+                [length + u64::from(text.starts_with('\u{301}')); 2]
+            }
+            Self::Graphemes => [1, text.chars().count() as u64],
+            _ => [length; 2],
         }
     }
 }

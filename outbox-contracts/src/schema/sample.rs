@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::normalize::{Normalized, normalize, properties, requires, type_of, values};
+use super::normalize::{Normalized, is_of, normalize, properties, requires, type_of, values};
 
 /// The maximum depth to which a recursive type is expanded.
 const DEEPEST: u32 = 6;
@@ -30,10 +30,19 @@ fn of(schema: &Normalized, root: &Value, depth: u32) -> Value {
     if let Some(value) = values(schema).and_then(|values| values.first().copied()) {
         return value.clone();
     }
+    let example = schema.get("examples").and_then(|examples| examples.get(0));
+    if let Some(example) =
+        example.filter(|example| type_of(schema).is_some_and(|name| is_of(example, name)))
+    {
+        return example.clone();
+    }
     match type_of(schema) {
         Some("boolean") => Value::Bool(true),
         Some("integer") => integer(schema),
         Some("number") => number(schema),
+        Some("string") if schema.contains_key("pattern") => {
+            super::compare::example(&json!(schema), root).unwrap_or_else(|| text(schema).into())
+        }
         Some("string") => text(schema).into(),
         Some("array") => items(schema, root, depth),
         Some("object") => fields(schema, root, depth),

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{
     Schema,
-    compatibility::{below, is_annotation},
+    compatibility::{below, canonical, is_annotation},
     normalize::{Normalized, name_of, normalize, properties, requires},
     rules::{Unit, enforced},
 };
@@ -31,7 +31,7 @@ impl Schema {
     /// Describes the fields of published payloads, including nested ones.
     #[must_use]
     pub fn table(&self) -> Vec<Row> {
-        let root = enforced(&self.writes);
+        let root = enforced(&canonical(&self.writes));
         let alternatives = normalize(&root, &root);
         let mut left = MOST_PARTS;
         alternatives

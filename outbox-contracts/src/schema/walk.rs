@@ -3,11 +3,17 @@
 use serde_json::{Map, Value};
 
 /// Keywords whose value is a schema, or a list of schemas.
-pub(super) const NESTED: [&str; 9] = [
+pub(super) const NESTED: [&str; 15] = [
     "allOf",
     "anyOf",
     "oneOf",
     "not",
+    "if",
+    "then",
+    "else",
+    "contains",
+    "additionalItems",
+    "unevaluatedItems",
     "items",
     "prefixItems",
     "additionalProperties",
@@ -16,7 +22,13 @@ pub(super) const NESTED: [&str; 9] = [
 ];
 
 /// Keywords whose value maps names to schemas.
-pub(super) const NAMED: [&str; 3] = ["properties", "patternProperties", "$defs"];
+pub(super) const NAMED: [&str; 5] = [
+    "properties",
+    "patternProperties",
+    "dependentSchemas",
+    "$defs",
+    "definitions",
+];
 
 /// Calls `visit` for every schema within `schema`, innermost first and always in the same order. It does not follow references.
 pub(crate) fn each(schema: &mut Value, visit: &mut dyn FnMut(&mut Map<String, Value>)) {
@@ -34,16 +46,4 @@ pub(crate) fn each(schema: &mut Value, visit: &mut dyn FnMut(&mut Map<String, Va
         }
     }
     visit(keywords);
-}
-
-/// Finds the schema that a `$ref` points to. Other characters than ASCII letters may be percent-encoded there.
-pub(crate) fn resolve<'s>(target: &str, root: &'s Value) -> Option<&'s Value> {
-    let mut parts = target.strip_prefix('#')?.split('%');
-    let mut pointer = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        pointer.push(u8::from_str_radix(digits, 16).ok()?);
-        pointer.extend(rest.bytes());
-    }
-    root.pointer(str::from_utf8(&pointer).ok()?)
 }

@@ -10,7 +10,7 @@ import uuid
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any, Generic, TypedDict, TypeVar
+from typing import Any, Generic, Literal, Protocol, TypedDict, TypeVar
 
 from .drivers import AsyncOutboxTransaction, OutboxTransaction, _Link, _run, _run_async, _Steps
 from .settings import _MAX_PAYLOAD, Json
@@ -78,6 +78,12 @@ class _Contract:
     deletes: bool = False
 
 
+class _Model(Protocol):
+    """A model of pydantic 2."""
+
+    def model_dump(self, *, mode: Literal["json"], by_alias: bool) -> object: ...
+
+
 class Topic(Generic[_M]):
     """One version of a message."""
 
@@ -107,11 +113,16 @@ class Topic(Generic[_M]):
 
     def prepare(self, message: _M, **options: typing.Unpack[PublishOptions]) -> Prepared:
         """Validates a message and its options, without any I/O."""
-        return Prepared(self._contract, _Place().checked(self._shape, message), options)
+        return Prepared(self._contract, self._checked(message), options)
 
     def dumps(self, message: _M) -> str:
         """Validates a message, and returns its payload."""
-        return _write_json(_Place().checked(self._shape, message))
+        return _write_json(self._checked(message))
+
+    # The other methods do not declare that they take a model, because mypy would no longer name the wrong field of a dictionary.
+    def from_model(self, model: _Model) -> _M:
+        """Validates a pydantic model, and returns it as the message's type."""
+        return typing.cast(_M, self._checked(model))
 
     def parse(self, payload: str | bytes) -> _M:
         """Parses and validates a payload."""
@@ -123,6 +134,12 @@ class Topic(Generic[_M]):
             # The parser's own error contains the payload.
             raise InvalidMessage("", "is not JSON in UTF-8") from None
         return typing.cast(_M, _Place(writing=False).checked(self._shape, value))
+
+    def _checked(self, message: object) -> Json:
+        if hasattr(type(message), "model_dump"):
+            # pydantic's schemas name each field by its alias.
+            message = typing.cast(_Model, message).model_dump(mode="json", by_alias=True)
+        return _Place().checked(self._shape, message)
 
     def _prepare_all(self, messages: Iterable[_M], options: SharedOptions) -> list[Prepared]:
         prepared = [self.prepare(message, **options) for message in messages]

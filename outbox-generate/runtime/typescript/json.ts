@@ -22,7 +22,7 @@ function parseJson(text: string): unknown {
             continue;
         }
         const container = token === "[" ? [] : token === "{" ? new JsonObject() : undefined;
-        const value: unknown = container ?? (/^(0|-?[1-9]\d{0,39})$/.test(token) ? BigInt(token) : JSON.parse(token));
+        const value: unknown = container ?? (/^(0|-?[1-9]\d{0,308})$/.test(token) ? BigInt(token) : JSON.parse(token));
         if (Array.isArray(parent)) {
             parent.push(value);
         } else if (name === undefined) {
@@ -47,4 +47,12 @@ function writeJson(value: Json): string {
         .join(",")}}`;
 }
 
-export { JsonObject, parseJson, writeJson };
+/** Returns a number's digits without trailing zeros, and its power of ten. */
+function decimal(number: string | number | bigint): [bigint, number] {
+    const [mantissa = "", power = "0"] = String(number).replace(/^-/, "").split("e");
+    const [whole = "", fraction = ""] = mantissa.split(".");
+    const digits = (whole + fraction).replace(/0+$/, "");
+    return [BigInt(digits), Number(power) + whole.length - digits.length];
+}
+
+export { decimal, JsonObject, parseJson, writeJson };

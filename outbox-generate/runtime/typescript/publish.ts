@@ -183,7 +183,7 @@ function duration(ms: number | undefined, name: string, least: number): number |
 function headersOf({ headers = {}, trace }: PublishOptions): string | null {
     const all = new Map<string, string>();
     for (const [path, value] of Object.entries({ trace: trace ?? {}, headers })) {
-        const texts = checked({ kind: "object", fields: [], rest: [{ kind: "text" }, { kind: "text" }] }, value, {
+        const texts = checked({ kind: "object", fields: [], rest: { kind: "text" } }, value, {
             path,
             depth: 0,
             writing: true,

@@ -1,7 +1,7 @@
 // Validation, which reaches the same verdict as the Rust type.
 
 import { Buffer } from "node:buffer";
-import { type Json, JsonObject, parseJson, writeJson } from "./json.js";
+import { decimal, type Json, JsonObject, parseJson, writeJson } from "./json.js";
 import { SHAPES } from "./settings.js";
 
 /** The base class of this file's errors. Errors of your driver pass through unchanged. */
@@ -40,14 +40,18 @@ interface TextShape extends Bounds {
     unit?: "bytes" | "characters" | "UTF-16 units";
     patterns?: { regex: RegExp; reason: string }[];
     uuid?: true;
+    /** For the tag of a fallback variant: the tags of the other variants. */
+    taken?: string[];
 }
 
 interface ObjectShape extends Bounds {
     kind: "object";
     /** An optional field with `written` may be missing only in a parsed payload. A default is JSON. */
-    fields: { name: string; shape: JsonShape; optional?: true; written?: true; default?: string }[];
-    /** The names and the values of other members. */
-    rest?: [JsonShape, JsonShape];
+    fields: { name: string; shape: JsonShape; optional?: true; written?: true; default?: string; requires?: string[] }[];
+    /** For other members: the rules of their names, their values by name, and the values of the remaining ones. */
+    names?: JsonShape;
+    patterns?: { regex: RegExp; shape: JsonShape }[];
+    rest?: JsonShape;
     closed?: true;
     tag?: VariantTag;
 }
@@ -55,11 +59,11 @@ interface ObjectShape extends Bounds {
 type JsonShape =
     | { kind: "any" | "null" | "boolean" }
     | { kind: "literal"; values: (string | number | boolean)[]; expected: string }
-    | { kind: "integer"; min: bigint; max: bigint; nonzero?: true; big?: true }
-    | ({ kind: "float"; single?: true } & Bounds)
-    | ({ kind: "list"; item: JsonShape; unique?: true } & Bounds)
+    | { kind: "integer"; min: bigint; max: bigint; divisors?: string[]; nonzero?: true; big?: true }
+    | ({ kind: "float"; divisors?: string[]; single?: true; rounds?: true } & Bounds)
+    | ({ kind: "list"; prefix?: JsonShape[]; item: JsonShape; unique?: true } & Bounds)
     | { kind: "tuple"; items: JsonShape[] }
-    | { kind: "nullable"; shape: JsonShape }
+    | { kind: "nullable" | "unpublished"; shape: JsonShape }
     | { kind: "union"; of: JsonShape[]; expected: string }
     | { kind: "reference"; name: string }
     | TextShape
@@ -70,6 +74,13 @@ interface JsonPlace {
     depth: number;
     /** Whether the value comes from the application, and not from `parseJson`. */
     writing: boolean;
+    /** Set within a union: the outcomes of nested unions, which each alternative would otherwise repeat, in exponential time. */
+    unions?: Map<unknown, Map<JsonShape[], UnionOutcome>>;
+}
+
+interface UnionOutcome {
+    path: string;
+    result: Json | WrongKind | InvalidMessage;
 }
 
 /** A value of another JSON type or variant. A union then reports the error of a different alternative. */
@@ -95,6 +106,15 @@ function ensureWithin<N extends number | bigint>(value: N, { min, max }: { min?:
     if (broken) throw new InvalidMessage(path, unit ? `must have at ${broken} ${unit}` : `must be at ${broken}`);
 }
 
+/** Divides decimals. As floats, 0.07 is no multiple of 0.01. */
+function ensureMultiple(value: number | bigint, { divisors = [] }: { divisors?: string[] }, path: string): void {
+    for (const divisor of divisors) {
+        const [[digits, power], [step, least]] = [decimal(value), decimal(divisor)];
+        const divides = digits === 0n || (power >= least && (digits * 10n ** BigInt(power - least)) % step === 0n);
+        ensure(divides, path, `must be a multiple of ${divisor}`);
+    }
+}
+
 /** Checks a text that is stored beside the payload. */
 function storable(value: unknown, path: string, max: number): string {
     return checked({ kind: "text", unit: "bytes", max }, value, { path, depth: 0, writing: true }) as string;
@@ -116,7 +136,7 @@ function checked(shape: JsonShape, value: unknown, at: JsonPlace): Json {
 }
 
 function below(at: JsonPlace, step: string): JsonPlace {
-    return { path: at.path + step, depth: at.depth + 1, writing: at.writing };
+    return { ...at, path: at.path + step, depth: at.depth + 1 };
 }
 
 function check(shape: JsonShape, value: unknown, at: JsonPlace): Json | WrongKind {
@@ -139,6 +159,7 @@ function check(shape: JsonShape, value: unknown, at: JsonPlace): Json | WrongKin
             }
             if (typeof value !== "bigint") return new WrongKind("must be an integer");
             ensureWithin(value, shape, at.path);
+            ensureMultiple(value, shape, at.path);
             ensure(!shape.nonzero || value !== 0n, at.path, "must not be 0");
             return shape.big ? value : Number(value);
         }
@@ -147,7 +168,10 @@ function check(shape: JsonShape, value: unknown, at: JsonPlace): Json | WrongKin
             const rounded = shape.single ? Math.fround(Number(value)) : Number(value);
             ensure(Number.isFinite(rounded), at.path, "must be finite");
             ensureWithin(rounded, shape, at.path);
-            return Number(value);
+            ensureMultiple(value, shape, at.path);
+            if (typeof value === "number" || shape.rounds || Number.isSafeInteger(rounded)) return Number(value);
+            // An integer stays a bigint if a number would be written with other digits.
+            return decimal(value)[0] === decimal(rounded)[0] ? rounded : value;
         }
         case "text":
             return typeof value === "string" ? checkText(shape, value, at) : new WrongKind("must be a string");
@@ -155,7 +179,7 @@ function check(shape: JsonShape, value: unknown, at: JsonPlace): Json | WrongKin
             if (!Array.isArray(value)) return new WrongKind("must be an array");
             ensureWithin(value.length, shape, at.path, "items");
             // Unlike `map`, this visits the holes of a sparse array.
-            const items = Array.from(value, (item: unknown, n) => checked(shape.item, item, below(at, `[${String(n)}]`)));
+            const items = Array.from(value, (item: unknown, n) => checked(shape.prefix?.[n] ?? shape.item, item, below(at, `[${String(n)}]`)));
             ensure(
                 !(shape.unique && at.writing) || new Set(items.map(writeJson)).size === items.length,
                 at.path,
@@ -173,6 +197,11 @@ function check(shape: JsonShape, value: unknown, at: JsonPlace): Json | WrongKin
             return value === null ? null : check(shape.shape, value, at);
         case "union":
             return checkUnion(shape.of, shape.expected, value, at);
+        case "unpublished": {
+            const result = check(shape.shape, value, at);
+            ensure(!at.writing || result instanceof WrongKind, at.path, "is a variant that may be read, but not published");
+            return result;
+        }
         case "reference":
             return check(SHAPES[shape.name] ?? ANY, value, at);
     }
@@ -183,13 +212,14 @@ function checkAny(value: unknown, at: JsonPlace): Json | WrongKind {
     if (typeof value === "bigint" && Number.isFinite(Number(value)) && !Number.isSafeInteger(Number(value))) return value;
     if (typeof value === "number" || typeof value === "bigint") return check({ kind: "float" }, value, at);
     if (typeof value === "string") return checkText({ kind: "text" }, value, at);
-    const result = check(Array.isArray(value) ? { kind: "list", item: ANY } : { kind: "object", fields: [], rest: [ANY, ANY] }, value, at);
+    const result = check(Array.isArray(value) ? { kind: "list", item: ANY } : { kind: "object", fields: [], rest: ANY }, value, at);
     return result instanceof WrongKind ? new WrongKind("must be JSON") : result;
 }
 
 function checkText(shape: TextShape, text: string, { path, writing }: JsonPlace): string {
     ensure(!/\p{Surrogate}/u.test(text), path, "contains half of a surrogate pair; do not cut a string inside a character");
     ensure(!writing || !text.includes("\0"), path, "contains U+0000, which can't be stored; remove it or encode it");
+    ensure(!shape.taken?.includes(text), path, "is the tag of another variant");
     const { unit } = shape;
     ensureWithin(
         unit === "bytes" ? Buffer.byteLength(text) : unit === "characters" ? Array.from(text).length : text.length,
@@ -202,27 +232,74 @@ function checkText(shape: TextShape, text: string, { path, writing }: JsonPlace)
 }
 
 function checkUnion(shapes: JsonShape[], expected: string, value: unknown, at: JsonPlace): Json | WrongKind {
-    let first: InvalidMessage | undefined;
+    const unions = at.unions ?? new Map<unknown, Map<JsonShape[], UnionOutcome>>();
+    const known = unions.get(value) ?? new Map<JsonShape[], UnionOutcome>();
+    let outcome = known.get(shapes);
+    if (outcome?.path !== at.path) {
+        if (typeof value === "object") unions.set(value, known);
+        outcome = { path: at.path, result: checkAlternatives(shapes, expected, value, { ...at, unions }, at.writing && !at.unions) };
+        known.set(shapes, outcome);
+    }
+    if (outcome.result instanceof InvalidMessage) throw outcome.result;
+    return outcome.result;
+}
+
+/** Takes the first alternative that declares every member, or else keeps the members of all matching alternatives. */
+function checkAlternatives(shapes: JsonShape[], expected: string, value: unknown, at: JsonPlace, strict: boolean): UnionOutcome["result"] {
+    const errors: InvalidMessage[] = [];
+    let result: Json | undefined;
     for (const shape of shapes) {
         try {
-            const result = check(shape, value, at);
-            if (!(result instanceof WrongKind)) return result;
+            const copy = check(shape, value, at);
+            if (copy instanceof WrongKind) continue;
+            if (dropped(value, copy) === undefined) return copy;
+            result = merged(value, result, copy);
         } catch (error) {
             if (!(error instanceof InvalidMessage)) throw error;
-            first ??= error;
+            errors.push(error);
         }
     }
-    if (first) throw first;
-    return new WrongKind(expected);
+    if (result === undefined) return errors[0] ?? new WrongKind(expected);
+    const path = strict ? dropped(value, result) : undefined;
+    if (path === undefined) return result;
+    const unknown = new InvalidMessage(at.path + path, "is not a field of the message");
+    return errors.find((error) => error.path === unknown.path) ?? unknown;
+}
+
+/** The members of an object, or the items of an array by their index. */
+function membersOf(value: unknown): JsonObject {
+    if (value instanceof JsonObject) return value;
+    const entries = Object.entries(Array.isArray(value) ? Array.from<unknown>(value) : (value as object));
+    return new JsonObject(entries.filter(([, item]) => item !== undefined));
+}
+
+/** Returns the path of a member that a checked copy lacks. */
+function dropped(value: unknown, copy: unknown): string | undefined {
+    if (typeof copy !== "object" || copy === null) return undefined;
+    const kept = membersOf(copy);
+    for (const [name, item] of membersOf(value)) {
+        const path = kept.has(name) ? dropped(item, kept.get(name)) : "";
+        if (path !== undefined) return (Array.isArray(copy) ? `[${name}]` : `.${name}`) + path;
+    }
+    return undefined;
+}
+
+/** Adds the members of a value that only the other checked copy has kept. */
+function merged(value: unknown, copy: Json | undefined, other: Json): Json {
+    if (typeof copy !== "object" || copy === null) return copy ?? other;
+    const [members, result] = [membersOf(value), new Map(Object.entries(copy))];
+    for (const [name, item] of membersOf(other)) {
+        if (members.has(name)) result.set(name, merged(members.get(name), result.get(name), item as Json));
+    }
+    return Array.isArray(copy) ? [...result.values()] : Object.fromEntries(result);
 }
 
 function checkObject(shape: ObjectShape, value: unknown, at: JsonPlace): Json | WrongKind {
     // A Date or a Map has no members of its own, and would become `{}`.
     if (!(value instanceof JsonObject) && Object.prototype.toString.call(value) !== "[object Object]")
         return new WrongKind("must be an object");
-    const members =
-        value instanceof JsonObject ? value : new JsonObject(Object.entries(value as object).filter(([, item]) => item !== undefined));
-    const { tag, rest } = shape;
+    const members = membersOf(value);
+    const { tag, names, patterns, rest } = shape;
     if (tag && (tag.value === undefined ? !members.has(tag.field) : members.get(tag.field) !== tag.value))
         return new WrongKind(`must be the variant \`${tag.value ?? tag.field}\``);
     ensureWithin(members.size, shape, at.path, "members");
@@ -238,12 +315,23 @@ function checkObject(shape: ObjectShape, value: unknown, at: JsonPlace): Json | 
             ensure(field.optional === true && !(field.written && at.writing), inner.path, "is missing");
         }
     }
+    // A publisher also writes the defaults.
+    const present = at.writing ? result : members;
+    for (const { name, requires } of shape.fields) {
+        for (const other of requires ?? [])
+            ensure(!present.has(name) || present.has(other), `${at.path}.${other}`, `is required with \`${name}\``);
+    }
     for (const [name, item] of members) {
         if (result.has(name)) continue;
+        if (names ?? patterns ?? rest) checked(names ?? ANY, name, below(at, ".(name)"));
+        for (const pattern of patterns ?? []) {
+            if (pattern.regex.test(name)) result.set(name, merged(item, result.get(name), checked(pattern.shape, item, below(at, ".*"))));
+        }
+        if (result.has(name)) continue;
         if (rest) {
-            checked(rest[0], name, below(at, ".(name)"));
-            result.set(name, checked(rest[1], item, below(at, ".*")));
-        } else {
+            result.set(name, checked(rest, item, below(at, ".*")));
+        } else if (shape.closed || !at.unions) {
+            // An open alternative of a union skips this, because another alternative may declare the member.
             ensure(!at.writing, `${at.path}.${name}`, "is not a field of the message");
             ensure(!shape.closed, at.path, "has an unknown field");
         }

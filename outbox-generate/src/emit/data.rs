@@ -1,14 +1,17 @@
 //! Writes shapes and contracts as the data that the runtimes interpret: object literals in TypeScript, and dataclasses in Python.
 
-use std::fmt::Display;
+use std::{cell::RefCell, fmt::Display};
+
+use outbox_contracts::document::excerpt;
 
 use super::{
     Language,
     names::{Scope, pascal_case},
-    pattern,
+    pattern::Patterns,
     syntax::group,
 };
 use crate::{
+    pattern::Pattern,
     read::{KeyPath, Publisher},
     shape::{Definitions, Object, ROOT, Shape, Tag},
 };
@@ -20,6 +23,7 @@ pub(super) struct Data<'d> {
     pub(super) language: Language,
     pub(super) scope: &'d Scope,
     pub(super) definitions: &'d Definitions,
+    pub(super) patterns: &'d RefCell<Patterns>,
 }
 
 fn shown(value: Option<impl Display>) -> Option<String> {
@@ -80,6 +84,7 @@ impl Data<'_> {
             Shape::Integer {
                 min,
                 max,
+                divisors,
                 nonzero,
                 big,
             } => {
@@ -90,16 +95,29 @@ impl Data<'_> {
                     vec![
                         ("min", min),
                         ("max", max),
+                        ("divisors", self.strings(divisors)),
                         ("nonzero", self.flag(*nonzero)),
                         ("big", self.flag(language.pick(*big, false))),
                     ],
                 )
             }
-            Shape::Float { min, max, single } => {
+            Shape::Float {
+                min,
+                max,
+                single,
+                divisors,
+                rounds,
+            } => {
                 let [min, max] = [min, max].map(|bound| bound.map(|bound| format!("{bound:?}")));
                 (
                     "float",
-                    vec![("min", min), ("max", max), ("single", self.flag(*single))],
+                    vec![
+                        ("min", min),
+                        ("max", max),
+                        ("single", self.flag(*single)),
+                        ("rounds", self.flag(*rounds)),
+                        ("divisors", self.strings(divisors)),
+                    ],
                 )
             }
             Shape::Text {
@@ -107,17 +125,11 @@ impl Data<'_> {
                 unit,
                 patterns,
                 uuid,
+                taken,
             } => {
                 let mut rules = Vec::new();
                 for rule in patterns {
-                    let source = pattern::translate(language, rule.regex.as_str()).ok_or_else(|| {
-                        format!("the pattern of `{path}` has a word boundary or a CRLF anchor, which languages read differently; use a character class")
-                    })?;
-                    let source = language.string(&source);
-                    let regex = language.pick(
-                        format!("compile({source})"),
-                        format!("re.compile({source})"),
-                    );
+                    let regex = self.regex(rule, path)?;
                     rules.push(self.record(
                         "pattern",
                         vec![
@@ -134,16 +146,26 @@ impl Data<'_> {
                         ("min", shown(size.min)),
                         ("max", shown(size.max)),
                         ("unit", unit),
+                        ("taken", taken.as_ref().and_then(|tags| self.strings(tags))),
                         ("uuid", self.flag(*uuid)),
                         ("patterns", rules),
                     ],
                 )
             }
-            Shape::List { item, size, unique } => {
+            Shape::List {
+                prefix,
+                item,
+                size,
+                unique,
+            } => {
                 let item = Some(self.shape(item, path)?);
                 (
                     "list",
                     vec![
+                        (
+                            "prefix",
+                            self.shapes(prefix, path)?.filter(|_| !prefix.is_empty()),
+                        ),
                         ("item", item),
                         ("min", shown(size.min)),
                         ("max", shown(size.max)),
@@ -166,6 +188,10 @@ impl Data<'_> {
                     vec![("of", self.shapes(shapes, path)?), expected()],
                 ),
             },
+            Shape::Unpublished(shape) => (
+                "unpublished",
+                vec![("shape", Some(self.shape(shape, path)?))],
+            ),
             Shape::Reference(name) => ("reference", vec![("name", self.string(&self.scope[name]))]),
         };
         members.insert(0, ("kind", language.pick(self.string(kind), None)));
@@ -191,7 +217,7 @@ impl Data<'_> {
                 ("name", self.string(&field.name)),
                 (
                     "shape",
-                    Some(self.shape(&field.shape, &format!("{path}.{}", field.name))?),
+                    Some(self.shape(&field.shape, &excerpt(&format!("{path}.{}", field.name)))?),
                 ),
                 ("optional", self.flag(field.optional && default.is_none())),
                 (
@@ -202,23 +228,49 @@ impl Data<'_> {
                     "default",
                     default.and_then(|default| self.string(&default.to_string())),
                 ),
+                ("requires", self.strings(&field.requires)),
             ];
             fields.push(self.record("field", members));
         }
+        let mut patterns = Vec::new();
+        for (pattern, shape) in &object.patterns {
+            let members = vec![
+                ("regex", Some(self.regex(pattern, path)?)),
+                ("shape", Some(self.shape(shape, path)?)),
+            ];
+            patterns.push(self.record("matching", members));
+        }
+        let [names, rest] = [&object.names, &object.rest].map(|shape| {
+            shape
+                .as_ref()
+                .map(|shape| self.shape(shape, path))
+                .transpose()
+        });
         Ok(vec![
             ("tag", self.tag(object.tag.as_ref())),
             ("fields", list(fields)),
+            ("names", names?),
             (
-                "rest",
-                object
-                    .rest
-                    .as_deref()
-                    .map_or(Ok(None), |rest| self.shapes(rest, path))?,
+                "patterns",
+                list(patterns).filter(|_| !object.patterns.is_empty()),
             ),
+            ("rest", rest?),
             ("closed", self.flag(object.closed)),
             ("min", shown(object.size.min)),
             ("max", shown(object.size.max)),
         ])
+    }
+
+    fn regex(&self, pattern: &Pattern, path: &str) -> Result<String, String> {
+        let expression = self
+            .patterns
+            .borrow_mut()
+            .expression(self.language, &pattern.source);
+        expression.ok_or_else(|| format!("the pattern of `{path}` has an assertion that only Rust knows; use `^`, `$` or `\\b`"))
+    }
+
+    fn strings(&self, texts: &[String]) -> Option<String> {
+        list(texts.iter().map(|text| self.language.string(text))).filter(|_| !texts.is_empty())
     }
 
     fn tag(&self, tag: Option<&Tag>) -> Option<String> {

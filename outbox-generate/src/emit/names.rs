@@ -28,15 +28,18 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 }
 
 pub(super) fn pascal_case(text: &str) -> String {
-    words(text)
+    // The name of a nested type repeats the names around it, so their length is limited.
+    words(&text[..text.floor_char_boundary(255)])
         .map(|word| word[..1].to_ascii_uppercase() + &word[1..])
         .collect()
 }
 
 pub(super) struct Names {
     taken: BTreeSet<String>,
-    /// The types that are already declared, by their contents, so that messages share them.
-    declared: BTreeMap<String, String>,
+    /// The last number that was appended to each name.
+    numbers: BTreeMap<String, u64>,
+    /// The contents and the identifiers of each earlier message's types, so that messages share equal types.
+    declared: Vec<(BTreeMap<String, String>, Scope)>,
     /// The message that each constant stands for.
     topics: BTreeMap<String, String>,
 }
@@ -52,7 +55,8 @@ impl Names {
             lines.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
         Self {
             taken: used.chain(RESERVED.split(' ')).map(str::to_owned).collect(),
-            declared: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+            declared: Vec::new(),
             topics: BTreeMap::new(),
         }
     }
@@ -64,7 +68,11 @@ impl Names {
         } else {
             "Message"
         };
-        let numbered = (2_u64..).map(|n| format!("{start}{fallback}{n}"));
+        let number = self.numbers.entry(fallback.to_owned()).or_insert(1);
+        let numbered = std::iter::repeat_with(|| {
+            *number += 1;
+            format!("{start}{fallback}{number}")
+        });
         let mut candidates = [wanted.to_owned(), format!("{start}{fallback}")]
             .into_iter()
             .chain(numbered);
@@ -92,19 +100,41 @@ impl Names {
             Scope::from([(ROOT.to_owned(), root.clone())]),
             vec![ROOT.to_owned()],
         );
-        for reference in publisher
-            .definitions
-            .keys()
-            .filter(|reference| *reference != ROOT)
-        {
-            let contents = contents(reference, &publisher.definitions);
-            if !self.declared.contains_key(&contents) {
-                let wanted = pascal_case(reference.rsplit('/').next().unwrap_or_default());
-                let name = self.of_type(&wanted, &format!("{root}{wanted}"));
-                self.declared.insert(contents.clone(), name);
-                new.push(reference.clone());
+        let definitions = &publisher.definitions;
+        let contents = BTreeMap::from_iter(
+            definitions
+                .iter()
+                .map(|(reference, definition)| (reference.clone(), format!("{definition:?}"))),
+        );
+        let users = users(definitions);
+        for (earlier, names) in &self.declared {
+            // A type also differs if a type that it refers to differs.
+            let mut pending = Vec::from_iter(
+                contents
+                    .keys()
+                    .filter(|key| earlier.get(*key) != contents.get(*key)),
+            );
+            let mut different = BTreeSet::new();
+            while let Some(reference) = pending.pop() {
+                if different.insert(reference) {
+                    pending.extend(users.get(reference).into_iter().flatten());
+                }
             }
-            scope.insert(reference.clone(), self.declared[&contents].clone());
+            for reference in contents.keys().filter(|key| !different.contains(key)) {
+                scope
+                    .entry(reference.clone())
+                    .or_insert_with(|| names[reference].clone());
+            }
+        }
+        for reference in definitions.keys() {
+            scope.entry(reference.clone()).or_insert_with(|| {
+                new.push(reference.clone());
+                let wanted = pascal_case(reference.rsplit('/').next().unwrap_or_default());
+                self.of_type(&wanted, &format!("{root}{wanted}"))
+            });
+        }
+        if new.len() > 1 {
+            self.declared.push((contents, scope.clone()));
         }
         (scope, new)
     }
@@ -141,16 +171,15 @@ impl Names {
     }
 }
 
-/// A text that is equal for two definitions if they, and all definitions that they refer to, are equal.
-fn contents(reference: &str, definitions: &Definitions) -> String {
-    let (mut reached, mut pending) = (BTreeMap::new(), vec![&definitions[reference].shape]);
-    while let Some(shape) = pending.pop() {
-        pending.extend(shape.children());
-        if let Shape::Reference(name) = shape
-            && reached.insert(name, &definitions[name]).is_none()
-        {
-            pending.push(&definitions[name].shape);
+/// For each definition, the definitions that refer to it.
+fn users(definitions: &Definitions) -> BTreeMap<&String, Vec<&String>> {
+    let mut users = BTreeMap::<_, Vec<_>>::new();
+    for (user, definition) in definitions {
+        for shape in definition.shape.descendants() {
+            if let Shape::Reference(used) = shape {
+                users.entry(used).or_default().push(user);
+            }
         }
     }
-    format!("{reference} {:?} {reached:?}", definitions[reference])
+    users
 }

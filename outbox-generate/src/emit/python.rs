@@ -1,5 +1,7 @@
 //! Python's types and runtime. An object is a `TypedDict`, so fields keep the names that they have in the payload.
 
+use std::collections::HashSet;
+
 use super::{
     Language::Python,
     names::{Names, Scope, is_reserved, pascal_case},
@@ -28,11 +30,21 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any, Generic, Literal, Protocol, TypeAlias, TypedDict, TypeVar
+from typing import Any, Generic, Literal, Protocol, TypeAlias, TypeVar
 from urllib.parse import unquote
 
-#: Any JSON value.
-Json: TypeAlias = "bool | int | float | str | Sequence[Json] | Mapping[str, Json] | None""#;
+if typing.TYPE_CHECKING:
+    from typing import TypedDict
+
+    #: Any JSON value.
+    Json: TypeAlias = "bool | int | float | str | Sequence[Json] | Mapping[str, Json] | None"
+else:
+    # pydantic, and so FastAPI, can't use a recursive alias, or the standard library's class before version 3.12.
+    Json = Any
+    try:
+        from typing_extensions import TypedDict
+    except ModuleNotFoundError:
+        from typing import TypedDict"#;
 
 /// Joins the modules of the runtime without their imports. A module's docstring becomes a comment.
 pub(super) fn runtime() -> String {
@@ -74,8 +86,9 @@ pub(super) fn declare(
     };
     let declaration = match shape {
         Shape::Object(object) if !is_map(object) => types.class(name, object),
+        // A bare string would fail in `Alias | None` when pydantic evaluates the annotations.
         _ => format!(
-            "{name}: TypeAlias = {}",
+            "{name}: TypeAlias = typing.Annotated[{}, None]",
             Python.string(&types.of(shape, name))
         ),
     };
@@ -86,7 +99,7 @@ pub(super) fn declare(
 }
 
 fn is_map(object: &Object) -> bool {
-    object.fields.is_empty() && object.rest.is_some()
+    object.fields.is_empty() && object.others().next().is_some()
 }
 
 struct Types<'t> {
@@ -109,18 +122,18 @@ impl Types<'_> {
             Shape::Integer { .. } => "int".to_owned(),
             Shape::Float { .. } => "float".to_owned(),
             Shape::Text { .. } => "str".to_owned(),
-            Shape::List { item, .. } => format!("list[{}]", self.of(item, &format!("{name}Item"))),
+            Shape::List { .. } => format!(
+                "list[{}]",
+                self.any_of(shape.children(), &format!("{name}Item"))
+            ),
             Shape::Tuple(items) => format!(
                 "tuple[{}]",
                 Vec::from_iter(items.iter().map(|item| self.of(item, name))).join(", ")
             ),
-            Shape::Object(
-                object @ Object {
-                    rest: Some(rest), ..
-                },
-            ) if is_map(object) => {
-                format!("dict[str, {}]", self.of(&rest[1], &format!("{name}Value")))
-            }
+            Shape::Object(object) if is_map(object) => format!(
+                "dict[str, {}]",
+                self.any_of(shape.children(), &format!("{name}Value"))
+            ),
             Shape::Object(object) => {
                 let wanted = format!(
                     "{name}{}",
@@ -131,9 +144,27 @@ impl Types<'_> {
                 self.declared.push(class);
                 name
             }
-            Shape::Union(shapes) => union(shapes.iter().map(|shape| self.of(shape, name))),
+            Shape::Union(_) | Shape::Unpublished(_) => self.any_of(shape.children(), name),
             Shape::Reference(reference) => self.scope[reference].clone(),
         }
+    }
+
+    fn any_of(&mut self, shapes: Vec<&Shape>, name: &str) -> String {
+        let mut types = Vec::new();
+        let mut members = Shape::members(shapes);
+        // Linters want one `Literal`, and `None` last.
+        let mut literals = Vec::new();
+        members.sort_by_key(|shape| matches!(shape, Shape::Null));
+        for shape in members {
+            match shape {
+                Shape::Literal(values) => literals.extend(values.iter().cloned()),
+                _ => types.push(self.of(shape, name)),
+            }
+        }
+        let mut seen = HashSet::new();
+        literals.retain(|value| seen.insert(value.clone()));
+        let literal = (!literals.is_empty()).then(|| self.of(&Shape::Literal(literals), name));
+        union(literal.into_iter().chain(types), "typing.NoReturn")
     }
 
     fn class(&mut self, name: &str, object: &Object) -> String {
@@ -144,10 +175,14 @@ impl Types<'_> {
                 && !is_reserved(name)
                 && name != "typing"
         };
-        let is_class =
-            !object.fields.is_empty() && object.fields.iter().all(|field| is_plain(&field.name));
+        // Annotations in a class body are not evaluated, so `__required_keys__` would miss `NotRequired` there.
+        let is_class = !object.fields.is_empty()
+            && object
+                .fields
+                .iter()
+                .all(|field| is_plain(&field.name) && !field.optional);
         let mut body = String::new();
-        for field in &object.fields {
+        for field in object.fields.iter().filter(|field| !field.shape.is_never()) {
             let mut annotation =
                 self.of(&field.shape, &format!("{name}{}", pascal_case(&field.name)));
             if !is_class {

@@ -112,10 +112,13 @@ pub(super) fn group(open: &str, items: impl IntoIterator<Item = String>, close: 
     }
 }
 
-/// Joins the types of a union, each of them once.
-pub(super) fn union(types: impl Iterator<Item = String>) -> String {
+/// Joins the types of a union, each of them once. `never` is the type without values.
+pub(super) fn union(types: impl Iterator<Item = String>, never: &str) -> String {
     let mut seen = std::collections::BTreeSet::new();
-    Vec::from_iter(types.filter(|name| seen.insert(name.clone()))).join(" | ")
+    match &Vec::from_iter(types.filter(|name| name != never && seen.insert(name.clone())))[..] {
+        [] => never.to_owned(),
+        types => types.join(" | "),
+    }
 }
 
 pub(super) fn is_identifier(name: &str) -> bool {

@@ -41,7 +41,7 @@ pub(super) fn settings(max_payload: u32, sql: &str, shapes: &str) -> String {
         ),
         (
             "compile(",
-            "const compile = (pattern: string): RegExp => new RegExp(pattern, \"u\");\n\n",
+            "const compile = (...parts: string[]): RegExp => new RegExp(parts.join(\"\"), \"u\");\n\n",
         ),
     ];
     let helpers = String::from_iter(
@@ -81,14 +81,18 @@ fn type_of(shape: &Shape, scope: &Scope, is_in_field: bool) -> String {
         Shape::Any => "Json".to_owned(),
         Shape::Null => "null".to_owned(),
         Shape::Boolean => "boolean".to_owned(),
-        Shape::Literal(values) => union(values.iter().map(|value| TypeScript.literal(value))),
+        Shape::Literal(_) | Shape::Union(_) | Shape::Unpublished(_) => {
+            any_of(vec![shape], scope, is_in_field)
+        }
         Shape::Integer { big: true, .. } => "bigint".to_owned(),
         Shape::Integer { .. } | Shape::Float { .. } => "number".to_owned(),
         Shape::Text { .. } => "string".to_owned(),
-        Shape::List { item, .. } if matches!(**item, Shape::Union(_) | Shape::Literal(_)) => {
-            format!("({})[]", type_of(item, scope, is_in_field))
-        }
-        Shape::List { item, .. } => format!("{}[]", type_of(item, scope, is_in_field)),
+        Shape::List { .. } => match &shape.children()[..] {
+            [item] if !matches!(item, Shape::Union(_) | Shape::Literal(_)) => {
+                format!("{}[]", type_of(item, scope, is_in_field))
+            }
+            _ => format!("({})[]", any_of(shape.children(), scope, is_in_field)),
+        },
         Shape::Tuple(items) => format!(
             "[{}]",
             Vec::from_iter(items.iter().map(|item| type_of(item, scope, is_in_field))).join(", ")
@@ -97,20 +101,29 @@ fn type_of(shape: &Shape, scope: &Scope, is_in_field: bool) -> String {
         Shape::Object(object)
             if object.fields.is_empty() && (is_in_field || !has_reference(shape)) =>
         {
-            let values = object
-                .rest
-                .as_ref()
-                .map(|rest| type_of(&rest[1], scope, true));
-            format!("Record<string, {}>", values.as_deref().unwrap_or("never"))
+            format!("Record<string, {}>", any_of(shape.children(), scope, true))
         }
         Shape::Object(object) => format!("{{\n{}}}", indent(&members(object, scope))),
-        Shape::Union(shapes) => union(
-            shapes
-                .iter()
-                .map(|shape| type_of(shape, scope, is_in_field)),
-        ),
         Shape::Reference(name) => scope[name].clone(),
     }
+}
+
+fn any_of(shapes: Vec<&Shape>, scope: &Scope, is_in_field: bool) -> String {
+    let members = Shape::members(shapes);
+    // Linters report a literal beside the type that includes it.
+    let has_text = members
+        .iter()
+        .any(|shape| matches!(shape, Shape::Text { .. }));
+    let types = members.into_iter().flat_map(|shape| match shape {
+        Shape::Literal(values) => {
+            let values = values
+                .iter()
+                .filter(|value| !(has_text && value.is_string()));
+            values.map(|value| TypeScript.literal(value)).collect()
+        }
+        _ => vec![type_of(shape, scope, is_in_field)],
+    });
+    union(types, "never")
 }
 
 fn members(object: &Object, scope: &Scope) -> String {
@@ -128,8 +141,8 @@ fn members(object: &Object, scope: &Scope) -> String {
         )
     });
     // An index signature also covers the named fields.
-    let rest = match (&object.rest, object.fields.is_empty()) {
-        (Some(rest), true) => Some(type_of(&rest[1], scope, true)),
+    let rest = match (object.others().next(), object.fields.is_empty()) {
+        (Some(_), true) => Some(any_of(object.others().collect(), scope, true)),
         (Some(_), false) => Some("unknown".to_owned()),
         (None, _) => None,
     };

@@ -2,7 +2,7 @@
 
 use outbox_contracts::schema::{Code, KeyField, Terms};
 
-use super::compile::tag;
+use super::variants::tag;
 use crate::shape::{Definitions, ROOT, Shape, Tag};
 
 /// Where a payload has its key.
@@ -84,7 +84,7 @@ pub(super) fn paths(
             .into_iter()
             .flatten()
             .find(|steps| leads_to_key(shape, steps, definitions));
-        let steps = steps.ok_or_else(|| format!("its {what} `{field}` is not a string or integer field of the payload; name such a field"))?;
+        let steps = steps.ok_or_else(|| format!("its {what} `{field}` is not a string or integer field of the payload; name such a field, in a schema with `\"type\": \"object\"`"))?;
         paths.push(KeyPath {
             tag,
             steps: steps.into_iter().cloned().collect(),

@@ -1,20 +1,26 @@
-//! Reads a schema file, whether a test or a person wrote it. A keyword that would be ignored is an error.
+//! Reads a schema file, whether a test or a person wrote it. A rule that is not enforced is listed.
 
+mod alternatives;
+mod array;
 mod compile;
-mod formats;
 mod key;
-mod keywords;
-mod scalars;
+mod literals;
+mod numbers;
+mod object;
+mod text;
+mod variants;
 mod written;
 
 use std::{collections::BTreeSet, fmt};
 
-use outbox_contracts::schema::{Schema, Terms};
+use outbox_contracts::{
+    document::{Files, excerpt},
+    schema::{Schema, Terms},
+};
 use serde_json::Value;
 
 pub(crate) use self::key::KeyPath;
 use crate::{
-    json::Json,
     shape::{Definitions, ROOT},
     validate::validate,
 };
@@ -26,6 +32,7 @@ const LONGEST_MS: i64 = 100 * 365 * 24 * 60 * 60 * 1_000;
 #[derive(Debug)]
 pub struct Message {
     schema: Schema,
+    sources: Vec<String>,
     reads: compile::Compiled,
 }
 
@@ -40,35 +47,47 @@ pub(crate) struct Publisher<'m> {
 }
 
 impl Message {
-    /// Parses a schema file, or says what is wrong with it.
+    /// Parses a schema file that refers to no other file, or returns all its errors, one on each line.
     pub fn from_json(text: &str) -> Result<Self, String> {
-        let not_json = |error| {
-            format!(
-                "not valid JSON: {error}; use straight double quotes, and no comments or trailing commas"
-            )
-        };
-        let file: Value = serde_json::from_str(text).map_err(not_json)?;
-        if let Some(path) = Json::parse(text).map_err(not_json)?.repeated() {
-            return Err(format!("`{path}` occurs twice; remove one of them"));
+        let mut files = Files::default();
+        files.add("", text);
+        Self::from_files(&files, "").map_err(|errors| errors.join("\n"))
+    }
+
+    /// Reads one of several files that may refer to each other, or returns all its errors. Each error names its file.
+    pub fn from_files(files: &Files, name: &str) -> Result<Self, Vec<String>> {
+        let (document, mut errors) = files.read_strictly(name);
+        let mut own = files.json(name).map(header_errors).unwrap_or_default();
+        if !own.is_empty() {
+            // Our own errors also say what to write.
+            errors.retain(|error| !error.ends_with("` is missing"));
         }
-        let topic = file["x-outbox-topic"].as_str().unwrap_or_default();
-        let is_allowed = |c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '_' | '.');
-        if !(1..=255).contains(&topic.len())
-            || !topic.chars().all(is_allowed)
-            || topic == "outbox.unrouted"
-        {
-            return Err("set `x-outbox-topic` to 1 to 255 lowercase ASCII letters, digits, `-`, `_` or `.`, such as \"orders.placed\"".to_owned());
-        }
-        if !matches!(file["x-outbox-version"].as_u64(), Some(1..=0x7fff_ffff)) {
-            return Err(
-                "set `x-outbox-version` to a whole number without quotes, starting at 1".to_owned(),
-            );
-        }
-        let schema = Schema::try_from(file)?;
-        Ok(Self {
-            reads: compile::compile(&schema.reads)?,
-            schema,
-        })
+        let message = document.and_then(|document| {
+            let mut reads = compile::compile(&document.schema.reads)
+                .map_err(|errors| own.extend(errors))
+                .ok()?;
+            reads.unchecked.extend(document.ignored);
+            Some(Self {
+                schema: document.schema,
+                sources: document.sources,
+                reads,
+            })
+        });
+        let colon = if name.is_empty() { "" } else { ": " };
+        errors.extend(own.iter().map(|error| format!("{name}{colon}{error}")));
+        message.filter(|_| errors.is_empty()).ok_or(errors)
+    }
+
+    /// The message's schema, which includes everything that its file refers to.
+    #[must_use]
+    pub fn schema(&self) -> &Schema {
+        &self.schema
+    }
+
+    /// The names of the message's file and of the files that it refers to.
+    #[must_use]
+    pub fn sources(&self) -> &[String] {
+        &self.sources
     }
 
     /// The message's topic.
@@ -98,7 +117,7 @@ impl Message {
         validate(&definitions[ROOT].shape, definitions, payload)
     }
 
-    /// The rules that only a Rust type can check, one phrase for each.
+    /// The rules that are not enforced, one phrase for each.
     #[must_use]
     pub fn unchecked(&self) -> BTreeSet<String> {
         let custom = self
@@ -119,11 +138,12 @@ impl Message {
     }
 
     /// Refuses a message whose row or verdict could differ from Rust's.
-    pub(crate) fn publisher(&self) -> Result<Publisher<'_>, String> {
-        let terms = self.schema.terms.as_ref().ok_or(
+    pub(crate) fn publisher(&self) -> Result<Publisher<'_>, Vec<String>> {
+        let terms = self.schema.terms.as_ref().ok_or_else(|| vec![
             "its file has no `x-outbox-contract`, so its key and order are unknown; run `OUTBOX_SCHEMA=accept cargo test` in the \
-             crate that declares it, or add `\"x-outbox-contract\": {}` to a hand-written file",
-        )?;
+             crate that declares it, or add `\"x-outbox-contract\": {}` to a hand-written file".to_owned()
+        ])?;
+        let mut errors = Vec::new();
         for (applies, reason) in [
             (
                 terms.sealed,
@@ -144,19 +164,29 @@ impl Message {
                 "`expires.after_ms` must be greater than zero and at most 100 years",
             ),
         ] {
-            if applies {
-                return Err(reason.to_owned());
+            errors.extend(applies.then(|| reason.to_owned()));
+        }
+        errors.extend(self.reads.graphemes.iter().map(|place| {
+            format!("the length of {place} is in graphemes, which languages count differently; count `chars` or bytes")
+        }));
+        let mut definitions = self.reads.definitions.clone();
+        if self.schema.writes != self.schema.reads {
+            match compile::compile(&self.schema.writes) {
+                Ok(writes) => {
+                    errors.extend(written::combine(&mut definitions, &writes.definitions))
+                }
+                Err(more) => errors.extend(more),
             }
         }
-        if let Some(place) = self.reads.graphemes.first() {
-            return Err(format!(
-                "the length of {place} is in graphemes, which languages count differently; count `chars` or bytes"
-            ));
+        let [key, tenant] =
+            [("key", &terms.key), ("tenant", &terms.tenant)].map(|(what, fields)| {
+                key::paths(what, fields, terms, &definitions)
+                    .map_err(|why| errors.push(why))
+                    .unwrap_or_default()
+            });
+        if !errors.is_empty() {
+            return Err(errors);
         }
-        let definitions = written::combine(
-            &self.reads.definitions,
-            &compile::compile(&self.schema.writes)?.definitions,
-        )?;
         Ok(Publisher {
             message: self,
             // Dropping the other letters would give an unreadable name.
@@ -164,8 +194,8 @@ impl Message {
                 .filter(|title| title.is_ascii())
                 .unwrap_or(self.topic()),
             terms,
-            key: key::paths("key", &terms.key, terms, &definitions)?,
-            tenant: key::paths("tenant", &terms.tenant, terms, &definitions)?,
+            key,
+            tenant,
             definitions,
         })
     }
@@ -177,11 +207,31 @@ impl fmt::Display for Message {
     }
 }
 
+fn header_errors(file: &Value) -> Vec<String> {
+    let (topic, mut errors) = (
+        file["x-outbox-topic"].as_str().unwrap_or_default(),
+        Vec::new(),
+    );
+    let is_allowed = |c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '_' | '.');
+    if !(1..=255).contains(&topic.len())
+        || !topic.chars().all(is_allowed)
+        || topic == "outbox.unrouted"
+    {
+        errors.push("set `x-outbox-topic` to 1 to 255 lowercase ASCII letters, digits, `-`, `_` or `.`, such as \"orders.placed\"".to_owned());
+    }
+    if !matches!(file["x-outbox-version"].as_u64(), Some(1..=0x7fff_ffff)) {
+        errors.push(
+            "set `x-outbox-version` to a whole number without quotes, starting at 1".to_owned(),
+        );
+    }
+    errors
+}
+
 /// Names a field's path in an error.
 fn place(path: &str) -> String {
     match path.strip_prefix('.').unwrap_or(path) {
         "" => "the message".to_owned(),
-        path => format!("`{path}`"),
+        path => format!("`{}`", excerpt(path)),
     }
 }
 

@@ -3,24 +3,35 @@
 //! Rust writes `null` for `None`, and a default like any other value. Other services may rely on those fields, so a generated
 //! publisher writes them too.
 
-use std::mem::discriminant;
+use std::{
+    collections::{BTreeMap, HashSet},
+    mem::discriminant,
+};
 
 use serde_json::Value;
 
-use super::{path_of, place};
+use super::{
+    path_of, place,
+    variants::{tag, union},
+};
 use crate::{
     shape::{Definitions, Shape},
     validate::validate,
 };
 
-/// Returns the readable shapes, with the fields marked that every publisher must write.
-pub(super) fn combine(reads: &Definitions, writes: &Definitions) -> Result<Definitions, String> {
-    let mut combined = reads.clone();
-    for (name, definition) in &mut combined {
-        let written = writes.get(name).unwrap_or(&reads[name]);
-        mark(&mut definition.shape, &written.shape, path_of(name), reads)?;
-    }
-    Ok(combined)
+/// Marks, in the readable shapes, what every publisher must write and what none may write. Returns the errors.
+pub(super) fn combine(definitions: &mut Definitions, writes: &Definitions) -> Vec<String> {
+    let reads = definitions.clone();
+    let errors = definitions.iter_mut().filter_map(|(name, definition)| {
+        mark(
+            &mut definition.shape,
+            &writes.get(name)?.shape,
+            path_of(name),
+            &reads,
+        )
+        .err()
+    });
+    errors.collect()
 }
 
 fn mark(read: &mut Shape, written: &Shape, path: &str, reads: &Definitions) -> Result<(), String> {
@@ -32,17 +43,16 @@ fn mark(read: &mut Shape, written: &Shape, path: &str, reads: &Definitions) -> R
     };
     match (read, written) {
         (Shape::Object(read), Shape::Object(written)) => {
-            if let Some(field) = written
-                .fields
-                .iter()
-                .find(|field| read.fields.iter().all(|other| other.name != field.name))
-            {
-                return differs(&format!("{path}.{}", field.name));
-            }
+            let mut fields =
+                BTreeMap::from_iter(written.fields.iter().map(|field| (&field.name, field)));
             for field in &mut read.fields {
                 let path = format!("{path}.{}", field.name);
-                let Some(other) = written.fields.iter().find(|other| other.name == field.name)
-                else {
+                let Some(other) = fields.remove(&field.name) else {
+                    // An adjacently tagged variant with `#[serde(other)]` also reads `null` as its content.
+                    if field.optional && matches!(field.shape, Shape::Null) {
+                        field.shape = Shape::Unpublished(Box::new(Shape::Null));
+                        continue;
+                    }
                     return differs(&path);
                 };
                 mark(&mut field.shape, &other.shape, &path, reads)?;
@@ -52,15 +62,16 @@ fn mark(read: &mut Shape, written: &Shape, path: &str, reads: &Definitions) -> R
                     field.default.get_or_insert(Value::Null);
                 }
             }
-            match (&mut read.rest, &written.rest) {
-                (Some(read), Some(written)) => {
-                    mark(&mut read[1], &written[1], &format!("{path}.*"), reads)
-                }
-                _ => Ok(()),
+            if let Some(name) = fields.keys().next() {
+                return differs(&format!("{path}.{name}"));
             }
+            read.others_mut()
+                .zip(written.others())
+                .try_for_each(|(read, written)| mark(read, written, &format!("{path}.*"), reads))
         }
-        (Shape::List { item: read, .. }, Shape::List { item: written, .. }) => {
-            mark(read, written, &format!("{path}[]"), reads)
+        (read @ Shape::List { .. }, Shape::List { .. }) => {
+            let mut items = read.children_mut().into_iter().zip(written.children());
+            items.try_for_each(|(read, written)| mark(read, written, &format!("{path}[]"), reads))
         }
         (Shape::Tuple(read), Shape::Tuple(written))
         | (Shape::Union(read), Shape::Union(written))
@@ -69,6 +80,21 @@ fn mark(read: &mut Shape, written: &Shape, path: &str, reads: &Definitions) -> R
             read.iter_mut()
                 .zip(written)
                 .try_for_each(|(read, written)| mark(read, written, path, reads))
+        }
+        // An enum reads the variants that are not published yet, and with `#[serde(other)]` any name.
+        (read, _)
+            if variants(written).iter().all(|shape| {
+                matches!(shape, Shape::Null | Shape::Literal(_)) || name_of(shape).is_some()
+            }) && (matches!(
+                read,
+                Shape::Union(_) | Shape::Literal(_) | Shape::Text { .. }
+            )) =>
+        {
+            match with_unpublished(read, written, path, reads)? {
+                Some(shape) => *read = shape,
+                None => return differs(path),
+            }
+            Ok(())
         }
         // A decimal, for example, is read from a string or a number, and written as a string.
         (read @ Shape::Union(_), _)
@@ -82,10 +108,73 @@ fn mark(read: &mut Shape, written: &Shape, path: &str, reads: &Definitions) -> R
             Ok(())
         }
         (Shape::Tuple(_) | Shape::Union(_), _) => differs(path),
-        (Shape::Literal(read), Shape::Literal(written)) if read != written => differs(path),
         (Shape::Reference(read), Shape::Reference(written)) if read != written => differs(path),
         (read, _) if discriminant(read) == discriminant(written) => Ok(()),
         _ => differs(path),
+    }
+}
+
+/// Marks the variants that are only read. Returns `None` if a variant is only written.
+fn with_unpublished(
+    read: &Shape,
+    written: &Shape,
+    path: &str,
+    reads: &Definitions,
+) -> Result<Option<Shape>, String> {
+    let (mut values, mut objects, mut shapes) = (HashSet::new(), BTreeMap::new(), Vec::new());
+    for shape in variants(written) {
+        match shape {
+            Shape::Literal(listed) => values.extend(listed),
+            Shape::Null => values.extend([&Value::Null]),
+            _ => {
+                objects.insert(name_of(shape), shape);
+                continue;
+            }
+        }
+        shapes.push(shape.clone());
+    }
+    let mut unmatched = values.clone();
+    for mut shape in variants(read).iter().cloned() {
+        // The variant with `#[serde(other)]` is the last one, and has no tag when it is read.
+        let other = match (&shape, name_of(&shape)) {
+            (Shape::Object(_), None) => objects.pop_last().map(|(_, other)| other),
+            (_, name) => objects.remove(&name),
+        };
+        match (&mut shape, other) {
+            (_, Some(other)) => {
+                mark(&mut shape, other, path, reads)?;
+                shapes.push(shape);
+                continue;
+            }
+            (Shape::Null, _) if unmatched.remove(&Value::Null) => continue,
+            (Shape::Literal(listed), _) => {
+                listed.retain(|value| !unmatched.remove(value) && !values.contains(value));
+                if listed.is_empty() {
+                    continue;
+                }
+            }
+            _ => {}
+        }
+        shapes.push(Shape::Unpublished(Box::new(shape)));
+    }
+    let is_readable = objects.is_empty()
+        && unmatched
+            .iter()
+            .all(|value| validate(read, reads, &value.to_string()).is_ok());
+    Ok(is_readable.then(|| union(shapes)))
+}
+
+fn variants(shape: &Shape) -> &[Shape] {
+    match shape {
+        Shape::Union(shapes) => shapes,
+        _ => std::slice::from_ref(shape),
+    }
+}
+
+fn name_of(variant: &Shape) -> Option<String> {
+    match variant {
+        Shape::Object(object) => Some(tag(object)?.variant().to_owned()),
+        _ => None,
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{
     span::{emitted, invocation, ours},
 };
 
-pub(super) fn attach(args: TokenStream, item: TokenStream) -> TokenStream {
+pub(super) fn attach(args: TokenStream, mut item: TokenStream) -> TokenStream {
     let Ok(input) = syn::parse2::<DeriveInput>(item.clone()) else {
         return refuse(item);
     };
@@ -38,13 +38,14 @@ pub(super) fn attach(args: TokenStream, item: TokenStream) -> TokenStream {
     } else {
         TokenStream::new()
     };
+    let written = item.clone();
     let schema = if schema {
-        schema_derive(&input.attrs, &krate, span, &mut errors)
+        super::schema::derives(&mut item, &args, true, &krate, &mut errors)
     } else {
         TokenStream::new()
     };
     if !errors.is_empty() {
-        return quote!(#item #errors);
+        return quote!(#written #errors);
     }
     let carrier = ours(CARRIER);
     let private = krate.private(span);
@@ -81,7 +82,7 @@ const INERT: &[&str] = &[
 
 /// Splits the item after its last attribute that may be a macro. A macro such as `serde_as` changes
 /// the fields that our derives see, so it has to expand before them.
-fn split(item: TokenStream, attrs: &[Attribute]) -> (TokenStream, TokenStream) {
+pub(super) fn split(item: TokenStream, attrs: &[Attribute]) -> (TokenStream, TokenStream) {
     let inert = |attr: &Attribute| INERT.iter().any(|known| attr.path().is_ident(known));
     let macros = attrs
         .iter()
@@ -95,7 +96,7 @@ fn split(item: TokenStream, attrs: &[Attribute]) -> (TokenStream, TokenStream) {
 
 /// Generates the serde derives that the item lacks. Derives above our attribute can't be detected, because rustc has already
 /// removed them from the item. That case needs `serde = false`.
-fn serde_derives(
+pub(super) fn serde_derives(
     attrs: &[Attribute],
     krate: &Krate,
     span: Span,
@@ -149,7 +150,8 @@ pub(super) fn derives(attrs: &[Attribute]) -> Vec<Path> {
 }
 
 /// Generates the `JsonSchema` derive, unless the item already has it.
-fn schema_derive(
+#[cfg(feature = "contracts")]
+pub(super) fn schema_derive(
     attrs: &[Attribute],
     krate: &Krate,
     span: Span,

@@ -34,7 +34,7 @@ pub(super) struct Message {
     pub(super) schema: Schema,
     pub(super) methods: bool,
     /// False if the serde impls may be written by hand.
-    #[cfg(feature = "schema")]
+    #[cfg(feature = "contracts")]
     pub(super) serde: bool,
     /// The derive whose rules run.
     pub(super) garde: Option<Path>,
@@ -109,7 +109,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
         expires,
         schema,
         methods,
-        #[cfg(feature = "schema")]
+        #[cfg(feature = "contracts")]
         serde,
         garde,
         validate,

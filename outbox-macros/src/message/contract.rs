@@ -3,6 +3,7 @@
 
 use std::{io::ErrorKind, path::Path};
 
+use outbox_contracts::document::{Document, resolve};
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 use serde_derive_internals::{
@@ -15,13 +16,13 @@ use syn::{DeriveInput, LitStr};
 
 use super::{
     check::Message,
+    manifest,
     schema::{Contract, Role, Schema},
 };
 use crate::{
     errors::Errors,
     file,
     krate::Krate,
-    patch::patched,
     span::{const_assert, ours, over},
     suggest::repair,
     topic_arg::Topic,
@@ -29,12 +30,14 @@ use crate::{
 
 /// The parts of the schema file that are checked at compile time.
 struct File {
-    /// The schema of the payloads that the owner writes, including `x-outbox-topic` and similar keys.
+    /// The schema of the payloads that the owner writes.
     writes: Value,
     /// The schema of the payloads that the owner can read.
     reads: Value,
     /// `orders.placed v1`.
     name: String,
+    /// The paths of the file and of those that it refers to.
+    sources: Vec<String>,
 }
 
 impl Role {
@@ -46,23 +49,22 @@ impl Role {
 /// Checks the fields against the file, and makes cargo rebuild when the file changes.
 pub(super) fn expand(message: &Message, item: &DeriveInput, errors: &mut Errors) -> TokenStream {
     let Schema::Contract(Contract { file, role }) = &message.schema else {
-        return TokenStream::new();
+        return manifest::tracked();
     };
-    let tracked = tracked(file, &message.krate);
     let Some(schema) = errors.ok(File::read(file, message)) else {
         // cargo can't track a missing file.
         return TokenStream::new();
     };
+    let tracked = tracked(file, &schema.sources, &message.krate);
     let kinds = fields(&schema, *role, message, item, errors);
     quote!(#tracked #kinds)
 }
 
-fn tracked(file: &LitStr, krate: &Krate) -> TokenStream {
+fn tracked(file: &LitStr, sources: &[String], krate: &Krate) -> TokenStream {
     let span = over(file);
     let private = krate.private(span);
     quote_spanned! {span=>
-        const _: &[#private::u8] =
-            ::core::include_bytes!(::core::concat!(::core::env!("CARGO_MANIFEST_DIR"), "/", #file));
+        #(const _: &[#private::u8] = ::core::include_bytes!(#sources);)*
     }
 }
 
@@ -72,46 +74,33 @@ impl File {
         let name = at.value();
         // cargo runs rustc in the workspace's directory, but the path is relative to the package's own Cargo.toml.
         let folder = std::env::var("CARGO_MANIFEST_DIR").unwrap_or_default();
-        let text = file::read(Path::new(&folder).join(&name)).map_err(|error| {
-            let advice = match error.kind() {
-                ErrorKind::InvalidData => "",
-                _ => "; the path is relative to this crate's Cargo.toml",
-            };
-            wrong(format!(
-                "the schema `{name}` can't be read: {error}{advice}"
-            ))
-        })?;
-        let mut writes: Value = serde_json::from_str(&text)
-            .map_err(|error| wrong(format!("the schema `{name}` is not valid JSON: {error}")))?;
-        let topic = writes["x-outbox-topic"].as_str().map(str::to_owned);
-        let version = writes["x-outbox-version"].as_u64();
-        let (Some(topic), Some(version)) = (topic, version) else {
+        let folder = Path::new(&folder);
+        if let Err(error) = file::read(folder.join(&name))
+            && error.kind() == ErrorKind::NotFound
+        {
             return Err(wrong(format!(
-                "`{name}` is not a message schema: `x-outbox-topic` or `x-outbox-version` is missing; use the file that the \
-                 message's owner creates with its generated schema test"
+                "the schema `{name}` can't be read: {error}; the path is relative to this crate's Cargo.toml"
             )));
-        };
+        }
+        let Document {
+            schema, sources, ..
+        } = outbox_contracts::schema::Schema::load(folder, &name, file::text).map_err(wrong)?;
+        let (topic, version) = (schema.topic, schema.version);
         let other_topic = match &message.topic {
             Some(Topic::Literal(literal)) => literal.value() != topic,
             // The generated test compares the value of a constant.
             _ => false,
         };
-        if other_topic || u64::from(message.version) != version {
+        if other_topic || message.version != version {
             return Err(wrong(format!(
                 "`{name}` is the schema of {topic} version {version}, which does not match this message; correct the \
                  message's `topic` or `version`, or use a different file"
             )));
         }
-        let patch = writes
-            .as_object_mut()
-            .and_then(|file| file.remove("x-outbox-reads"));
-        let reads = match patch {
-            Some(patch) => patched(writes.clone(), &patch),
-            None => writes.clone(),
-        };
         Ok(Self {
-            writes,
-            reads,
+            writes: schema.writes,
+            reads: schema.reads,
+            sources,
             name: format!("{topic} v{version}"),
         })
     }
@@ -310,8 +299,7 @@ fn kinds(schema: &Value, root: &Value, depth: u32) -> u8 {
     let each = |schema: &Value| kinds(schema, root, depth + 1);
     let mut found = ANY;
     if let Some(target) = map.get("$ref").and_then(Value::as_str) {
-        let target = target.strip_prefix('#').and_then(|at| root.pointer(at));
-        found &= target.map_or(ANY, each);
+        found &= resolve(target, root).map_or(ANY, each);
     }
     for part in ["anyOf", "oneOf"] {
         if let Some(parts) = map.get(part).and_then(Value::as_array) {

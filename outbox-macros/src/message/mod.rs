@@ -4,23 +4,31 @@
 //! There are two macros because an attribute sees the fields before `#[cfg]` and `#[cfg_attr]`
 //! apply, and a derive sees them after.
 
+#[cfg(feature = "contracts")]
+mod annotate;
 mod announces;
 mod attribute;
 mod check;
-#[cfg(feature = "schema")]
+#[cfg(feature = "contracts")]
 mod contract;
+#[cfg(feature = "contracts")]
+mod declare;
 mod expand;
 mod expires;
 mod key;
+#[cfg(feature = "contracts")]
+mod manifest;
 mod order;
 mod parse;
+pub(crate) mod payload;
 mod schema;
-#[cfg(feature = "schema")]
+#[cfg(feature = "contracts")]
 mod terms;
 
 use proc_macro2::TokenStream;
 use quote::ToTokens as _;
 
+pub(crate) use self::schema::declaration;
 use crate::errors::Errors;
 
 /// The arguments of the attribute.
@@ -70,7 +78,7 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
 }
 
 /// Returns the items for the `Message` impl, and the checks against another team's schema.
-#[cfg(feature = "schema")]
+#[cfg(feature = "contracts")]
 fn contract(
     message: &check::Message,
     item: TokenStream,
@@ -87,7 +95,7 @@ fn contract(
     .unwrap_or_default()
 }
 
-#[cfg(not(feature = "schema"))]
+#[cfg(not(feature = "contracts"))]
 fn contract(_: &check::Message, _: TokenStream, _: &mut Errors) -> (TokenStream, TokenStream) {
     Default::default()
 }

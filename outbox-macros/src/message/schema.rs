@@ -4,6 +4,10 @@ use proc_macro2::{Ident, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
 use syn::{Expr, ExprLit, ExprPath, Lit, LitStr};
 
+#[cfg(feature = "contracts")]
+pub(super) use super::annotate::derives;
+#[cfg(feature = "contracts")]
+pub(crate) use super::declare::derive as declaration;
 use super::{
     check::Message,
     key::{Key, KeyField},
@@ -55,7 +59,7 @@ impl Schema {
                     format!("`role` is for messages whose schema another team owns; add its file: `{SCHEMA}`"),
                 );
             }
-            return Self::Own;
+            return if is_enabled() { Self::Own } else { Self::None };
         };
         let role = match role {
             None => Role::Both,
@@ -65,13 +69,13 @@ impl Schema {
         match errors.ok(value(&schema)) {
             None => Self::None,
             Some(Value::Off) => Self::None,
-            Some(Value::File(file)) if cfg!(feature = "schema") => {
+            Some(Value::File(file)) if cfg!(feature = "contracts") => {
                 Self::Contract(Contract { file, role })
             }
             Some(Value::File(file)) => {
                 errors.at(
                     &file,
-                    "comparing a message with a schema needs outbox's feature `schema`: add it to the dependency on `outbox`",
+                    "comparing a message with a schema needs outbox's feature `contracts`: add it to the dependency on `outbox`",
                 );
                 Self::None
             }
@@ -80,9 +84,40 @@ impl Schema {
 
     /// Whether the item should derive `JsonSchema`. Invalid arguments are ignored here, because the derive reports them.
     pub(super) fn is_derived(args: &mut Args) -> bool {
-        let off = args.take("schema").and_then(|arg| value(&arg).ok());
-        cfg!(feature = "schema") && !matches!(off, Some(Value::Off))
+        match args.take("schema").and_then(|arg| value(&arg).ok()) {
+            Some(Value::Off) => false,
+            Some(Value::File(_)) => cfg!(feature = "contracts"),
+            None => is_enabled(),
+        }
     }
+}
+
+/// Whether the types of the crate that is being compiled have schemas.
+#[cfg(feature = "contracts")]
+pub(super) fn is_enabled() -> bool {
+    let setting = super::manifest::schema_setting();
+    setting.ok().flatten().unwrap_or(cfg!(feature = "schema"))
+}
+
+#[cfg(not(feature = "contracts"))]
+pub(super) fn is_enabled() -> bool {
+    false
+}
+
+#[cfg(not(feature = "contracts"))]
+pub(super) fn derives(
+    _: &mut TokenStream,
+    _: &TokenStream,
+    _: bool,
+    _: &crate::krate::Krate,
+    _: &mut Errors,
+) -> TokenStream {
+    TokenStream::new()
+}
+
+#[cfg(not(feature = "contracts"))]
+pub(crate) fn declaration(_: TokenStream) -> TokenStream {
+    TokenStream::new()
 }
 
 enum Value {
@@ -134,7 +169,7 @@ impl Role {
 
 /// Generates the schema-related items of the `Message` impl.
 pub(super) fn items(message: &Message) -> Option<TokenStream> {
-    if !cfg!(feature = "schema") || matches!(message.schema, Schema::None) {
+    if !cfg!(feature = "contracts") || matches!(message.schema, Schema::None) {
         return None;
     }
     let span = over(&message.ident);
@@ -159,7 +194,7 @@ pub(super) fn items(message: &Message) -> Option<TokenStream> {
         fn json_schema(#generator: #private::schemars::SchemaGenerator)
             -> #private::Option<#private::schemars::Schema>
         {
-            #private::Some(#generator.into_root_schema_for::<Self>())
+            #private::Some(#private::root_schema::<Self>(#generator))
         }
     })
 }
@@ -182,7 +217,7 @@ fn key(key: &Key) -> String {
 
 /// Generates the message's schema test.
 pub(super) fn test(message: &Message) -> Option<TokenStream> {
-    if !cfg!(feature = "schema") {
+    if !cfg!(feature = "contracts") {
         return None;
     }
     let ident = &message.ident;

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use syn::{Attribute, DeriveInput};
 
 use super::{
+    annotate::has_word,
     check::Message,
     key::{Key, KeyField},
 };
@@ -76,6 +77,8 @@ fn key(key: &Key, container: &Container<'_>) -> Vec<Value> {
     }
 }
 
+/// Lists custom code as earlier releases did, so that their files can still be checked. `declare.rs` has the current description.
+///
 /// Also returns the path and the name of each nested type that can't be inspected at run time. serde buffers the values of a tagged or
 /// flattened type before it decodes them, and garde does not tell which rules `dive` runs.
 fn custom(message: &Message, container: &Container<'_>) -> (Vec<Value>, Vec<(String, String)>) {
@@ -188,20 +191,13 @@ fn unknown_types(tokens: TokenStream) -> Vec<String> {
 }
 
 /// Whether a garde attribute has a rule that probing may miss, because it can accept nearly every value.
-fn has_custom_rule(attrs: &[Attribute]) -> bool {
+pub(super) fn has_custom_rule(attrs: &[Attribute]) -> bool {
     has_rule(attrs, &["custom", "matches", "adapt", "if"])
 }
 
-fn has_rule(attrs: &[Attribute], rules: &[&str]) -> bool {
-    fn mentions(tokens: TokenStream, rules: &[&str]) -> bool {
-        tokens.into_iter().any(|token| match token {
-            TokenTree::Ident(name) => rules.iter().any(|rule| name == rule),
-            TokenTree::Group(group) => mentions(group.stream(), rules),
-            _ => false,
-        })
-    }
+pub(super) fn has_rule(attrs: &[Attribute], rules: &[&str]) -> bool {
     let lists = attrs.iter().filter(|attr| attr.path().is_ident("garde"));
     lists
         .filter_map(|attr| attr.meta.require_list().ok())
-        .any(|list| mentions(list.tokens.clone(), rules))
+        .any(|list| has_word(list.tokens.clone(), rules))
 }

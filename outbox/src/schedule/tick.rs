@@ -103,7 +103,7 @@ impl<'de> Deserialize<'de> for Tick {
     }
 }
 
-#[cfg(feature = "schema")]
+#[cfg(feature = "contracts")]
 impl schemars::JsonSchema for Tick {
     fn inline_schema() -> bool {
         true

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use outbox_contracts::schema::Incompatibility;
 
-use super::Schema;
+use super::{Contract, Schema};
 use crate::Message;
 
 /// How a program uses a message.
@@ -35,9 +35,7 @@ fn agree<M: Message>(folder: &Path, file: &str, role: Role) -> Result<(), String
     let Some(ours) = Schema::of::<M>() else {
         return Ok(());
     };
-    let text = super::file::read(folder.join(file))
-        .map_err(|error| format!("{file} can't be read: {error}"))?;
-    let theirs = Schema::from_json(&text).map_err(|error| format!("{file}: {error}"))?;
+    let theirs = Schema::of_file(Contract::load(folder, file, super::file::text)?.schema);
     if (theirs.topic(), theirs.version()) != (ours.topic(), ours.version()) {
         return Err(format!(
             "{file} is the schema of {theirs}, and `{}` is {ours}",
@@ -53,9 +51,11 @@ fn agree<M: Message>(folder: &Path, file: &str, role: Role) -> Result<(), String
     };
     if role != Role::Publisher {
         tell("can't be read", ours.rejects(&theirs));
+        tell("can't be read", ours.misreads(&theirs));
     }
     if role != Role::Reader {
-        tell("can't be published", theirs.rejects(&ours));
+        tell("can't be published", theirs.misreads(&ours));
+        tell("can't be published", theirs.rejects(&ours.derived()));
     }
     if told.is_empty() {
         return Ok(());

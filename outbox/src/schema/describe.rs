@@ -1,19 +1,25 @@
 //! Derives the contract of a message from its type.
 
-use std::{
-    cell::Cell,
-    panic::{AssertUnwindSafe, catch_unwind},
-};
+use std::cell::Cell;
 
 use outbox_contracts::{
-    schema::{self, Code, Custom, Expiry, Terms, Trace},
+    schema::{self, Code, Custom, Expiry, Subject as _, Terms, Trace, Trust},
     service::Nested,
 };
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
 
-use super::Contract;
+use super::{Contract, declare};
 use crate::{message::MessageInfo, row::lane::Order};
+
+/// How much a description records about custom code.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    Current,
+    /// As in the releases before `x-outbox-code`, whose files pass until they are accepted again. A message that uses a newer
+    /// declaration has only the current form.
+    Released,
+}
 
 /// Describes only the payload. Returns `None` for a message with `schema = false`.
 pub(super) fn short(message: &MessageInfo) -> Option<Contract> {
@@ -29,55 +35,63 @@ pub(super) fn short(message: &MessageInfo) -> Option<Contract> {
     ))
 }
 
-/// Describes the whole contract. This decodes generated payloads with the type.
-pub(super) fn full(message: &MessageInfo) -> Contract {
-    inspect(message).0
+/// Describes the whole contract, and lists the nested types that may have custom code, although none was found. This decodes generated
+/// payloads with the type. Pass `trust` for a service file.
+pub(super) fn full(
+    message: &MessageInfo,
+    form: Form,
+    trust: Option<&Trust>,
+) -> (Contract, Vec<Nested>) {
+    let (mut terms, nested) = terms(message);
+    let (plain, stable) = trust.map_or((&[][..], &[][..]), |trust| (&trust.plain, &trust.stable));
+    let mut contract = match declare::collect(|| short(message)) {
+        (None, _) => {
+            terms.custom = Vec::from([Code::Deserialize, Code::Serialize].map(whole));
+            of_any_payload(message.topic, message.version, terms)
+        }
+        (Some(short), types)
+            if form == Form::Released && !types.has_payload && stable.is_empty() =>
+        {
+            let (contract, mut uninspected) = released(message, short, terms, nested);
+            uninspected.retain(|nested| !plain.contains(&nested.name));
+            return (contract, uninspected);
+        }
+        (Some(short), types) => short
+            .inspected(terms, message, &types.declarations, trust)
+            .derived(),
+    };
+    // The check knows a message only by its title.
+    if stable
+        .iter()
+        .any(|name| name == type_name(message) || name == contract.title())
+    {
+        contract.mark_stable();
+    }
+    let uninspected = contract.uninspected();
+    (contract, uninspected)
 }
 
-/// Also returns the nested types that may have custom code, although none was found.
-fn inspect(message: &MessageInfo) -> (Contract, Vec<Nested>) {
-    let (mut terms, nested) = terms(message);
-    let Some(short) = short(message) else {
-        terms.custom = Vec::from([Code::Deserialize, Code::Serialize].map(whole));
-        return (
-            of_any_payload(message.topic, message.version, terms),
-            Vec::new(),
-        );
-    };
+fn type_name(message: &MessageInfo) -> &'static str {
+    message.lineage.path.rsplit("::").next().unwrap_or_default()
+}
+
+fn released(
+    message: &MessageInfo,
+    short: Contract,
+    terms: Terms,
+    nested: Vec<(String, String)>,
+) -> (Contract, Vec<Nested>) {
     let (trace, is_traced) = (Trace::default(), Cell::new(true));
     let decode = |payload: &Value| {
-        let rules =
-            catch_unwind(AssertUnwindSafe(|| (message.probe)(&payload.to_string()))).ok()??;
-        let traced = catch_unwind(AssertUnwindSafe(|| (message.trace)(trace.of(payload))));
-        is_traced.set(is_traced.get() && traced.unwrap_or(false));
-        Some(
-            rules
-                .err()
-                .iter()
-                .flat_map(|invalid| invalid.fields())
-                .map(|(_, reason)| reason.to_owned())
-                .collect(),
-        )
+        let violated = message.decode(payload).ok()?;
+        is_traced.set(message.trace(trace.of(payload)) && is_traced.get());
+        Some(violated)
     };
-    let rewrite = |payload: &str| {
-        serde_json::from_str(&catch_unwind(|| (message.rewrite)(payload)).ok()??).ok()
-    };
-    let mut contract = short.probed(terms, &decode, &rewrite);
+    let mut contract = short.probed(terms, &decode, &|text| message.rewrite(&text.parse().ok()?));
     let mut uninspected = trace.apply(&mut contract);
     uninspected.extend(nested);
     // If the type reads a payload from serde_json but not from the tracer, the trace lacks the rest of that payload.
-    uninspected.extend((!is_traced.get()).then(|| {
-        (
-            String::new(),
-            message
-                .lineage
-                .path
-                .rsplit("::")
-                .next()
-                .unwrap_or_default()
-                .to_owned(),
-        )
-    }));
+    uninspected.extend((!is_traced.get()).then(|| (String::new(), type_name(message).to_owned())));
     let version = message.version;
     (
         contract,
@@ -93,12 +107,16 @@ fn inspect(message: &MessageInfo) -> (Contract, Vec<Nested>) {
 }
 
 /// Describes every version that a message type reads, oldest first, and returns their uninspected types.
-pub(super) fn versions(newest: MessageInfo) -> (Vec<Contract>, Vec<Nested>) {
+pub(super) fn versions(
+    newest: MessageInfo,
+    form: Form,
+    trust: &Trust,
+) -> (Vec<Contract>, Vec<Nested>) {
     let (mut versions, mut uninspected) = (Vec::new(), Vec::new());
     let mut is_validated_again = false;
     for message in std::iter::successors(Some(newest), |message| message.lineage.earlier_message())
     {
-        let (mut contract, nested) = inspect(&message);
+        let (mut contract, nested) = full(&message, form, Some(trust));
         uninspected.extend(nested);
         let custom = &mut contract.terms.get_or_insert_default().custom;
         custom.extend(is_validated_again.then(|| whole(Code::Conversion)));

@@ -9,7 +9,7 @@ use std::{
 use outbox_contracts::{pretty, schema::advice};
 
 use super::{Change, Contract, Schema, file};
-use crate::{Message, decode::decode};
+use crate::{Message, decode::decode, message::MessageInfo};
 
 /// The environment variable that makes the test write its files.
 const ACCEPT: &str = "OUTBOX_SCHEMA";
@@ -71,7 +71,7 @@ impl Lockfile {
 
     fn check<M: Message>(&self, schema: &Schema) -> Result<(), String> {
         Self::read_back(schema)?;
-        self.hold(schema)?;
+        self.hold(schema, &MessageInfo::of::<M>())?;
         self.made::<M>(schema)?;
         let mut version = Some(schema.version());
         while let Some(this) = version {
@@ -88,7 +88,7 @@ impl Lockfile {
     /// Checks that the message type can read what it writes. That can fail because some serde attributes apply only to
     /// serializing or only to deserializing.
     fn read_back(schema: &Schema) -> Result<(), String> {
-        let problems = schema.short.rejects(&schema.short);
+        let problems = schema.short.rejects(&schema.short.clone().derived());
         if problems.is_empty() {
             return Ok(());
         }
@@ -104,11 +104,26 @@ impl Lockfile {
         ))
     }
 
+    /// Checks a new or changed type for values that serde writes, but can't read in their place.
+    fn read_buffered(schema: &Schema, message: &MessageInfo) -> Result<(), String> {
+        let paths = schema.short.unreadable(message);
+        if paths.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "message `{}` ({schema}) can't read what it writes at `{}`: within a tagged or flattened type, serde reads neither 128-bit \
+             integers nor numbers as the keys of a map; use a string or a smaller integer",
+            schema.short.title(),
+            Vec::from_iter(paths).join("`, `")
+        ))
+    }
+
     /// Compares the type with its schema file.
-    fn hold(&self, schema: &Schema) -> Result<(), String> {
+    fn hold(&self, schema: &Schema, message: &MessageInfo) -> Result<(), String> {
         let file = format!("v{}.json", schema.version());
         let title = schema.short.title();
         let Some(text) = self.read(&file)? else {
+            Self::read_buffered(schema, message)?;
             if self.accept {
                 return self.write(&file, &schema.to_json());
             }
@@ -128,12 +143,13 @@ impl Lockfile {
         }
         let (older, newer) = older.comparable(schema);
         if older == newer {
-            // A file in the short form passes until the user accepts the full form.
-            return match self.accept && older.terms.is_none() {
+            // A file of an earlier release passes until the user accepts the current form.
+            return match self.accept && older != schema.full() {
                 true => self.write(&file, &schema.to_json()),
                 false => Ok(()),
             };
         }
+        Self::read_buffered(schema, message)?;
         let mut changes = older.changes(&newer);
         if changes.is_empty() {
             changes.push(Change::of_structure());
@@ -153,6 +169,14 @@ impl Lockfile {
             let advice = advice::advice(&newer, &changes, has_successor, COMMAND);
             return Err(format!("{told}\n{advice}"));
         }
+        let renames = advice::lost(&changes);
+        if !renames.is_empty() {
+            return Err(format!(
+                "message `{title}` ({schema}) seems to rename optional fields of {}, whose values would be lost between builds:\n\
+                 {renames}If the fields are unrelated, accept the removal first, and then the addition",
+                self.at(&file)
+            ));
+        }
         self.hold_earlier(&newer)?;
         if self.accept {
             if !older.fields_removed_in(&newer).is_empty() {
@@ -165,8 +189,7 @@ impl Lockfile {
             return self.write(&file, &schema.to_json());
         }
         Err(format!(
-            "{told}\n{}To accept this, run `{COMMAND}`, and commit the file",
-            advice::lost(&changes)
+            "{told}\nTo accept this, run `{COMMAND}`, and commit the file"
         ))
     }
 

@@ -2,18 +2,22 @@
 #![doc = include_str!("../../docs/publish/schema.md")]
 
 pub(crate) mod catalogue;
+pub(crate) mod common;
 pub(crate) mod contract;
+pub(crate) mod declare;
 mod describe;
 mod file;
 pub(crate) mod json_kind;
 pub(crate) mod lockfile;
 mod service;
+mod subject;
 
 use std::fmt;
 
 use outbox_contracts::schema::Schema as Contract;
 use serde_json::Value;
 
+use self::describe::Form;
 use crate::{Error, Message, message::MessageInfo};
 
 #[doc(inline)]
@@ -86,11 +90,9 @@ impl Schema {
     ///
     /// [`Error::is_config`] if the text is not a valid schema file. The error says what is wrong.
     pub fn from_json(text: &str) -> Result<Self, Error> {
-        let full = Contract::from_json(text).map_err(Error::config)?;
-        Ok(Self {
-            short: full.short(),
-            full: Full::File(Box::new(full)),
-        })
+        Contract::from_json(text)
+            .map(Self::of_file)
+            .map_err(Error::config)
     }
 
     /// Lists the changes from this schema to a newer one, field by field, with what each change breaks.
@@ -132,10 +134,17 @@ impl Schema {
         self.short.sample()
     }
 
+    fn of_file(full: Contract) -> Self {
+        Self {
+            short: full.short(),
+            full: Full::File(Box::new(full)),
+        }
+    }
+
     fn full(&self) -> Contract {
         match &self.full {
             Full::File(full) => (**full).clone(),
-            Full::Type(message) => describe::full(&message()),
+            Full::Type(message) => describe::full(&message(), Form::Current, None).0,
         }
     }
 
@@ -143,6 +152,13 @@ impl Schema {
     fn comparable(&self, other: &Self) -> (Contract, Contract) {
         let is_short =
             |schema: &Self| matches!(&schema.full, Full::File(file) if file.terms.is_none());
+        // A file of an earlier release lacks what that release could not see, which is no change of the type.
+        if let (Full::File(file), Full::Type(message)) = (&self.full, &other.full)
+            && file.terms.is_some()
+            && **file == describe::full(&message(), Form::Released, None).0
+        {
+            return ((**file).clone(), (**file).clone());
+        }
         match is_short(self) || is_short(other) {
             true => (self.short.clone(), other.short.clone()),
             false => (self.full(), other.full()),

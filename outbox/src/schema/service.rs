@@ -3,12 +3,14 @@
 use std::{collections::BTreeMap, io::ErrorKind, path::Path};
 
 use outbox_contracts::{
-    schema::Terms,
+    build::Build,
+    schema::{Terms, Trust},
     service::{self, Entry, Reader},
 };
 
 use super::{
-    describe, file,
+    describe::{self, Form},
+    file,
     lockfile::{COMMAND, is_accepting, save},
 };
 use crate::{
@@ -39,7 +41,8 @@ pub struct Service {
     published: Vec<MessageInfo>,
     entries: Vec<&'static AnyEntry>,
     receptions: Vec<&'static AnyReception>,
-    plain: Vec<String>,
+    trust: Trust,
+    external: Vec<String>,
 }
 
 impl Service {
@@ -50,7 +53,8 @@ impl Service {
             published: Vec::new(),
             entries: Vec::new(),
             receptions: Vec::new(),
-            plain: Vec::new(),
+            trust: Trust::default(),
+            external: Vec::new(),
         }
     }
 
@@ -67,29 +71,57 @@ impl Service {
         self
     }
 
+    /// Vouches that a type's custom code stays the same from build to build, and equals that of other services that vouch for a type of
+    /// this name. `name` is the type's name without its module.
+    ///
+    /// `outbox check` names the types that need this. It still reports a changed function path, or a changed result for one of the
+    /// samples in the service file. To record those, the type's `validate` and key functions run on generated values.
+    pub fn stable_type(mut self, name: impl Into<String>) -> Self {
+        self.trust.stable.push(name.into());
+        self
+    }
+
     /// Declares that a nested type, and the types within it, have no custom code: no hand-written `Deserialize`, no `try_from`,
     /// `deserialize_with` or `alias`, and no `custom` rule of garde's. `name` is the type's name without its module.
     ///
-    /// Most types need no declaration. `outbox check` names those that it can't inspect, such as tagged enums. Custom code that is
-    /// found despite the declaration still counts.
+    /// Prefer [`#[outbox::payload]`](macro@crate::payload), which needs no promise. Custom code that is found despite the declaration
+    /// still counts.
     pub fn plain_type(mut self, name: impl Into<String>) -> Self {
-        self.plain.push(name.into());
+        self.trust.plain.push(name.into());
+        self
+    }
+
+    /// Declares that a program without a service file publishes or forwards a topic, such as a payment provider or Debezium.
+    ///
+    /// Without the declaration, the verdict of `outbox check` is unknown for a topic that is received, but that no service forwards.
+    /// This service must read or publish the topic. Publishers and readers that have a file are still compared.
+    pub fn external(mut self, topic: impl Into<String>) -> Self {
+        self.external.push(topic.into());
         self
     }
 
     /// Returns the contents of the service file. The same description always produces the same text.
     #[must_use]
     pub fn to_json(&self) -> String {
-        let mut publishes: Vec<_> = self.published.iter().map(describe::full).collect();
+        self.text(Form::Current)
+    }
+
+    fn text(&self, form: Form) -> String {
+        let mut publishes: Vec<_> = self
+            .published
+            .iter()
+            .map(|message| describe::full(message, form, Some(&self.trust)).0)
+            .collect();
         publishes
             .sort_by_cached_key(|schema| (schema.topic.clone(), schema.version, schema.to_json()));
         publishes.dedup();
-        service::Service {
+        let mut build = Build::from(service::Service {
             name: self.name.clone(),
             publishes,
-            reads: self.readers(),
-        }
-        .to_json()
+            reads: self.readers(form),
+        });
+        build.routing.external.extend(self.external.iter().cloned());
+        build.to_json()
     }
 
     /// Checks that the service file is up to date. With `OUTBOX_SCHEMA=accept` in the environment, writes the file instead.
@@ -108,10 +140,16 @@ impl Service {
 
     fn compare(&self, path: &Path, accept: bool) -> Result<(), String> {
         let text = self.to_json();
-        let present = service::Service::from_json(&text)
-            .map_err(|why| format!("can't be generated: {why}"))?;
-        let state = match file::read(path).map(|saved| service::Service::from_json(&saved)) {
+        let present =
+            Build::from_json(&text).map_err(|why| format!("can't be generated: {why}"))?;
+        let state = match file::read(path).map(|saved| Build::from_json(&saved)) {
             Ok(Ok(saved)) if saved == present => return Ok(()),
+            Ok(Ok(saved))
+                if !accept
+                    && Build::from_json(&self.text(Form::Released)).as_ref() == Ok(&saved) =>
+            {
+                return Ok(());
+            }
             Ok(Ok(_)) => "does not match this build",
             // The path may be a mistake, and the file something else.
             Ok(Err(why)) => {
@@ -131,14 +169,14 @@ impl Service {
     }
 
     /// Groups the routers' entries by their message type.
-    fn readers(&self) -> Vec<Reader> {
+    fn readers(&self, form: Form) -> Vec<Reader> {
         let mut readers = BTreeMap::new();
         for AnyEntry { info, work, .. } in &self.entries {
             let reader = readers
                 .entry((info.topic, info.lineage.version, info.lineage.path))
                 .or_insert_with(|| {
-                    let (versions, mut uninspected) = match info.lineage.message() {
-                        Some(message) => describe::versions(message),
+                    let (versions, uninspected) = match info.lineage.message() {
+                        Some(message) => describe::versions(message, form, &self.trust),
                         None => (
                             vec![describe::of_any_payload(
                                 info.topic,
@@ -148,7 +186,6 @@ impl Service {
                             Vec::new(),
                         ),
                     };
-                    uninspected.retain(|nested| !self.plain.contains(&nested.name));
                     Reader {
                         topic: info.topic.to_owned(),
                         versions,

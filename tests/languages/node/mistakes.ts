@@ -1,7 +1,7 @@
 // Mistakes that fail at run time. Those with a directive must also fail the compiler.
 
 import assert from "node:assert/strict";
-import { corpusNumbers, corpusShapes, InvalidSignature, ledgerPosted, mailQueued, verifyWebhook } from "./outbox.js";
+import { caseCustomer, corpusNumbers, corpusShapes, InvalidSignature, ledgerPosted, mailQueued, verifyWebhook } from "./outbox.js";
 
 const mail = { shop: "a" };
 // @ts-expect-error: a 64-bit integer is a bigint
@@ -14,6 +14,8 @@ assert.throws(() => mailQueued.prepare({}), /`shop` is missing/);
 assert.throws(() => corpusShapes.prepare({ class: null }), /`class` must be an integer/);
 // @ts-expect-error: a field of another variant
 assert.throws(() => corpusShapes.prepare({ internal: { by: "invoice", digits: "1" } }), /`internal.digits` is not a field/);
+// @ts-expect-error: a field of the wrong type, which the first alternative does not declare
+assert.throws(() => caseCustomer.prepare({ vat: 1 }), /`vat` must be a string/);
 // @ts-expect-error: a date is not JSON
 assert.throws(() => corpusShapes.prepare({ any: new Date() }), /`any` must be JSON/);
 // @ts-expect-error: a misspelt option

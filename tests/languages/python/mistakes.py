@@ -1,10 +1,12 @@
 """Mistakes that fail at run time. Those with a directive must also fail mypy, which reports a directive that is not needed."""
 
 import math
+import typing
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from unittest import TestCase
 
+import outbox
 from outbox import OutboxDriver, OutboxError, Queued, corpus_numbers, corpus_shapes, ledger_posted, mail_queued, verify_webhook
 
 
@@ -26,6 +28,11 @@ fails("`headers.retries` must be a string", lambda: mail_queued.prepare(mail, he
 fails("raw body", lambda: mail_queued.parse(mail))  # type: ignore[arg-type]
 fails("can't use a NoneType", lambda: mail_queued.publish(None, mail))  # type: ignore[arg-type]
 fails("use `prepare`", lambda: mail_queued.publish_all(tx, [mail, mail], dedup_key="a"))  # type: ignore[call-arg]
+fails("`tax` is not a field", lambda: outbox.case_customer.prepare({"name": "a", "tax": "1"}))  # type: ignore[arg-type]
+fails("`vat` must be a string", lambda: outbox.case_customer.prepare({"vat": 1}))  # type: ignore[typeddict-item]
+# FastAPI inspects the types at run time.
+assert "adjacent" in typing.get_type_hints(outbox.Shapes)
+assert Queued.__required_keys__ == {"shop"}
 
 fails("`double` must be finite", lambda: corpus_numbers.prepare({"double": math.nan}))
 fails("`small` must be an integer", lambda: corpus_numbers.prepare({"small": True}))

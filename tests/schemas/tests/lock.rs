@@ -56,6 +56,9 @@ name = "outbox-lock-{name}"
 version = "0.1.0"
 edition = "2024"
 
+[package.metadata.outbox]
+schema = true
+
 [workspace]
 
 [dependencies]
@@ -63,7 +66,7 @@ garde = {{ version = "0.23", default-features = false, features = ["derive", "em
 outbox = {{ path = {library:?}, features = ["garde", "sqlite"] }}
 
 [dev-dependencies]
-outbox = {{ path = {library:?}, features = ["schema"] }}
+outbox = {{ path = {library:?}, features = ["contracts"] }}
 outbox-workspace-hack = {{ path = {shared:?} }}
 "#
         );
@@ -87,6 +90,10 @@ outbox-workspace-hack = {{ path = {shared:?} }}
     /// Runs its tests with this code. `accept` is the value of `OUTBOX_SCHEMA`.
     fn test(&self, code: &str, accept: &str) -> Ran {
         fs::write(self.path("src/lib.rs"), code).expect("a file");
+        self.run(accept)
+    }
+
+    fn run(&self, accept: &str) -> Ran {
         let ran = outbox_ui_cases::cargo()
             .args(["test", "--offline", "--quiet", "--lib"])
             .current_dir(&self.folder)
@@ -458,4 +465,150 @@ fn service_file() {{
     .expect("a file");
     project.test(&returned, "accept").passes();
     project.test(&returned, "").passes();
+}
+
+#[test]
+fn silent_damage_is_refused_and_a_variant_is_added_in_two_steps() {
+    let project = Project::new("growth");
+    let code = |case: &str, fields: &str, variant: &str| {
+        format!(
+            r#"
+#[outbox::message(topic = "gifts")]
+#[serde(rename_all = "{case}")]
+pub struct Gift {{ pub gift_note: Option<String>, pub to: Country, #[schemars(pattern("^[0-9]+$"))] pub price: Digits }}
+
+#[outbox::message(topic = "stock")]
+#[serde(tag = "kind")]
+pub enum Stock {{ Counted {{ shop: u8, {fields} }} }}
+
+#[outbox::message(topic = "payments")]
+#[serde(tag = "by")]
+pub enum Payment {{ Cash, {variant} }}
+
+macro_rules! checked {{
+    ($name:ident, $check:expr) => {{
+        #[outbox::payload]
+        #[serde(try_from = "String")]
+        pub struct $name(String);
+
+        impl TryFrom<String> for $name {{
+            type Error = u8;
+            fn try_from(text: String) -> Result<Self, u8> {{ text.chars().all($check).then_some(Self(text)).ok_or(0) }}
+        }}
+    }};
+}}
+checked!(Country, char::is_uppercase);
+checked!(Digits, char::is_numeric);
+"#
+        )
+    };
+    project.test(&code("snake_case", "", ""), "accept").passes();
+    let fields = "big: Option<u128>, #[serde(default)] bins: std::collections::HashMap<i64, i64>";
+    let told = project
+        .test(&code("camelCase", fields, "Card"), "accept")
+        .text;
+    for part in [
+        "3 failed",
+        "seems to rename optional fields",
+        "can't read what it writes at `big`, `bins.*`",
+        "`Card`: mark it as unpublished",
+    ] {
+        assert!(told.contains(part), "not told: {part}\n{told}");
+    }
+    for variant in ["#[serde(skip_serializing)] Card", "Card"] {
+        project
+            .test(&code("snake_case", "", variant), "accept")
+            .passes();
+    }
+}
+
+#[test]
+fn only_a_package_that_opts_in_gets_schemas() {
+    let project = Project::new("neighbour");
+    let code = r#"
+#[outbox::message(topic = "a", schema = false)]
+pub struct Foreign(u8);
+
+#[outbox::message(topic = "b")]
+pub struct Sent { pub inner: Foreign, #[schemars(with = "String")] pub text: String }
+"#;
+    let file = project.path("Cargo.toml");
+    let manifest = fs::read_to_string(&file).expect("it was written");
+    fs::write(
+        &file,
+        manifest.replace("[package.metadata.outbox]\nschema = true", ""),
+    )
+    .expect("a file");
+    project.test(code, "").passes();
+    // Only the manifest changes from here on.
+    for (setting, error) in [
+        ("schema = true", "`Foreign` has no schema"),
+        ("shema = true", "has no valid `schema`"),
+    ] {
+        fs::write(&file, manifest.replace("schema = true", setting)).expect("a file");
+        let told = project.run("").text;
+        assert!(told.contains(error), "{told}");
+    }
+}
+
+#[test]
+fn another_teams_schema_can_span_files_of_an_older_draft() {
+    let project = Project::new("references");
+    fs::create_dir_all(project.path("theirs/orders")).expect("a folder");
+    let schema = r#"{"$schema": "http://json-schema.org/draft-07/schema#", "x-outbox-topic": "orders", "x-outbox-version": 1,
+        "type": "object", "required": ["id"], "properties": {"id": {"$ref": "../shared.json#/definitions/id"}}}"#;
+    fs::write(project.path("theirs/orders/v1.json"), schema).expect("a file");
+    let shared = r#"{"definitions": {"id": {"type": "integer"}}}"#;
+    fs::write(project.path("theirs/shared.json"), shared).expect("a file");
+    let code = r#"
+#[outbox::message(topic = "orders", schema = "theirs/orders/v1.json", role = reader)]
+pub struct Order { pub id: i64 }
+"#;
+    project.test(code, "").passes();
+    fs::write(
+        project.path("theirs/shared.json"),
+        shared.replace("integer", "string"),
+    )
+    .expect("a file");
+    let told = project.run("").text;
+    assert!(told.contains("`id` of orders v1 is a string"), "{told}");
+}
+
+#[test]
+fn files_without_an_inventory_of_code_pass_until_they_are_accepted() {
+    let project = Project::new("released");
+    let code = r#"
+fn any(_: &Paid) -> Result<(), String> { Ok(()) }
+
+#[outbox::message(topic = "paid", validate = any)]
+#[serde(tag = "by")]
+pub enum Paid { Cash, #[serde(other)] Other }
+
+#[test]
+fn service_file() {
+    outbox::schema::Service::new("orders").publishes::<Paid>().assert_file("schemas/service.json");
+}
+"#;
+    let variant = |name| serde_json::json!({ "type": "object", "properties": { "by": { "type": "string", "const": name } }, "required": ["by"] });
+    let schema = serde_json::json!({
+        "$schema": "https://json-schema.org/draft/2020-12/schema", "x-outbox-topic": "paid", "x-outbox-version": 1, "title": "Paid",
+        "x-outbox-contract": { "custom": [{ "kind": "validate" }, { "kind": "deserialize" }] },
+        "oneOf": [variant("Cash"), variant("Other")],
+    });
+    let service = serde_json::json!({ "x-outbox-service": 1, "name": "orders", "publishes": [schema], "reads": [] });
+    project.test(code, "accept").passes();
+    let files = [
+        ("schemas/paid/v1.json", schema),
+        ("schemas/service.json", service),
+    ];
+    for (name, released) in &files {
+        fs::write(project.path(name), released.to_string()).expect("a file");
+    }
+    for accept in ["", "accept"] {
+        project.run(accept).passes();
+        for (name, _) in &files {
+            let text = fs::read_to_string(project.path(name)).expect("a file");
+            assert_eq!(text.contains("x-outbox-code"), accept == "accept");
+        }
+    }
 }

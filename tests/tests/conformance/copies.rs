@@ -4,7 +4,7 @@
 use std::{path::Path, process::Command};
 
 /// Each file, and its copies.
-const COPIES: [(&str, &[&str]); 6] = [
+const COPIES: [(&str, &[&str]); 5] = [
     (
         "outbox-macros/src/schedule/cron.rs",
         &["outbox/src/schedule/cron.rs"],
@@ -13,10 +13,6 @@ const COPIES: [(&str, &[&str]); 6] = [
     (
         "outbox-macros/src/file.rs",
         &["outbox/src/schema/file.rs", "outbox-cli/src/file.rs"],
-    ),
-    (
-        "outbox-macros/src/patch.rs",
-        &["outbox-contracts/src/schema/patch.rs"],
     ),
     (
         "LICENSE-APACHE",

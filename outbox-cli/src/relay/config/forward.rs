@@ -16,16 +16,16 @@ use super::{
 use crate::relay::{destination::Destination, patterns::Patterns};
 
 /// The destinations of an entry in `[forward]`.
-pub(crate) struct Target {
+pub(crate) struct Target<D = Destination> {
     /// Never empty.
-    pub(crate) outputs: Vec<Output>,
+    pub(crate) outputs: Vec<Output<D>>,
     /// Whether to send one message of a key at a time.
     pub(crate) is_ordered: bool,
 }
 
 /// One destination of an entry.
-pub(crate) struct Output {
-    pub(crate) to: Destination,
+pub(crate) struct Output<D = Destination> {
+    pub(crate) to: D,
     pub(crate) subscriber: Option<String>,
     options: Options,
 }
@@ -45,7 +45,23 @@ struct Options {
     batch: Option<u32>,
 }
 
-impl Output {
+/// An opened destination, or only its name if the relay is being described.
+pub(super) trait Endpoint: Clone {
+    /// Checks the settings of a forward to this destination.
+    fn accept(&self, _: Forward) -> Result<(), outbox::Error> {
+        Ok(())
+    }
+}
+
+impl Endpoint for String {}
+
+impl Endpoint for Destination {
+    fn accept(&self, forward: Forward) -> Result<(), outbox::Error> {
+        Forwards::new().forward(forward, self.clone()).map(drop)
+    }
+}
+
+impl<D> Output<D> {
     /// Whether this destination gets the messages of a subscriber. The unnamed subscriber's name is empty.
     pub(crate) fn serves(&self, subscriber: &str) -> bool {
         self.subscriber.as_deref().unwrap_or_default() == subscriber
@@ -90,12 +106,22 @@ impl Target {
     }
 }
 
+/// The line number of each entry.
+type Lines = BTreeMap<String, usize>;
+
+pub(super) fn missing() -> Wrong {
+    Wrong {
+        at: None,
+        what: "the [forward] table is missing; it maps topics to destinations".to_owned(),
+    }
+}
+
 /// Returns the entries, and the line number of each. `text` is the whole file.
-pub(super) fn parse(
+pub(super) fn parse<D: Endpoint>(
     table: Spanned<DeValue<'_>>,
-    destinations: &BTreeMap<String, Destination>,
+    destinations: &BTreeMap<String, D>,
     text: &str,
-) -> Result<(Patterns<Target>, BTreeMap<String, usize>), Wrong> {
+) -> Result<(Patterns<Target<D>>, Lines), Wrong> {
     let at = table.span();
     let DeValue::Table(table) = table.into_inner() else {
         return Err(Wrong::new(
@@ -136,13 +162,13 @@ pub(super) fn parse(
     Ok((patterns, lines))
 }
 
-fn target(
+fn target<D: Endpoint>(
     value: Spanned<DeValue<'_>>,
-    destinations: &BTreeMap<String, Destination>,
-) -> Result<Target, Wrong> {
+    destinations: &BTreeMap<String, D>,
+) -> Result<Target<D>, Wrong> {
     let at = value.span();
     let entry = long_form(value)?;
-    let mut outputs = Vec::<Output>::new();
+    let mut outputs = Vec::<Output<D>>::new();
     match entry.get("to").map(Spanned::get_ref) {
         Some(DeValue::Array(items)) => {
             for item in items.iter() {
@@ -200,12 +226,12 @@ fn long_form(value: Spanned<DeValue<'_>>) -> Result<DeTable<'_>, Wrong> {
     }
 }
 
-fn output(
+fn output<D: Endpoint>(
     table: DeTable<'_>,
     at: Range<usize>,
     is_listed: bool,
-    destinations: &BTreeMap<String, Destination>,
-) -> Result<Output, Wrong> {
+    destinations: &BTreeMap<String, D>,
+) -> Result<Output<D>, Wrong> {
     let mut options: Options = settings(Spanned::new(at.clone(), DeValue::Table(table)))?;
     let subscriber = match options.subscriber.take() {
         // The name depends neither on the item's position nor on the list's length, so an edit cannot redirect a backlog.
@@ -222,17 +248,17 @@ fn output(
     };
     // The settings are checked now, because a prefix may match its first topic long after the start.
     let sample = output.apply(Forward::topic("t", [1]));
-    match Forwards::new().forward(sample, output.to.clone()) {
-        Ok(_) => Ok(output),
+    match output.to.accept(sample) {
+        Ok(()) => Ok(output),
         Err(error) => Err(Wrong::new(at, error.to_string())),
     }
 }
 
-fn named(
+fn named<D: Clone>(
     name: &str,
     at: Range<usize>,
-    destinations: &BTreeMap<String, Destination>,
-) -> Result<Destination, Wrong> {
+    destinations: &BTreeMap<String, D>,
+) -> Result<D, Wrong> {
     destinations.get(name).cloned().ok_or_else(|| {
         let known = destinations.keys().map(String::as_str);
         let known = known.collect::<Vec<_>>().join(", ");

@@ -4,15 +4,16 @@
 
 mod forward;
 mod relay;
+mod routes;
 mod schedule;
 mod values;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use serde::Deserialize;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
-pub(crate) use self::{forward::Target, relay::Listen, values::Time};
+pub(crate) use self::{forward::Target, relay::Listen, routes::read_routes, values::Time};
 use self::{relay::Settings, schedule::Schedules};
 use super::{
     destination::{self, Destination},
@@ -85,19 +86,10 @@ impl Config {
                         destinations.insert(name, opened);
                     }
                 }
-                other => {
-                    let what = format!(
-                        "unknown table `{other}`; expected one of forward, receive, relay, schedule, web, {}",
-                        destination::KINDS.join(", ")
-                    );
-                    return Err(Wrong::new(key.span(), what));
-                }
+                other => return Err(unknown_table(other, key.span())),
             }
         }
-        let forward = forward.ok_or_else(|| Wrong {
-            at: None,
-            what: "the [forward] table is missing; it maps topics to destinations".to_owned(),
-        })?;
+        let forward = forward.ok_or_else(forward::missing)?;
         fingerprints.push(fingerprint("forward", &forward)?);
         let (patterns, lines) = forward::parse(forward, &destinations, text)?;
         let schedules = match schedules {
@@ -132,4 +124,12 @@ impl Config {
             ignored_tls,
         })
     }
+}
+
+fn unknown_table(name: &str, at: Range<usize>) -> Wrong {
+    let kinds = destination::KINDS.join(", ");
+    let what = format!(
+        "unknown table `{name}`; expected one of forward, receive, relay, schedule, web, {kinds}"
+    );
+    Wrong::new(at, what)
 }

@@ -6,7 +6,7 @@ use outbox::Schedule;
 use serde::Deserialize;
 use toml::{Spanned, de::DeValue};
 
-use super::{Target, Wrong, settings};
+use super::{Wrong, settings};
 use crate::relay::patterns::Patterns;
 
 #[derive(Default)]
@@ -34,9 +34,9 @@ enum CatchUp {
     All,
 }
 
-pub(super) fn parse(
+pub(super) fn parse<T>(
     tables: Spanned<DeValue<'_>>,
-    patterns: &Patterns<Target>,
+    patterns: &Patterns<T>,
 ) -> Result<Schedules, Wrong> {
     if !tables.get_ref().is_array() {
         let what = "start each schedule with [[schedule]], in double brackets";

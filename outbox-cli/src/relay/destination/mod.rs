@@ -127,10 +127,15 @@ pub(super) fn unsupported(kind: &str) -> String {
     format!("this build does not support {kind}; reinstall the command with `--features {feature}`")
 }
 
+/// The kind in a destination's name, which is one of [`KINDS`].
+pub(super) fn kind_of(name: &str) -> &str {
+    name.split('.').next().unwrap_or_default()
+}
+
 impl Destination {
     /// One of [`KINDS`].
     pub(crate) fn kind(&self) -> &str {
-        self.0.name.split('.').next().unwrap_or_default()
+        kind_of(&self.0.name)
     }
 
     /// Tries the connection for a dry run.

@@ -1,6 +1,9 @@
 //! The settings that sources of all kinds have.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+};
 
 use outbox::source::{Location, Options, Tombstones};
 use serde::Deserialize;
@@ -8,6 +11,7 @@ use toml::Spanned;
 
 use crate::relay::{
     config::{Target, Time, Wrong},
+    destination::kind_of,
     patterns::{Found, Patterns, is_topic},
 };
 
@@ -79,7 +83,7 @@ impl Common {
     pub(super) fn topics(
         &self,
         kind: &str,
-        patterns: &Patterns<Target>,
+        patterns: &Patterns<Target<impl Display>>,
     ) -> Result<Vec<String>, Wrong> {
         let mut topics = BTreeSet::new();
         for topic in self.topics.get_ref() {
@@ -101,7 +105,12 @@ impl Common {
         Ok(topics.into_iter().collect())
     }
 
-    fn check(&self, topic: &str, kind: &str, patterns: &Patterns<Target>) -> Result<(), String> {
+    fn check(
+        &self,
+        topic: &str,
+        kind: &str,
+        patterns: &Patterns<Target<impl Display>>,
+    ) -> Result<(), String> {
         if !is_topic(topic) {
             return Err(format!(
                 "{topic:?} is not a valid topic to receive; use lowercase ASCII letters, digits, `-`, `_` and `.`, and no `*`"
@@ -114,11 +123,11 @@ impl Common {
         };
         let looping = outputs
             .iter()
-            .map(|output| &output.to)
+            .map(|output| output.to.to_string())
             .find(|to| match kind {
                 "http" => false,
-                "sqs" => matches!(to.kind(), "sns" | "sqs"),
-                _ => to.kind() == kind,
+                "sqs" => matches!(kind_of(to), "sns" | "sqs"),
+                _ => kind_of(to) == kind,
             });
         if let Some(to) = looping
             && !self.forward_back

@@ -15,6 +15,8 @@ mod redis;
 #[cfg(feature = "sns")]
 mod sqs;
 
+use std::ops::Range;
+
 use futures_util::future::BoxFuture;
 use outbox::source::{Options, Source, SourceError};
 use toml::{Spanned, de::DeValue};
@@ -26,7 +28,7 @@ use super::{
     destination::unsupported,
     patterns::Patterns,
 };
-use crate::show::table;
+use crate::{config::Variables, show::table};
 
 /// All kinds of source, including those that this build does not support.
 const KINDS: [&str; 6] = ["http", "kafka", "nats", "rabbitmq", "redis", "sqs"];
@@ -70,25 +72,16 @@ impl Sources {
         table: Spanned<DeValue<'_>>,
         patterns: &Patterns<Target>,
     ) -> Result<Self, Wrong> {
-        let at = table.span();
-        let DeValue::Table(named) = table.into_inner() else {
-            return Err(Wrong::new(at, UNNAMED));
-        };
-        // Checked first, because `nats.url = ..` directly under `[receive]` looks like a source named `nats`.
-        if let Some(setting) = named.values().find(|value| !value.get_ref().is_table()) {
-            return Err(Wrong::new(setting.span(), UNNAMED));
-        }
         let mut sources = Self::default();
-        for (name, mut table) in named {
-            let (at, name) = (name.span(), name.into_inner().into_owned());
-            let Some((kind, of_kind)) = take_kind(table.get_mut()) else {
-                let kinds = KINDS.join(", ");
-                let what = format!(
-                    "source {name:?} needs the settings of exactly one of {kinds}, such as `nats.url`"
-                );
-                return Err(Wrong::new(at, what));
-            };
-            let common: Common = settings(table)?;
+        for source in split(table)? {
+            let Tables {
+                name,
+                at,
+                kind,
+                common,
+                of_kind,
+            } = source?;
+            let common: Common = settings(common)?;
             let topics = common.topics(kind, patterns)?;
             let options = common.options(&name);
             options
@@ -172,6 +165,62 @@ impl Sources {
         };
         source.map_err(|what| Wrong::new(at, what))
     }
+}
+
+/// Returns each source's name with each of its topics, without reading the settings of its broker.
+pub(super) fn topics(
+    table: Spanned<DeValue<'_>>,
+    patterns: &Patterns<Target<String>>,
+    variables: &mut Variables,
+) -> Result<Vec<(String, String)>, Wrong> {
+    let mut all = Vec::new();
+    for source in split(table)? {
+        let mut source = source?;
+        variables.put_into_value(&mut source.common)?;
+        let topics = settings::<Common>(source.common)?.topics(source.kind, patterns)?;
+        all.extend(topics.into_iter().map(|topic| (source.name.clone(), topic)));
+    }
+    Ok(all)
+}
+
+/// The unparsed settings of one source.
+struct Tables<'t> {
+    name: String,
+    at: Range<usize>,
+    kind: &'static str,
+    common: Spanned<DeValue<'t>>,
+    of_kind: Spanned<DeValue<'t>>,
+}
+
+/// Splits `[receive]` into its sources.
+fn split(
+    table: Spanned<DeValue<'_>>,
+) -> Result<impl Iterator<Item = Result<Tables<'_>, Wrong>>, Wrong> {
+    let at = table.span();
+    let DeValue::Table(named) = table.into_inner() else {
+        return Err(Wrong::new(at, UNNAMED));
+    };
+    // Checked first, because `nats.url = ..` directly under `[receive]` looks like a source named `nats`.
+    if let Some(setting) = named.values().find(|value| !value.get_ref().is_table()) {
+        return Err(Wrong::new(setting.span(), UNNAMED));
+    }
+    Ok(named.into_iter().map(|(name, mut common)| {
+        let (at, name) = (name.span(), name.into_inner().into_owned());
+        let Some((kind, of_kind)) = take_kind(common.get_mut()) else {
+            let kinds = KINDS.join(", ");
+            let what = format!(
+                "source {name:?} needs the settings of exactly one of {kinds}, such as `nats.url`"
+            );
+            return Err(Wrong::new(at, what));
+        };
+        Ok(Tables {
+            name,
+            at,
+            kind,
+            common,
+            of_kind,
+        })
+    }))
 }
 
 /// Removes the subtable of a source's kind. Returns `None` unless there is exactly one.

@@ -4,7 +4,10 @@ use outbox_generate::{Dialect, Message, Settings};
 use outbox_tests::{Rng, scaled};
 use serde_json::{Value, json};
 
-use super::project::{LANGUAGES, Language, Project, TOPICS, read, schema_of};
+use super::{
+    existing::cases,
+    project::{LANGUAGES, Language, Project, TOPICS, read, schema_of},
+};
 
 const FILE: &str = "schemas/v1.json";
 
@@ -127,7 +130,7 @@ async fn mistakes_and_unsupported_schemas_are_refused_by_name() {
             "v1.json: not valid JSON: trailing comma at line 3",
         ),
         (
-            r#"{"properties": {"a": {}, "a": {}}}"#.to_owned(),
+            r#"{"x-outbox-version": 1, "properties": {"a": {}, "a": {}}}"#.to_owned(),
             "`properties.a` occurs twice",
         ),
         (
@@ -142,10 +145,10 @@ async fn mistakes_and_unsupported_schemas_are_refused_by_name() {
             schema(&json!({ "required": ["nmae"] })),
             "`required` lists `nmae`",
         ),
-        (schema(&json!({ "$ref": "#" })), "refers to itself"),
+        (schema(&json!({ "$ref": "#" })), "leads back to itself"),
         (
             schema(&json!({ "type": null, "properties": null, "anyOf": [{ "$ref": "#" }] })),
-            "refers to itself",
+            "leads back to itself",
         ),
         (
             schema(
@@ -153,64 +156,50 @@ async fn mistakes_and_unsupported_schemas_are_refused_by_name() {
             ),
             "`name` is written differently",
         ),
-        (field(json!("string")), "`name`: expected a schema"),
+        (field(json!("string")), "/name`: expected a schema"),
         (
             field(json!({ "type": "str" })),
-            "`name`: unknown type `str`",
+            "/name`: the value of `type` must be",
         ),
         (
             field(json!({ "type": "string", "maxlength": 1 })),
-            "`name`: the keyword `maxlength` is not supported",
+            "/name`: unknown keyword `maxlength`; write `maxLength`",
         ),
         (
-            field(json!({ "type": "string", "maximum": 1 })),
-            "`name`: the keyword `maximum` is not supported",
+            field(json!({ "type": "string", "x-outbox-unit": 1 })),
+            "`name`: unknown keyword `x-outbox-unit`",
         ),
         (
             field(json!({ "type": "string", "maxLength": "1" })),
-            "`name`: `maxLength` must be a whole number",
+            "/name`: the value of `maxLength` must be a whole number",
         ),
         (
-            field(json!({ "maxLength": 1 })),
-            "`name`: it has rules but no `type`",
+            field(json!({ "type": "object", "required": ["a"], "additionalProperties": false })),
+            "`name`: `required` lists `a`, which its other rules forbid",
         ),
         (
             field(json!({ "type": "integer", "minimum": 2, "maximum": 1 })),
             "`name`: its minimum is greater",
         ),
         (
-            field(json!({ "type": "string", "enum": ["a", 1] })),
+            field(json!({ "type": "string", "enum": [1] })),
             "`name`: it lists 1",
         ),
         (
             field(json!({ "$ref": "other.json" })),
-            "`name`: `other.json` is not in this file",
+            "/name`: `other.json` is not defined",
         ),
         (
-            field(json!({ "type": "string", "pattern": "(?=a)" })),
-            "`name`: the pattern `(?=a)` can't be used",
+            field(json!({ "type": "string", "pattern": "(a" })),
+            "`name`: the pattern `(a` has an unclosed group",
         ),
         (
-            field(json!({ "type": "string", "pattern": "\\ba" })),
-            "name` has a word boundary",
+            field(json!({ "type": "string", "pattern": "\\<a" })),
+            "name` has an assertion that only Rust knows",
         ),
         (
             field(json!({ "type": "string", "maxLength": 1, "x-outbox-length-unit": "graphemes" })),
             "`name` is in graphemes",
-        ),
-        (
-            field(json!({ "type": "integer", "maximum": u64::MAX })),
-            "`name`: its `maximum` exceeds the default format",
-        ),
-        (
-            field(json!({ "type": "string", "pattern": "\\w{1,255}" })),
-            "is too large; use `maxLength`",
-        ),
-        (
-            field(
-                json!({ "type": "array", "prefixItems": [{}], "minItems": 1, "maxItems": 1, "uniqueItems": true }),
-            ),
-            "`name`: `uniqueItems` is not supported",
         ),
         (
             field(
@@ -329,18 +318,18 @@ fn damaged_schemas_are_generated_or_refused_without_a_panic() {
         wake: true,
         max_payload: 1,
     };
-    let odd = json!([null, false, "", "#", -1, 1e300, u64::MAX, [], {}, { "$ref": "#" }, { "$ref": "#", "minItems": 1 }]);
-    let mut schemas =
-        Vec::from_iter(TOPICS.map(|topic| serde_json::from_str(&schema_of(topic)).expect("JSON")));
+    let odd = json!([null, false, "", "#", "../%é#/%", "a://", -1, 1e300, u64::MAX, [], {}, { "$ref": "#" }, { "$ref": "#", "minItems": 1 }]);
+    let files = TOPICS
+        .map(schema_of)
+        .into_iter()
+        .chain(cases().into_iter().map(|case| case.file));
+    let mut schemas = Vec::from_iter(files.map(|file| serde_json::from_str(&file).expect("JSON")));
+    let count = schemas.len();
     schemas.push(odd);
     let (mut rng, mut generated) = (Rng::from_env(), 0);
-    for _ in 0..scaled(100, 10_000) {
-        let mut schema = schemas[rng.index(TOPICS.len())].clone();
-        let other = part(
-            &mut schemas[rng.index(2 * TOPICS.len()).min(TOPICS.len())],
-            &mut rng,
-        )
-        .clone();
+    for _ in 0..scaled(400, 10_000) {
+        let mut schema = schemas[rng.index(count)].clone();
+        let other = part(&mut schemas[rng.index(2 * count).min(count)], &mut rng).clone();
         let below = if rng.one_in(4) {
             ""
         } else {

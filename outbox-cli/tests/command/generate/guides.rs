@@ -28,15 +28,7 @@ async fn the_guides_deliver_a_message_to_a_webhook(db: Db) {
             language.pick("typescript", "python")
         ))
         .replace("8080", &port.to_string());
-        // A file's block follows a sentence that ends with its name.
-        for [text, block] in Vec::from_iter(guide.split("```")).as_chunks().0 {
-            if let Some((_, name)) = text
-                .strip_suffix("`:\n\n")
-                .and_then(|text| text.rsplit_once(" as `"))
-            {
-                project.write(name, block.split_once('\n').expect("a block").1);
-            }
-        }
+        project.save_files_of(&guide);
         project.generate(&[]).await.ok();
         succeeds(project.program("publish", Some(&db)).await).await;
 

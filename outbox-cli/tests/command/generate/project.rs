@@ -76,22 +76,34 @@ impl Language {
 pub(super) struct Project {
     language: Language,
     folder: TempDir,
+    /// The folder of the packages that the programs import.
+    libraries: PathBuf,
 }
 
 impl Project {
     /// A project with the test programs, and without schemas.
     pub(super) fn new(language: Language) -> Self {
+        let programs = language.pick("tests/languages/node", "tests/languages/python");
+        Self::of(language, programs, packages())
+    }
+
+    /// A project with the programs that use ORMs and models.
+    pub(super) fn with_frameworks(language: Language) -> Self {
+        let libraries = env::var_os("OUTBOX_TEST_FRAMEWORKS")
+            .expect("`scripts/test --full frameworks` fetches the packages");
+        Self::of(language, "tests/frameworks", libraries.into())
+    }
+
+    fn of(language: Language, programs: &str, libraries: PathBuf) -> Self {
         let project = Self {
             language,
             folder: TempDir::new().expect("a folder"),
+            libraries,
         };
-        project.copy(
-            language.pick("tests/languages/node", "tests/languages/python"),
-            "",
-        );
+        project.copy(programs, "");
         if let Language::TypeScript = language {
             std::os::unix::fs::symlink(
-                packages().join("node_modules"),
+                project.libraries.join("node_modules"),
                 project.path("node_modules"),
             )
             .expect("a link");
@@ -134,6 +146,26 @@ impl Project {
         }
     }
 
+    /// Writes the files that a page of the manual shows. A file's block follows a sentence that ends with its name.
+    pub(super) fn save_files_of(&self, page: &str) {
+        for [text, block] in Vec::from_iter(page.split("```")).as_chunks().0 {
+            if let Some((_, name)) = text
+                .strip_suffix("`:\n\n")
+                .and_then(|text| text.rsplit_once(" as `"))
+            {
+                self.write(name, block.split_once('\n').expect("a block").1);
+            }
+        }
+    }
+
+    /// Runs the command in the project's folder.
+    pub(super) async fn outbox(&self, line: &str) -> Ran {
+        let args = Vec::from_iter(line.split(' '));
+        let mut command = bare(&args);
+        command.current_dir(&self.folder);
+        run_with(command, &args, "").await
+    }
+
     pub(super) async fn generate(&self, options: &[&str]) -> Ran {
         let [language, out] = self
             .language
@@ -147,7 +179,7 @@ impl Project {
         run_with(command, &args, "").await
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub(super) fn command(&self, line: &str) -> Command {
         let mut words = line.split_whitespace();
         let program = words.next().expect("a program");
         let mut installed = ["node_modules/.bin", "python/bin"]
@@ -158,10 +190,11 @@ impl Project {
                 .find(|path| path.exists())
                 .unwrap_or_else(|| program.into()),
         );
+        let python = [self.libraries.join("python"), packages().join("python")];
         command
             .args(words)
             .current_dir(&self.folder)
-            .env("PYTHONPATH", packages().join("python"))
+            .env("PYTHONPATH", env::join_paths(python).expect("paths"))
             .kill_on_drop(true);
         command
     }

@@ -2,13 +2,17 @@
 
 use outbox_tests::scaled;
 
-use super::project::{Language, Project, succeeds};
+use super::{
+    existing::add_cases,
+    project::{Language, Project, succeeds},
+};
 
 const DIALECTS: [&str; 2] = ["--dialect", "postgres,mysql,sqlite"];
 
 #[tokio::test]
 async fn typescript_passes_tsc_and_eslint_and_mistakes_fail() {
-    let project = Project::generated(Language::TypeScript, &DIALECTS).await;
+    let project = Project::generated(Language::TypeScript, &[]).await;
+    add_cases(&project, &DIALECTS).await;
     project.copy("outbox-generate/runtime/typescript", "runtime/");
     succeeds(project.program("mistakes", None).await).await;
     project.tool("tsc").await;
@@ -19,7 +23,8 @@ async fn typescript_passes_tsc_and_eslint_and_mistakes_fail() {
 
 #[tokio::test]
 async fn python_passes_mypy_and_ruff_and_mistakes_fail() {
-    let project = Project::generated(Language::Python, &DIALECTS).await;
+    let project = Project::generated(Language::Python, &[]).await;
+    add_cases(&project, &DIALECTS).await;
     project.copy("outbox-generate/runtime/python", "runtime/");
     succeeds(project.program("mistakes", None).await).await;
     project.tool("ruff check").await;

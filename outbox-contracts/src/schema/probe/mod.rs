@@ -4,7 +4,10 @@
 //! our macro does not see nested types. So each value of a valid payload is replaced in turn by values at and beyond its limits.
 //! A rejected value that the schema allows reveals custom code. An accepted value that it forbids reveals an unenforced rule.
 
+pub(super) mod buffered;
 mod output;
+pub(super) mod places;
+pub(super) mod samples;
 mod values;
 
 use std::{
@@ -45,7 +48,7 @@ const MOST_VALUES: usize = 5000;
 const LONGEST_REWRITTEN: usize = 4000;
 
 impl Schema {
-    /// Returns the full form of the schema: with these terms, and with everything that decoding generated payloads reveals.
+    /// Returns the full form as earlier releases wrote it, which `inspected` extends.
     /// `rewrite` decodes a payload and serializes it again.
     #[must_use]
     pub fn probed(
@@ -54,10 +57,22 @@ impl Schema {
         decode: Decode<'_>,
         rewrite: &dyn Fn(&str) -> Option<Value>,
     ) -> Self {
-        probe(&mut self.writes, false, decode);
+        terms.add(self.probe(decode, rewrite, &BTreeSet::new()));
+        self.terms = Some(terms);
+        self
+    }
+
+    /// Probes both schemas. `open_tags` are the paths of the tags that are known to take any value.
+    pub(super) fn probe(
+        &mut self,
+        decode: Decode<'_>,
+        rewrite: &dyn Fn(&str) -> Option<Value>,
+        open_tags: &BTreeSet<String>,
+    ) -> BTreeSet<Custom> {
+        probe(&mut self.writes, false, open_tags, decode);
         let miswritten = RefCell::new(BTreeSet::new());
         let mut custom =
-            probe(&mut self.reads, true, &|payload| {
+            probe(&mut self.reads, true, open_tags, &|payload| {
                 let text = payload.to_string();
                 let written = (text.len() <= LONGEST_REWRITTEN)
                     .then(|| rewrite(&text))
@@ -71,14 +86,17 @@ impl Schema {
             field,
             kind: Code::Serialize,
         }));
-        terms.add(custom);
-        self.terms = Some(terms);
-        self
+        custom
     }
 }
 
 /// Adds the units and the unenforced rules to a schema, and returns the custom code that it found.
-fn probe(schema: &mut Value, is_read: bool, decode: Decode<'_>) -> BTreeSet<Custom> {
+fn probe(
+    schema: &mut Value,
+    is_read: bool,
+    open_tags: &BTreeSet<String>,
+    decode: Decode<'_>,
+) -> BTreeSet<Custom> {
     // Normalizing merges the parts of a schema, so each rule gets a label with the number of its part.
     let (mut root, mut part) = (schema.clone(), 0);
     walk::each(&mut root, &mut |keywords| {
@@ -92,6 +110,7 @@ fn probe(schema: &mut Value, is_read: bool, decode: Decode<'_>) -> BTreeSet<Cust
     let mut prober = Prober {
         root: &root,
         is_read,
+        open_tags,
         open: Vec::new(),
         visited: 0,
         enforced: BTreeMap::new(),
@@ -162,6 +181,7 @@ fn is_no_pattern(message: &str) -> bool {
 struct Prober<'s> {
     root: &'s Value,
     is_read: bool,
+    open_tags: &'s BTreeSet<String>,
     /// The schemas that are being probed. This stops the recursion when a type contains itself.
     open: Vec<Value>,
     visited: usize,
@@ -323,7 +343,7 @@ impl Prober<'_> {
         }
     }
 
-    /// Detects `#[serde(other)]`. An enum of plain names then reads any text. A schema can't express what another enum reads.
+    /// Detects `#[serde(other)]`. An enum of plain names then reads any text.
     fn unknown_variant(&mut self, schema: &Normalized, has_plain_names: bool, site: &Site<'_>) {
         let rule = ["enum", "const"]
             .into_iter()
@@ -336,7 +356,7 @@ impl Prober<'_> {
             .is_some();
         if has_plain_names {
             self.record(schema, rule, is_rejected, site);
-        } else if !is_rejected {
+        } else if !is_rejected && !self.open_tags.contains(&site.path) {
             // A constant is the tag of the enclosing enum.
             let enclosing = site
                 .path

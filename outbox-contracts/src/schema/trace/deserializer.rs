@@ -18,6 +18,8 @@ pub struct Tracer<'t> {
     path: String,
     /// The name of the type that the enclosing type asked for.
     wanted: &'static str,
+    /// The name of the nearest enclosing type apart from containers.
+    parent: &'static str,
     /// A map's key is always text, also if the map's type has numbers.
     is_key: bool,
 }
@@ -29,6 +31,7 @@ impl<'t> Tracer<'t> {
             value,
             path: String::new(),
             wanted: "",
+            parent: "",
             is_key: false,
         }
     }
@@ -36,6 +39,7 @@ impl<'t> Tracer<'t> {
     fn part(&self, value: &'t Value, path: String) -> Self {
         Self {
             path,
+            parent: self.parent,
             ..Self::new(self.trace, value)
         }
     }
@@ -55,20 +59,17 @@ impl<'t> Tracer<'t> {
         let key = Value::from(key);
         Tracer {
             is_key: true,
+            parent: self.parent,
             path: self.path.clone(),
             ..Tracer::new(self.trace, &key)
         }
         .read(seed)
     }
 
-    fn report<'de, V: Visitor<'de>>(&self, shows_fields: bool) {
-        self.trace.visits(
-            &self.path,
-            self.wanted,
-            type_name::<V>(),
-            type_name::<V::Value>(),
-            shows_fields,
-        );
+    fn report<'de, V: Visitor<'de>>(&mut self, shows_fields: bool) {
+        self.parent = self
+            .trace
+            .visits::<V>(&self.path, self.parent, self.wanted, shows_fields);
     }
 
     fn visit<'de, V: Visitor<'de>>(self, visitor: V, shape: Shape) -> Result<V::Value, Error> {
@@ -89,7 +90,7 @@ impl<'t> Tracer<'t> {
             Value::Object(entries) => {
                 let mut entries = Vec::from_iter(entries);
                 if let Shape::Struct(fields) = shape {
-                    self.trace.accepts(&self.path, fields);
+                    self.trace.accepts(&self.path, self.parent, fields);
                     // An adjacently tagged enum buffers its content unless the tag comes first.
                     entries.sort_by_key(|(name, _)| fields.iter().position(|field| field == name));
                 }
@@ -118,7 +119,7 @@ enum Shape {
 
 macro_rules! scalars {
     ($($method:ident)*) => {$(
-        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        fn $method<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Error> {
             self.report::<V>(false);
             match self.value {
                 Value::String(key) if self.is_key => key.parse::<Value>()?,
@@ -139,12 +140,12 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_any<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Error> {
         self.report::<V>(false);
         self.visit(visitor, Shape::Any)
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Error> {
         self.report::<V>(false);
         match self.value {
             Value::Null => visitor.visit_none(),
@@ -156,7 +157,7 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     }
 
     fn deserialize_unit_struct<V: Visitor<'de>>(
-        self,
+        mut self,
         _: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
@@ -165,7 +166,7 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
-        self,
+        mut self,
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
@@ -177,7 +178,11 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
         }
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_tuple<V: Visitor<'de>>(
+        mut self,
+        _: usize,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         self.report::<V>(true);
         // The schema of an array has one entry for all items.
         let is_array = type_name::<V::Value>().starts_with('[');
@@ -194,7 +199,7 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
-        self,
+        mut self,
         _: &'static str,
         fields: &'static [&'static str],
         visitor: V,
@@ -204,7 +209,7 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
-        self,
+        mut self,
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,

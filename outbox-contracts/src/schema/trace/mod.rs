@@ -5,8 +5,9 @@
 
 mod deserializer;
 
-use std::{cell::RefCell, collections::BTreeSet};
+use std::{any::type_name, cell::RefCell, collections::BTreeSet};
 
+use serde::de::Visitor;
 use serde_json::Value;
 
 pub use self::deserializer::Tracer;
@@ -38,11 +39,33 @@ const LIBRARIES: [&str; 19] = [
 /// The observations from decoding any number of payloads with one message type.
 #[derive(Debug, Default)]
 pub struct Trace {
-    /// The paths at which code that is not derived reads a value.
-    custom: RefCell<BTreeSet<String>>,
-    /// The paths of the fields that structs accept, including aliases.
-    fields: RefCell<BTreeSet<String>>,
-    uninspected: RefCell<BTreeSet<(String, String)>>,
+    visits: RefCell<BTreeSet<Visit>>,
+}
+
+/// One way in which one value was read.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Visit {
+    pub(super) path: String,
+    /// The nearest enclosing type apart from containers.
+    pub(super) parent: &'static str,
+    pub(super) ty: &'static str,
+    pub(super) visitor: &'static str,
+    pub(super) reading: Reading,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reading {
+    /// By a library's type without arguments.
+    Library,
+    Derived,
+    /// By a hand-written visitor.
+    Manual,
+    /// By a `deserialize_with` function.
+    Function,
+    /// As another type, or into a buffer. `transparent` looks the same as `try_from`, or as a hand-written impl.
+    Indirect,
+    /// Under a name that the schema may lack.
+    Alias,
 }
 
 impl Trace {
@@ -54,60 +77,101 @@ impl Trace {
 
     /// Adds the custom code and the aliases to the terms of a schema. Returns the path and the name of each type that may hide more.
     pub fn apply(self, schema: &mut Schema) -> BTreeSet<(String, String)> {
-        let declared = Fields::of(&schema.reads);
-        let aliases = self
-            .fields
-            .into_inner()
+        let (mut custom, mut aliases, mut uninspected) = (Vec::new(), Vec::new(), BTreeSet::new());
+        // The macro has seen the message's own attributes.
+        for visit in self
+            .into_visits(schema)
             .into_iter()
-            .filter(|path| !declared.declares(path));
-        let found = self.custom.into_inner().into_iter().chain(aliases);
-        schema
-            .terms
-            .get_or_insert_default()
-            .add(found.map(|field| Custom {
-                field,
-                kind: Code::Deserialize,
-            }));
-        self.uninspected.into_inner()
+            .filter(|visit| !visit.path.is_empty())
+        {
+            match visit.reading {
+                Reading::Manual | Reading::Function => custom.push(visit.path),
+                Reading::Alias => aliases.push(visit.path),
+                Reading::Indirect => {
+                    let name = visit
+                        .ty
+                        .split('<')
+                        .next()
+                        .and_then(|path| path.rsplit("::").next());
+                    uninspected.insert((visit.path, name.unwrap_or(visit.ty).to_owned()));
+                }
+                Reading::Library | Reading::Derived => {}
+            }
+        }
+        let found = custom.into_iter().chain(aliases).map(|field| Custom {
+            field,
+            kind: Code::Deserialize,
+        });
+        schema.terms.get_or_insert_default().add(found);
+        uninspected
     }
 
-    fn accepts(&self, path: &str, fields: &[&str]) {
-        self.fields
-            .borrow_mut()
-            .extend(fields.iter().map(|field| below(path, field)));
+    pub(super) fn into_visits(self, schema: &Schema) -> Vec<Visit> {
+        let declared = Fields::of(&schema.reads);
+        let visits = self.visits.into_inner().into_iter();
+        visits
+            .filter(|visit| visit.reading != Reading::Alias || !declared.declares(&visit.path))
+            .collect()
     }
 
-    /// Records that the type `wanted` is read by `visitor`, which builds the type `built`. `shows_fields` is false for the calls with
-    /// which derived code buffers a value.
-    fn visits(&self, path: &str, mut wanted: &str, visitor: &str, built: &str, shows_fields: bool) {
+    fn accepts(&self, path: &str, parent: &'static str, fields: &[&str]) {
+        let visit = |field: &&str| Visit {
+            path: below(path, field),
+            parent,
+            ty: "",
+            visitor: "",
+            reading: Reading::Alias,
+        };
+        self.visits.borrow_mut().extend(fields.iter().map(visit));
+    }
+
+    /// Records that the type `wanted` is read by the visitor `V`, and returns the parent of the value's parts. `shows_fields` is false
+    /// for the calls with which derived code buffers a value.
+    fn visits<'de, V: Visitor<'de>>(
+        &self,
+        path: &str,
+        parent: &'static str,
+        mut wanted: &'static str,
+        shows_fields: bool,
+    ) -> &'static str {
+        let (visitor, built) = (type_name::<V>(), type_name::<V::Value>());
         // Types such as `Box` pass the deserializer on to their argument.
         while is_library(wanted) && wanted != built && !argument(wanted).is_empty() {
             wanted = argument(wanted);
         }
-        // The macro has seen the message's own attributes.
-        if path.is_empty() || is_library(wanted) || is_identifier(wanted) {
-            return;
-        }
         let is_derived = visitor.contains("Deserialize")
             && visitor.contains(" for ")
             && visitor.contains("::__Visitor");
-        if wanted.contains("::__DeserializeWith") || wanted == built && !is_derived {
-            self.custom.borrow_mut().insert(path.to_owned());
+        let reading = if is_library(wanted) {
+            if wanted.is_empty() || wanted.starts_with("serde") || wanted.contains(['<', '(', '['])
+            {
+                return parent;
+            }
+            Reading::Library
+        } else if is_identifier(wanted) {
+            return parent;
+        } else if wanted.contains("::__DeserializeWith") {
+            Reading::Function
+        } else if wanted == built && !is_derived {
+            Reading::Manual
         } else if wanted != built || !shows_fields {
-            // `transparent` looks the same as `try_from`, or as a hand-written impl that reads another type first.
-            let name = wanted
-                .split('<')
-                .next()
-                .and_then(|path| path.rsplit("::").next());
-            self.uninspected
-                .borrow_mut()
-                .insert((path.to_owned(), name.unwrap_or(wanted).to_owned()));
-        }
+            Reading::Indirect
+        } else {
+            Reading::Derived
+        };
+        self.visits.borrow_mut().insert(Visit {
+            path: path.to_owned(),
+            parent,
+            ty: wanted,
+            visitor,
+            reading,
+        });
+        wanted
     }
 }
 
 /// Whether the outermost type is built into the language, or comes from one of the [`LIBRARIES`].
-fn is_library(name: &str) -> bool {
+pub(super) fn is_library(name: &str) -> bool {
     name.starts_with(['(', '['])
         || name
             .trim_start_matches('<')

@@ -9,7 +9,7 @@ use outbox::{
 };
 use outbox_contracts::check::{
     Options,
-    Verdict::{Safe, Unknown},
+    Verdict::{Breaks, Safe, Unknown},
 };
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use serde_json::json;
@@ -106,7 +106,6 @@ fn custom_code_in_a_nested_type_never_passes() {
         skip (u8, [Manual; 1]) => [1, ["XBT"]];
         skip BTreeMap<Tried, u8> => {"XBT": 1};
         skip BTreeMap<String, Generic<Manual>> => {"k": {"s": "XBT"}};
-        skip Aliased => {"s": "", "t": ""};
         skip Flat => {"s": "XBT"};
         skip External => {"B": {"s": "XBT"}};
         skip Internal => {"by": "B", "s": "XBT"};
@@ -216,7 +215,7 @@ fn an_uninspected_type_allows_an_added_optional_field_and_can_be_declared_plain(
     assert_says(
         &check(&file(&billing), &deployed),
         Unknown,
-        &[r#"add `.plain_type("Wide")` to the `Service` of billing"#],
+        &["the type `Wide` of billing", "Add `#[outbox::payload]`"],
     );
     assert_says(
         &check_with(&file(&billing), &deployed, &same_code()),
@@ -242,16 +241,19 @@ fn an_uninspected_type_allows_an_added_optional_field_and_can_be_declared_plain(
 
 #[test]
 fn a_key_function_may_have_changed() {
+    fn padded(account: &u8) -> String {
+        format!("{account:03}")
+    }
     #[outbox::message(topic = "t", ordered)]
     struct Keyed {
-        #[outbox(key = u8::to_string)]
+        #[outbox(key = padded)]
         account: u8,
     }
     let (orders, billing) = (orders::<Keyed>(), file(&billing!(Keyed)));
     assert_says(
         &check(&orders, &[&orders, &billing]),
         Unknown,
-        &["`account`", "a function computes the key"],
+        &["`account`", r#".stable_type("Keyed")"#],
     );
     assert_says(
         &check_with(&orders, &[&orders, &billing], &same_code()),
@@ -309,4 +311,233 @@ fn a_new_encoding_or_validated_conversion_is_unknown() {
             &[code],
         );
     }
+}
+
+#[test]
+fn a_declared_type_shows_its_code_wherever_it_is() {
+    #[outbox::payload]
+    #[serde(tag = "by")]
+    enum Tagged<T> {
+        A,
+        B { s: T },
+    }
+    #[outbox::payload]
+    #[serde(transparent)]
+    struct Wrapped(#[serde(deserialize_with = "picky")] String);
+    #[outbox::payload]
+    #[derive(Validate)]
+    struct Checked {
+        #[garde(custom(is_allowed))]
+        s: String,
+    }
+    type Alias = Vec<Tagged<Wrapped>>;
+    #[outbox::message(topic = "t")]
+    struct Deep {
+        a: Generic<Alias>,
+    }
+    #[outbox::message(topic = "t")]
+    struct Undeclared {
+        a: Tagged<Manual>,
+    }
+    #[outbox::message(topic = "t")]
+    #[derive(Validate)]
+    struct Dives {
+        #[garde(dive)]
+        a: Checked,
+    }
+    #[outbox::message(topic = "t")]
+    struct Plain {
+        a: Generic<Tagged<Checked>>,
+        wait: Duration,
+        counts: BTreeMap<u8, u8>,
+        #[serde(with = "uuid::serde::simple")]
+        id: uuid::Uuid,
+    }
+    never_passes::<Deep>(
+        &billing!(Deep),
+        r#"{"a": {"s": [{"by": "B", "s": "XBT"}]}}"#,
+        "an alias",
+    );
+    never_passes::<Undeclared>(
+        &billing!(Undeclared),
+        r#"{"a": {"by": "B", "s": "XBT"}}"#,
+        "an argument",
+    );
+    never_passes::<Dives>(&billing!(Dives), r#"{"a": {"s": "XBT"}}"#, "a rule");
+    let plain = file(&billing!(Plain));
+    assert_says(&check(&plain, &[&orders::<Plain>(), &plain]), Safe, &[]);
+}
+
+#[test]
+fn each_type_is_reported_once_until_the_user_vouches_for_it() {
+    #[outbox::message(topic = "t")]
+    struct First {
+        a: With,
+        b: Vec<With>,
+        c: Tried,
+    }
+    #[outbox::message(topic = "u")]
+    struct Second {
+        a: With,
+    }
+    #[outbox::handler]
+    async fn second(_: Second) {}
+    let service = billing!(First, second)
+        .publishes::<First>()
+        .publishes::<Second>();
+    let deployed = file(&service);
+    let report = check(&deployed, &[&deployed]);
+    assert_says(
+        &report,
+        Unknown,
+        &[r#".stable_type("With")"#, r#".stable_type("Tried")"#],
+    );
+    assert_eq!(report.findings.len(), 2, "{:#?}", report.lines());
+    let allowed = Options {
+        allow_unknown: vec!["t".to_owned()],
+        ..Options::default()
+    };
+    assert_says(&check_with(&deployed, &[&deployed], &allowed), Unknown, &[]);
+    assert_says(
+        &check(
+            &file(&service.stable_type("With").stable_type("Tried")),
+            &[&deployed],
+        ),
+        Safe,
+        &[],
+    );
+}
+
+#[test]
+fn a_changed_path_or_sample_overrides_the_declaration_and_the_flag() {
+    macro_rules! build {
+        ($function:ident $path:literal, $factor:literal, $limit:literal, $prefix:literal) => {{
+            fn $function<S: serde::Serializer>(cents: &u16, to: S) -> Result<S::Ok, S::Error> {
+                cents.saturating_mul($factor).serialize(to)
+            }
+            fn is_small(paid: &Paid) -> Result<(), &'static str> {
+                (paid.account < $limit).then_some(()).ok_or("is too large")
+            }
+            fn key(account: &u8) -> String {
+                format!("{}{account}", $prefix)
+            }
+            #[outbox::message(topic = "t", validate = is_small)]
+            struct Paid {
+                #[outbox(key = key)]
+                account: u8,
+                #[serde(serialize_with = $path)]
+                cents: u16,
+            }
+            file(&billing!(Paid).publishes::<Paid>().stable_type("Paid"))
+        }};
+    }
+    let deployed = build!(cents "cents", 1, 200, "a");
+    assert_says(&check(&deployed, &[&deployed]), Safe, &[]);
+    for (new, verdict, text) in [
+        (
+            build!(euros "euros", 1, 200, "a"),
+            Unknown,
+            "`cents for u16` became `euros for u16`",
+        ),
+        (
+            build!(cents "cents", 10, 200, "a"),
+            Unknown,
+            "the sample 42 was accepted and is now turned into 420",
+        ),
+        (
+            build!(cents "cents", 1, 50, "a"),
+            Unknown,
+            "the sample 100 was accepted and is now rejected",
+        ),
+        (
+            build!(cents "cents", 1, 200, "b"),
+            Breaks,
+            "turned into a42 and is now turned into b42",
+        ),
+    ] {
+        assert_says(
+            &check_with(&new, &[&deployed], &same_code()),
+            verdict,
+            &[text],
+        );
+    }
+}
+
+#[test]
+fn a_time_module_is_recognized_by_its_crate_and_not_by_its_name() {
+    use chrono::{DateTime, Utc, serde::ts_milliseconds as ts_seconds};
+    mod own {
+        pub(super) mod ts_seconds {
+            pub(crate) use chrono::serde::ts_seconds::deserialize;
+
+            pub(crate) fn serialize<T, S: serde::Serializer>(
+                _: &T,
+                to: S,
+            ) -> Result<S::Ok, S::Error> {
+                to.serialize_i64(0)
+            }
+        }
+    }
+    nested! {
+        struct Traced(#[serde(with = "ts_seconds")] #[schemars(with = "i64")] DateTime<Utc>);
+    }
+    macro_rules! messages {
+        ($($item:item)*) => { $(#[outbox::message(topic = "t")] $item)* };
+    }
+    messages! {
+        struct Seconds { #[serde(with = "chrono::serde::ts_seconds")] at: DateTime<Utc> }
+        struct Imported { #[serde(with = "ts_seconds")] at: DateTime<Utc> }
+        struct Own { #[serde(with = "own::ts_seconds")] at: DateTime<Utc> }
+        struct Nested { at: Traced }
+        struct Number { at: i64 }
+    }
+    let (old, billing) = (orders::<Seconds>(), file(&billing!(Number)));
+    let exact = file(&billing!(Seconds));
+    assert_says(
+        &check(&orders::<Imported>(), &[&old, &exact]),
+        Breaks,
+        &[r#"{"at":42}"#],
+    );
+    let mut released = old.clone();
+    released.publishes[0].writes["x-outbox-code"] = json!({});
+    assert_says(
+        &check(&orders::<Imported>(), &[&released, &billing]),
+        Unknown,
+        &["of an earlier release"],
+    );
+    for new in [orders::<Imported>(), orders::<Nested>()] {
+        assert_says(
+            &check_with(&new, &[&old, &billing], &same_code()),
+            Breaks,
+            &["in milliseconds instead of seconds"],
+        );
+        assert!(
+            old.publishes[0]
+                .changes(&new.publishes[0])
+                .iter()
+                .any(|change| change.is_breaking())
+        );
+    }
+    assert_says(
+        &check(&orders::<Own>(), &[&orders::<Own>(), &billing]),
+        Unknown,
+        &[r#".stable_type("Own")"#],
+    );
+}
+
+#[test]
+fn a_nested_alias_matters_once_a_publisher_writes_that_name() {
+    nested! { struct Both { s: String, t: String } }
+    #[outbox::message(topic = "t")]
+    struct Before {
+        a: Aliased,
+    }
+    #[outbox::message(topic = "t")]
+    struct After {
+        a: Both,
+    }
+    assert_eq!(rewrite::<Before>(r#"{"a": {"s": "", "t": ""}}"#), None);
+    let deployed = [&orders::<Before>(), &file(&billing!(Before))];
+    assert_says(&check(deployed[1], &deployed), Safe, &[]);
+    assert_says(&check(&orders::<After>(), &deployed), Unknown, &["`a.t`"]);
 }

@@ -75,7 +75,7 @@ fn a_new_version_is_rolled_out_reader_first_and_the_old_one_is_dropped_last() {
     assert_says(
         &check(&alone, &[&orders_1, &billing_1]),
         Breaks,
-        &["deploy orders first"],
+        &["reads both the old and the new messages"],
     );
     assert_says(&check(&billing_2, &[&orders_1, &billing_1]), Safe, &[]);
     // Both builds of billing are running.
@@ -289,7 +289,7 @@ fn a_change_that_reaches_custom_code_is_unknown() {
         assert_says(
             &check(&billing, &[&small, &billing]),
             Unknown,
-            &["--assume-unchanged-code"],
+            &[".stable_type("],
         );
         assert_says(
             &check_with(&billing, &[&small, &billing], &same_code()),
@@ -300,7 +300,7 @@ fn a_change_that_reaches_custom_code_is_unknown() {
     assert_says(
         &check(&orders!(Opaque), &[&orders!(Opaque), &plain]),
         Unknown,
-        &["custom encoding"],
+        &[r#".stable_type("t")"#],
     );
 }
 
@@ -322,8 +322,10 @@ fn a_missing_file_is_never_a_pass() {
         &["no file of the deployed build of mailer"],
     );
     let idle = |file: &File| crate::file(&Service::new(&file.name));
+    #[outbox::message(topic = "orders.placed")]
+    struct Changed {}
     assert_says(
-        &check(&orders, &[&idle(&orders)]),
+        &check(&orders!(Changed), &[&orders]),
         Unknown,
         &["orders publishes it, but no service reads it"],
     );

@@ -8,36 +8,7 @@ use outbox_contracts::{
 };
 use serde_json::{Map, Value, json};
 
-use crate::{File, assert_says, check, shop};
-
-/// A linear congruential generator.
-#[derive(Clone)]
-struct Random(u64);
-
-impl Random {
-    /// Returns the generator and the number of cases.
-    fn seeded() -> (Self, usize) {
-        let seed =
-            std::env::var("OUTBOX_TEST_SEED").map_or(1, |seed| seed.parse().expect("a number"));
-        println!("OUTBOX_TEST_SEED={seed}");
-        (
-            Self(seed),
-            if std::env::var_os("OUTBOX_TEST_FULL").is_some() {
-                5000
-            } else {
-                300
-            },
-        )
-    }
-
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % limit
-    }
-}
+use crate::{File, assert_says, check, random::Random, shop};
 
 /// A Rust type, as far as serde shows it.
 #[derive(Debug, Clone)]
@@ -123,6 +94,9 @@ impl Type {
                 json!({ "type": "array", "items": inner.schema(), "maxItems": most })
             }
             Self::Map(inner) => json!({ "type": "object", "additionalProperties": inner.schema() }),
+            Self::Struct(fields) if fields.is_empty() => {
+                json!({ "type": "object", "additionalProperties": false })
+            }
             Self::Struct(fields) => json!({
                 "type": "object",
                 "properties": Map::from_iter(fields.iter().map(|field| (field.0.clone(), field.2.schema()))),

@@ -8,14 +8,19 @@
 mod catalogue;
 mod code;
 mod deploys;
+mod enums;
+mod everyday;
 mod files;
 mod generated;
 mod payloads;
+mod random;
+mod routes;
 mod shop;
 mod types;
 
 use outbox::{Message, schema::Service};
 use outbox_contracts::{
+    build::Build,
     check::{self, Options, Report, Verdict},
     service::Service as File,
 };
@@ -28,13 +33,26 @@ fn check(new: &File, deployed: &[&File]) -> Report {
     check_with(new, deployed, &Options::default())
 }
 
+/// Assumes that a program without a file forwards every published topic. The module `routes` tests the forwards.
 fn check_with(new: &File, deployed: &[&File], options: &Options) -> Report {
-    check::check(
-        new,
-        &Vec::from_iter(deployed.iter().copied().cloned()),
-        None,
-        options,
-    )
+    let others = deployed
+        .iter()
+        .copied()
+        .filter(|file| file.name != new.name);
+    let published = others.chain([new]).flat_map(|file| &file.publishes);
+    let published = Vec::from_iter(published.map(|schema| &schema.topic));
+    let build = |file: &File| {
+        let mut build = Build::from(file.clone());
+        let received = file
+            .reads
+            .iter()
+            .filter(|reader| !reader.sources.is_empty());
+        let topics = received.map(|reader| reader.topic.clone());
+        build.routing.external = topics.filter(|topic| published.contains(&topic)).collect();
+        build
+    };
+    let deployed = Vec::from_iter(deployed.iter().copied().map(build));
+    check::check_builds(&build(new), &deployed, None, options)
 }
 
 /// Asserts the verdict, and that the report contains each of the texts.

@@ -1,11 +1,13 @@
 //! String formats as patterns, so that no language needs a parser of its own for them.
 
 const HEX: &str = "[0-9a-fA-F]";
-const TIME: &str = r"([01][0-9]|2[0-3]):[0-5][0-9]:([0-5][0-9]|60)(\.[0-9]+)?";
+const TIME: &str = r"([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\.[0-9]+)?";
+const LEAP_SECOND: &str = r"23:59:60(\.[0-9]+)?";
 const OFFSET: &str = "([Zz]|[+-]([01][0-9]|2[0-3]):[0-5][0-9])";
 
 /// The patterns that the whole text must match. Empty for a format that is not checked.
-pub(super) fn patterns(format: &str) -> Vec<String> {
+#[must_use]
+pub fn format_patterns(format: &str) -> Vec<String> {
     match format {
         // The spellings that the `uuid` crate reads.
         "uuid" => {
@@ -27,12 +29,16 @@ pub(super) fn patterns(format: &str) -> Vec<String> {
         "ipv6" => vec![ipv6()],
         "ip" => vec![format!("{}|{}", ipv4(), ipv6())],
         "date" => vec![date()],
-        "date-time" => vec![format!("{}[Tt ]{TIME}{OFFSET}", date())],
-        "partial-date-time" => vec![format!("{}T{TIME}", date())],
-        "time" => vec![format!("{TIME}{OFFSET}")],
-        "partial-time" => vec![TIME.to_owned()],
+        "date-time" => vec![format!("{}[Tt ]{}", date(), time())],
+        "partial-date-time" => vec![format!("{}T({TIME}|{LEAP_SECOND})", date())],
+        "time" => vec![time()],
+        "partial-time" => vec![format!("{TIME}|{LEAP_SECOND}")],
         _ => Vec::new(),
     }
+}
+
+fn time() -> String {
+    format!("({TIME}{OFFSET}|{LEAP_SECOND}([Zz]|[+-]00:00))")
 }
 
 fn date() -> String {

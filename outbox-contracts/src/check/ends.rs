@@ -1,0 +1,208 @@
+//! Checks that a topic has a publisher, a reader, and a forward between them if the reader has a source.
+//!
+//! A missing end may exist and only lack a file, so it makes a verdict unknown instead of breaking. A new topic has one order of
+//! deploys in which every step is safe: the publisher, the forward, the readers.
+
+use std::collections::BTreeSet;
+
+use super::{
+    Finding, Kind, Verdict,
+    topic::{Party, Runtime, Topic, new, remaining, replaced},
+};
+use crate::{
+    schema::{Schema, advice::Step},
+    service::Reader,
+};
+
+impl<'s> Topic<'s> {
+    pub(super) fn loose_ends(&self) -> Vec<Finding> {
+        let publishers = remaining(&self.writers, |_| true);
+        match publishers.is_empty() {
+            true => self.unpublished(),
+            false => [self.unforwarded(&publishers), self.unread(&publishers)].concat(),
+        }
+    }
+
+    fn unpublished(&self) -> Vec<Finding> {
+        let receivers = remaining(&self.readers, receives);
+        // A ready-made relay does not need the topics that its patterns match.
+        let readers = self
+            .services(|party, reader| party.runtime != Runtime::ReadyMadeRelay || receives(reader));
+        let finding = |service: &str| {
+            let is_external = self.external.contains(service);
+            let is_ours = service == self.service;
+            let needs_publisher =
+                receivers.contains(service) || replaced(&self.readers).next().is_none();
+            let is_unknown = self.changes_writers()
+                || is_ours && (self.changes_readers() || needs_publisher && !is_external);
+            let (what, advice) = match is_external {
+                true => (
+                    "reads it from an external publisher, whose payloads are not checked",
+                    format!(
+                        "Test the change with real payloads, then pass --allow-unknown {}.",
+                        self.name
+                    ),
+                ),
+                false => (
+                    "reads it, but no service publishes it",
+                    format!(
+                        "Deploy its publisher first, and pass that file to --against. {}",
+                        self.how_to_declare("publishes")
+                    ),
+                ),
+            };
+            self.loose_end(
+                Kind::Unpublished,
+                service,
+                what,
+                is_unknown.then_some(advice),
+            )
+        };
+        readers.into_iter().map(finding).collect()
+    }
+
+    fn unforwarded(&self, publishers: &BTreeSet<&str>) -> Vec<Finding> {
+        // Passing on received messages does not get them out of the publisher's table.
+        let forwarders = self.services(|party, reader| {
+            forwards(reader) && (!receives(reader) || publishers.contains(party.name))
+        });
+        if !forwarders.is_empty() || !self.external.is_disjoint(publishers) {
+            return Vec::new();
+        }
+        let finding = |service: &&str| {
+            let is_ours = *service == self.service
+                || publishers.contains(self.service)
+                || self.is_left_by_new_relay;
+            let advice = format!(
+                "Forward it in the router of {}, or describe the ready-made relay that forwards it with `outbox describe --relay`. {}",
+                Vec::from_iter(publishers.iter().copied()).join(" or "),
+                self.how_to_declare("forwards")
+            );
+            self.loose_end(
+                Kind::Unpublished,
+                service,
+                "receives it, but no service forwards it",
+                is_ours.then_some(advice),
+            )
+        };
+        remaining(&self.readers, receives)
+            .difference(&self.external)
+            .map(finding)
+            .collect()
+    }
+
+    fn unread(&self, publishers: &BTreeSet<&'s str>) -> Vec<Finding> {
+        // A ready-made relay only passes messages on, so there must be a reader behind it.
+        let lacks = |matches: fn(&Reader) -> bool| {
+            self.services(|party, reader| {
+                party.runtime != Runtime::ReadyMadeRelay && matches(reader)
+            })
+            .is_empty()
+        };
+        let (services, what, other_side) = if lacks(Reader::consumes) {
+            (
+                publishers.clone(),
+                "publishes it, but no service reads it",
+                "reader",
+            )
+        } else if lacks(receives) {
+            let forwarders = &remaining(&self.readers, forwards) | &(&self.external & publishers);
+            (
+                forwarders,
+                "forwards it, but no service receives it",
+                "receiver",
+            )
+        } else {
+            return Vec::new();
+        };
+        let is_new_topic = self.writers.iter().all(|(party, _)| party.is_new);
+        let finding = |service: &str| {
+            let is_unknown = !is_new_topic && self.changes_writers() || self.changes_readers();
+            let advice = format!(
+                "Pass the file of its {other_side} to --against. If there is none, pass --allow-unknown {}.",
+                self.name
+            );
+            let finding = self.loose_end(Kind::Unread, service, what, is_unknown.then_some(advice));
+            match is_new_topic && !is_unknown {
+                true => finding.advise("The topic is new, so deploy its readers next. A broker may not keep messages until then."),
+                false => finding,
+            }
+        };
+        services.into_iter().map(finding).collect()
+    }
+
+    /// Without advice, the finding is only a note.
+    fn loose_end(&self, kind: Kind, service: &str, what: &str, advice: Option<String>) -> Finding {
+        let finding = |verdict| {
+            self.finding(verdict, kind, format!("{service} {what}"))
+                .affects(service)
+        };
+        match advice {
+            Some(advice) => finding(Verdict::Unknown).advise(advice),
+            None => finding(Verdict::Safe),
+        }
+    }
+
+    fn how_to_declare(&self, verb: &str) -> String {
+        let topic = self.name;
+        format!(
+            "If a program without a file {verb} it, add `.external(\"{topic}\")` to the `Service`, or `--external {topic}` to `outbox describe`."
+        )
+    }
+
+    /// The services that have a matching reader after the deploy.
+    fn services(&self, matches: impl Fn(Party<'s>, &Reader) -> bool) -> BTreeSet<&'s str> {
+        let readers = self
+            .readers
+            .iter()
+            .filter(|(party, reader)| !party.is_replaced() && matches(*party, reader));
+        readers.map(|(party, _)| party.name).collect()
+    }
+
+    /// Whether the new build publishes the topic differently than a build that it replaces.
+    fn changes_writers(&self) -> bool {
+        differ(new(&self.writers), replaced(&self.writers))
+    }
+
+    /// Whether the new build changes or drops a reader that is deployed.
+    fn changes_readers(&self) -> bool {
+        let versions = |reader: &'s Reader| &reader.versions;
+        let drops = |has: fn(&Reader) -> bool| {
+            replaced(&self.readers).any(has) && !new(&self.readers).any(has)
+        };
+        drops(forwards)
+            || drops(Reader::consumes)
+            || replaced(&self.readers).next().is_some()
+                && differ(
+                    new(&self.readers).flat_map(versions),
+                    replaced(&self.readers).flat_map(versions),
+                )
+    }
+}
+
+fn receives(reader: &Reader) -> bool {
+    !reader.sources.is_empty()
+}
+
+fn forwards(reader: &Reader) -> bool {
+    !reader.forwards.is_empty()
+}
+
+fn differ<'s>(
+    some: impl Iterator<Item = &'s Schema>,
+    others: impl Iterator<Item = &'s Schema>,
+) -> bool {
+    let (some, others) = (Vec::from_iter(some), Vec::from_iter(others));
+    let lacks = |all: &[&Schema], one: &Schema| all.iter().all(|other| !is_equivalent(one, other));
+    some.iter().any(|one| lacks(&others, one)) || others.iter().any(|other| lacks(&some, other))
+}
+
+/// Whether two schemas differ at most in names and descriptions.
+fn is_equivalent(one: &Schema, other: &Schema) -> bool {
+    let is_cosmetic = || {
+        one.changes(other)
+            .iter()
+            .all(|change| change.step == Step::Annotation && !change.is_breaking())
+    };
+    one == other || one.version == other.version && is_cosmetic()
+}

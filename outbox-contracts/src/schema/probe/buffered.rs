@@ -1,0 +1,184 @@
+//! Probes for what schemars omits about tagged and flattened types, whose values serde buffers before it decodes them.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value, json};
+
+use super::places::{self, Place};
+use crate::schema::{
+    Schema, Subject,
+    compatibility::below,
+    inventory::ClosedObject,
+    normalize::{is_closed, others, properties, type_of},
+    rules::UNENFORCED,
+    walk,
+};
+
+/// Marks a field that probing has added to a schema.
+const PROBED: &str = "x-outbox-probed";
+
+impl Schema {
+    /// Lists the paths of the values that the type writes but can't read. serde's buffer has no 128-bit integers, and does not convert
+    /// the keys of a map to numbers.
+    #[must_use]
+    pub fn unreadable(&self, subject: &dyn Subject) -> BTreeSet<String> {
+        let is_unreadable = |place: &Place| {
+            let format = place.schema.get("format").and_then(Value::as_str);
+            let symptom = match format {
+                Some("int128" | "uint128") => "128 is not supported",
+                _ if place.path.ends_with('*') => "invalid type: string \"1\", expected",
+                _ => return false,
+            };
+            subject
+                .decode(&place.payload)
+                .is_err_and(|error| error.contains(symptom))
+        };
+        let places = places::all(&self.writes, &|payload| subject.decode(payload).is_ok());
+        places
+            .into_iter()
+            .filter(is_unreadable)
+            .map(|place| place.path)
+            .collect()
+    }
+
+    /// Lets the fallback variants of tagged enums write only their own tags, unless `newer` has lost a fallback.
+    pub(crate) fn close_fallbacks_of(&mut self, newer: &Self) {
+        let close = |schema: &Value| {
+            let (mut schema, mut count) = (schema.clone(), 0);
+            walk::each(&mut schema, &mut |keywords| {
+                let fields = keywords
+                    .get_mut("properties")
+                    .and_then(Value::as_object_mut);
+                for tag in fields
+                    .into_iter()
+                    .flat_map(Map::values_mut)
+                    .filter(|field| field.get("const").is_some())
+                {
+                    count += usize::from(
+                        tag.as_object_mut()
+                            .and_then(|tag| tag.remove(UNENFORCED))
+                            .is_some(),
+                    );
+                }
+            });
+            (schema, count)
+        };
+        let (closed, count) = close(&self.writes);
+        if count <= close(&newer.reads).1 {
+            self.writes = closed;
+        }
+    }
+}
+
+/// Finds `deny_unknown_fields` where schemars drops it, as in an enum within a tagged enum.
+pub(in crate::schema) fn closed_objects(
+    places: &[Place],
+    subject: &dyn Subject,
+) -> Vec<ClosedObject> {
+    let closed = places.iter().filter(|place| {
+        let schema = &place.schema;
+        place.is_decoded
+            && type_of(schema) == Some("object")
+            && !is_closed(schema)
+            && others(schema).is_none()
+            && subject
+                .decode(&place.with_field("~an unknown field", json!(1)))
+                .is_err()
+    });
+    let describe = |place: &Place| ClosedObject {
+        field: place.path.clone(),
+        variants: place.variants.clone(),
+        fields: Vec::from_iter(BTreeSet::from_iter(
+            properties(&place.schema).map(|(name, _)| name.clone()),
+        )),
+    };
+    closed.map(describe).collect()
+}
+
+/// Lets the `#[serde(other)]` variant of each tagged enum take any tag. Returns the paths of those tags.
+pub(in crate::schema) fn open_fallbacks(
+    reads: &mut Value,
+    subject: &dyn Subject,
+) -> BTreeSet<String> {
+    let label = |number: usize| format!("x-probe-fallback-{number}");
+    let (mut labelled, mut count) = (reads.clone(), 0);
+    walk::each(&mut labelled, &mut |keywords| {
+        if let Some((_, variant, _)) = last_unit_variant(keywords) {
+            count += 1;
+            variant[label(count)] = true.into();
+        }
+    });
+    let (mut paths, mut number) = (BTreeSet::new(), 0);
+    if count == 0 {
+        return paths;
+    }
+    let places = places::all(&labelled, &|payload| subject.decode(payload).is_ok());
+    walk::each(reads, &mut |keywords| {
+        let Some((tag, variant, siblings)) = last_unit_variant(keywords) else {
+            return;
+        };
+        number += 1;
+        let uses = Vec::from_iter(
+            places
+                .iter()
+                .filter(|place| place.schema.contains_key(&label(number))),
+        );
+        let falls_back = |place: &&Place| {
+            let unknown = place.with_field(&tag, json!("an unknown variant"));
+            let read_as = |payload| {
+                subject.rewrite(payload).map(|written| {
+                    written
+                        .pointer(&place.pointer)
+                        .map(|object| object[&tag].clone())
+                })
+            };
+            subject.decode(&unknown).is_ok() && read_as(&unknown) == read_as(&place.payload)
+        };
+        if uses.is_empty() || !uses.iter().all(falls_back) {
+            return;
+        }
+        variant["properties"][&tag][UNENFORCED] = json!(["const"]);
+        paths.extend(uses.iter().map(|place| below(&place.path, &tag)));
+        // In an adjacently tagged enum, the fallback takes only variants without content.
+        let names = BTreeSet::from_iter(
+            siblings
+                .iter()
+                .filter_map(|sibling| sibling["properties"].as_object())
+                .flat_map(Map::keys),
+        );
+        for name in names.into_iter().filter(|name| **name != tag) {
+            if uses
+                .iter()
+                .any(|place| subject.decode(&place.with_field(name, json!(1))).is_err())
+            {
+                variant["properties"][name] = json!({ "type": "null", PROBED: true });
+            }
+        }
+    });
+    paths
+}
+
+/// Removes the fields that `open_fallbacks` has added.
+pub(in crate::schema) fn forget_fields(schema: &mut Value) {
+    walk::each(schema, &mut |keywords| {
+        if let Some(Value::Object(fields)) = keywords.get_mut("properties") {
+            fields.retain(|_, field| field.get(PROBED).is_none());
+        }
+    });
+}
+
+/// serde allows `other` only on the last variant, which must have no fields. Returns the tag's name, that variant and the others.
+fn last_unit_variant(keywords: &mut Map<String, Value>) -> Option<(String, &mut Value, &[Value])> {
+    let (last, siblings) = keywords
+        .get_mut("oneOf")?
+        .as_array_mut()?
+        .split_last_mut()?;
+    let fields = last
+        .get("properties")?
+        .as_object()
+        .filter(|fields| fields.len() == 1)?;
+    let (tag, _) = fields
+        .iter()
+        .find(|(_, field)| field["const"].is_string())?;
+    Some((tag.clone(), last, siblings))
+}

@@ -1,0 +1,193 @@
+//! Lists the values that a schema describes, each with a small payload that contains it.
+
+use serde_json::{Value, json};
+
+use super::{MOST_VALUES, values::smallest};
+use crate::schema::{
+    compatibility::{DEEPEST, below, identity},
+    inventory::{Variants, can_coincide, encloses, is_same_place},
+    normalize::{Normalized, normalize, others, properties, requires, type_of},
+};
+
+/// One alternative of one value.
+#[derive(Clone, Default)]
+pub(in crate::schema) struct Place {
+    pub(in crate::schema) path: String,
+    pub(in crate::schema) variants: Variants,
+    pub(in crate::schema) schema: Normalized,
+    /// The JSON pointer of the value in `payload`.
+    pub(super) pointer: String,
+    pub(super) payload: Value,
+    /// Whether the type decodes `payload`.
+    pub(super) is_decoded: bool,
+}
+
+impl Place {
+    /// Returns the payload with another value in this place.
+    pub(super) fn with(&self, value: Value) -> Value {
+        self.edited(|old| *old = value)
+    }
+
+    /// Returns the payload in which the object in this place has one more field.
+    pub(super) fn with_field(&self, name: &str, value: Value) -> Value {
+        self.edited(|object| {
+            if object.is_object() {
+                object[name] = value;
+            }
+        })
+    }
+
+    fn edited(&self, edit: impl FnOnce(&mut Value)) -> Value {
+        let mut payload = self.payload.clone();
+        if let Some(value) = payload.pointer_mut(&self.pointer) {
+            edit(value);
+        }
+        payload
+    }
+}
+
+/// Lists all places. A type that contains itself is expanded once.
+pub(in crate::schema) fn all(root: &Value, decodes: &dyn Fn(&Value) -> bool) -> Vec<Place> {
+    Search::run(root, None, Some(decodes))
+}
+
+/// Lists the alternatives at one path, without payloads.
+pub(in crate::schema) fn at(root: &Value, path: &str) -> Vec<Place> {
+    let canonical = crate::document::canonical(root);
+    let mut places = Search::run(canonical.as_ref().unwrap_or(root), Some(path), None);
+    places.retain(|place| is_same_place(&place.path, path));
+    places
+}
+
+/// Builds a payload with a value other than null at one path. It may violate a pattern.
+pub(in crate::schema) fn payload_with(
+    root: &Value,
+    path: &str,
+    variants: &Variants,
+) -> Option<Value> {
+    let fits = |place: &Place| {
+        is_same_place(&place.path, path)
+            && can_coincide(&place.variants, variants)
+            && type_of(&place.schema) != Some("null")
+    };
+    Some(
+        Search::run(root, Some(path), Some(&|_| true))
+            .into_iter()
+            .find(fits)?
+            .payload,
+    )
+}
+
+type Decodes<'d> = &'d dyn Fn(&Value) -> bool;
+
+struct Search<'s> {
+    root: &'s Value,
+    /// The only path to follow.
+    goal: Option<&'s str>,
+    /// Chooses among the payloads of a place. Without it, no payloads are built.
+    decodes: Option<Decodes<'s>>,
+    open: Vec<Value>,
+    found: Vec<Place>,
+}
+
+impl<'s> Search<'s> {
+    fn run(root: &'s Value, goal: Option<&'s str>, decodes: Option<Decodes<'s>>) -> Vec<Place> {
+        let mut search = Self {
+            root,
+            goal,
+            decodes,
+            open: Vec::new(),
+            found: Vec::new(),
+        };
+        search.value(root, &Place::default());
+        search.found
+    }
+
+    fn value(&mut self, schema: &Value, slot: &Place) {
+        let is_done = self.goal.is_some_and(|path| !encloses(&slot.path, path))
+            || self.decodes.is_some() && self.found.len() > MOST_VALUES;
+        if is_done || self.open.len() > DEEPEST || self.open.contains(&identity(schema)) {
+            return;
+        }
+        self.open.push(identity(schema));
+        for schema in normalize(schema, self.root) {
+            let mut place = slot.clone();
+            for (name, field) in properties(&schema).filter(|(name, _)| requires(&schema, name)) {
+                if let Some(tag) = field["const"].as_str() {
+                    place
+                        .variants
+                        .insert(below(&slot.path, name), tag.to_owned());
+                }
+            }
+            if let Some(decodes) = self.decodes {
+                let payloads = || smallest(&schema, self.root).map(|value| slot.with(value));
+                let decoded = payloads().find(decodes);
+                place.is_decoded = decoded.is_some();
+                place.payload = decoded.or_else(|| payloads().next()).unwrap_or_default();
+            }
+            place.schema = schema;
+            self.contents(&place);
+            self.found.push(place);
+        }
+        self.open.pop();
+    }
+
+    fn contents(&mut self, whole: &Place) {
+        let Place { schema, path, .. } = whole;
+        let mut part = |schema: &Value, path: String, key: &str, payload: Value| {
+            let pointer = format!(
+                "{}/{}",
+                whole.pointer,
+                key.replace('~', "~0").replace('/', "~1")
+            );
+            self.value(
+                schema,
+                &Place {
+                    path,
+                    pointer,
+                    payload,
+                    variants: whole.variants.clone(),
+                    ..Place::default()
+                },
+            );
+        };
+        for (name, field) in properties(schema) {
+            part(
+                field,
+                below(path, name),
+                name,
+                whole.with_field(name, Value::Null),
+            );
+        }
+        let patterns = schema.get("patternProperties").and_then(Value::as_object);
+        for entry in patterns
+            .into_iter()
+            .flat_map(|patterns| patterns.values())
+            .chain(others(schema))
+        {
+            part(
+                entry,
+                below(path, "*"),
+                "1",
+                whole.with_field("1", Value::Null),
+            );
+        }
+        let first = schema.get("prefixItems").and_then(Value::as_array);
+        for (at, item) in first.into_iter().flatten().enumerate() {
+            part(
+                item,
+                format!("{path}[{at}]"),
+                &at.to_string(),
+                whole.payload.clone(),
+            );
+        }
+        if let Some(item) = schema.get("items") {
+            let payload = whole.edited(|list| {
+                if list.get(0).is_none() {
+                    *list = json!([null]);
+                }
+            });
+            part(item, format!("{path}[]"), "0", payload);
+        }
+    }
+}

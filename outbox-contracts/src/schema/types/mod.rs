@@ -1,0 +1,389 @@
+//! Follows the Rust types of a message from field to field, and lists the code that they run.
+//!
+//! A type is understood if our macros have declared it, if it comes from a well-known crate, or if a trace shows that it is derived.
+
+mod declaration;
+mod name;
+
+use std::collections::BTreeSet;
+
+pub use self::declaration::Declaration;
+use self::declaration::{Function, Part};
+use super::{
+    Code, Custom,
+    compatibility::below,
+    inventory::{Inventory, Origin, Site, Variants, depth, encloses},
+    trace::{Reading, Visit},
+};
+
+/// Any further types of a message count as uninspected.
+const MOST_TYPES: usize = 20_000;
+
+/// Lists the code of the first declared type. `found` is the custom code that probing has revealed.
+pub(super) fn inventory(
+    declarations: &[Declaration],
+    visits: &[Visit],
+    found: BTreeSet<Custom>,
+) -> Inventory {
+    let mut walk = Walk {
+        declarations,
+        visits,
+        open: Vec::new(),
+        suspects: Vec::new(),
+        inventory: Inventory::default(),
+    };
+    if let Some(message) = declarations.first() {
+        walk.any_type(
+            message.names[0],
+            &Position {
+                is_validated: true,
+                ..Position::default()
+            },
+        );
+    }
+    for custom in found {
+        walk.attribute(&custom);
+    }
+    let mut inventory = walk.inventory;
+    for sites in [&mut inventory.sites, &mut inventory.keys] {
+        sites.sort_by_cached_key(|site| {
+            (
+                site.custom(),
+                site.variants.clone(),
+                site.owner.clone(),
+                site.code.clone(),
+            )
+        });
+        sites.dedup();
+    }
+    inventory
+}
+
+/// Where in a payload a type is used.
+#[derive(Clone, Default)]
+struct Position {
+    path: String,
+    variants: Variants,
+    is_buffered: bool,
+    /// Whether garde's rules run here.
+    is_validated: bool,
+    /// Whether the value lies at an unknown place within `path`.
+    is_approximate: bool,
+}
+
+impl Position {
+    fn at(&self, part: &str) -> Self {
+        let path = match part {
+            _ if self.is_approximate || part.is_empty() => self.path.clone(),
+            item if item.starts_with('[') => format!("{}{item}", self.path),
+            field => below(&self.path, field),
+        };
+        Self {
+            path,
+            ..self.clone()
+        }
+    }
+
+    fn site(&self, kind: Code, origin: Origin, owner: &str, code: &str) -> Site {
+        Site {
+            variants: self.variants.clone(),
+            code: code.to_owned(),
+            ..Site::new(&self.path, kind, origin, owner)
+        }
+    }
+}
+
+struct Walk<'w> {
+    declarations: &'w [Declaration],
+    visits: &'w [Visit],
+    /// The types that are being followed. This stops the recursion when a type contains itself.
+    open: Vec<&'w str>,
+    /// The types and rules that become sites if probing finds that they differ from the schema.
+    suspects: Vec<Site>,
+    inventory: Inventory,
+}
+
+impl<'w> Walk<'w> {
+    fn any_type(&mut self, ty: &'w str, at: &Position) {
+        if self.open.contains(&ty) {
+            return;
+        }
+        let (declarations, owner) = (self.declarations, name::base(ty));
+        let declared = Vec::from_iter(
+            declarations
+                .iter()
+                .filter(|declared| declared.names[0] == ty),
+        );
+        if declared.is_empty() && name::is_library(ty) {
+            return self.library_type(ty, at);
+        }
+        self.suspects
+            .push(at.site(Code::Deserialize, Origin::User, owner, ""));
+        self.open.push(ty);
+        if declared.is_empty() || self.suspects.len() > MOST_TYPES {
+            self.traced_type(ty, at);
+        } else {
+            for declaration in declared {
+                for part in &declaration.parts {
+                    self.part(declaration, part, at);
+                }
+            }
+        }
+        self.open.pop();
+    }
+
+    fn library_type(&mut self, ty: &'w str, at: &Position) {
+        match (name::base(ty), name::split(ty).1.as_slice()) {
+            ("Option" | "Box" | "Rc" | "Arc" | "Cow", [inner, ..]) => self.any_type(inner, at),
+            (
+                "[" | "Vec" | "VecDeque" | "LinkedList" | "BTreeSet" | "HashSet" | "IndexSet",
+                [item, ..],
+            ) => self.any_type(item, &at.at("[]")),
+            ("BTreeMap" | "HashMap" | "IndexMap", [key, value, ..]) => {
+                self.any_type(
+                    key,
+                    &Position {
+                        is_validated: false,
+                        ..at.clone()
+                    },
+                );
+                self.any_type(value, &at.at("*"));
+            }
+            ("(", items) => {
+                for (index, item) in items.iter().enumerate() {
+                    self.any_type(item, &at.at(&format!("[{index}]")));
+                }
+            }
+            ("PhantomData", _) => {}
+            (_, arguments) => {
+                self.suspects.push(at.site(
+                    Code::Deserialize,
+                    Origin::Library,
+                    "",
+                    &name::short(ty),
+                ));
+                for argument in arguments {
+                    self.any_type(
+                        argument,
+                        &Position {
+                            is_approximate: true,
+                            ..at.clone()
+                        },
+                    );
+                }
+            }
+        }
+    }
+
+    fn part(&mut self, declaration: &Declaration, part: &Part, whole: &Position) {
+        let (owner, is_message) = (name::base(declaration.names[0]), self.open.len() == 1);
+        let ty = part.ty.map(|index| declaration.names[index]);
+        let mut at = whole.at(&part.path);
+        at.variants.extend(
+            part.tag
+                .iter()
+                .map(|(tag, value)| (whole.at(tag).path, value.clone())),
+        );
+        for function in &part.functions {
+            let runs = match function.kind {
+                Code::Validate => is_message,
+                // A message's own rules run only if they are derived.
+                Code::Rule => at.is_validated && !(is_message && part.rules.is_empty()),
+                _ => true,
+            };
+            if runs {
+                self.function(declaration, function, ty, &at);
+            }
+        }
+        if !part.aliases.is_empty() {
+            self.inventory
+                .sites
+                .push(at.site(Code::Deserialize, Origin::Alias, "", &part.aliases));
+        }
+        if !part.rules.is_empty() {
+            self.suspects
+                .push(at.site(Code::Rule, Origin::User, owner, &part.rules));
+        }
+        let Some(ty) = ty else { return };
+        for key in part.keys.iter().filter(|_| is_message) {
+            let displays = ["ToString", name::base(ty)]
+                .iter()
+                .any(|prefix| key.ends_with(&format!("{prefix}::to_string")));
+            let (origin, owner) = match displays {
+                true if !name::is_library(ty) => (Origin::User, name::base(ty)),
+                true if name::split(ty).1.into_iter().all(name::is_library) => {
+                    (Origin::Library, "")
+                }
+                _ => (Origin::User, owner),
+            };
+            self.inventory.keys.push(at.site(
+                Code::Serialize,
+                origin,
+                owner,
+                &format!("{key} for {}", name::short(ty)),
+            ));
+        }
+        at.is_buffered |= part.is_buffered;
+        at.is_validated &= part.dives;
+        let is_replaced = |kind| {
+            part.functions
+                .iter()
+                .any(|function| function.kind == kind && !function.converts)
+        };
+        if at.is_validated || !is_replaced(Code::Deserialize) || !is_replaced(Code::Serialize) {
+            self.any_type(ty, &at);
+        }
+    }
+
+    fn function(
+        &mut self,
+        declaration: &Declaration,
+        function: &Function,
+        ty: Option<&str>,
+        at: &Position,
+    ) {
+        let Function {
+            kind,
+            text,
+            converts,
+            ..
+        } = function;
+        let Some(module) = function
+            .name
+            .and_then(|index| name::library_module(declaration.names[index]))
+        else {
+            // A generic function is other code for each type.
+            let code = ty.filter(|_| !converts && *kind != Code::Rule).map_or_else(
+                || text.clone(),
+                |ty| format!("{text} for {}", name::short(ty)),
+            );
+            let site = at.site(*kind, Origin::User, name::base(declaration.names[0]), &code);
+            return self.inventory.sites.push(Site {
+                typed: *converts,
+                ..site
+            });
+        };
+        let unit = name::time_unit(&module);
+        // The schema shows whether the value is optional.
+        let module = ["_option", "::option", "::optional", "::required"]
+            .iter()
+            .fold(&*module, |module, suffix| module.trim_end_matches(suffix));
+        let site = Site {
+            unit,
+            typed: true,
+            ..at.site(*kind, Origin::Library, "", module)
+        };
+        // These modules write the standard form of their values, which a schema can describe.
+        match ["time::rfc3339", "rust_decimal::str"].contains(&module) {
+            true => self.suspects.push(site),
+            false => self.inventory.sites.push(site),
+        }
+    }
+
+    /// Follows a type that has no declaration.
+    fn traced_type(&mut self, ty: &'w str, at: &Position) {
+        let (visits, owner) = (self.visits, name::base(ty));
+        let within = || {
+            visits
+                .iter()
+                .filter(|visit| encloses(&at.path, &visit.path))
+        };
+        let is_read = |reading| within().any(|visit| visit.ty == ty && visit.reading == reading);
+        if is_read(Reading::Manual) {
+            return self.inventory.sites.push(at.site(
+                Code::Deserialize,
+                Origin::User,
+                owner,
+                &name::short(ty),
+            ));
+        }
+        let is_exhausted = self.suspects.len() > MOST_TYPES;
+        // A trace does not show which rules garde runs.
+        if at.is_buffered
+            || at.is_validated
+            || is_read(Reading::Indirect)
+            || !is_read(Reading::Derived)
+            || is_exhausted
+        {
+            self.inventory
+                .sites
+                .push(at.site(Code::Deserialize, Origin::Uninspected, owner, ""));
+        }
+        let mut followed = BTreeSet::new();
+        for visit in within().filter(|visit| visit.parent == ty && !is_exhausted) {
+            let inner = Position {
+                path: visit.path.clone(),
+                is_validated: false,
+                ..at.clone()
+            };
+            match visit.reading {
+                Reading::Alias => self.inventory.sites.push(inner.site(
+                    Code::Deserialize,
+                    Origin::User,
+                    owner,
+                    "alias",
+                )),
+                Reading::Function => {
+                    let unit = name::time_unit(visit.visitor);
+                    let site = inner.site(Code::Deserialize, Origin::User, owner, "");
+                    self.inventory.sites.push(Site { unit, ..site });
+                }
+                _ if followed.insert((&visit.path, visit.ty)) => self.any_type(visit.ty, &inner),
+                _ => {}
+            }
+        }
+    }
+
+    /// Attributes code that probing has found to the innermost types or rules at its place.
+    fn attribute(&mut self, Custom { field, kind }: &Custom) {
+        // Output that does not fit the schema is explained only by code that reads it again.
+        let cause = if *kind == Code::Serialize {
+            Code::Deserialize
+        } else {
+            *kind
+        };
+        let has_site = self
+            .inventory
+            .sites
+            .iter()
+            .any(|site| site.kind == *kind && encloses(&site.field, field));
+        let explains = |site: &Site| {
+            site.kind == cause
+                && matches!(site.origin, Origin::User | Origin::Library)
+                && !site.code.is_empty()
+                && encloses(&site.field, field)
+                && (site.origin == Origin::User || site.typed)
+        };
+        if has_site && self.inventory.sites.iter().any(explains) {
+            return;
+        }
+        let suspects = self.suspects.iter().filter(|site| {
+            encloses(&site.field, field)
+                && match kind {
+                    Code::Rule => !site.is_known(),
+                    Code::Serialize => site.code.is_empty(),
+                    _ => site.kind != Code::Rule,
+                }
+        });
+        let is_uninspected = |site: &Site| {
+            self.inventory
+                .sites
+                .iter()
+                .any(|known| known.origin == Origin::Uninspected && known.owner == site.owner)
+        };
+        let rank = |site: &Site| {
+            (
+                depth(&site.field),
+                !site.code.is_empty() || is_uninspected(site),
+            )
+        };
+        let innermost = suspects.clone().map(rank).max();
+        let sites = suspects.filter(|site| Some(rank(site)) == innermost);
+        let sites = Vec::from_iter(sites.map(|site| Site {
+            field: field.clone(),
+            kind: *kind,
+            ..site.clone()
+        }));
+        self.inventory.sites.extend(sites);
+    }
+}

@@ -1,0 +1,238 @@
+//! Multiplies out `allOf`, `anyOf`, `oneOf` and `$ref`. The schemas of an alternative are not merged, because keywords such as
+//! `additionalProperties` depend on their neighbours.
+
+use outbox_contracts::document::{UNCHECKED, is_rule, resolve, types_of_rule};
+use serde_json::{Value, json};
+
+use super::compile::Compiler;
+
+const UNENFORCED: &str = "x-outbox-unenforced";
+/// Our own keywords that are no rules.
+const MARKS: [&str; 3] = [UNENFORCED, "x-outbox-code", "x-outbox-probed"];
+
+pub(super) enum Alternative<'r> {
+    /// A reference without further rules, and its target.
+    Reference(&'r str, &'r Value),
+    All(Parts<'r>),
+}
+
+/// Schemas that all apply to one value.
+#[derive(Clone, Default)]
+pub(super) struct Parts<'r>(pub(super) Vec<Part<'r>>);
+
+#[derive(Clone, Copy)]
+pub(super) struct Part<'r> {
+    schema: &'r Value,
+    /// How many other parts enclose this one. They come before it.
+    level: usize,
+}
+
+impl<'r> Part<'r> {
+    /// The value of a rule, unless the Rust type does not enforce the rule.
+    pub(super) fn get(self, keyword: &str) -> Option<&'r Value> {
+        self.schema
+            .get(keyword)
+            .filter(|_| !words(&self.schema[UNENFORCED]).contains(&keyword))
+    }
+
+    pub(super) fn list(self, keyword: &str) -> &'r [Value] {
+        self.get(keyword)
+            .and_then(Value::as_array)
+            .map_or(&[], Vec::as_slice)
+    }
+
+    /// The members of a keyword's object, in an order that does not depend on serde_json's feature `preserve_order`.
+    pub(super) fn members(self, keyword: &str) -> Vec<(&'r String, &'r Value)> {
+        let mut members = Vec::from_iter(
+            self.get(keyword)
+                .and_then(Value::as_object)
+                .into_iter()
+                .flatten(),
+        );
+        members.sort_by_key(|(name, _)| *name);
+        members
+    }
+
+    /// Whether a rule that is not enforced may describe further members or items.
+    pub(super) fn is_conditional(self) -> bool {
+        ["if", "dependentSchemas", "contains", "$dynamicRef"]
+            .iter()
+            .any(|keyword| self.get(keyword).is_some())
+    }
+
+    fn keywords(self) -> impl Iterator<Item = &'r str> {
+        self.schema
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(keyword, _)| keyword.as_str())
+    }
+
+    fn has_own_rules(self) -> bool {
+        self.keywords().any(|keyword| {
+            is_rule(keyword)
+                && !["$ref", "allOf", "anyOf", "oneOf"].contains(&keyword)
+                && self.get(keyword).is_some()
+        })
+    }
+}
+
+impl<'r> Parts<'r> {
+    pub(super) fn all(&self, keyword: &str) -> impl Iterator<Item = &'r Value> {
+        self.0.iter().filter_map(move |part| part.get(keyword))
+    }
+
+    /// Whether a rule restricts only the values of certain types.
+    pub(super) fn has_typed_rules(&self) -> bool {
+        let keywords = self.0.iter().flat_map(|part| {
+            part.keywords()
+                .filter(|keyword| part.get(keyword).is_some())
+        });
+        keywords
+            .filter_map(types_of_rule)
+            .any(|types| !types.contains(&"null"))
+    }
+
+    /// Whether the value is the tag of a variant with `#[serde(other)]`.
+    pub(super) fn is_open_tag(&self) -> bool {
+        self.0
+            .iter()
+            .any(|part| part.schema["const"].is_string() && part.get("const").is_none())
+    }
+
+    /// A part, followed by the parts within it.
+    pub(super) fn within(&self, at: usize) -> &[Part<'r>] {
+        let inner = self.0[at + 1..]
+            .iter()
+            .take_while(|part| part.level > self.0[at].level);
+        &self.0[at..=at + inner.count()]
+    }
+
+    /// The types that all parts allow, if any part has `type`.
+    pub(super) fn types(&self) -> Option<Vec<&'r str>> {
+        self.all("type").map(words).reduce(|ours, theirs| {
+            let mut common = Vec::from_iter(ours.into_iter().filter_map(|name| match name {
+                _ if theirs.contains(&name) => Some(name),
+                "integer" if theirs.contains(&"number") => Some(name),
+                "number" if theirs.contains(&"integer") => Some("integer"),
+                _ => None,
+            }));
+            common.dedup();
+            common
+        })
+    }
+}
+
+impl<'r> Compiler<'r> {
+    /// Also returns whether a `oneOf` is among the schemas.
+    pub(super) fn alternatives(
+        &mut self,
+        schemas: &[&'r Value],
+        path: &str,
+    ) -> (Vec<Alternative<'r>>, bool) {
+        let mut has_one_of = false;
+        let only = std::slice::from_ref::<Value>;
+        // Each unfinished alternative has its parts so far, and the lists from each of which it must still take one schema.
+        let choices = Vec::from_iter(schemas.iter().rev().map(|schema| (only(schema), 0)));
+        let (mut unfinished, mut found) = (vec![(Parts::default(), choices, false)], Vec::new());
+        while let Some((mut parts, mut choices, mut has_rules)) = unfinished.pop() {
+            let part = match choices.pop() {
+                None => {
+                    self.list_unchecked(&parts, path);
+                    found.push(Alternative::All(parts));
+                    continue;
+                }
+                Some(([], _)) => continue,
+                Some(([schema, others @ ..], level)) => {
+                    if !others.is_empty() && self.spend(parts.0.len() + choices.len(), path) {
+                        unfinished.push((
+                            parts.clone(),
+                            [&choices[..], &[(others, level)]].concat(),
+                            has_rules,
+                        ));
+                    }
+                    Part { schema, level }
+                }
+            };
+            if !self.spend(1 + part.list("allOf").len(), path) || *part.schema == false {
+                continue;
+            }
+            has_rules |= part.has_own_rules();
+            has_one_of |= part.get("oneOf").is_some();
+            parts.0.push(part);
+            let lists = ["oneOf", "anyOf"]
+                .into_iter()
+                .filter_map(|keyword| part.get(keyword)?.as_array());
+            let inner = part
+                .list("allOf")
+                .iter()
+                .map(only)
+                .chain(lists.map(Vec::as_slice));
+            choices.extend(inner.map(|list| (list, part.level + 1)));
+            if let Some(reference) = part.get("$ref").and_then(Value::as_str)
+                && let Some(target) = resolve(reference, self.root)
+            {
+                if !has_rules && choices.is_empty() && *target != false {
+                    self.list_unchecked(&parts, path);
+                    found.push(Alternative::Reference(reference, target));
+                    continue;
+                }
+                choices.push((only(target), part.level + 1));
+            }
+            unfinished.push((parts, choices, has_rules));
+        }
+        (found, has_one_of)
+    }
+
+    fn list_unchecked(&mut self, parts: &Parts<'r>, path: &str) {
+        let is_integer = parts
+            .types()
+            .is_some_and(|types| !types.contains(&"number"));
+        for part in &parts.0 {
+            let types = words(&part.schema["type"]);
+            for keyword in part
+                .keywords()
+                .filter(|keyword| part.get(keyword).is_some())
+            {
+                match types_of_rule(keyword) {
+                    _ if keyword == "not" && is_integer && excludes_zero(&part.schema[keyword]) => {
+                    }
+                    _ if UNCHECKED.contains(&keyword) => {
+                        self.unchecked(&format!("`{keyword}`"), path, "")
+                    }
+                    Some(to)
+                        if !types.is_empty() && !types.iter().any(|name| to.contains(name)) =>
+                    {
+                        self.unchecked(
+                            &format!("`{keyword}`"),
+                            path,
+                            ", which does not apply to its type",
+                        );
+                    }
+                    None if keyword.starts_with("x-outbox") && !MARKS.contains(&keyword) => {
+                        self.error(
+                            path,
+                            &format!(
+                                "unknown keyword `{keyword}`; correct it, or upgrade `outbox`"
+                            ),
+                        );
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+}
+
+/// Whether the value of `not` is the one that describes Rust's `NonZero`.
+pub(super) fn excludes_zero(not: &Value) -> bool {
+    *not == json!({ "const": 0 })
+}
+
+/// The strings of a keyword that holds one string or a list.
+pub(super) fn words(value: &Value) -> Vec<&str> {
+    match value {
+        Value::Array(values) => values.iter().filter_map(Value::as_str).collect(),
+        value => value.as_str().into_iter().collect(),
+    }
+}

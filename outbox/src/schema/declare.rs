@@ -1,0 +1,102 @@
+//! Collects the declarations of the types within a message.
+//!
+//! schemars visits every type of a message, also through aliases, generics and other crates' types. So the macros add a transform to each
+//! type, which leaves the schema unchanged and registers the type's declaration.
+
+use std::{any::type_name, cell::RefCell, panic::catch_unwind};
+
+use outbox_contracts::schema::{Declaration, sample_values};
+use schemars::{JsonSchema, Schema};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+thread_local! {
+    static COLLECTED: RefCell<Option<Collected>> = const { RefCell::new(None) };
+}
+
+/// Implemented by `#[outbox::message]` and `#[outbox::payload]`.
+pub trait Declared {
+    /// Describes the type's fields and custom code.
+    fn declaration() -> Declaration;
+}
+
+/// A type that has a JSON Schema.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` has no schema",
+    label = "every field of a message needs a schema",
+    note = "add `#[outbox::payload]` to your own types, in a crate that has schemas switched on",
+    note = "for another crate's type, name the type that it is written as: `#[schemars(with = \"String\")]`",
+    note = "to exclude the whole message, add `schema = false` to `#[outbox::message]`"
+)]
+pub trait HasSchema {}
+
+#[diagnostic::do_not_recommend]
+impl<T: JsonSchema + ?Sized> HasSchema for T {}
+
+/// Fails to compile if `T` has no schema. schemars' own error gives no advice.
+pub fn assert_schema<T: HasSchema + ?Sized>() {}
+
+/// Registers a message.
+pub fn declare<T: Declared>(_: &mut Schema) {
+    register::<T>(false);
+}
+
+/// Registers a nested type.
+pub fn declare_payload<T: Declared>(_: &mut Schema) {
+    register::<T>(true);
+}
+
+/// Gives a scalar type that rejects the usual sample an example that it accepts, so that payloads with it can be generated.
+pub fn add_example<T: DeserializeOwned>(schema: &mut Schema) {
+    let json_type = schema
+        .get("type")
+        .and_then(Value::as_str)
+        .unwrap_or_default();
+    let has_format = json_type == "string" && schema.get("format").is_some();
+    if has_format
+        || ["enum", "const", "examples", "pattern"]
+            .iter()
+            .any(|keyword| schema.get(*keyword).is_some())
+    {
+        return;
+    }
+    let values = sample_values(json_type);
+    let accepts = |value: &Value| catch_unwind(|| T::deserialize(value).is_ok()).unwrap_or(false);
+    if let Some(at @ 1..) = values.iter().position(accepts) {
+        schema.insert("examples".to_owned(), json!([values[at]]));
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Collected {
+    names: Vec<&'static str>,
+    /// The message's declaration comes first.
+    pub(super) declarations: Vec<Declaration>,
+    /// Whether a type has `#[outbox::payload]`.
+    pub(super) has_payload: bool,
+}
+
+/// Returns the types that register while `generate` runs.
+pub(super) fn collect<T>(generate: impl FnOnce() -> T) -> (T, Collected) {
+    COLLECTED.set(Some(Collected::default()));
+    (generate(), COLLECTED.take().unwrap_or_default())
+}
+
+/// Generates the schema of a message.
+pub fn root_schema<M: Declared + JsonSchema>(generator: schemars::SchemaGenerator) -> Schema {
+    register::<M>(false);
+    generator.into_root_schema_for::<M>()
+}
+
+fn register<T: Declared>(is_payload: bool) {
+    COLLECTED.with_borrow_mut(|collected| {
+        if let Some(collected) = collected
+            .as_mut()
+            .filter(|collected| !collected.names.contains(&type_name::<T>()))
+        {
+            collected.names.push(type_name::<T>());
+            collected.declarations.push(T::declaration());
+            collected.has_payload |= is_payload;
+        }
+    });
+}
