@@ -72,7 +72,16 @@ impl Args {
         for attr in attrs.iter().filter(|attr| attr.path().is_ident(name)) {
             if let Some(list) = errors.ok(attr.meta.require_list()) {
                 let list = &list.tokens;
-                tokens.extend(quote::quote!(#list,));
+                let has_comma = list
+                    .clone()
+                    .into_iter()
+                    .last()
+                    .is_none_or(|last| last.to_string() == ",");
+                tokens.extend(if has_comma {
+                    list.clone()
+                } else {
+                    quote::quote!(#list,)
+                });
             }
         }
         Self::parse(tokens, of, valid, errors)
@@ -86,7 +95,7 @@ impl Args {
                 &arg.name,
                 format!(
                     "unknown argument `{name}` of {of}; {}",
-                    repair(&name, valid)
+                    advice(&name, valid)
                 ),
             );
         } else if name != ANNOUNCES
@@ -111,10 +120,56 @@ impl Args {
         self.given.iter().find(|arg| unraw(&arg.name) == name)
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arg> {
+        self.given.iter()
+    }
+
     /// Removes and returns the argument with this name.
     pub(crate) fn take(&mut self, name: &str) -> Option<Arg> {
         let at = self.given.iter().position(|arg| unraw(&arg.name) == name)?;
         Some(self.given.swap_remove(at))
+    }
+}
+
+/// Says where a misplaced argument belongs, or else lists the valid ones.
+fn advice(name: &str, valid: &[&str]) -> String {
+    let is_variant = valid.contains(&"from") && valid.contains(&"name");
+    let advice = match name {
+        "group" if valid.contains(&ORDERED) => "write `ordered(group = \"...\")`",
+        "tenant" if valid.contains(&"sealed") => {
+            "write `#[outbox(tenant)]` on a field, or `#[outbox(tenant = path::to_fn)]` to compute it from the field"
+        }
+        "pass" if valid.contains(&ORDERED) => "write `ordered(pass)`",
+        "prefix" if !is_variant => {
+            "to give each variant of an enum a topic, write `#[outbox::event(prefix = \"...\")]` instead"
+        }
+        "topic" if valid.contains(&"prefix") => {
+            "write `prefix = \"...\"` here, or `#[outbox(topic = \"...\")]` on a variant"
+        }
+        "version" | "from" if valid.contains(&"prefix") => {
+            "each variant has its own version: write `#[outbox(version = 2, from = ...)]` on it"
+        }
+        "key" if is_variant => {
+            "write `#[outbox(key)]` on a field, or `key = Self::method` in `#[outbox::event(..)]`"
+        }
+        "prefix" | ORDERED | "validate" if is_variant => {
+            "it applies to all variants, so write it in `#[outbox::event(..)]`"
+        }
+        // Only our own macros write the arguments that begin with underscores.
+        _ => {
+            return repair(
+                name,
+                &Vec::from_iter(valid.iter().copied().filter(|name| !name.starts_with('_'))),
+            );
+        }
+    };
+    advice.to_owned()
+}
+
+impl quote::ToTokens for Arg {
+    fn to_tokens(&self, tokens: &mut TokenStream) {
+        let (name, value) = (&self.name, self.value.iter());
+        tokens.extend(quote::quote!(#name #(= #value)*));
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-const UNITS: [(&str, u64); 6] = [
+const UNITS: [(&str, u64); 7] = [
     ("ns", 1),
     ("us", 1_000),
     ("ms", 1_000_000),
     ("s", 1_000_000_000),
     ("m", 60 * 1_000_000_000),
     ("h", 60 * 60 * 1_000_000_000),
+    ("d", 24 * 60 * 60 * 1_000_000_000),
 ];
 
 /// Parses a whole number and a unit.
@@ -17,7 +18,7 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let (number, unit) = text.split_at(digits);
     let Some((_, nanos)) = UNITS.iter().find(|(name, _)| *name == unit) else {
         return Err(format!(
-            "`{text}` is not a duration; write a whole number and a unit, `ns`, `us`, `ms`, `s`, `m` or `h`, such as `30s`"
+            "`{text}` is not a duration; write a whole number and a unit, `ns`, `us`, `ms`, `s`, `m`, `h` or `d`, such as `30s`"
         ));
     };
     let nanos = number
@@ -91,6 +92,7 @@ mod tests {
         assert_eq!(parse("30s"), Ok(Duration::from_secs(30)));
         assert_eq!(parse("5m"), Ok(Duration::from_secs(300)));
         assert_eq!(parse("2h"), Ok(Duration::from_secs(7200)));
+        assert_eq!(parse("7d"), Ok(Duration::from_secs(604_800)));
         assert_eq!(parse("250ms"), Ok(Duration::from_millis(250)));
         assert_eq!(parse("7us"), Ok(Duration::from_micros(7)));
         assert_eq!(parse("1ns"), Ok(Duration::from_nanos(1)));
@@ -134,7 +136,7 @@ mod tests {
             "-1s",
             "1.5s",
             "1 s",
-            "5d",
+            "5w",
             "99999999999999h",
             "1s ",
         ] {

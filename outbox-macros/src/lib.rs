@@ -1,15 +1,17 @@
-//! The macros of the `outbox` crate, which re-exports them: `outbox::message`, `outbox::handler`,
+//! The macros of the `outbox` crate, which re-exports them: `outbox::message`, `outbox::event`, `outbox::handler`,
 //! `outbox::router!`, `outbox::Event` and `outbox::FromRef`.
 
 mod args;
 mod duration;
 mod errors;
 mod event;
+mod event_enum;
 #[cfg(feature = "schema")]
 mod file;
 mod from_ref;
 mod handler;
 mod krate;
+mod lint;
 mod message;
 #[cfg(feature = "schema")]
 mod patch;
@@ -36,15 +38,33 @@ pub fn message(args: TokenStream, item: TokenStream) -> TokenStream {
 
 /// The derive that `#[outbox::message]` adds. Unlike the attribute, it sees the fields after `#[cfg]` and `#[cfg_attr]` are
 /// applied. It declares `garde` as a helper attribute, so that a rule without garde's derive produces only our error.
+///
+/// rustc suggests this derive by its name if it finds a stray `#[outbox(..)]`, so the name says what to write.
 #[doc(hidden)]
-#[proc_macro_derive(Message, attributes(outbox, garde))]
+#[proc_macro_derive(use_the_message_attribute_instead, attributes(outbox, garde))]
 pub fn derive_message(item: TokenStream) -> TokenStream {
     message::derive(item.into()).into()
 }
 
+#[cfg_attr(not(doctest), doc = include_str!("../docs/event_enum.md"))]
+#[proc_macro_attribute]
+pub fn event(args: TokenStream, item: TokenStream) -> TokenStream {
+    event_enum::attribute(args.into(), item.into()).into()
+}
+
+/// The derive that `#[outbox::event]` adds. Its helper attributes are those that it copies to the messages.
+#[doc(hidden)]
+#[proc_macro_derive(
+    use_the_event_attribute_instead,
+    attributes(outbox, garde, schemars, serde, validate)
+)]
+pub fn derive_event_enum(item: TokenStream) -> TokenStream {
+    event_enum::derive(item.into()).into()
+}
+
 #[cfg_attr(not(doctest), doc = include_str!("../docs/event.md"))]
 #[proc_macro_derive(Event, attributes(outbox))]
-pub fn event(item: TokenStream) -> TokenStream {
+pub fn derive_event(item: TokenStream) -> TokenStream {
     event::derive(item.into()).into()
 }
 

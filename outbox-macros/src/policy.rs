@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use proc_macro2::TokenStream;
-use quote::quote;
+use quote::{quote, quote_spanned};
 use syn::{Expr, LitStr};
 
 use crate::{
     args::{Arg, Args},
     duration,
     errors::Errors,
-    size, topic,
+    krate::Krate,
+    size, span, topic,
 };
 
 /// The arguments that a forward accepts.
-pub(crate) const ARGUMENTS: [&str; 7] = [
+pub(crate) const ARGUMENTS: [&str; 8] = [
     "timeout",
     "max_attempts",
     "backoff",
@@ -22,6 +23,7 @@ pub(crate) const ARGUMENTS: [&str; 7] = [
     "rate",
     "batch",
     "subscriber",
+    "version",
 ];
 
 /// The parsed settings. A field is `None` if its argument is absent, so that the relay's setting or the default applies.
@@ -29,15 +31,17 @@ pub(crate) const ARGUMENTS: [&str; 7] = [
 pub(crate) struct Policy {
     /// `Some(None)` is `timeout = none`.
     timeout: Option<Option<Duration>>,
-    max_attempts: Option<u32>,
+    max_attempts: Option<Limit>,
     backoff: Option<(Duration, Duration)>,
-    concurrency: Option<u32>,
+    concurrency: Option<Limit>,
     /// The number of starts, and the time over which they are spread.
     rate: Option<(u32, Duration)>,
     /// Maximum number of messages per call.
-    batch: Option<u32>,
+    batch: Option<Limit>,
     /// The subscriber name, under which the handler or forward gets its own copy of each message.
     subscriber: Option<LitStr>,
+    /// The version that the subscriber takes on purpose.
+    version: Option<u32>,
     /// Maximum total payload size per call, in bytes. Handlers only.
     batch_bytes: Option<usize>,
     /// How long the first message of a batch waits for more. Handlers only.
@@ -55,20 +59,23 @@ impl Policy {
                 .and_then(|arg| errors.ok(timeout(&arg))),
             max_attempts: args
                 .take("max_attempts")
-                .and_then(|arg| errors.ok(arg.count("max_attempts = 5"))),
+                .and_then(|arg| errors.ok(Limit::parse(&arg, "max_attempts = 5"))),
             backoff: args
                 .take("backoff")
                 .and_then(|arg| errors.ok(backoff(&arg))),
             concurrency: args
                 .take("concurrency")
-                .and_then(|arg| errors.ok(arg.count("concurrency = 4"))),
+                .and_then(|arg| errors.ok(Limit::parse(&arg, "concurrency = 4"))),
             rate: args.take("rate").and_then(|arg| errors.ok(rate(&arg))),
             batch: args
                 .take("batch")
-                .and_then(|arg| errors.ok(arg.count("batch = 100"))),
+                .and_then(|arg| errors.ok(Limit::parse(&arg, "batch = 100"))),
             subscriber: args
                 .take("subscriber")
                 .and_then(|arg| errors.ok(subscriber(&arg))),
+            version: args
+                .take("version")
+                .and_then(|arg| errors.ok(arg.count("version = 1"))),
             batch_bytes: args
                 .take("batch_bytes")
                 .and_then(|arg| errors.ok(batch_bytes(&arg))),
@@ -85,7 +92,7 @@ impl Policy {
     }
 
     /// The settings as a constant expression.
-    pub(crate) fn expand(&self, private: &TokenStream) -> TokenStream {
+    pub(crate) fn expand(&self, krate: &Krate, private: &TokenStream) -> TokenStream {
         let Policy {
             timeout,
             max_attempts,
@@ -94,6 +101,7 @@ impl Policy {
             rate,
             batch,
             subscriber: _,
+            version: _,
             batch_bytes,
             linger,
             max_unavailable,
@@ -108,17 +116,26 @@ impl Policy {
             };
             quote!(.with_timeout(#timeout))
         });
-        let max_attempts = max_attempts.map(|attempts| quote!(.with_max_attempts(#attempts)));
+        let max_attempts = max_attempts
+            .as_ref()
+            .map(|limit| limit.expand(1 + u32::from(self.has_batch()), krate))
+            .map(|attempts| quote!(.with_max_attempts(#attempts)));
         let backoff = backoff.map(|(base, cap)| {
             let (base, cap) = (literal(base), literal(cap));
             quote!(.with_backoff(#base, #cap))
         });
-        let concurrency = concurrency.map(|handlers| quote!(.with_concurrency(#handlers)));
+        let concurrency = concurrency
+            .as_ref()
+            .map(|limit| limit.expand(1, krate))
+            .map(|handlers| quote!(.with_concurrency(#handlers)));
         let rate = rate.map(|(starts, per)| {
             let per = literal(per);
             quote!(.with_rate(#starts, #per))
         });
-        let batch = batch.map(|messages| quote!(.with_batch(#messages)));
+        let batch = batch
+            .as_ref()
+            .map(|limit| limit.expand(1, krate))
+            .map(|messages| quote!(.with_batch(#messages)));
         let batch_bytes = batch_bytes.map(|bytes| quote!(.with_batch_bytes(#bytes)));
         let linger = linger.map(|linger| {
             let linger = literal(linger);
@@ -135,9 +152,43 @@ impl Policy {
         }
     }
 
-    /// The subscriber name, if there is one.
-    pub(crate) fn subscriber(&self) -> Option<&LitStr> {
-        self.subscriber.as_ref()
+    /// The calls that complete the library's `EntryInfo`.
+    pub(crate) fn info(&self) -> TokenStream {
+        let (subscriber, version) = (self.subscriber.iter(), self.version.iter());
+        quote!(#(.subscriber(#subscriber))* #(.version(#version))*)
+    }
+}
+
+/// A positive number.
+enum Limit {
+    Literal(u32),
+    /// The argument's name, and a constant of any integer type.
+    Constant(String, Box<Expr>),
+}
+
+impl Limit {
+    fn parse(arg: &Arg, form: &str) -> syn::Result<Self> {
+        match arg.value(form)? {
+            Expr::Lit(_) | Expr::Unary(_) => arg.count(form).map(Self::Literal),
+            constant => Ok(Self::Constant(
+                arg.name.to_string(),
+                Box::new(constant.clone()),
+            )),
+        }
+    }
+
+    /// A constant gets an item of its own, which `cargo check` evaluates.
+    fn expand(&self, least: u32, krate: &Krate) -> TokenStream {
+        let (name, value) = match self {
+            Self::Literal(number) => return quote!(#number),
+            Self::Constant(name, value) => (name, value),
+        };
+        let (at, span) = (span::ends(value).0, span::over(value));
+        let (private, at_value) = (krate.private(span), krate.private(at));
+        // The shift compiles only for an integer.
+        let value = quote_spanned!(span=> ((#value) << 0) as #private::i128);
+        let checked = quote_spanned!(at=> #at_value::limit(#name, #least, #value));
+        quote_spanned!(span=> { const OUTBOX_LIMIT: #private::u32 = #checked; OUTBOX_LIMIT })
     }
 }
 

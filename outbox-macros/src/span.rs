@@ -45,12 +45,7 @@ pub(crate) fn const_assert(
     function: impl FnOnce(Span) -> TokenStream,
     args: TokenStream,
 ) -> TokenStream {
-    let mut spans = tokens
-        .to_token_stream()
-        .into_iter()
-        .map(|token| token.span());
-    let first = spans.next().unwrap_or_else(Span::call_site);
-    let last = spans.last().unwrap_or(first);
+    let (first, last) = ends(tokens);
     let function = function(first);
     let mut args = Group::new(Delimiter::Parenthesis, args);
     args.set_span(last);
@@ -117,4 +112,59 @@ pub(crate) fn text(tokens: &impl ToTokens) -> String {
 /// Concatenates the user's tokens, such as a list of attributes.
 pub(crate) fn all<T: ToTokens>(items: &[T]) -> TokenStream {
     items.iter().map(ToTokens::to_token_stream).collect()
+}
+
+/// The spans of the first and the last token.
+pub(crate) fn ends(tokens: &impl ToTokens) -> (Span, Span) {
+    let mut spans = tokens
+        .to_token_stream()
+        .into_iter()
+        .map(|token| token.span());
+    let first = spans.next().unwrap_or_else(Span::call_site);
+    let last = spans.last().unwrap_or(first);
+    (first, last)
+}
+
+/// Replaces `Self`, for tokens that are copied out of their item.
+pub(crate) fn replace_self(tokens: TokenStream, name: &Ident) -> TokenStream {
+    map_tokens(tokens, &|token| match token {
+        TokenTree::Ident(word) if word == "Self" => {
+            let mut name = name.clone();
+            name.set_span(word.span());
+            name.into()
+        }
+        other => other,
+    })
+}
+
+/// Moves a copy of the user's tokens into our context, so that lints don't report them a second time.
+pub(crate) fn all_emitted(tokens: TokenStream) -> TokenStream {
+    map_tokens(tokens, &|mut token| {
+        // `$crate` resolves by its context, and `gen` is a keyword in our edition.
+        if !["$crate", "gen"].contains(&&*token.to_string()) {
+            token.set_span(emitted(token.span()));
+        }
+        token
+    })
+}
+
+fn map_tokens(tokens: TokenStream, change: &dyn Fn(TokenTree) -> TokenTree) -> TokenStream {
+    let change_one = |token| match token {
+        TokenTree::Group(group) => {
+            let mut changed = Group::new(group.delimiter(), map_tokens(group.stream(), change));
+            changed.set_span(group.span());
+            changed.into()
+        }
+        other => change(other),
+    };
+    tokens.into_iter().map(change_one).collect()
+}
+
+/// Whether any identifier in the tokens matches.
+pub(crate) fn mentions(tokens: TokenStream, matches: &dyn Fn(&Ident) -> bool) -> bool {
+    tokens.into_iter().any(|token| match token {
+        TokenTree::Ident(word) => matches(&word),
+        TokenTree::Group(group) => mentions(group.stream(), matches),
+        _ => false,
+    })
 }

@@ -39,7 +39,13 @@ impl Topic {
 pub(crate) fn checked(literal: &LitStr) -> syn::Result<()> {
     let text = literal.value();
     topic::check(&text)
-        .map_err(|malformed| syn::Error::new_spanned(literal, explain(&text, malformed)))
+        .map_err(|malformed| {
+let mut error = explain(&text, malformed);
+if topic::check(&text.to_ascii_lowercase()).is_ok() {
+ error.push_str("\nto keep this name at a broker, map the lowercase topic to it in the sink, and back with a source's `Options::rename`");
+}
+syn::Error::new_spanned(literal, error)
+})
 }
 
 impl ToTokens for Topic {

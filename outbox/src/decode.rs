@@ -5,7 +5,7 @@ use std::fmt;
 use serde_json::error::Category;
 use serde_path_to_error::Segment;
 
-use crate::{Message, handler::Raw};
+use crate::Message;
 
 /// The reason why a payload can't be decoded as its message type.
 ///
@@ -54,9 +54,9 @@ pub(crate) fn decode<M: Message>(version: u32, payload: &str) -> Result<M, Undec
 }
 
 /// Checks that the payload of an untyped message is JSON.
-pub(crate) fn is_json(row: Raw<'_>) -> Result<(), Undecodable> {
-    refuse_record(row.payload)?;
-    let checked = serde_json::from_str::<serde::de::IgnoredAny>(row.payload);
+pub(crate) fn is_json(_version: u32, payload: &str) -> Result<(), Undecodable> {
+    refuse_record(payload)?;
+    let checked = serde_json::from_str::<serde::de::IgnoredAny>(payload);
     checked
         .map(drop)
         .map_err(|error| Undecodable(format!("payload can't be decoded: {}", reason(&error))))
@@ -92,7 +92,7 @@ pub(crate) fn reads<M: Message>(payload: &str) -> bool {
     serde_json::from_str::<M>(payload).map_or_else(|error| !error.is_syntax(), |_| true)
 }
 
-fn decode_with_path<M: Message>(payload: &str) -> Result<M, Undecodable> {
+pub(crate) fn decode_with_path<M: Message>(payload: &str) -> Result<M, Undecodable> {
     let mut deserializer = serde_json::Deserializer::from_str(payload);
     let message = serde_path_to_error::deserialize(&mut deserializer).map_err(|error| {
         let reason = reason(error.inner());

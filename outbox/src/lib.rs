@@ -22,6 +22,7 @@ extern crate self as outbox;
 //
 // A public module must not have the name of a macro or function of the root. `use outbox::handler` would import both, and collide
 // with a user's own module `handler`.
+mod event;
 mod message;
 mod version;
 
@@ -79,7 +80,7 @@ pub mod __private;
 
 #[cfg(feature = "schedule")]
 pub use outbox_macros::schedule;
-pub use outbox_macros::{Event, FromRef, handler, message, router};
+pub use outbox_macros::{Event, FromRef, event, handler, message, router};
 
 #[cfg(feature = "schedule")]
 pub use self::schedule::{Schedule, Tick};
@@ -97,9 +98,12 @@ pub use self::{
 
 /// Batches, transactions and other types for handlers. The most common ones, such as [`Delivery`], are in the crate root.
 pub mod handle {
-    pub use crate::handler::{
-        Batch, Committed, Decision, DeliveryTransaction, FromDelivery, Item, TestDelivery,
-        origin::Origin,
+    pub use crate::{
+        event::{Messages, OwnedMessages},
+        handler::{
+            Batch, Call, CallError, Committed, Decision, DeliveryTransaction, FromDelivery, Item,
+            TestDelivery, origin::Origin,
+        },
     };
 }
 
@@ -107,6 +111,8 @@ pub mod handle {
 pub mod driver {
     #[cfg(feature = "diesel-async-0_10")]
     pub use crate::drivers::diesel_async::DieselGuard;
+    #[cfg(feature = "sqlx-0_8")]
+    pub use crate::store::Sqlx08Connection;
     pub use crate::store::{Answering, Dialect, Driver, DriverError};
 }
 

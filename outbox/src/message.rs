@@ -18,9 +18,7 @@ use crate::{Publish, decode::Undecodable, expiry::Expires, row::lane::Order, ver
     message = "`{Self}` is not an outbox message",
     label = "this type has no topic",
     note = "annotate the type with `#[outbox::message(topic = \"...\")]`, above its derives",
-    note = "an enum with `#[derive(outbox::Event)]` is not a message itself: name the messages that it wraps, with one handler for each",
-    note = "the message must be a handler's first parameter; put other parameters, such as `State` and `Delivery`, after it",
-    note = "to handle a batch, as `Vec<M>` or `outbox::Batch<M>`, write `#[outbox::handler(batch = 100)]`"
+    note = "an event enum has several topics, and is not accepted here; name the message of one variant, such as `OrderEventPlaced`"
 )]
 pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The name by which a relay finds the handler: 1 to 255 bytes of lowercase ASCII letters,
@@ -150,6 +148,14 @@ pub trait Message: Publish + Serialize + DeserializeOwned + Send + Sync + 'stati
     #[doc(hidden)]
     const IS_READ: bool = true;
 
+    /// Whether the type has a `role`, so that it need not read what it writes.
+    #[doc(hidden)]
+    const OUTBOX_HAS_ROLE: bool = false;
+
+    /// Whether `#[outbox::event]` generated the type for a variant.
+    #[doc(hidden)]
+    const OUTBOX_IS_VARIANT: bool = false;
+
     /// Generates the JSON Schema of the message.
     #[cfg(feature = "schema")]
     #[doc(hidden)]
@@ -236,7 +242,11 @@ impl MessageInfo {
 #[diagnostic::on_unimplemented(
     message = "`{Self}` can't be the key of a message",
     label = "not a string, an integer or a `Uuid`",
-    note = "name a function that makes the key: `#[outbox(key = path::to_fn)]`, `fn(&Field) -> String`"
+    note = "for a newtype, write:\n\
+            impl outbox::Key for {Self} {{\n    \
+                fn key(&self) -> Option<std::borrow::Cow<'_, str>> {{ outbox::Key::key(&self.0) }}\n\
+            }}",
+    note = "or name a function that makes the key of a field: `#[outbox(key = path::to_fn)]`, `fn(&Field) -> String`"
 )]
 pub trait Key {
     /// Returns the key as text, or `None` if the message has no key.
@@ -326,7 +336,7 @@ key_by_display!(
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invalid {
-    fields: Vec<(String, String)>,
+    pub(crate) fields: Vec<(String, String)>,
 }
 
 impl Invalid {

@@ -4,32 +4,37 @@ pub use core::{
     iter::IntoIterator,
     marker::Sized,
     option::Option::{self, None, Some},
-    primitive::{bool, str, u8, u32},
+    primitive::{bool, i128, str, u8, u32},
     result::Result::{self, Ok},
 };
 pub use std::{borrow::Cow, vec::Vec};
 
-pub use outbox_macros::Message;
+pub use outbox_macros::{
+    use_the_event_attribute_instead as EventEnum, use_the_message_attribute_instead as Message,
+};
 pub use serde;
 
 pub use crate::{
-    __leaves as leaves,
     decode::Undecodable,
     encode::{Encoder, encode_with},
+    event::{Messages, OwnedMessages, Pointee, Probe, ProbeDefault, Stored, Types},
     expiry::Expires,
     handler::{
         Answering, Answers, Batched, CallItem, Decided, Delivery, FromState, IntoOutcome,
-        IntoOutcomes, Outcome, Outcomes, Policy, Raw, Started, decide,
+        IntoOutcomes, Outcome, Outcomes, Policy, Started, decide,
     },
     message::TableChanges,
-    publish::Publishing,
+    publish::{Publishing, publication::owned_publication, validator::from_validator},
     router::{
         Entry, Handle, Handler, Router,
         check::{
-            HandlerInfo, Part, Payload, PayloadOfMany, Required, Table, assert_declared_topic,
-            assert_previous_version, assert_valid_topic, count, flatten, slots,
+            EntryInfo, HandlerInfo, Part, Payload, PayloadOfMany, Table, assert_declared_topic,
+            assert_previous_version, assert_valid_topic, count, flatten, limit,
+            lint::{self, Lint},
+            receptions::Outbound,
+            slots,
+            variants::{assert_not_a_message, assert_own_topic, lint_variant},
         },
-        leaves::{Leaves, LeavesBy, Topic, Variant, VariantBy, Way, forwards},
     },
     row::lane::Order,
     source::entry::{decode_with, reception},
@@ -91,6 +96,11 @@ pub fn key<'k>(key: impl IntoKey) -> Option<Cow<'k, str>> {
     Some(Cow::Owned(key.into_key()))
 }
 
+/// Turns the result of a message's `key = path` function into a key.
+pub fn key_of_message<'k>(key: impl crate::Key) -> Option<Cow<'k, str>> {
+    Some(Cow::Owned(key.key()?.into_owned()))
+}
+
 /// Converts the result of a `validate = path` function into validation failures.
 pub fn validated<E: std::fmt::Display>(result: Result<(), E>) -> Result<(), Invalid> {
     result.map_err(|error| Invalid::new("", error.to_string()))
@@ -129,8 +139,8 @@ impl<T: garde::Validate<Context = ()>> Rules for T {
 }
 
 /// Decodes and validates the message of a handler.
-pub fn decode<P: Payload>(row: Raw<'_>) -> Result<P::Message, Undecodable> {
-    crate::decode::decode(row.version, row.payload)
+pub fn decode<P: Payload>(row: Stored<'_>) -> Result<P::Message, Undecodable> {
+    P::Message::outbox_decode(row)
 }
 
 /// Decodes and validates the messages of a batch handler.
@@ -185,6 +195,6 @@ where
 
 /// Returns the description of the handler that a router entry names.
 #[must_use]
-pub const fn handler_info<H: Handler>() -> HandlerInfo {
+pub const fn handler_info<H: Handler>() -> EntryInfo {
     H::INFO
 }

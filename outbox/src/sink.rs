@@ -6,10 +6,12 @@ use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
 use crate::{
-    FromRef, HandlerError,
-    decode::Undecodable,
+    HandlerError,
+    decode::is_json,
     encode::{Encoded, Encoder},
-    handler::{Answering, AnyState, CallItem, IntoOutcome as _, Outcome, Raw, Reply},
+    event::Read,
+    handler::{Answering, AnyState, CallItem, IntoOutcome as _, Outcome, Reply},
+    router::join::PartOf,
 };
 pub use crate::{
     encode::SendsBytes,
@@ -317,7 +319,7 @@ pub(crate) struct Exit {
     pub(crate) check: fn(&AnyState, usize, &'static str) -> Checking,
     /// Returns the sink's type, and its destination for a topic.
     pub(crate) destination: fn(&AnyState, usize, &'static str) -> (&'static str, String),
-    pub(crate) examine: fn(Raw<'_>) -> Result<(), Undecodable>,
+    pub(crate) examine: Read,
     pub(crate) deliver: fn(&AnyState, usize, Vec<Outgoing>) -> BoxFuture<'static, ()>,
 }
 
@@ -342,28 +344,25 @@ impl Exit {
         (self.deliver)(state, self.slot, outgoing)
     }
 
-    pub(crate) const fn of<K: Sink + FromRef<S>, S: 'static>(
-        examine: fn(Raw<'_>) -> Result<(), Undecodable>,
-        encoder: Option<Encoder>,
-    ) -> Self {
+    pub(crate) const fn of<K: Sink + PartOf<S>, S: 'static>(encoder: Option<Encoder>) -> Self {
         Self {
             broker: K::BROKER,
             encoder,
             slot: 0,
-            batch: |state, _| K::from_ref(state.get()).batch(),
+            batch: |state, _| K::extract(state.get()).batch(),
             check: |state, _, topic| {
-                let sink = K::from_ref(state.get());
+                let sink = K::extract(state.get());
                 Box::pin(async move { sink.check(topic).await })
             },
             destination: |state, _, topic| {
                 (
                     std::any::type_name::<K>(),
-                    K::destination(&K::from_ref(state.get()), topic),
+                    K::destination(&K::extract(state.get()), topic),
                 )
             },
-            examine,
+            examine: is_json,
             deliver: |state, _, messages| {
-                let sink = K::from_ref(state.get());
+                let sink = K::extract(state.get());
                 Box::pin(async move { sink.deliver(messages).await })
             },
         }

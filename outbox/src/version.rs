@@ -16,6 +16,10 @@ pub struct Lineage {
     /// The message's path; see [`Message::PATH`].
     pub(crate) path: &'static str,
     has_tenant: bool,
+    /// Set by `role = reader`, which says that another type may have the same topic and version.
+    pub(crate) is_view: bool,
+    /// See [`Message::OUTBOX_IS_VARIANT`].
+    pub(crate) is_variant: bool,
     /// Whether this version or an earlier one is declared `sealed`.
     pub(crate) needs_seal: bool,
     pub(crate) order: Order,
@@ -37,6 +41,8 @@ impl Lineage {
             version: M::VERSION,
             path: M::PATH,
             has_tenant: M::HAS_TENANT,
+            is_view: M::OUTBOX_HAS_ROLE && M::IS_READ,
+            is_variant: M::OUTBOX_IS_VARIANT,
             needs_seal: M::SEALED_ONLY || matches!(M::EARLIER, Some(earlier) if earlier.needs_seal),
             order: M::ORDER,
             group: M::ORDER_GROUP,
@@ -60,6 +66,8 @@ impl Lineage {
             version,
             path: topic,
             has_tenant: false,
+            is_view: false,
+            is_variant: false,
             needs_seal: false,
             order: Order::None,
             group: "",
@@ -102,8 +110,8 @@ impl Lineage {
         self.order != Order::None || self.earlier.is_some_and(Self::has_order)
     }
 
-    /// The path of the message type that has this version.
-    pub(crate) const fn path_of(&self, version: u32) -> Option<&'static str> {
+    /// The message type that has this version.
+    pub(crate) const fn at(&self, version: u32) -> Option<&Self> {
         let mut at = self;
         while at.version != version {
             match at.earlier {
@@ -111,7 +119,7 @@ impl Lineage {
                 None => return None,
             }
         }
-        Some(at.path)
+        Some(at)
     }
 }
 

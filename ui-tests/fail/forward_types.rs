@@ -26,19 +26,6 @@ static NO_MESSAGE: outbox::Router<App> = outbox::router![NoMessage => Broker];
 
 static NO_SINK: outbox::Router<App> = outbox::router![PaymentSettled => u8];
 
-#[derive(outbox::Event)]
-enum Event {
-    Settled(PaymentSettled),
-    Other(Inner),
-}
-
-#[derive(outbox::Event)]
-enum Inner {
-    Settled(PaymentSettled),
-}
-
-static NESTED: outbox::Router<App> = outbox::router![Event => Broker];
-
 #[derive(Clone)]
 struct Other;
 

@@ -1,11 +1,11 @@
-// A handler takes no event, and a handler with `batch` returns no `Committed`. The notes say what to write.
+// A handler takes no event that borrows, and a handler with `batch` returns no `Committed`. The notes say what to write.
 
 #[outbox::message(topic = "orders.placed")]
 struct OrderPlaced;
 
 #[derive(outbox::Event)]
 enum OrderEvent {
-    Placed(OrderPlaced),
+    Placed(&'static OrderPlaced),
 }
 
 #[outbox::handler]

@@ -39,6 +39,14 @@ pub struct Message {
     pub text: ::std::string::String,
 }
 
+#[::outbox::event(prefix = "hygiene.event")]
+pub enum Variants {
+    A { #[outbox(key)] id: ::core::primitive::u64 },
+    #[outbox(no_key)]
+    B(::std::string::String),
+    C,
+}
+
 fn check(_: &Message) -> ::core::result::Result<(), ::std::string::String> {
     ::core::result::Result::Ok(())
 }

@@ -5,6 +5,10 @@
 mod event {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../../outbox-macros/docs/event_enum.md")]
+mod event_enum {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../../outbox-macros/docs/from_ref.md")]
 mod from_ref {}
 

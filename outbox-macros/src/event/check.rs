@@ -13,6 +13,7 @@ pub(super) struct Event {
     pub(super) vis: Visibility,
     pub(super) generics: Generics,
     pub(super) methods: bool,
+    pub(super) shared_topics: bool,
     pub(super) deprecated: bool,
     pub(super) wrapped: Vec<Wrapped>,
 }
@@ -31,6 +32,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Event {
         vis,
         generics,
         methods,
+        shared_topics,
         variants,
         deprecated,
     } = parsed;
@@ -40,6 +42,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Event {
         vis,
         generics,
         methods,
+        shared_topics,
         deprecated,
         wrapped: variants
             .into_iter()
@@ -64,8 +67,8 @@ fn wrapped(variant: Variant, errors: &mut Errors) -> Option<Wrapped> {
         errors.at(
             &name,
             format!(
-                "variant `{name}` wraps {what}; each variant of an event must wrap exactly one message: \
-                 write `{name}({name}Message)`, and put `#[outbox::message(topic = \"...\")]` on that type"
+                "variant `{name}` wraps {what}; with `derive(Event)`, each variant wraps exactly one message; to make a message of \
+                 each variant, replace the derive with `#[outbox::event(prefix = \"...\")]`"
             ),
         );
         return None;

@@ -1,13 +1,17 @@
 //! Generates the impl that publishes the message of the variant.
 
 use proc_macro2::TokenStream;
-use quote::quote_spanned;
+use quote::{quote, quote_spanned};
 use syn::{GenericArgument, GenericParam, PathArguments, Type};
 
-use super::check::{Event, Wrapped};
+use super::{
+    Messages,
+    check::{Event, Wrapped},
+};
 use crate::{
+    lint,
     publish::Publish,
-    span::{ours, over, unraw},
+    span::{all_emitted, mentions, ours, over, text, unraw},
 };
 
 /// Generates the impl, or a stub if the event has errors (`sound` is false).
@@ -20,6 +24,7 @@ pub(super) fn expand(event: &Event, sound: bool) -> TokenStream {
         methods,
         deprecated,
         wrapped,
+        ..
     } = event;
     let span = over(ident);
     let body = if !sound {
@@ -45,42 +50,122 @@ pub(super) fn expand(event: &Event, sound: bool) -> TokenStream {
     };
     let mut tokens = publish.expand(&body);
     if sound {
-        tokens.extend(forwards(event));
+        tokens.extend(messages(event, &publish.allow));
+        tokens.extend(lint_variants(event));
     }
     tokens
 }
 
-/// Generates the impls that let a router forward the event. They repeat the list of messages many times, so the expansion
-/// passes the list once to a macro of the library.
-fn forwards(event: &Event) -> TokenStream {
+/// Generates the impls that let a router and a handler take the event.
+///
+/// An event can wrap anything that can be published. Each bound therefore has a `for`, with which the compiler checks it only where
+/// the impl is used.
+fn messages(event: &Event, allow: &Option<TokenStream>) -> TokenStream {
     let Event {
         krate,
         ident,
         generics,
-        deprecated,
         wrapped,
         ..
     } = event;
-    let span = over(ident);
-    let allow = deprecated.then(|| quote_spanned!(span=> #[allow(deprecated)]));
+    let (span, message) = (over(ident), ours("outbox_message"));
     let private = krate.private(span);
-    let messages = wrapped.iter().map(|wrapped| unboxed(&wrapped.ty));
-    let (_, type_generics, where_clause) = generics.split_for_impl();
-    let given = where_clause.map(|clause| &clause.predicates);
-    let params = generics.params.iter().map(|param| {
-        let mut param = param.clone();
-        if let GenericParam::Type(param) = &mut param {
-            param.default = None;
+    let (mut variants, mut wrappers, mut to_list, mut to_decode) = (
+        Vec::new(),
+        Vec::new(),
+        TokenStream::new(),
+        TokenStream::new(),
+    );
+    for Wrapped {
+        variant,
+        member,
+        ty,
+    } in wrapped
+    {
+        let inner = unboxed(ty);
+        if matches!(inner, Type::TraitObject(_)) {
+            return TokenStream::new();
         }
-        param
-    });
-    quote_spanned! {span=>
-        #private::leaves!([#allow] [#(#params,)*] [#ident #type_generics] [#given] #(#messages,)*);
+        let (mut listed, mut value) = (quote!(#inner), quote!(#message));
+        if text(ty) != text(inner) {
+            listed = quote_spanned!(span=> #private::Pointee<#inner>);
+            value = quote_spanned!(span=> <#ty as ::core::convert::From<#inner>>::from(#message.0));
+            let sized = quote_spanned!(span=> for<'outbox_any> #inner: #private::Sized,);
+            to_decode.extend(
+                quote_spanned!(span=> #sized for<'outbox_any> #ty: ::core::convert::From<#inner>,),
+            );
+            to_list.extend(sized);
+        }
+        to_list.extend(quote_spanned!(span=> for<'outbox_any> #listed: #private::Messages,));
+        to_decode.extend(quote_spanned!(span=> for<'outbox_any> #listed: #private::OwnedMessages,));
+        wrappers.push(quote_spanned!(span=> |#message| Self::#variant { #member: #value }));
+        variants.push((variant, listed));
     }
+    let messages = Messages {
+        krate,
+        ident,
+        generics,
+        allow,
+        variants,
+    };
+    let mut tokens = messages.list(&to_list);
+    if generics.lifetimes().next().is_none() {
+        tokens.extend(messages.decode(&to_decode, wrappers.into_iter()));
+    }
+    tokens
+}
+
+/// Generates the warnings about variants that become the same row. A constant can't name the enum's parameters, so the variants that
+/// depend on them are left out.
+fn lint_variants(event: &Event) -> Option<TokenStream> {
+    let Event {
+        krate,
+        ident,
+        generics,
+        wrapped,
+        shared_topics,
+        ..
+    } = event;
+    let is_parameter = |word: &proc_macro2::Ident| {
+        word == "Self"
+            || generics.params.iter().any(|param| match param {
+                GenericParam::Lifetime(param) => param.lifetime.ident == *word,
+                GenericParam::Type(param) => param.ident == *word,
+                GenericParam::Const(param) => param.ident == *word,
+            })
+    };
+    let variants = wrapped
+        .iter()
+        .map(|wrapped| (&wrapped.variant, unboxed(&wrapped.ty)));
+    let variants = Vec::from_iter(variants.filter(|(_, ty)| !mentions(quote!(#ty), &is_parameter)));
+    let (span, all) = (over(ident), ours("OUTBOX_VARIANTS"));
+    let private = krate.private(span);
+    let types = variants
+        .iter()
+        .map(|(_, ty)| all_emitted(lint::probe(ty, "TYPES", krate)));
+    let warnings = variants
+        .iter()
+        .enumerate()
+        .skip(1)
+        .map(|(index, (variant, _))| {
+            lint::warn(
+                variant,
+                krate,
+                &quote!(#private::lint_variant(#all, #index)),
+            )
+        });
+    (!shared_topics && variants.len() > 1).then(|| {
+        quote_spanned! {span=>
+            const _: () = {
+                const #all: &[#private::Types] = &[#(#types),*];
+                #(#warnings)*
+            };
+        }
+    })
 }
 
 /// Strips any `Box`, `Arc` or reference through which a variant holds its message.
-fn unboxed(ty: &Type) -> &Type {
+pub(crate) fn unboxed(ty: &Type) -> &Type {
     match ty {
         Type::Group(group) => unboxed(&group.elem),
         Type::Paren(paren) => unboxed(&paren.elem),

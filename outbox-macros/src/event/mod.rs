@@ -2,11 +2,13 @@
 
 mod check;
 mod expand;
+mod messages;
 mod parse;
 
 use proc_macro2::TokenStream;
 use quote::ToTokens as _;
 
+pub(crate) use self::{expand::unboxed, messages::Messages};
 use crate::errors::Errors;
 
 pub(crate) fn derive(item: TokenStream) -> TokenStream {

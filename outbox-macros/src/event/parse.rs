@@ -12,6 +12,8 @@ pub(super) struct Parsed {
     pub(super) vis: Visibility,
     pub(super) generics: Generics,
     pub(super) methods: bool,
+    /// Whether several variants may have one topic and version.
+    pub(super) shared_topics: bool,
     pub(super) variants: Vec<Variant>,
     /// Whether the event or one of its variants is `#[deprecated]`.
     pub(super) deprecated: bool,
@@ -34,6 +36,13 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         );
         return None;
     };
+    if crate::event_enum::is_event(&attrs) {
+        errors.at(
+            &ident,
+            "`#[outbox::event]` already makes the enum an event; remove the derive `outbox::Event`",
+        );
+        return None;
+    }
     if is_message(&attrs) {
         errors.at(
             &ident,
@@ -53,7 +62,8 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
     for attr in inner.clone().filter(|attr| attr.path().is_ident("outbox")) {
         errors.at(
             attr,
-            "`#[outbox(..)]` has no effect on an event's variant or field; put the key on a field of the wrapped message",
+            "`derive(Event)` takes topics and keys from the wrapped messages; set them there, or replace the derive with \
+             `#[outbox::event(prefix = \"...\")]`, which makes a message of each variant",
         );
     }
     let deprecated = |attr: &Attribute| attr.path().is_ident("deprecated");
@@ -63,6 +73,9 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
             .take("methods")
             .and_then(|arg| errors.ok(arg.flag("methods = false")))
             .unwrap_or(true),
+        shared_topics: args.take("shared_topics").is_some_and(|arg| {
+            arg.value.is_none() || errors.ok(arg.flag("shared_topics")) == Some(true)
+        }),
         deprecated: attrs.iter().any(deprecated) || inner.any(deprecated),
         ident,
         vis,
@@ -72,7 +85,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
 }
 
 fn args(attrs: &[Attribute], errors: &mut Errors) -> Args {
-    const VALID: &[&str] = &["methods", crate::krate::CRATE];
+    const VALID: &[&str] = &["methods", "shared_topics", crate::krate::CRATE];
     Args::of_attributes(
         attrs,
         "outbox",

@@ -58,7 +58,14 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Handler> {
     if let Some(receiver) = signature.receiver() {
         errors.at(
             receiver,
-            "a handler must be a free function: move it out of the `impl`; the message is its first argument",
+format!(
+                "a handler must be a free function; keep the method, put its service into the relay's state, and call it:\n\
+                 #[outbox::handler]\n\
+                 async fn {0}(message: MyMessage, service: outbox::State<Arc<dyn MyService>>) -> Result<(), MyError> {{\n    \
+                     service.{0}(message).await\n\
+                 }}",
+                signature.ident
+),
         );
         return None;
     }
@@ -123,7 +130,11 @@ fn refuse_generics(generics: &Generics, errors: &mut Errors) {
                 "a handler can't have lifetimes: it owns its message; take everything by value"
             }
             _ => {
-                "a handler can't be generic: it serves the topic of one message; use a concrete type"
+                "a handler can't be generic; move the attribute to a function with concrete types that calls this one:\n\
+                 #[outbox::handler]\n\
+                 async fn on_message(message: MyMessage, State(service): State<MyService>) -> Result<(), MyError> {\n    \
+                     my_generic_function(message, service).await\n\
+                 }"
             }
         };
         errors.at(param, text);
@@ -218,14 +229,7 @@ fn bare(mut ty: &Type) -> &Type {
 
 /// Whether the type contains this word anywhere.
 fn says(ty: &Type, word: &str) -> bool {
-    fn anywhere(tokens: TokenStream, word: &str) -> bool {
-        tokens.into_iter().any(|token| match token {
-            TokenTree::Ident(ident) => ident == word,
-            TokenTree::Group(group) => anywhere(group.stream(), word),
-            _ => false,
-        })
-    }
-    anywhere(ty.to_token_stream(), word)
+    crate::span::mentions(ty.to_token_stream(), &|ident| ident == word)
 }
 
 /// Whether the type has a lifetime other than `'static`. A function pointer or `Fn(..)` has

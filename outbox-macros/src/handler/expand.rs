@@ -60,7 +60,7 @@ fn impls(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStre
     let span = emitted(function.span());
     let message = &message.ty;
     let info = info(handler, payload, private);
-    let policy = handler.policy.expand(private);
+    let policy = handler.policy.expand(krate, private);
     let is_batch = handler.policy.has_batch();
     let start = match is_batch {
         true => batch::start(handler, payload, private),
@@ -106,7 +106,7 @@ fn impls(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStre
 
         impl #private::Handler for #marker {
             type This = Self;
-            const INFO: #private::HandlerInfo = #info;
+            const INFO: #private::EntryInfo = #info;
             const POLICY: #private::Policy = #policy;
         }
 
@@ -134,13 +134,13 @@ fn stubs(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStre
     quote_spanned! {span=>
         impl #private::Handler for #marker {
             type This = Self;
-            const INFO: #private::HandlerInfo =
-                #private::HandlerInfo::unknown(#name, ::core::concat!(::core::module_path!(), "::", #name));
+            const INFO: #private::EntryInfo =
+                #private::EntryInfo::unknown(#name, ::core::concat!(::core::module_path!(), "::", #name));
             const POLICY: #private::Policy = #private::Policy::DEFAULT;
         }
 
         impl<#state> #private::Handle<#state> for #marker {
-            fn start(#row: #private::Raw<'_>, #delivery: #private::Delivery, #of_state: &#state) -> #private::Started {
+            fn start(#row: #private::Stored<'_>, #delivery: #private::Delivery, #of_state: &#state) -> #private::Started {
                 let _ = (#row, #delivery, #of_state);
                 let _: #private::Option<#payload> = #private::None;
                 ::core::unreachable!("the handler did not compile")
@@ -157,11 +157,8 @@ fn info(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStrea
     // attribute instead of the function.
     let place = function.span();
     let at = quote_spanned!(place=> ::core::concat!(::core::file!(), ":", ::core::line!()));
-    let subscribed = handler
-        .policy
-        .subscriber()
-        .map(|subscriber| quote_spanned!(span=> .subscribed(#private::Some(#subscriber))));
-    quote_spanned!(span=> #private::HandlerInfo::of::<#payload>(#name, #at) #subscribed)
+    let subscribed = handler.policy.info();
+    quote_spanned!(span=> #private::EntryInfo::of::<#payload>(#name, #at) #subscribed)
 }
 
 /// Generates `start`, which decodes the message, extracts the other arguments from the delivery, and calls the function.
@@ -189,7 +186,7 @@ fn start(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStre
         ResultOf::One,
     );
     quote_spanned! {span=>
-        fn start(#row: #private::Raw<'_>, #delivery: #private::Delivery, #of_state: &#state) -> #private::Started {
+        fn start(#row: #private::Stored<'_>, #delivery: #private::Delivery, #of_state: &#state) -> #private::Started {
             let _ = (&#delivery, #of_state);
             let #message = #private::decode::<#payload>(#row)?;
             #taken

@@ -25,6 +25,7 @@ const ARGUMENTS: &[&str] = &[
     "concurrency",
     "rate",
     "subscriber",
+    "version",
     "batch",
     "batch_bytes",
     "linger",

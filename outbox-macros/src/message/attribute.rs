@@ -76,12 +76,13 @@ const INERT: &[&str] = &[
     "repr",
     "schemars",
     "serde",
+    "validate",
     "warn",
 ];
 
 /// Splits the item after its last attribute that may be a macro. A macro such as `serde_as` changes
 /// the fields that our derives see, so it has to expand before them.
-fn split(item: TokenStream, attrs: &[Attribute]) -> (TokenStream, TokenStream) {
+pub(crate) fn split(item: TokenStream, attrs: &[Attribute]) -> (TokenStream, TokenStream) {
     let inert = |attr: &Attribute| INERT.iter().any(|known| attr.path().is_ident(known));
     let macros = attrs
         .iter()
@@ -136,7 +137,7 @@ fn serde_derives(
 }
 
 /// The paths of all derives among these attributes.
-pub(super) fn derives(attrs: &[Attribute]) -> Vec<Path> {
+pub(crate) fn derives(attrs: &[Attribute]) -> Vec<Path> {
     let lists = attrs.iter().filter(|attr| attr.path().is_ident("derive"));
     // rustc reports a malformed derive.
     lists

@@ -1,7 +1,7 @@
 //! Checks an item annotated with `#[outbox::message]`: its fields, its version and its validation rules.
 
 use proc_macro2::Ident;
-use syn::{Attribute, ExprPath, Generics, Path, Type, Visibility, spanned::Spanned as _};
+use syn::{Attribute, Expr, ExprPath, Generics, Path, Type, Visibility, spanned::Spanned as _};
 
 use super::{
     announces::Announces,
@@ -9,7 +9,8 @@ use super::{
     key::{Key, check_order},
     order::Order,
     parse::{Field, From, Garde, Parsed, Shape, Version},
-    schema::Schema,
+    schema::{Role, Schema},
+    validator::Validator,
 };
 use crate::{errors::Errors, krate::Krate, topic_arg::Topic};
 
@@ -39,6 +40,10 @@ pub(super) struct Message {
     /// The derive whose rules run.
     pub(super) garde: Option<Path>,
     pub(super) validate: Option<ExprPath>,
+    pub(super) validator: Validator,
+    pub(super) role: Option<Role>,
+    /// The enum for whose variant the message was generated. Its `key` and `validate` functions take that enum.
+    pub(super) event: Option<Expr>,
     pub(super) key: Key,
     pub(super) tenant: Key,
     pub(super) deprecated: bool,
@@ -63,6 +68,10 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
         expires,
         schema,
         validate,
+        validator,
+        role,
+        event,
+        key: key_function,
         methods,
         serde,
         garde,
@@ -71,7 +80,13 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
     } = parsed;
     refuse_generics(&generics, errors);
     let unreadable = serde && refuse_borrows(&shape, errors);
-    let [key, tenant] = ["key", "tenant"].map(|name| Key::of(&shape, name, errors));
+    let [mut key, tenant] = ["key", "tenant"].map(|name| Key::of(&shape, name, errors));
+    if let Some(function) = key_function {
+        if !matches!(key, Key::None) {
+            errors.at(&function, "a message can have only one key; remove this argument, or `#[outbox(key)]` from the fields");
+        }
+        key = Key::Function(function);
+    }
     if let Some(order) = &order {
         check_order(order, &key, &tenant, errors);
     }
@@ -85,7 +100,8 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
     let (version, from) = lineage(version, errors);
     // A message that is only read may lack fields that other readers need, so it must not be
     // published.
-    let is_read_only = matches!(&schema, Schema::Contract(contract) if !contract.role.publishes());
+    let is_read_only = role == Some(Role::Reader)
+        || matches!(&schema, Schema::Contract(contract) if !contract.role.publishes());
     let methods = methods && !is_read_only;
     if let Some(expires) = expires.as_ref().filter(|_| is_read_only) {
         errors.at(
@@ -113,6 +129,9 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
         serde,
         garde,
         validate,
+        validator,
+        role,
+        event,
         key,
         tenant,
         deprecated,

@@ -7,7 +7,9 @@ use super::{
     announces::Announces,
     check::Message,
     key::{Key, KeyField},
-    schema,
+    role,
+    schema::{self, Role},
+    validator,
 };
 use crate::{
     krate::Krate,
@@ -52,6 +54,13 @@ pub(super) fn expand(message: &Message, sound: bool, terms: &TokenStream) -> Tok
         true => (schema::items(message), schema::test(message)),
         false => (None, None),
     };
+    // A view shares its topic and version with another type, which owns the schema file.
+    let test = test.filter(|_| message.role != Some(Role::Reader));
+    let role = role::items(message);
+    let is_variant = message
+        .event
+        .as_ref()
+        .map(|_| quote_spanned!(span=> const OUTBOX_IS_VARIANT: #private::bool = true;));
     let terms = sound.then_some(terms);
     let version = proc_macro2::Literal::u32_unsuffixed(message.version);
     let order = order(message);
@@ -85,6 +94,8 @@ pub(super) fn expand(message: &Message, sound: bool, terms: &TokenStream) -> Tok
             #sealed
             #expires
             #announces
+            #role
+            #is_variant
             #tenant
 
             fn key(#this: &Self) -> #private::Option<#private::Cow<'_, #private::str>> {
@@ -274,6 +285,10 @@ fn key(message: &Message, key: &Key, this: &proc_macro2::Ident) -> TokenStream {
                 #private::None
             }
         }
+        Key::Function(path) => {
+            let (private, whole) = (krate.private(over(path)), whole(message, this));
+            quote_spanned!(over(path)=> #private::key_of_message(#path(#whole)))
+        }
         Key::Field(field) => {
             let member = &field.member;
             key_of(field, &quote_spanned!(span=> &#this.#member), krate)
@@ -307,7 +322,7 @@ fn key_of(field: &KeyField, reference: &TokenStream, krate: &Krate) -> TokenStre
     }
 }
 
-/// Generates the body of `validate`, which runs garde's rules and then the message's own function.
+/// Generates the body of `validate`, which runs the rules of garde and `validator`, and then the message's own function.
 fn validate(message: &Message, this: &proc_macro2::Ident) -> TokenStream {
     let Message {
         krate,
@@ -321,18 +336,31 @@ fn validate(message: &Message, this: &proc_macro2::Ident) -> TokenStream {
         let private = krate.private(span);
         quote_spanned!(span=> <Self as #private::Rules>::check(#this)?;)
     });
+    let validator = validator::statement(message, this);
     let own = validate.as_ref().map(|path| {
         let span = over(path);
         let private = krate.private(span);
-        quote_spanned!(span=> #private::validated(#path(#this))?;)
+        let whole = whole(message, this);
+        quote_spanned!(span=> #private::validated(#path(#whole))?;)
     });
     let span = over(ident);
     let private = krate.private(span);
     quote_spanned! {span=>
         let _ = #this;
         #garde
+        #validator
         #own
         #private::Ok(())
+    }
+}
+
+/// The argument of a function that takes the whole message. For a variant, that is a copy as its enum.
+fn whole(message: &Message, this: &proc_macro2::Ident) -> TokenStream {
+    match &message.event {
+        None => quote!(#this),
+        Some(event) => {
+            quote_spanned!(over(event)=> &<#event as ::core::convert::From<Self>>::from(::core::clone::Clone::clone(#this)))
+        }
     }
 }
 

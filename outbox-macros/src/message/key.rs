@@ -1,13 +1,13 @@
 //! The fields that hold a message's key and tenant.
 
 use proc_macro2::Ident;
-use syn::{ExprPath, Member, Type};
+use syn::{Data, ExprPath, Member, Type};
 
 use super::{
     order::Order,
     parse::{Field, Shape, Variant},
 };
-use crate::errors::Errors;
+use crate::{args::Arg, errors::Errors};
 
 /// Where a message's key or tenant comes from.
 pub(super) enum Key {
@@ -16,6 +16,8 @@ pub(super) enum Key {
     Field(Box<KeyField>),
     /// The field of each variant.
     Variants(Vec<(Ident, KeyField)>),
+    /// A function of the whole message.
+    Function(ExprPath),
 }
 
 /// A field that holds the key or the tenant.
@@ -36,6 +38,18 @@ impl Key {
     }
 }
 
+/// Parses `key = Self::order_id`.
+pub(super) fn function(arg: &Arg, data: &Data) -> syn::Result<ExprPath> {
+    let is_field = |name: &Ident| matches!(data, Data::Struct(data) if data.fields.iter().any(|field| field.ident.as_ref() == Some(name)));
+    match arg.path("") {
+        Ok(function) if !function.path.get_ident().is_some_and(is_field) => Ok(function.clone()),
+        _ => Err(syn::Error::new_spanned(
+            &arg.name,
+            "`key` takes a method here, as in `key = Self::order_id`; to use a field, write `#[outbox(key)]` on it",
+        )),
+    }
+}
+
 /// Checks an ordered message. Order is kept per key, so every message must have a key, and can't have a tenant.
 pub(super) fn check_order(order: &Order, key: &Key, tenant: &Key, errors: &mut Errors) {
     if !matches!(tenant, Key::None) {
@@ -49,10 +63,12 @@ pub(super) fn check_order(order: &Order, key: &Key, tenant: &Key, errors: &mut E
         Key::None => {
             errors.at(
                 &order.at,
-                "an ordered message needs a key, because order is kept per key; mark a field with `#[outbox(key)]`",
+                "an ordered message needs a key, because order is kept per key; mark a field with `#[outbox(key)]`, or name a \
+                 method: `key = Self::order_id`",
             );
             return;
         }
+        Key::Function(_) => return,
         Key::Field(field) => vec![field],
         Key::Variants(fields) => fields.iter().map(|(_, field)| field).collect(),
     };

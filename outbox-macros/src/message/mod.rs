@@ -14,33 +14,47 @@ mod expires;
 mod key;
 mod order;
 mod parse;
+mod read_back;
+mod role;
 mod schema;
 #[cfg(feature = "schema")]
 mod terms;
+mod validator;
 
 use proc_macro2::TokenStream;
 use quote::ToTokens as _;
 
+pub(crate) use self::{
+    attribute::{derives, split},
+    order::Order,
+    parse::carried_by,
+};
 use crate::errors::Errors;
 
 /// The arguments of the attribute.
-const ARGUMENTS: &[&str] = &[
+pub(crate) const ARGUMENTS: &[&str] = &[
     "topic",
     "version",
     "from",
     "ordered",
+    "key",
     "subscribers",
     "sealed",
     "expires",
     "then",
     "announces",
     "validate",
+    "validator",
     "schema",
     "role",
     "serde",
     "methods",
     "crate",
+    VARIANT_OF,
 ];
+
+/// The argument by which `#[outbox::event]` names the enum of a message that it generates.
+pub(crate) const VARIANT_OF: &str = "__variant_of";
 
 /// The helper attribute that carries the attribute's arguments to the derive.
 const CARRIER: &str = "__message";
@@ -61,6 +75,10 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
     };
     let mut tokens = TokenStream::new();
     if let Some(message) = check::check(parsed, &mut errors) {
+        if errors.is_empty() {
+            tokens.extend(read_back::expand(&message, item.clone()));
+            tokens.extend(validator::warning(&message));
+        }
         let (terms, contract) = contract(&message, item, &mut errors);
         tokens.extend(expand::expand(&message, errors.is_empty(), &terms));
         tokens.extend(contract);

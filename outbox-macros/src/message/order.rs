@@ -7,15 +7,15 @@ use syn::{Expr, LitStr};
 use crate::{args::Arg, errors::Errors, topic};
 
 /// `ordered`, `ordered(pass)`, `ordered(group = "orders")`
-pub(super) struct Order {
-    pub(super) at: Ident,
+pub(crate) struct Order {
+    pub(crate) at: Ident,
     /// Whether a key continues with its next message after a dead letter.
-    pub(super) passes: bool,
-    pub(super) group: Option<LitStr>,
+    pub(crate) passes: bool,
+    pub(crate) group: Option<LitStr>,
 }
 
 impl Order {
-    pub(super) fn parse(arg: Arg, errors: &mut Errors) -> Self {
+    pub(crate) fn parse(arg: Arg, errors: &mut Errors) -> Self {
         let options = match arg.value {
             None => Vec::new(),
             Some(Expr::Paren(option)) => vec![*option.expr],

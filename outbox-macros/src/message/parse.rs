@@ -6,8 +6,14 @@ use syn::{
 };
 
 use super::{
-    ARGUMENTS, CARRIER, announces::Announces, attribute::derives, expires::Expires, order::Order,
-    schema::Schema,
+    ARGUMENTS, CARRIER, VARIANT_OF,
+    announces::Announces,
+    attribute::derives,
+    expires::Expires,
+    order::Order,
+    role,
+    schema::{Role, Schema},
+    validator::Validator,
 };
 use crate::{
     args::{Arg, Args, ORDERED},
@@ -38,6 +44,12 @@ pub(super) struct Parsed {
     pub(super) expires: Option<Expires>,
     pub(super) schema: Schema,
     pub(super) validate: Option<ExprPath>,
+    pub(super) validator: Validator,
+    pub(super) role: Option<Role>,
+    /// The enum for whose variant the message was generated. Its `key` and `validate` functions take that enum.
+    pub(super) event: Option<Expr>,
+    /// `key = Self::order_id`
+    pub(super) key: Option<ExprPath>,
     pub(super) methods: bool,
     pub(super) serde: bool,
     pub(super) garde: Garde,
@@ -131,6 +143,12 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
     let validate = args
         .take("validate")
         .and_then(|arg| errors.ok(arg.path("validate = path::to_fn").cloned()));
+    let validator = Validator::parse(&mut args, &item, validate.as_ref(), errors);
+    let key = args
+        .take("key")
+        .and_then(|arg| errors.ok(super::key::function(&arg, &item.data)));
+    let event = args.take(VARIANT_OF).and_then(|arg| arg.value);
+    let role = role::parse(&mut args, errors);
     let methods = args
         .take("methods")
         .and_then(|arg| errors.ok(arg.flag("methods = false")))
@@ -197,6 +215,10 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         expires,
         schema,
         validate,
+        validator,
+        role,
+        event,
+        key,
         methods,
         serde,
         garde,
@@ -219,6 +241,11 @@ fn switch(arg: Option<Arg>, wrong: &str, errors: &mut Errors) -> bool {
 
 /// The arguments of `#[outbox::message]`, if this is the attribute that carries them.
 pub(super) fn carried(attr: &Attribute) -> Option<TokenStream> {
+    carried_by(attr, CARRIER)
+}
+
+/// The tokens in `#[outbox(carrier(..))]`.
+pub(crate) fn carried_by(attr: &Attribute, carrier: &str) -> Option<TokenStream> {
     let list = attr
         .path()
         .is_ident("outbox")
@@ -226,7 +253,7 @@ pub(super) fn carried(attr: &Attribute) -> Option<TokenStream> {
         .flatten()?;
     let mut tokens = list.tokens.clone().into_iter();
     match (tokens.next(), tokens.next()) {
-        (Some(TokenTree::Ident(name)), Some(TokenTree::Group(args))) if name == CARRIER => {
+        (Some(TokenTree::Ident(name)), Some(TokenTree::Group(args))) if name == carrier => {
             Some(args.stream())
         }
         _ => None,
@@ -276,7 +303,8 @@ fn variant(variant: syn::Variant, errors: &mut Errors) -> Variant {
         .iter()
         .filter(|attr| attr.path().is_ident("outbox"))
     {
-        errors.at(attr, "`#[outbox(key)]` goes on a field of the variant");
+        errors.at(attr, "a variant of a message takes no arguments; write `#[outbox(key)]` on one of its fields, or, to give each variant a topic, \
+             replace `#[outbox::message]` with `#[outbox::event(prefix = \"...\")]`");
     }
     Variant {
         ident: variant.ident,
@@ -360,7 +388,7 @@ impl Garde {
 }
 
 /// Returns all attributes of the item, its variants and all their fields.
-fn attributes(item: &DeriveInput) -> impl Iterator<Item = &Attribute> {
+pub(super) fn attributes(item: &DeriveInput) -> impl Iterator<Item = &Attribute> {
     let (fields, variants): (Vec<_>, Vec<_>) = match &item.data {
         Data::Struct(data) => (data.fields.iter().collect(), Vec::new()),
         Data::Enum(data) => (

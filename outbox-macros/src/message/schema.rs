@@ -49,12 +49,6 @@ impl Schema {
         let role = args.take("role");
         let schema = args.take("schema");
         let Some(schema) = schema else {
-            if let Some(role) = role {
-                errors.at(
-                    &role.name,
-                    format!("`role` is for messages whose schema another team owns; add its file: `{SCHEMA}`"),
-                );
-            }
             return Self::Own;
         };
         let role = match role {
@@ -103,7 +97,7 @@ fn value(arg: &Arg) -> syn::Result<Value> {
     }
 }
 
-fn role(arg: &Arg) -> syn::Result<Role> {
+pub(super) fn role(arg: &Arg) -> syn::Result<Role> {
     let path: &ExprPath = arg.path(ROLE)?;
     let name = path.path.get_ident().map(unraw).unwrap_or_default();
     match name.as_str() {
@@ -172,6 +166,10 @@ fn key(key: &Key) -> String {
     };
     let mut names: Vec<_> = match key {
         Key::None => Vec::new(),
+        Key::Function(path) => vec![format!(
+            "{}()",
+            crate::span::text(&path.path.segments.last())
+        )],
         Key::Field(field) => vec![name(field)],
         Key::Variants(variants) => variants.iter().map(|(_, field)| name(field)).collect(),
     };

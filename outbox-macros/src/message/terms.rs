@@ -60,6 +60,7 @@ fn key(key: &Key, container: &Container<'_>) -> Vec<Value> {
     };
     match (key, &container.data) {
         (Key::Field(key), Data::Struct(_, fields)) => Vec::from_iter(describe(None, fields, key)),
+        (Key::Function(_), _) => vec![json!({ "variant": null, "field": "", "computed": true })],
         (Key::Variants(keys), Data::Enum(variants)) => {
             let pairs = variants.iter().zip(keys);
             pairs

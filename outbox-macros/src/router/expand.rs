@@ -17,11 +17,13 @@ use super::{
 };
 use crate::{
     krate::Krate,
+    lint,
     span::{self, all, emitted, ours, over},
 };
 
 const FALLBACK: &str = "outbox_fallback";
 const PARTS: &str = "OUTBOX_PARTS";
+const HANDLERS: &str = "OUTBOX_HANDLERS";
 const TABLE: &str = "OUTBOX_TABLE";
 
 /// Generates the expression. The `errors` go inside it, because a macro in expression position must expand to one
@@ -36,6 +38,7 @@ pub(super) fn expand(router: &Router, errors: &TokenStream) -> TokenStream {
     } = router;
     let private = krate.private(emitted(Span::call_site()));
     let parts = ours(PARTS);
+    let infos = ours(HANDLERS);
     let table = ours(TABLE);
     let lines: Vec<_> = entries
         .iter()
@@ -51,29 +54,37 @@ pub(super) fn expand(router: &Router, errors: &TokenStream) -> TokenStream {
     let checks = lines.iter().map(|line| &line.check);
     let required = required
         .iter()
-        .map(|entry| check_message(&entry.attrs, &entry.path, "require", krate));
-    let received = receptions.iter().map(|Reception { entry, .. }| {
-        check_message(&entry.attrs, &entry.message, "receive", krate)
-    });
+        .enumerate()
+        .map(|(n, entry)| check_message(n, &entry.attrs, &entry.path, "require", krate));
+    let received = receptions
+        .iter()
+        .enumerate()
+        .map(|(n, Reception { entry, .. })| {
+            check_message(n, &entry.attrs, &entry.message, "receive", krate)
+        });
     let handlers = entries
         .iter()
         .zip(&lines)
         .filter(|(entry, _)| !entry.joined && entry.sink.is_none())
         .map(|(_, line)| &line.entry);
-    let joined = entries
+    let outbound = lines.iter().filter_map(|line| line.outbound.as_ref());
+    let others = entries
         .iter()
         .zip(&lines)
         .filter(|(entry, _)| entry.joined || entry.sink.is_some())
         .map(|(_, line)| &line.entry);
     let mut router = quote! {
         #private::Router::new(
-            const { &[#(#handlers),*] },
-            const { &[#(#joined),*] },
-            const { &#private::flatten::<{ #private::count(#parts) }>(#parts) },
+            const { &[#(#handlers,)* #(#others),*] },
+            const { &[#(#outbound),*] },
+            #infos,
         )
     };
     if !receptions.is_empty() {
-        let receptions = receptions.iter().map(|entry| reception(entry, krate));
+        let receptions = receptions
+            .iter()
+            .enumerate()
+            .map(|(n, entry)| reception(n, entry, krate));
         // `receiving` checks the sinks, which are known only together with the state's type.
         router =
             quote!(const { #private::Router::receiving(#router, const { &[#(#receptions),*] }) });
@@ -90,7 +101,8 @@ pub(super) fn expand(router: &Router, errors: &TokenStream) -> TokenStream {
             #(#imports)*
             #(#aliases)*
             const #parts: &[#private::Part] = &[#(#part),*];
-            const #table: &#private::Table<{ #private::slots(#parts) }> = &#private::Table::new(#parts);
+            const #infos: &[#private::HandlerInfo] = &#private::flatten::<{ #private::count(#parts) }>(#parts);
+            const #table: &#private::Table<{ #private::slots(#parts) }> = &#private::Table::new(#parts, #infos);
             #(#checks)*
             #(#required)*
             #(#received)*
@@ -110,6 +122,8 @@ struct Line {
     part: TokenStream,
     check: TokenStream,
     entry: TokenStream,
+    /// The forwards of the entry, unless it is a handler.
+    outbound: Option<TokenStream>,
 }
 
 impl Line {
@@ -130,15 +144,18 @@ impl Line {
             quote_spanned!(span=> #private::Table::check)
         };
         let check = span::const_assert(path, function, quote!(#table, #n));
-        let check = quote!(#cfg #check);
+        let warning = lint::warn(path, krate, &quote!(#table.lint(#n)));
+        let check = quote!(#cfg #check #cfg #warning);
         if *joined {
+            let outer = ours("outbox_outer");
             return Self {
                 import: TokenStream::new(),
                 fallback: TokenStream::new(),
                 alias: TokenStream::new(),
                 part: quote_spanned!(span=> #cfg #private::Part::joined(#n, &#path)),
                 check,
-                entry: quote_spanned!(span=> #cfg #path),
+                entry: quote_spanned!(span=> #cfg #private::Entry::joined(|#outer| #outer.join(&#path).contents())),
+                outbound: Some(quote_spanned!(span=> #cfg #private::Outbound::joined(&#path))),
             };
         }
         if let Some(sink) = sink {
@@ -151,9 +168,10 @@ impl Line {
             import: quote_spanned!(span=> #cfg use #item as #imported;),
             fallback: quote_spanned!(span=> #cfg pub(super) type #imported = #private::NotAHandler;),
             alias: quote_spanned!(span=> #cfg type #alias = <#imported as #private::Handler>::This;),
-            part: quote_spanned!(span=> #cfg #private::Part::handler(#n, #private::handler_info::<#alias>())),
+            part: quote_spanned!(span=> #cfg #private::Part::own(#n, #private::handler_info::<#alias>())),
             check,
             entry: quote_spanned!(span=> #cfg #private::Entry::of::<#alias>()),
+            outbound: None,
         }
     }
 
@@ -179,55 +197,41 @@ impl Line {
         let name = format!("{what} => {}", span::text(sink));
         let at =
             quote_spanned!(path.span()=> ::core::concat!(::core::file!(), ":", ::core::line!()));
-        let subscriber = settings.policy.subscriber().map(|subscriber| {
-            quote_spanned! {span=>
-                const SUBSCRIBER: #private::Option<&'static #private::str> = #private::Some(#subscriber);
-            }
-        });
-        let encoder = settings.encode.as_ref().map(|(encode, content_type)| {
+        let encoder = settings.encode.as_ref().map_or(quote_spanned!(span=> #private::None), |(encode, content_type)| {
             let [version, payload] = ["outbox_version", "outbox_payload"].map(ours);
             quote_spanned! {span=>
-                const ENCODER: #private::Option<#private::Encoder> = #private::Some(#private::Encoder::new::<#sink>(
+                #private::Some(#private::Encoder::new::<#sink>(
                     #content_type,
                     |#version, #payload| #private::encode_with::<#path, _>(#version, #payload, #encode),
-                ));
+                ))
             }
         });
-        let policy = settings.policy.expand(&private);
-        // The forward's settings are stored in a type, because a constant can't take arguments.
-        let way = Ident::new(&format!("OutboxWay{n}"), span);
-        let leaving = match topic {
-            Some(_) => quote_spanned!(span=> #private::Topic<#way>),
-            None => quote_spanned!(span=> #path),
-        };
-        let literal = topic.as_ref().map_or_else(
-            || quote_spanned!(span=> ""),
-            quote::ToTokens::to_token_stream,
+        let (policy, subscribed) = (
+            settings.policy.expand(krate, &private),
+            settings.policy.info(),
         );
+        let info = Ident::new(&format!("OUTBOX_FORWARD_{n}"), span);
+        let types = match topic {
+            Some(topic) => quote_spanned!(span=> #private::Types::topic(#topic)),
+            None => quote_spanned!(span=> #private::Types::of::<#path>()),
+        };
         let of_sink = over(sink);
         let at_sink = krate.private(of_sink);
         Self {
-            import: quote_spanned! {span=>
-                #cfg enum #way {}
-                #cfg impl #private::Way for #way {
-                    const NAME: &'static #private::str = #name;
-                    const AT: &'static #private::str = #at;
-                    const TOPIC: &'static #private::str = #literal;
-                    const POLICY: #private::Policy = #policy;
-                    #subscriber
-                    #encoder
-                }
-            },
+            import: quote_spanned!(span=> #cfg const #info: &#private::EntryInfo = &#private::EntryInfo::new(#types, #name, #at) #subscribed;),
             fallback: TokenStream::new(),
             alias: TokenStream::new(),
-            part: quote_spanned!(span=> #cfg #private::Part::forwards(#n, <#leaving as #private::Leaves<#way>>::INFOS)),
+            part: quote_spanned!(span=> #cfg #private::Part::own(#n, *#info)),
             check,
-            entry: quote_spanned!(of_sink=> #cfg #at_sink::forwards::<#leaving, #sink, _, #way>()),
+            entry: quote_spanned!(of_sink=> #cfg #at_sink::Entry::forward::<#sink>(#info, #policy, #encoder)),
+            outbound: Some(
+                quote_spanned!(of_sink=> #cfg #at_sink::Outbound::forward::<#sink>(#info)),
+            ),
         }
     }
 }
 
-fn reception(reception: &Reception, krate: &Krate) -> TokenStream {
+fn reception(n: usize, reception: &Reception, krate: &Krate) -> TokenStream {
     let Reception {
         entry,
         name,
@@ -244,11 +248,18 @@ fn reception(reception: &Reception, krate: &Krate) -> TokenStream {
             #private::Some(|#version, #body| #private::decode_with::<#message, _>(#version, #body, #decode))
         },
     };
-    quote_spanned!(span=> #cfg #private::reception::<#message, #source, _>(#name, #forward_back, #decode))
+    let types = types_of("receive", n);
+    quote_spanned!(span=> #cfg #private::reception::<#source, _>(*#types, #name, #forward_back, #decode))
 }
 
 /// Calls a method of the table that checks a message type against the handlers.
-fn check_message(attrs: &[Attribute], path: &Path, method: &str, krate: &Krate) -> TokenStream {
+fn check_message(
+    n: usize,
+    attrs: &[Attribute],
+    path: &Path,
+    method: &str,
+    krate: &Krate,
+) -> TokenStream {
     let cfg = all(attrs);
     let span = over(path);
     let name = path
@@ -257,13 +268,23 @@ fn check_message(attrs: &[Attribute], path: &Path, method: &str, krate: &Krate) 
         .map(|last| span::unraw(&last.ident))
         .unwrap_or_default();
     let private = krate.private(span);
-    let topic = quote_spanned!(span=> #private::Required::of::<#path>());
+    let types = types_of(method, n);
     let table = ours(TABLE);
     let function = |span| {
         let private = krate.private(span);
         let method = Ident::new(method, span);
         quote_spanned!(span=> #private::Table::#method)
     };
-    let require = span::const_assert(path, function, quote!(#table, #topic, #name));
-    quote!(#cfg #require)
+    let require = span::const_assert(path, function, quote!(#table, #types, #name));
+    let warning = lint::warn(path, krate, &quote!(#table.lint_required(#types)));
+    quote_spanned! {span=>
+        #cfg const #types: &#private::Types = &#private::Types::of::<#path>();
+        #cfg #require
+        #cfg #warning
+    }
+}
+
+/// The constant that describes an entry after `requires` or `receives`.
+fn types_of(method: &str, n: usize) -> Ident {
+    ours(&format!("OUTBOX_{}_{n}", method.to_uppercase()))
 }

@@ -115,6 +115,18 @@ fn event() -> (TokenStream, TokenStream) {
                 }
             }
         }
+        impl OrderEvent {
+            const TOPICS: &[(&str, u32)] = &[(OrderPlaced::TOPIC, OrderPlaced::VERSION), (OrderCancelled::TOPIC, OrderCancelled::VERSION)];
+
+            fn decode(topic: &str, version: u32, payload: &[u8]) -> Result<Self, outbox::Error> {
+                match topic {
+                    OrderPlaced::TOPIC => outbox::source::decode(version, payload).map(Self::Placed),
+                    OrderCancelled::TOPIC => outbox::source::decode(version, payload).map(|message| Self::Cancelled { message }),
+                    _ => unreachable!(),
+                }
+            }
+        }
+        const _: () = assert!(!OrderPlaced::TOPIC.eq_ignore_ascii_case(OrderCancelled::TOPIC) || OrderPlaced::VERSION != OrderCancelled::VERSION);
         #methods
     };
     (samples::event(), by_hand)

@@ -13,6 +13,7 @@ pub(super) fn all() -> Vec<Sample> {
         ("message", message()),
         ("message_enum", message_enum()),
         ("event", beside(event_item(), event())),
+        ("event_enum", event_enum()),
         ("handler", handler()),
         ("handler_batch", handler_batch()),
         ("router", router()),
@@ -67,6 +68,20 @@ pub(super) fn expanded_message(args: TokenStream, item: TokenStream) -> TokenStr
 
 pub(super) fn event() -> TokenStream {
     crate::event::derive(event_item())
+}
+
+fn event_enum() -> TokenStream {
+    let item = crate::event_enum::attribute(
+        quote!(prefix = "orders", ordered, key = ::user::key),
+        quote! {
+            pub enum OrderEvent {
+                Placed { order: ::user::OrderId },
+                #[outbox(topic = "bills.paid", version = 2, from = ::user::PaidV1)]
+                Paid(::user::Bill),
+            }
+        },
+    );
+    beside(item.clone(), crate::event_enum::derive(item))
 }
 
 fn event_item() -> TokenStream {

@@ -3,7 +3,7 @@
 use std::{ops::Deref, slice, vec};
 
 use super::Delivery;
-use crate::Message;
+use crate::Publish;
 
 /// Messages of one topic that a handler receives in one call, each with its [`Delivery`]. Dereferences to a slice of [`Item`]s.
 ///
@@ -38,7 +38,7 @@ pub struct Item<M> {
     pub delivery: Delivery,
 }
 
-impl<M: Message> Batch<M> {
+impl<M: Publish> Batch<M> {
     /// Creates a batch for calling a handler in a unit test. Each message gets a default [`Delivery::test`]. To customize the
     /// deliveries, collect [`Item`]s instead.
     ///

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::PoolUser;
 use crate::{
-    Message, Origin, Outbox, Publication,
+    Origin, Outbox, Publication, Publish,
     cause::{CAUSATION_ID, CORRELATION_ID},
     handler::lease::Lease,
     row::headers::{MESSAGE_ID, POSITION},
@@ -84,6 +84,22 @@ impl Delivery {
         Self(Arc::new(parts))
     }
 
+    /// Returns a copy whose `settle_in` does nothing, for code that must not decide the message's outcome.
+    pub(super) fn without_settling(&self) -> Self {
+        let parts = &*self.0;
+        Self::new(DeliveryParts {
+            source_id: parts.source_id.clone(),
+            key: parts.key.clone(),
+            headers: parts.headers.clone(),
+            all_headers: OnceLock::new(),
+            lease: parts.lease.clone(),
+            cancellation: OnceLock::from(self.cancellation().clone()),
+            settles: None,
+            origin: parts.origin.clone(),
+            ..*parts
+        })
+    }
+
     /// The id by which the message's publisher knows it, even if that is another service.
     pub(crate) fn published_id(&self) -> String {
         self.0
@@ -113,13 +129,14 @@ impl Delivery {
     /// assert!(confirm(order, fourth).await.is_err());
     /// # }
     /// ```
-    pub fn test<M: Message>(message: &M) -> TestDelivery {
+    pub fn test<M: Publish>(message: &M) -> TestDelivery {
+        let publication = message.publication();
         TestDelivery(DeliveryParts {
             id: Uuid::now_v7(),
             message_id: None,
             source_id: None,
-            topic: M::TOPIC,
-            key: M::key(message).map(Into::into),
+            topic: publication.message().topic(),
+            key: publication.message().own_key(),
             attempt: 1,
             headers: BTreeMap::new(),
             position: None,
@@ -177,7 +194,7 @@ impl Delivery {
         self.0.origin.as_ref()
     }
 
-    /// The message's key; see [`Message::key`].
+    /// The message's key; see [`Message::key`](crate::Message::key).
     pub fn key(&self) -> Option<&str> {
         self.0.key.as_deref()
     }

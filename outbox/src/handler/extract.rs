@@ -1,5 +1,7 @@
 //! Arguments that a handler can take after its message.
 
+use std::ops::{Deref, DerefMut};
+
 use super::Delivery;
 
 /// An extractor: a type that a handler can take as an argument after its message.
@@ -42,7 +44,7 @@ impl<S> FromDelivery<S> for Delivery {
     }
 }
 
-/// Extracts a part of the relay's state: `State(mailer): State<Mailer>`.
+/// Extracts a part of the relay's state: `State(mailer): State<Mailer>`. It also dereferences to that part.
 ///
 /// axum's `State` is used in the same way, but it is a different type.
 ///
@@ -70,6 +72,20 @@ impl<S> FromDelivery<S> for Delivery {
 /// ```
 #[derive(Debug, Clone, Copy)]
 pub struct State<T>(pub T);
+
+impl<T> Deref for State<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T> DerefMut for State<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.0
+    }
+}
 
 impl<S, T: FromRef<S> + Send> FromDelivery<S> for State<T> {
     fn from_delivery(_: &Delivery, state: &S) -> Self {

@@ -1,6 +1,7 @@
 //! Arguments, results and settings of handlers.
 
 mod any_state;
+mod around;
 mod batch;
 mod call_item;
 mod delivery;
@@ -19,7 +20,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 pub(crate) use self::{
-    any_state::AnyState,
+    any_state::{AnyState, Module},
+    around::Hooks,
     call_item::{Answer, Reply},
     delivery::{DeliveryParts, Position, Settles},
     outcome::Failed,
@@ -27,6 +29,7 @@ pub(crate) use self::{
     together::decoded,
 };
 pub use self::{
+    around::{Call, CallError},
     batch::{Batch, Item},
     call_item::CallItem,
     delivery::{Delivery, TestDelivery},
@@ -38,13 +41,6 @@ pub use self::{
     together::{Answering, Answers, Batched, FromState},
 };
 use crate::decode::Undecodable;
-
-/// A payload as it is stored in its row.
-#[derive(Debug, Clone, Copy)]
-pub struct Raw<'r> {
-    pub(crate) version: u32,
-    pub(crate) payload: &'r str,
-}
 
 /// A running handler, or the reason why its payload can't be decoded.
 pub type Started = Result<BoxFuture<'static, Outcome>, Undecodable>;

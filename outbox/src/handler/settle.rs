@@ -132,7 +132,8 @@ impl Delivery {
     /// # Errors
     ///
     /// See [`settle_in`](Self::settle_in).
-    pub async fn begin<DB: EnlistedDatabase>(
+    #[rustfmt::skip] // The compiler quotes the next line to a caller who passes another kind of pool.
+    pub async fn begin<DB: EnlistedDatabase>( // sqlx 0.9 only; otherwise use your own transaction and `delivery.settle_in(&mut tx)`
         &self,
         pool: &Pool<DB>,
     ) -> Result<DeliveryTransaction<DB>, Error> {

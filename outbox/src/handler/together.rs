@@ -9,7 +9,7 @@ use super::{
     Batch, FromRef, Item, Outcomes, State,
     call_item::{Answer, CallItem, Reply},
 };
-use crate::{Message, decode::decode};
+use crate::event::{OwnedMessages, Stored};
 
 /// The first argument of a handler with `batch`, converted from a [`Batch`].
 #[diagnostic::on_unimplemented(
@@ -19,14 +19,14 @@ use crate::{Message, decode::decode};
 )]
 pub trait Batched: From<Batch<Self::Message>> {
     /// The message type.
-    type Message: Message;
+    type Message: OwnedMessages;
 }
 
-impl<M: Message> Batched for Batch<M> {
+impl<M: OwnedMessages> Batched for Batch<M> {
     type Message = M;
 }
 
-impl<M: Message> Batched for Vec<M> {
+impl<M: OwnedMessages> Batched for Vec<M> {
     type Message = M;
 }
 
@@ -78,12 +78,18 @@ impl Answers {
 }
 
 /// Decodes the messages of a call. A message that can't be decoded is reported to the relay at once and left out of the batch.
-pub(crate) fn decoded<M: Message>(messages: Vec<CallItem>) -> (Batch<M>, Answers) {
+pub(crate) fn decoded<M: OwnedMessages>(messages: Vec<CallItem>) -> (Batch<M>, Answers) {
     let mut numbers = Vec::with_capacity(messages.len());
     let to = messages.first().map(|message| message.answers.clone());
     let items = messages.into_iter().filter_map(|call_item| {
         // Decoding can panic, because it runs the user's code: `Deserialize` and the validation rules.
-        let decoding = || decode(call_item.version, &call_item.payload);
+        let decoding = || {
+            M::outbox_decode(Stored {
+                topic: call_item.delivery.topic(),
+                version: call_item.version,
+                payload: &call_item.payload,
+            })
+        };
         let why = match std::panic::catch_unwind(AssertUnwindSafe(decoding)) {
             Ok(Ok(message)) => {
                 numbers.push(call_item.number);

@@ -25,7 +25,13 @@ pub struct Sqlx(());
     note = "run your own statements in it too (`.execute(&mut *tx)`), then call `tx.commit().await?`; nothing is stored \
             without the commit",
     note = "for a transaction of another driver (SeaORM, diesel, tokio-postgres, sqlx 0.8, rusqlite), enable the \
-            matching feature of `outbox`, such as `sea-orm-2`"
+            matching feature of `outbox`, such as `sea-orm-2`",
+    note = "if this is a guard or a box around a transaction, dereference it: `&mut *guard`",
+    note = "in a repository, take `&mut PgConnection` instead of `impl PgExecutor`, which could also be a pool",
+    note = "if your own type wraps a transaction, write, with the items of `outbox::publish`:\n\
+            impl Enlist for UnitOfWork {{\n    \
+                fn enlist(&mut self) -> Result<Enlisted<'_>, outbox::Error> {{ self.tx.enlist() }}\n\
+            }}"
 )]
 pub trait Enlist<Via = Sqlx>: Send {
     /// Returns the connection on which the transaction is open.
@@ -38,9 +44,7 @@ pub trait Enlist<Via = Sqlx>: Send {
     ///     tx: T,
     /// }
     ///
-    /// struct ByWork;
-    ///
-    /// impl<T: Enlist> Enlist<ByWork> for Work<T> {
+    /// impl<T: Enlist> Enlist for Work<T> {
     ///     fn enlist(&mut self) -> Result<Enlisted<'_>, Error> {
     ///         self.tx.enlist()
     ///     }

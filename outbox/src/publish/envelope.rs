@@ -21,6 +21,7 @@ use crate::{
     lifecycle::LONGEST_DELAY,
     row::{
         headers::{MESSAGE_ID, POSITION},
+        id,
         lane::{LaneKey, Order},
         route::{Variant, lane_column},
     },
@@ -86,6 +87,9 @@ impl Envelope {
             variant,
         } = Contents::of(message, limit)?;
         depth.is_readable |= !is_read_here;
+        if is_read_here && depth.is_readable {
+            super::read_back::check::<M>(&payload);
+        }
         let expires = expires::<M>(&addressed, is_read_here)?;
         let dedup_window_ms = dedup_window_ms(&addressed)?;
         if addressed.headers.contains_key(REPLACES) {
@@ -132,7 +136,7 @@ impl Envelope {
             .map_err(|source| Error::new(Kind::Serialize { topic, source }))?;
         Ok(Self {
             fresh: addressed.id.is_none() && addressed.dedup_key.is_none(),
-            id: addressed.id.unwrap_or_else(Uuid::now_v7),
+            id: addressed.id.unwrap_or_else(id::ascending),
             has_own_id: addressed.id.is_some(),
             topic,
             lane: lane_column(lane),

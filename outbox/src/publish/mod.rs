@@ -8,11 +8,14 @@ mod depth;
 mod enlist;
 mod envelope;
 mod finite;
+mod header_hook;
 mod json;
-mod publication;
+pub(crate) mod publication;
+mod read_back;
 mod replace;
 mod timeout;
 pub(crate) mod trace_context;
+pub(crate) mod validator;
 
 use std::{
     future::Future,
@@ -25,6 +28,7 @@ use tokio::runtime::Handle;
 pub use self::{
     blocking::{EnlistBlocking, EnlistedBlocking, blocking},
     enlist::{Enlist, Enlisted, Sqlx},
+    header_hook::{NewHeaders, set_header_hook},
     publication::Publication,
     replace::Replacement,
 };
@@ -51,7 +55,7 @@ pub type Publishing<'t, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Sen
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an outbox message",
     label = "can't be published: this type has no topic",
-    note = "annotate the type with `#[outbox::message(topic = \"...\")]`, or, if it is an enum of messages, with `#[derive(outbox::Event)]`"
+    note = "annotate the type with `#[outbox::message(topic = \"...\")]`, or an enum with `#[outbox::event(prefix = \"...\")]`, above its derives"
 )]
 pub trait Publish {
     /// Returns a publication on which you can set options, such as a delay, a dedup key, headers, an id or another outbox.

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -23,13 +24,39 @@ use crate::{
 #[derive(Clone)]
 #[must_use = "a publication does nothing until it is published"]
 pub struct Publication<'m> {
-    message: &'m dyn AnyMessage,
+    message: Held<'m>,
     pub(super) addressed: Addressed,
     pub(super) outbox: Outbox,
 }
 
+#[derive(Clone)]
+enum Held<'m> {
+    Borrowed(&'m dyn AnyMessage),
+    /// The message that an event enum has made from its variant.
+    Owned(Arc<dyn AnyMessage>),
+}
+
+impl Held<'_> {
+    fn get(&self) -> &dyn AnyMessage {
+        match self {
+            Self::Borrowed(message) => *message,
+            Self::Owned(message) => &**message,
+        }
+    }
+}
+
+/// Creates a publication that owns its message.
+pub fn owned_publication<M: Message>(message: M) -> Publication<'static> {
+    Publication::of(Held::Owned(Arc::new(message)))
+}
+
 /// A message with its type erased.
-trait AnyMessage: Sync {
+pub(crate) trait AnyMessage: Send + Sync {
+    #[cfg(feature = "testing")]
+    fn contents(&self) -> Result<super::Contents, Error>;
+
+    fn own_key(&self) -> Option<String>;
+
     fn envelope(
         &self,
         addressed: Addressed,
@@ -41,6 +68,15 @@ trait AnyMessage: Sync {
 }
 
 impl<M: Message> AnyMessage for M {
+    #[cfg(feature = "testing")]
+    fn contents(&self) -> Result<super::Contents, Error> {
+        super::Contents::of(self, usize::MAX)
+    }
+
+    fn own_key(&self) -> Option<String> {
+        M::key(self).map(Into::into)
+    }
+
     fn envelope(
         &self,
         addressed: Addressed,
@@ -73,6 +109,14 @@ impl<'m> Publication<'m> {
     /// # }
     /// ```
     pub fn new<M: Message>(message: &'m M) -> Self {
+        Self::of(Held::Borrowed(message))
+    }
+
+    pub(crate) fn message(&self) -> &dyn AnyMessage {
+        self.message.get()
+    }
+
+    fn of(message: Held<'m>) -> Self {
         let addressed = Addressed {
             id: None,
             key: None,
@@ -313,6 +357,7 @@ impl<'m> Publication<'m> {
     }
 
     pub(crate) fn unsealed(mut self, outbox: &Outbox) -> Result<Envelope, Error> {
+        super::header_hook::inject(self.message.get().topic(), &mut self.addressed.headers)?;
         trace_context::inject(&mut self.addressed.headers);
         cause::inject(&mut self.addressed.headers);
         let settings = outbox.settings();
@@ -321,16 +366,18 @@ impl<'m> Publication<'m> {
                 "a message of an outbox with `captured(true)` can't be delayed, because change data capture reads it immediately",
             ));
         }
-        if settings.seal.is_none() && self.message.needs_seal() {
+        if settings.seal.is_none() && self.message.get().needs_seal() {
             return Err(Error::config(format!(
                 "messages of `{}` are `sealed`, but this outbox has no seal; publish them to an outbox from \
                  `Outbox::builder().seal(keys)`",
-                self.message.topic()
+                self.message.get().topic()
             )));
         }
-        let envelope =
-            self.message
-                .envelope(self.addressed, settings.max_payload, !settings.captured)?;
+        let envelope = self.message.get().envelope(
+            self.addressed,
+            settings.max_payload,
+            !settings.captured,
+        )?;
         let bytes = envelope.headers.as_ref().map_or(0, String::len);
         if bytes > settings.max_headers {
             return Err(Error::new(Kind::HeadersTooLarge {
@@ -352,7 +399,7 @@ impl Publish for Publication<'_> {
 impl fmt::Debug for Publication<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Publication")
-            .field("topic", &self.message.topic())
+            .field("topic", &self.message.get().topic())
             .finish_non_exhaustive()
     }
 }

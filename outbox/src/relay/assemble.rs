@@ -14,11 +14,15 @@ use super::{
     environment::Environment,
     fan_out::subscribed::Subscribed,
     ordered,
-    served::{Ordered, Served},
+    served::{Ordered, Served, SharedLimits},
     server::ServerTracker,
 };
 use crate::{
-    DatabasePool, Error, Outbox, handler::AnyState, meter, router::AnyEntry, row::lane::Order,
+    DatabasePool, Error, Outbox,
+    handler::AnyState,
+    meter,
+    router::{AnyEntry, check::pairs},
+    row::lane::Order,
     store,
 };
 
@@ -44,8 +48,32 @@ impl AnyBuilder {
         self.check_tenants()?;
         let setup = self.setup(state, self.outbox.clone(), &*self.pool)?;
         setup.check_sinks().await?;
-        ordered::warnings::warn(&self.entries, &setup.state);
+        ordered::warnings::check(&self.entries, &setup.state)?;
+        self.warn_about_shared_topics();
         Ok(setup)
+    }
+
+    /// Repeats the compiler's warning about two types with one topic, which could not name the types.
+    fn warn_about_shared_topics(&self) {
+        for (at, AnyEntry { info, .. }) in self
+            .entries
+            .iter()
+            .enumerate()
+            .filter(|(_, entry)| entry.info.is_typed())
+        {
+            for earlier in self.entries[..at]
+                .iter()
+                .filter(|earlier| earlier.info.topic == info.topic)
+            {
+                if let Some((one, other)) = pairs::two_types(&earlier.info, info) {
+                    tracing::warn!(
+                        topic = info.topic,
+                        "{}",
+                        pairs::describe_two_types(&earlier.info, info, one, other).as_str()
+                    );
+                }
+            }
+        }
     }
 
     async fn checked(self, state: AnyState) -> Result<Relay, Error> {
@@ -71,9 +99,9 @@ impl AnyBuilder {
     ) -> Result<Setup, Error> {
         let is_free = |entry: &&AnyEntry| entry.info.order == Order::None;
         let (free, in_order): (Vec<_>, Vec<_>) = self.entries.iter().partition(is_free);
-        let mut served = Vec::new();
+        let (mut served, mut limits) = (Vec::new(), SharedLimits::new());
         for entry in free {
-            for version in Served::versions(entry, &self.config, &state) {
+            for version in Served::versions(entry, &self.config, &state, &mut limits) {
                 let version = version?;
                 let variants = self.variants(entry, version.route.variant);
                 served.extend(variants.map(|variant| version.of_variant(variant)));
@@ -87,7 +115,7 @@ impl AnyBuilder {
         let mut ordered = Vec::new();
         for entry in in_order {
             ordered.push((entry, served.len()));
-            for version in Served::versions(entry, &self.config, &state) {
+            for version in Served::versions(entry, &self.config, &state, &mut limits) {
                 served.push(version?);
             }
         }

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Error, Forwards, Outbox, Retention, Router, Sink,
-    handler::{AnyState, PoolDemand},
+    handler::{AnyState, Module, PoolDemand},
     router::AnyEntry,
     store::{DatabasePool, ListenerAddress},
 };
@@ -22,6 +22,7 @@ use crate::{
 pub struct RelayBuilder<S: 'static, G = NeedsState> {
     pub(super) pool: Arc<dyn DatabasePool>,
     pub(super) entries: Vec<AnyEntry>,
+    modules: Vec<Module>,
     pub(super) sources: Sources,
     pub(super) outbox: Outbox,
     pub(super) name: Option<String>,
@@ -58,9 +59,11 @@ impl<S: Send + Sync + 'static> Relay<S> {
         pool: &P,
         router: &Router<S>,
     ) -> RelayBuilder<S> {
-        let entries = router.entries().into_iter().copied().collect();
-        let mut builder = RelayBuilder::of(Arc::new(pool.clone()), entries, NeedsState(()));
-        builder.sources.of_router = router.receptions();
+        let contents = router.contents();
+        let mut builder =
+            RelayBuilder::of(Arc::new(pool.clone()), contents.entries, NeedsState(()));
+        builder.sources.of_router = contents.receptions;
+        builder.modules = contents.modules;
         builder
     }
 }
@@ -95,6 +98,7 @@ impl<S: 'static, G> RelayBuilder<S, G> {
         Self {
             pool,
             entries,
+            modules: Vec::new(),
             sources: Sources::default(),
             outbox: Outbox::default(),
             name: None,
@@ -560,7 +564,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         G: StateOf<S>,
     {
         let (builder, state): (AnyBuilder, _) = self.with(());
-        let state = AnyState::new(state.into_state());
+        let state = AnyState::new(state.into_state()).with_modules(&builder.modules);
         #[cfg(feature = "testing")]
         let builder = builder.rewired(&state);
         (builder, state)
@@ -571,6 +575,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         let Self {
             pool,
             entries,
+            modules,
             sources,
             outbox,
             name,
@@ -589,6 +594,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         let builder = RelayBuilder {
             pool,
             entries,
+            modules,
             sources,
             outbox,
             name,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{many::List, service_file::ServiceFile};
-use crate::{Error, Retention, lifecycle::Retry};
+use crate::{Error, Retention, handler::Hooks, lifecycle::Retry};
 
 /// The settings of a relay. The methods of `RelayBuilder` document them.
 #[derive(Debug, Clone)]
@@ -13,6 +13,7 @@ pub(super) struct Config {
     pub(super) max_delay: Option<Duration>,
     pub(super) lease: Duration,
     pub(super) handler_timeout: Duration,
+    pub(super) hooks: Hooks,
     pub(super) retry: Retry,
     pub(super) grace: Duration,
     pub(super) prefetch: Option<usize>,
@@ -39,6 +40,7 @@ impl Default for Config {
             concurrency: 64,
             poll_interval: Duration::from_secs(1),
             max_delay: None,
+            hooks: Hooks::default(),
             lease: Duration::from_secs(30),
             handler_timeout: Duration::from_secs(300),
             retry: Retry {

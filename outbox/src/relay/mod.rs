@@ -8,6 +8,7 @@
 // sources, and `upkeep` purges old rows.
 
 mod activity;
+mod around;
 mod assemble;
 mod builder;
 mod claim;

@@ -1,6 +1,7 @@
 //! The routes that a relay serves, with their settings from the router and the builder.
 
 use std::{
+    collections::HashMap,
     ops::RangeInclusive,
     sync::{
         Arc,
@@ -134,6 +135,9 @@ fn newest(versions: &RangeInclusive<u32>) -> usize {
     (versions.end() - versions.start()) as usize
 }
 
+/// The limits that the variants of an enum share, by its first topic and the subscriber.
+pub(super) type SharedLimits = HashMap<(&'static str, Option<&'static str>), Limiter>;
+
 /// A route, with its settings from the handler's attribute and the builder.
 pub(super) struct Served {
     pub(super) route: Route,
@@ -149,6 +153,8 @@ pub(super) struct Served {
     /// False for a forward without a message type.
     pub(super) is_typed: bool,
     pub(super) work: Work,
+    /// The number of the state that `work` runs with.
+    pub(super) module: usize,
     /// The maximum number of messages in one call, and the maximum total size of their payloads in bytes.
     pub(super) batch: usize,
     pub(super) batch_bytes: usize,
@@ -170,8 +176,9 @@ impl Served {
         entry: &AnyEntry,
         config: &Config,
         state: &AnyState,
+        shared: &mut SharedLimits,
     ) -> impl Iterator<Item = Result<Self, Error>> + use<> {
-        let (policy, work) = (entry.policy, entry.work);
+        let (policy, work, module) = (entry.policy, entry.work, entry.module);
         let (topic, handler) = (entry.info.topic, entry.info.name);
         let is_typed = entry.info.reads.is_some();
         let queue = match entry.info.subscriber {
@@ -194,7 +201,8 @@ impl Served {
         let most = policy.batch.map(|most| most as usize);
         let (limiter, batch) = match work {
             Work::Many(Callee::Sink(exit)) => {
-                let batch = (exit.batch)(state, exit.slot).clamp(1, most.unwrap_or(usize::MAX));
+                let batch =
+                    (exit.batch)(state.of(module), exit.slot).clamp(1, most.unwrap_or(usize::MAX));
                 let of_relay = [config.concurrency, prefetch];
                 let limiter = Limiter::of_sink(policy.concurrency, policy.rate, of_relay, batch);
                 (limiter, batch)
@@ -210,7 +218,14 @@ impl Served {
                 (limiter, batch)
             }
         };
-        let limiter = Arc::new(limiter);
+        let limiter = Arc::new(match entry.limited_with {
+            // Each variant keeps its own count of claimed rows, or waiting events could keep the relay from claiming an earlier one.
+            Some(first) => shared
+                .entry((first, entry.info.subscriber))
+                .or_insert(limiter)
+                .sibling(),
+            None => limiter,
+        });
         let availability = Arc::new(Availability::default());
         entry.versions().map(move |number| {
             Ok(Self {
@@ -222,6 +237,7 @@ impl Served {
                 handler,
                 is_typed,
                 work,
+                module,
                 batch,
                 batch_bytes: policy.batch_bytes.unwrap_or(usize::MAX),
                 linger: policy.linger,

@@ -54,7 +54,7 @@ impl Setup {
         let timeout = config
             .sink_check_timeout
             .unwrap_or(DEFAULT_TIMEOUT.min(config.store_timeout));
-        let check = (exit.check)(&self.state, exit.slot, topic);
+        let check = (exit.check)(self.state.of(served.module), exit.slot, topic);
         let error = match tokio::time::timeout(timeout, check).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => error,

@@ -3,22 +3,30 @@
 pub(crate) mod check;
 pub(crate) mod forward;
 pub(crate) mod forwards;
-pub(crate) mod leaves;
+pub(crate) mod join;
 
 use std::{marker::PhantomData, ops::RangeInclusive};
 
-use self::check::HandlerInfo;
+use self::{
+    check::{
+        EntryInfo, HandlerInfo,
+        receptions::{Outbound, assert_not_forwarded_back},
+    },
+    join::{Contents, Outer, PartOf},
+};
 use crate::{
-    handler::{Answering, AnyState, CallItem, Delivery, Policy, Raw, Started},
-    sink::Exit,
-    source::entry::{AnyReception, Reception},
+    encode::Encoder,
+    event::Stored,
+    handler::{Answering, AnyState, CallItem, Delivery, Policy, Started},
+    sink::{Exit, Sink},
+    source::entry::Reception,
 };
 
 /// The handlers of a relay with state `S`. Create it with [`router!`](crate::router!).
 #[derive(Debug)]
 pub struct Router<S: 'static = ()> {
     entries: &'static [Entry<S>],
-    joined: &'static [Router<S>],
+    outbound: &'static [Outbound],
     receptions: &'static [Reception<S>],
     /// All handlers, including those of joined routers.
     pub(crate) handlers: &'static [HandlerInfo],
@@ -47,8 +55,8 @@ pub trait Handler: Send + Sync + 'static {
     /// The marker type itself.
     type This: Handler;
 
-    /// The handler's topic, name and source location.
-    const INFO: HandlerInfo;
+    /// The handler's messages, name and source location.
+    const INFO: EntryInfo;
     /// The settings from the handler's attribute, which override those of the relay's builder.
     const POLICY: Policy;
 }
@@ -62,7 +70,7 @@ pub trait Handler: Send + Sync + 'static {
 )]
 pub trait Handle<S>: Handler {
     /// Decodes the payload, extracts the function's other arguments from the delivery and the state, and calls the function.
-    fn start(payload: Raw<'_>, delivery: Delivery, state: &S) -> Started {
+    fn start(payload: Stored<'_>, delivery: Delivery, state: &S) -> Started {
         let _ = (payload, delivery, state);
         unreachable!("a handler with `batch` takes many messages")
     }
@@ -74,11 +82,18 @@ pub trait Handle<S>: Handler {
     }
 }
 
-/// One handler or forward of a router.
+/// One element of a router's list.
 #[derive(Debug)]
-pub struct Entry<S: 'static>(AnyEntry, PhantomData<fn(&S)>);
+pub struct Entry<S: 'static>(EntryKind<S>);
 
-/// An [`Entry`] without the type of its state.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a constant can't hold a `Box`")]
+enum EntryKind<S> {
+    Own(EntryInfo, Policy, Work),
+    Joined(fn(Outer<S>) -> Contents),
+}
+
+/// A handler or forward of one topic, without the type of its state.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AnyEntry {
     pub(crate) info: HandlerInfo,
@@ -86,15 +101,11 @@ pub(crate) struct AnyEntry {
     pub(crate) work: Work,
     /// The oldest version that the entry serves. The newest is in `info`.
     pub(crate) oldest: u32,
+    /// The number of the state that the entry runs with.
+    pub(crate) module: usize,
+    /// The first topic of the entry's enum, if the variants share one `concurrency` and `rate`.
+    pub(crate) limited_with: Option<&'static str>,
 }
-
-impl<S> Clone for Entry<S> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<S> Copy for Entry<S> {}
 
 /// How a relay delivers the messages of an entry.
 #[derive(Debug, Clone, Copy)]
@@ -106,7 +117,7 @@ pub(crate) enum Work {
 }
 
 /// Starts the handler with a payload of any version that the handler can read.
-pub(crate) type Start = fn(Raw<'_>, Delivery, &AnyState) -> Started;
+pub(crate) type Start = fn(Stored<'_>, Delivery, &AnyState) -> Started;
 
 /// A batch handler or a sink, which is called with several messages of one topic and version.
 #[derive(Debug, Clone, Copy)]
@@ -115,37 +126,37 @@ pub(crate) enum Callee {
     Sink(Exit),
 }
 
-impl Callee {
-    pub(crate) fn start(self, messages: Vec<CallItem>, state: &AnyState) -> Answering {
-        match self {
-            Self::Handler(start) => start(messages, state),
-            Self::Sink(exit) => exit.start(messages, state),
-        }
-    }
-}
-
 impl<S: 'static> Entry<S> {
     /// The entry of handler `H`.
     #[must_use]
     pub const fn of<H: Handle<S>>() -> Self {
-        let entry = AnyEntry {
-            info: H::INFO,
-            policy: H::POLICY,
-            work: match H::POLICY.batch {
-                None => {
-                    Work::One(|payload, delivery, state| H::start(payload, delivery, state.get()))
-                }
-                Some(_) => Work::Many(Callee::Handler(|messages, state| {
-                    H::start_many(messages, state.get())
-                })),
-            },
-            oldest: H::INFO.lineage.oldest(),
+        let work = match H::POLICY.batch {
+            None => Work::One(|payload, delivery, state| H::start(payload, delivery, state.get())),
+            Some(_) => Work::Many(Callee::Handler(|messages, state| {
+                H::start_many(messages, state.get())
+            })),
         };
-        Self(entry, PhantomData)
+        Self(EntryKind::Own(H::INFO, H::POLICY, work))
     }
 
-    const fn forward(info: HandlerInfo, policy: Policy, exit: Exit) -> Self {
-        Self(AnyEntry::forward(info, policy, exit), PhantomData)
+    /// The entry `Message => K`.
+    #[must_use]
+    pub const fn forward<K: Sink + PartOf<S>>(
+        info: &EntryInfo,
+        policy: Policy,
+        encoder: Option<Encoder>,
+    ) -> Self {
+        Self(EntryKind::Own(
+            *info,
+            policy,
+            Work::Many(Callee::Sink(Exit::of::<K, S>(encoder))),
+        ))
+    }
+
+    /// The entry `..ROUTES`.
+    #[must_use]
+    pub const fn joined(contents: fn(Outer<S>) -> Contents) -> Self {
+        Self(EntryKind::Joined(contents))
     }
 }
 
@@ -156,6 +167,28 @@ impl AnyEntry {
             policy,
             work: Work::Many(Callee::Sink(exit)),
             oldest: info.lineage.oldest(),
+            module: 0,
+            limited_with: None,
+        }
+    }
+
+    /// The entry for the message at `index` of a handler or forward.
+    fn of_message(listed: &EntryInfo, index: usize, policy: Policy, mut work: Work) -> Self {
+        let info = listed.get(index);
+        let mut shares_limits = policy.concurrency.is_some() || policy.rate.is_some();
+        if let Work::Many(Callee::Sink(exit)) = &mut work {
+            // An invalid message must not be forwarded.
+            exit.examine = info.reads.unwrap_or(exit.examine);
+            // The forward of a `derive(Event)` was released with limits for each topic.
+            shares_limits &= info.lineage.is_variant;
+        }
+        Self {
+            info,
+            policy,
+            work,
+            oldest: info.lineage.oldest(),
+            module: 0,
+            limited_with: shares_limits.then(|| listed.types.get(0).topic),
         }
     }
 
@@ -170,12 +203,12 @@ impl<S: 'static> Router<S> {
     #[must_use]
     pub const fn new(
         entries: &'static [Entry<S>],
-        joined: &'static [Router<S>],
+        outbound: &'static [Outbound],
         handlers: &'static [HandlerInfo],
     ) -> Self {
         Self {
             entries,
-            joined,
+            outbound,
             receptions: &[],
             handlers,
         }
@@ -186,27 +219,40 @@ impl<S: 'static> Router<S> {
     #[must_use]
     #[track_caller]
     pub const fn receiving(self, receptions: &'static [Reception<S>]) -> Self {
-        check::receptions::assert_not_forwarded_back(receptions, &self);
+        let mut at = 0;
+        while at < receptions.len() {
+            assert_not_forwarded_back(&receptions[at], self.outbound);
+            at += 1;
+        }
         Self { receptions, ..self }
     }
 
-    /// All received messages, including those of joined routers.
-    pub(crate) fn receptions(&self) -> Vec<&'static AnyReception> {
-        let joined = self.joined.iter().flat_map(Self::receptions);
-        self.receptions
-            .iter()
-            .map(|own| &own.0)
-            .chain(joined)
-            .collect()
+    pub(crate) fn contents(&self) -> Contents {
+        let mut contents = Contents {
+            receptions: self
+                .receptions
+                .iter()
+                .flat_map(Reception::by_topic)
+                .collect(),
+            ..Contents::default()
+        };
+        for Entry(entry) in self.entries {
+            match entry {
+                EntryKind::Own(info, policy, work) => {
+                    contents.entries.extend(
+                        (0..info.types.count())
+                            .map(|index| AnyEntry::of_message(info, index, *policy, *work)),
+                    );
+                }
+                EntryKind::Joined(joined) => contents.append(joined(Outer(PhantomData)), 0),
+            }
+        }
+        contents
     }
 
-    /// All handlers, including those of joined routers.
-    pub(crate) fn entries(&self) -> Vec<&'static AnyEntry> {
-        let mut all: Vec<_> = self.entries.iter().map(|entry| &entry.0).collect();
-        for router in self.joined {
-            all.extend(router.entries());
-        }
-        all
+    /// All handlers and forwards, including those of joined routers.
+    pub(crate) fn entries(&self) -> Vec<AnyEntry> {
+        self.contents().entries
     }
 }
 

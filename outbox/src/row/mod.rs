@@ -3,6 +3,7 @@
 pub(crate) mod digest;
 pub(crate) mod fnv;
 pub(crate) mod headers;
+pub(crate) mod id;
 pub(crate) mod lane;
 pub(crate) mod route;
 pub(crate) mod topic;

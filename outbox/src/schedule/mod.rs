@@ -272,7 +272,7 @@ impl Scheduled {
                 continue;
             };
             // This handler does not read that version, but a future deployment may.
-            if self.recurring.make.is_some() && handler.lineage.path_of(version).is_none() {
+            if self.recurring.make.is_some() && handler.lineage.at(version).is_none() {
                 continue;
             }
             read(version, &payload).map_err(|why| {

@@ -12,7 +12,8 @@ use super::{
     lockfile::{COMMAND, is_accepting, save},
 };
 use crate::{
-    Message, Router,
+    Router,
+    event::Messages,
     message::MessageInfo,
     router::{AnyEntry, Callee, Work},
     source::entry::AnyReception,
@@ -37,8 +38,8 @@ use crate::{
 pub struct Service {
     name: String,
     published: Vec<MessageInfo>,
-    entries: Vec<&'static AnyEntry>,
-    receptions: Vec<&'static AnyReception>,
+    entries: Vec<AnyEntry>,
+    receptions: Vec<AnyReception>,
     plain: Vec<String>,
 }
 
@@ -57,13 +58,17 @@ impl Service {
     /// Adds the handlers, forwards and sources of a router, including those of the routers that it joins.
     pub fn router<S>(mut self, router: &Router<S>) -> Self {
         self.entries.extend(router.entries());
-        self.receptions.extend(router.receptions());
+        self.receptions.extend(router.contents().receptions);
         self
     }
 
-    /// Adds a message that the service publishes. The compiler can't find these for you, so list every one.
-    pub fn publishes<M: Message>(mut self) -> Self {
-        self.published.push(MessageInfo::of::<M>());
+    /// Adds a message or an event enum that the service publishes. The compiler can't find these for you, so list every one.
+    pub fn publishes<M: Messages>(mut self) -> Self {
+        self.published.extend(
+            M::OUTBOX_TYPES
+                .iter()
+                .filter_map(|message| message.lineage.message()),
+        );
         self
     }
 

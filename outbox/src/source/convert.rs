@@ -5,8 +5,6 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, ops::RangeInclusive, panic::catch_unwind};
 
-use uuid::Uuid;
-
 use super::{
     Options, Record, Tombstones, UNROUTED,
     entry::Typed,
@@ -21,6 +19,7 @@ use crate::{
     publish::{LONGEST_KEY, check_json},
     row::{
         fnv::hash_64,
+        id,
         lane::LaneKey,
         route::{Variant, lane_column},
     },
@@ -157,7 +156,7 @@ impl Converter {
         };
 
         let (id, topic) = (
-            Uuid::now_v7(),
+            id::ascending(),
             accepted.map_or(UNROUTED, |accepted| accepted.topic),
         );
         let lane = accepted.filter(|accepted| accepted.is_ordered).map(|_| {

@@ -3,14 +3,44 @@
 use std::{fmt, marker::PhantomData, panic::catch_unwind};
 
 use super::{Source, erased::AnySource};
-use crate::{FromRef, Message, expiry::Expires, handler::AnyState, publish::Contents};
+use crate::{
+    FromRef, Message,
+    event::{ReadKeyAndTenant, Types},
+    expiry::Expires,
+    handler::AnyState,
+    publish::Contents,
+};
 
-/// One message that a router with state `S` receives.
+/// A message or an event that a router with state `S` receives.
 #[derive(Debug)]
-pub struct Reception<S>(pub(crate) AnyReception, PhantomData<fn(&S)>);
+pub struct Reception<S> {
+    pub(crate) name: &'static str,
+    pub(crate) types: Types,
+    pub(crate) not_back_to: &'static str,
+    source: fn(&AnyState) -> AnySource,
+    decode: Option<Decode>,
+    state: PhantomData<fn(&S)>,
+}
 
-/// A [`Reception`] without the type of its state.
-#[derive(Debug)]
+impl<S> Reception<S> {
+    pub(crate) fn by_topic(&self) -> impl Iterator<Item = AnyReception> {
+        self.types.iter().map(|message| AnyReception {
+            name: self.name,
+            topic: message.topic,
+            not_back_to: self.not_back_to,
+            source: self.source,
+            module: 0,
+            message: Typed {
+                expires: message.expires,
+                key_and_tenant: message.key_and_tenant,
+                decode: self.decode,
+            },
+        })
+    }
+}
+
+/// One topic of a [`Reception`], without the type of its state.
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct AnyReception {
     /// The entry's source text: `OrderPlaced from KafkaSource`.
     pub(crate) name: &'static str,
@@ -18,6 +48,8 @@ pub(crate) struct AnyReception {
     /// The kind of broker to which the message must not be forwarded, or an empty string.
     pub(crate) not_back_to: &'static str,
     pub(crate) source: fn(&AnyState) -> AnySource,
+    /// The number of the state that has the source.
+    pub(crate) module: usize,
     pub(crate) message: Typed,
 }
 
@@ -25,8 +57,7 @@ pub(crate) struct AnyReception {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Typed {
     pub(super) expires: Option<Expires>,
-    /// Returns `None` if the payload of this version cannot be decoded.
-    pub(super) key_and_tenant: Option<fn(u32, &str) -> Option<KeyAndTenant>>,
+    pub(super) key_and_tenant: Option<ReadKeyAndTenant>,
     pub(crate) decode: Option<Decode>,
 }
 
@@ -44,8 +75,6 @@ impl Typed {
         }
     }
 }
-
-type KeyAndTenant = (Option<String>, Option<String>);
 
 /// Converts a body of the given version to JSON, and returns it with its new version.
 type Decode = fn(u32, &[u8]) -> Result<(u32, String), String>;
@@ -68,33 +97,20 @@ impl<S, K: Source + FromRef<S>> SourceIn<S> for K {
 
 /// Returns the entry for `receives M from K`.
 #[must_use]
-pub const fn reception<M: Message, K: SourceIn<S>, S: 'static>(
+pub const fn reception<K: SourceIn<S>, S: 'static>(
+    types: Types,
     name: &'static str,
     forward_back: bool,
     decode: Option<Decode>,
 ) -> Reception<S> {
-    let reception = AnyReception {
+    Reception {
         name,
-        topic: M::TOPIC,
+        types,
         not_back_to: if forward_back { "" } else { K::This::BROKER },
         source: |state| AnySource::of(<K::This as FromRef<S>>::from_ref(state.get())),
-        message: Typed {
-            expires: M::EXPIRES,
-            key_and_tenant: Some(|version, payload| {
-                // A message that breaks a rule still has a key, which its dead letter must block.
-                let message: M = match version == M::VERSION {
-                    true => serde_json::from_str(payload).ok()?,
-                    false => M::from_earlier(version, payload).ok()?,
-                };
-                Some((
-                    M::key(&message).map(Into::into),
-                    M::outbox_tenant(&message).map(Into::into),
-                ))
-            }),
-            decode,
-        },
-    };
-    Reception(reception, PhantomData)
+        decode,
+        state: PhantomData,
+    }
 }
 
 /// Calls an entry's `decode` function, and serializes the message.

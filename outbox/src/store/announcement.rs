@@ -19,10 +19,7 @@ impl Announcement {
     pub(crate) fn topic(topic: &str) -> u32 {
         hash_32(topic)
     }
-}
 
-#[cfg(feature = "postgres")]
-impl Announcement {
     /// Returns the payload for these rows. It is empty, which makes relays probe, unless all rows are due and have the same route.
     pub(super) fn payload(rows: &[&super::Envelope]) -> String {
         let is_like = |first: &super::Envelope, row: &super::Envelope| {
@@ -43,6 +40,7 @@ impl Announcement {
         }
     }
 
+    #[cfg(feature = "postgres")]
     pub(super) fn read(payload: &str) -> Option<Self> {
         let mut fields = payload.strip_prefix("due ")?.split(' ');
         let announcement = Self {

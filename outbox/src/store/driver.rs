@@ -71,6 +71,8 @@ pub(crate) struct Foreign<'t> {
 /// while this value is still in scope.
 pub(crate) enum Open<'t> {
     Any(&'t mut dyn Driver),
+    #[cfg(feature = "sqlx-0_8")]
+    Sqlx08(&'t mut dyn Driver<Sqlx08Connection>),
     #[cfg(all(feature = "diesel-async-0_10", feature = "diesel-2-mariadb"))]
     DieselMariadb(&'t mut dyn Driver<diesel_2::mariadb::Mariadb>),
     #[cfg(feature = "diesel-async-0_10")]
@@ -79,12 +81,19 @@ pub(crate) enum Open<'t> {
     DieselPostgres(&'t mut dyn Driver<diesel_2::pg::Pg>),
 }
 
+/// The adapter for the connections of sqlx 0.8, in the parameter of `Enlist`.
+#[cfg(feature = "sqlx-0_8")]
+#[derive(Debug)]
+pub struct Sqlx08Connection(());
+
 impl Foreign<'_> {
     pub(crate) fn reborrow(&mut self) -> Foreign<'_> {
         Foreign {
             dialect: self.dialect,
             driver: match &mut self.driver {
                 Open::Any(driver) => Open::Any(&mut **driver),
+                #[cfg(feature = "sqlx-0_8")]
+                Open::Sqlx08(driver) => Open::Sqlx08(&mut **driver),
                 #[cfg(all(feature = "diesel-async-0_10", feature = "diesel-2-mariadb"))]
                 Open::DieselMariadb(driver) => Open::DieselMariadb(&mut **driver),
                 #[cfg(feature = "diesel-async-0_10")]
@@ -98,6 +107,8 @@ impl Foreign<'_> {
     pub(super) fn run<'a>(&'a mut self, sql: &'a str, parameter: Option<&'a str>) -> Answering<'a> {
         match &mut self.driver {
             Open::Any(driver) => driver.run(sql, parameter),
+            #[cfg(feature = "sqlx-0_8")]
+            Open::Sqlx08(driver) => driver.run(sql, parameter),
             #[cfg(all(feature = "diesel-async-0_10", feature = "diesel-2-mariadb"))]
             Open::DieselMariadb(driver) => driver.run(sql, parameter),
             #[cfg(feature = "diesel-async-0_10")]

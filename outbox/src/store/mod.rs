@@ -75,6 +75,8 @@ pub(crate) use self::admin::schedules::{LastTicks, NextTick, ScheduleId};
 pub(crate) use self::admin::testing;
 #[cfg(feature = "axum-0_8")]
 pub(crate) use self::by_text::{roll_back_request, start_request};
+#[cfg(feature = "sqlx-0_8")]
+pub use self::driver::Sqlx08Connection;
 pub(crate) use self::{
     admin::{
         Access, Admin, Executor,

@@ -20,7 +20,8 @@ use crate::Error;
 /// This trait is sealed: you cannot implement it outside this crate.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a database pool that `outbox` supports",
-    label = "expected a `sqlx::PgPool`, a `sqlx::SqlitePool` or a `sqlx::MySqlPool`"
+    label = "expected a `sqlx::PgPool`, a `sqlx::SqlitePool` or a `sqlx::MySqlPool` of sqlx 0.9",
+    note = "with sqlx 0.8 or another driver, pass `&outbox::connect(url)?` instead of your pool"
 )]
 pub trait DatabasePool: Send + Sync {
     #[doc(hidden)]

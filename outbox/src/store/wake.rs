@@ -69,10 +69,15 @@ impl Signals {
     /// Adds a notification to `silent`, a statement that makes rows claimable and returns `column`. At most one notification is sent.
     /// None is sent if no row changed, because the join only evaluates `notified` when there is a row.
     pub(crate) fn notifying(self, column: &str, silent: &str) -> String {
+        self.announcing(column, silent, "''")
+    }
+
+    /// Like `notifying`, with an SQL expression for the notification's payload.
+    pub(crate) fn announcing(self, column: &str, silent: &str, payload: &str) -> String {
         format!(
             "WITH changed AS ({silent}), notified AS (SELECT {}) \
              SELECT changed.{column} FROM changed LEFT JOIN notified ON true",
-            self.notify()
+            self.notify_with(payload)
         )
     }
 

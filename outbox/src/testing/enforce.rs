@@ -2,12 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use crate::{
-    DatabasePool, Error, Outbox,
-    handler::Policy,
-    router::leaves::{Leaves, Way},
-    store,
-};
+use crate::{DatabasePool, Error, Outbox, event::Messages, store};
 
 /// Makes every transaction fail at its commit if it changes a row that `M` announces, and does not publish for that row's key.
 ///
@@ -85,21 +80,11 @@ pub trait Announces {
     fn outbox_rules() -> Result<Vec<Json>, Error>;
 }
 
-/// A placeholder for the router entry that `Leaves` requires in order to list the messages of an event.
-struct NoEntry;
-
-impl Way for NoEntry {
-    const NAME: &'static str = "";
-    const AT: &'static str = "";
-    const TOPIC: &'static str = "";
-    const POLICY: Policy = Policy::DEFAULT;
-}
-
 #[diagnostic::do_not_recommend]
-impl<M: Leaves<NoEntry>> Announces for M {
+impl<M: Messages> Announces for M {
     fn outbox_rules() -> Result<Vec<Json>, Error> {
         let mut rules = Vec::new();
-        for message in M::INFOS {
+        for message in M::OUTBOX_TYPES.iter() {
             rules.extend(message.lineage.announces.iter().map(|changes| {
                 json!({
                     "topic": message.topic,

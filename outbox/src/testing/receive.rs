@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::Kit;
-use crate::{Error, Message, publish::Contents, source::Record};
+use crate::{Error, Publish, publish::Contents, source::Record};
 
 impl<S: Send + Sync + 'static> Kit<S> {
     /// Stores a message as if its [source](crate::docs::receiving#testing) had delivered it under this published id. Call it again
@@ -15,22 +15,27 @@ impl<S: Send + Sync + 'static> Kit<S> {
     ///
     /// [`Error::is_invalid`] if the message breaks its rules, and [`Error::is_config`] if no source receives its topic. If several do,
     /// the first one by name is used.
-    pub async fn receive<M: Message>(&self, id: &str, message: &M) -> Result<Option<Uuid>, Error> {
+    pub async fn receive<M: Publish>(&self, id: &str, message: &M) -> Result<Option<Uuid>, Error> {
+        let publication = message.publication();
+        let message = publication.message();
         let source = self
             .relay
             .converters()
-            .find(|source| source.topics.contains_key(M::TOPIC));
+            .find(|source| source.topics.contains_key(message.topic()));
         let source = source.ok_or_else(|| {
             Error::config(format!(
                 "the relay does not receive `{}`; list its message after `receives` in the router",
-                M::TOPIC
+                message.topic()
             ))
         })?;
-        let mut record = Record::new(Contents::of(message, usize::MAX)?.payload)
+        let Contents {
+            payload, variant, ..
+        } = message.contents()?;
+        let mut record = Record::new(payload)
             .header(crate::row::headers::MESSAGE_ID, id)
-            .topic(M::TOPIC)
-            .version(M::VERSION.to_string());
-        if let Some(key) = M::key(message) {
+            .topic(message.topic())
+            .version(variant.number().to_string());
+        if let Some(key) = message.own_key() {
             record = record.key(&*key);
         }
         self.relay.store_record(&source.for_json(), record).await

@@ -10,9 +10,9 @@ use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
 use crate::{
-    Error, Message, Outgoing, RelayBuilder, Sink,
-    decode::decode,
+    Error, Outgoing, RelayBuilder, Sink,
     error::Kind,
+    event::{OwnedMessages, Stored},
     handler::AnyState,
     router::{AnyEntry, Callee, Work},
     sink::Exit,
@@ -59,14 +59,23 @@ impl Recording {
     /// # Errors
     ///
     /// [`Error::is_invalid`] if a recorded message of `M`'s topic can't be decoded as `M`.
-    pub fn messages<M: Message>(&self) -> Result<Vec<M>, Error> {
+    pub fn messages<M: OwnedMessages>(&self) -> Result<Vec<M>, Error> {
         let sent = self.sent().into_iter();
-        let sent = sent.filter(|sent| sent.topic == M::TOPIC);
+        let sent = sent.filter(|sent| {
+            M::OUTBOX_TYPES
+                .iter()
+                .any(|message| message.topic == sent.topic)
+        });
         let message = |sent: Sent| {
-            decode(sent.version, &sent.payload).map_err(|why| {
+            M::outbox_decode(Stored {
+                topic: sent.topic,
+                version: sent.version,
+                payload: &sent.payload,
+            })
+            .map_err(|why| {
                 Error::new(Kind::Undecodable {
                     id: sent.id,
-                    topic: M::TOPIC,
+                    topic: sent.topic,
                     reason: why.to_string(),
                 })
             })

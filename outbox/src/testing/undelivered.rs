@@ -1,13 +1,17 @@
 //! Reads the undelivered messages of an outbox, as a transaction sees them.
 
-use std::{collections::BTreeMap, ops::Deref, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Deref,
+    time::Duration,
+};
 
 use uuid::Uuid;
 
 use crate::{
     Enlist, Enlisted, Error, Message, Outbox, Publishing,
-    decode::decode,
     error::Kind,
+    event::{OwnedMessages, Stored},
     publish::answered,
     row::route::Variant,
     seal,
@@ -50,6 +54,7 @@ impl<M: PartialEq> PartialEq<M> for Undelivered<M> {
 }
 
 /// Returns the messages of type `M` that no relay has delivered yet, in the order in which they were published.
+/// The variants of an event enum are in the order of their ids, which is the same unless you choose the ids.
 ///
 /// Call it as `testing::undelivered::<OrderPlaced>(&mut tx).await?`. It reads the default [`Outbox`]. To read another outbox, use
 /// [`undelivered_in`].
@@ -78,7 +83,7 @@ impl<M: PartialEq> PartialEq<M> for Undelivered<M> {
 /// [`Error::is_invalid`] if a row can't be decoded as `M`; the error names the message's id and the path of the field.
 /// [`Error::is_schema_mismatch`] if the table is missing. [`Error::is_timeout`] if the read takes longer than the outbox's
 /// publish timeout, which is 30 s by default. Also [`Error::is_not_in_transaction`] and [`Error::is_connection`].
-pub fn undelivered<'t, M: Message>(
+pub fn undelivered<'t, M: OwnedMessages + Send + 'static>(
     tx: &'t mut (impl Enlist + ?Sized),
 ) -> Publishing<'t, Vec<Undelivered<M>>> {
     undelivered_in(&Outbox::default(), tx)
@@ -119,25 +124,46 @@ pub fn published_to<'t, M: Message>(
 /// # Errors
 ///
 /// See [`undelivered`].
-pub fn undelivered_in<'t, M: Message>(
+pub fn undelivered_in<'t, M: OwnedMessages + Send + 'static>(
     outbox: &Outbox,
     tx: &'t mut (impl Enlist + ?Sized),
 ) -> Publishing<'t, Vec<Undelivered<M>>> {
     let (outbox, enlisted) = (outbox.clone(), tx.enlist());
     Box::pin(async move {
-        let Enlisted(on) = enlisted?;
-        let version = Variant::new(M::TOPIC, M::VERSION)?.version;
-        let rows = waiting(outbox.prepared(), on, M::TOPIC, version);
-        let rows = answered(&outbox, READING, rows).await?;
-        rows.into_iter().map(|row| read(&outbox, row)).collect()
+        let (Enlisted(mut on), mut all) = (enlisted?, Vec::new());
+        let routes = BTreeSet::from_iter(
+            M::OUTBOX_TYPES
+                .iter()
+                .map(|message| (message.topic, message.lineage.version)),
+        );
+        for &(topic, version) in &routes {
+            let rows = waiting(
+                outbox.prepared(),
+                on.reborrow(),
+                topic,
+                Variant::new(topic, version)?.version,
+            );
+            for row in answered(&outbox, READING, rows).await? {
+                all.push(read(&outbox, topic, version, row)?);
+            }
+        }
+        if routes.len() > 1 {
+            all.sort_by_key(|message| message.id);
+        }
+        Ok(all)
     })
 }
 
-fn read<M: Message>(outbox: &Outbox, mut row: Waiting) -> Result<Undelivered<M>, Error> {
+fn read<M: OwnedMessages>(
+    outbox: &Outbox,
+    topic: &'static str,
+    version: u32,
+    mut row: Waiting,
+) -> Result<Undelivered<M>, Error> {
     let unreadable = |reason: String| {
         Error::new(Kind::Undecodable {
             id: row.id,
-            topic: M::TOPIC,
+            topic,
             reason,
         })
     };
@@ -147,7 +173,7 @@ fn read<M: Message>(outbox: &Outbox, mut row: Waiting) -> Result<Undelivered<M>,
         ));
     }
     if seal::looks_sealed(&row.payload) {
-        let opened = seal::open(outbox.settings().seal.as_ref(), M::TOPIC, &row.payload);
+        let opened = seal::open(outbox.settings().seal.as_ref(), topic, &row.payload);
         row.payload = opened.map_err(|why| unreadable(why.to_string()))?;
     }
     let headers = row.headers.as_deref().map(serde_json::from_str);
@@ -156,7 +182,12 @@ fn read<M: Message>(outbox: &Outbox, mut row: Waiting) -> Result<Undelivered<M>,
         unreadable("headers are not a JSON object of strings".to_owned())
     })?;
     Ok(Undelivered {
-        message: decode(M::VERSION, &row.payload).map_err(|why| unreadable(why.to_string()))?,
+        message: M::outbox_decode(Stored {
+            topic,
+            version,
+            payload: &row.payload,
+        })
+        .map_err(|why| unreadable(why.to_string()))?,
         headers,
         id: row.id,
         key: row.key,

@@ -13,6 +13,7 @@ mod order;
 mod publish;
 mod receive;
 mod relay;
+mod shapes;
 mod support;
 mod tables;
 mod test_kit;

@@ -14,7 +14,7 @@ use super::{
     user_code::{dropped, out_of_time},
 };
 use crate::{
-    handler::{Answer, CallItem, Failed, Raw, Reply},
+    handler::{Answer, CallItem, Failed, Reply},
     meter,
     publish::trace_context,
     relay::{Run, Served, scheduler::availability::Admitted},
@@ -108,7 +108,13 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     rows.span = span.clone();
     let is_alone = messages.len() == 1;
     let call = std::panic::catch_unwind(AssertUnwindSafe(|| {
-        span.in_scope(|| callee.start(messages, &run.setup.state))
+        let (hooks, state) = (&run.setup.config.hooks, run.setup.state.of(served.module));
+        span.in_scope(|| match callee {
+            Callee::Handler(start) => {
+                hooks.around_batch(served.handler, messages, |messages| start(messages, state))
+            }
+            Callee::Sink(exit) => exit.start(messages, state),
+        })
     }));
     let ended = match call {
         Ok(call) => {
@@ -173,11 +179,7 @@ fn examined(
             rows.settle(number, |_| verdict);
             continue;
         }
-        let raw = Raw {
-            version: served.version,
-            payload: &leased.row.payload,
-        };
-        if let Err(text) = examine(callee, raw) {
+        if let Err(text) = examine(callee, served.version, &leased.row.payload) {
             let text = run.setup.error_texts.of(&text).into();
             rows.settle(number, |_| Verdict::Dead { text });
             continue;
@@ -197,12 +199,12 @@ fn examined(
 }
 
 /// Checks that a message decodes before it goes to a sink. A handler decodes its messages itself.
-fn examine(callee: Callee, raw: Raw<'_>) -> Result<(), String> {
+fn examine(callee: Callee, version: u32, payload: &str) -> Result<(), String> {
     let Callee::Sink(exit) = callee else {
         return Ok(());
     };
     // This runs user code: `Deserialize` and the validation rules.
-    match std::panic::catch_unwind(AssertUnwindSafe(|| (exit.examine)(raw))) {
+    match std::panic::catch_unwind(AssertUnwindSafe(|| (exit.examine)(version, payload))) {
         Ok(decoded) => decoded.map_err(|error| error.to_string()),
         Err(panic) => {
             let text = Failed::panicked(&*panic).text;

@@ -13,7 +13,8 @@ use super::{
 };
 use crate::{
     cause,
-    handler::{Delivery, Failed, Outcome, Raw, lease::Lease},
+    event::Stored,
+    handler::{Delivery, Failed, Outcome, lease::Lease},
     meter,
     publish::trace_context,
     relay::{Run, scheduler::backoff::random},
@@ -94,11 +95,12 @@ pub(crate) async fn attempt(leased: &mut Leased, start: Start, claimed_at: Insta
 
     // Decoding also runs user code: `Deserialize`, the validation rules and `FromRef`.
     let started = std::panic::catch_unwind(AssertUnwindSafe(|| {
-        let raw = Raw {
+        let stored = Stored {
+            topic: served.topic,
             version: served.version,
             payload: &leased.row.payload,
         };
-        entered.in_scope(|| start(raw, delivery, &run.setup.state))
+        entered.in_scope(|| start(stored, delivery, run.setup.state.of(served.module)))
     }));
     let ended = match started {
         Err(panic) => Ended::Panicked(panic),
@@ -107,6 +109,11 @@ pub(crate) async fn attempt(leased: &mut Leased, start: Start, claimed_at: Insta
             return judged(&span, lease, Verdict::Dead { text });
         }
         Ok(Ok(handler)) => {
+            let handler = run
+                .setup
+                .config
+                .hooks
+                .around_one(served.handler, &cancelled, handler);
             let _handling = meter::Handling::begin(served.display_name);
             let _call = run
                 .tallies

@@ -14,6 +14,7 @@ use crate::{
     Error,
     relay::{
         connection::{Connection, with_session},
+        ordered::group::FRESH,
         served::Served,
     },
     router::AnyEntry,
@@ -21,7 +22,7 @@ use crate::{
         lane::Order,
         route::{Queue, Route},
     },
-    store::{Recorded, ServedTopic},
+    store::{LiveRelay, Recorded, ServedTopic},
 };
 
 /// The subscriptions of a relay's handlers.
@@ -55,6 +56,8 @@ struct Handler {
     group: Option<&'static str>,
     /// Whether the type is not ordered, but an earlier version is.
     was_ordered: bool,
+    /// Whether the message is a variant of an `#[outbox::event]`.
+    is_variant: bool,
 }
 
 impl Subscribed {
@@ -75,6 +78,7 @@ impl Subscribed {
             all_have_names: entry.info.all_have_names,
             is_ordered: entry.info.order != Order::None,
             group: entry.info.is_typed().then_some(entry.info.lineage.group),
+            is_variant: entry.info.lineage.is_variant,
             was_ordered: entry.info.order == Order::None && entry.info.lineage.has_order(),
         });
         let mut handlers: Vec<_> = handlers.collect();
@@ -158,6 +162,38 @@ impl Subscribed {
         }
         let topics = Vec::from_iter(topics.into_values());
         self.record(connection, &topics).await?;
+        self.subscribe(connection).await?;
+        if self.has_new_variant(connection).await {
+            // Running relays must read the group again before this process publishes the variant, or later events could overtake it.
+            tokio::time::sleep(FRESH).await;
+        }
+        Ok(())
+    }
+
+    /// Whether a running relay may serve an ordered enum without one of this relay's variants.
+    async fn has_new_variant(&self, connection: &mut Connection) -> bool {
+        let variants = Vec::from_iter(
+            self.handlers
+                .iter()
+                .filter(|handler| handler.is_variant && handler.is_ordered),
+        );
+        if variants.is_empty() {
+            return false;
+        }
+        let lacks_one = |relay: &LiveRelay| {
+            variants.iter().any(|variant| {
+                relay
+                    .endpoints
+                    .iter()
+                    .all(|endpoint| endpoint.topic != variant.topic)
+            })
+        };
+        let relays = with_session!(*connection, "listing relays", |session| session
+            .live_relays());
+        relays.map_or(true, |relays| relays.iter().any(lacks_one))
+    }
+
+    async fn subscribe(&self, connection: &mut Connection) -> Result<(), Error> {
         if self.has_names() {
             for handler in &self.handlers {
                 handler.join(connection).await?;
@@ -195,6 +231,20 @@ impl Subscribed {
                 }
             )?;
             self.check_groups(&recorded)?;
+        }
+        for &ServedTopic { topic, group, .. } in topics {
+            let is_variant = self
+                .handlers
+                .iter()
+                .any(|handler| handler.topic == topic && handler.is_variant);
+            if !is_variant && members(&recorded, group) == 1 {
+                tracing::warn!(
+                    topic,
+                    group,
+                    "this is the only topic of its order group, so it shares its order with no other; if the group's name is mistyped, correct it \
+                     and run `outbox ungroup {topic}`"
+                );
+            }
         }
         let is_grouped = |topic: &&str| recorded.get(*topic).is_some_and(|row| row.group.is_some());
         let topics = self.handlers.iter().map(|handler| handler.topic);
@@ -252,6 +302,16 @@ impl Subscribed {
 }
 
 const TRIES: u32 = 5;
+
+/// The number of topics that are recorded in a group.
+fn members(recorded: &BTreeMap<String, Recorded>, group: Option<&str>) -> usize {
+    group.map_or(0, |group| {
+        recorded
+            .values()
+            .filter(|row| row.group.as_deref() == Some(group))
+            .count()
+    })
+}
 
 impl Handler {
     async fn join(&self, connection: &mut Connection) -> Result<(), Error> {

@@ -50,7 +50,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(64);
 
 /// How long the list of a group's queues is used before it is read again.
-const FRESH: Duration = Duration::from_secs(1);
+pub(in crate::relay) const FRESH: Duration = Duration::from_secs(1);
 
 /// Upper limit on the keys of one statement.
 const KEYS: usize = 500;
@@ -81,6 +81,23 @@ struct Question {
     is_stalled: bool,
     pause: Duration,
     check_at: Instant,
+}
+
+impl Question {
+    /// Postpones the next check if the message waits for one of these.
+    fn keeps_waiting(&mut self, in_flight: &HashSet<Uuid>, now: Instant) -> bool {
+        let Some((id, _)) = self.waits_for.filter(|(id, _)| in_flight.contains(id)) else {
+            return false;
+        };
+        self.is_stalled = false;
+        self.check_later(id, now, now);
+        true
+    }
+
+    fn check_later(&mut self, earlier: Uuid, since: Instant, now: Instant) {
+        (self.waits_for, self.check_at) = (Some((earlier, since)), now + self.pause);
+        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+    }
 }
 
 /// The result of a check.
@@ -201,6 +218,11 @@ impl Checker<'_> {
             open.retain(|question| !question.answer.is_closed());
             let now = Instant::now();
             let mut due = Vec::from_iter(open.extract_if(.., |question| question.check_at <= now));
+            // The table has no news while this relay still has the earlier message in flight.
+            if due.iter().any(|question| question.waits_for.is_some()) {
+                let in_flight = self.run.in_flight.ids();
+                open.extend(due.extract_if(.., |question| question.keeps_waiting(&in_flight, now)));
+            }
             while let Some(topic) = due.first().map(|question| question.topic) {
                 let of_topic = due.extract_if(.., |question| question.topic == topic);
                 let of_topic = of_topic.take(KEYS).collect();
@@ -306,8 +328,7 @@ impl Checker<'_> {
             self.stuck.insert(id, block);
             return Some(block);
         }
-        (question.waits_for, question.check_at) = (Some((id, since)), now + question.pause);
-        question.pause = (question.pause * 2).min(LONGEST_PAUSE);
+        question.check_later(id, since, now);
         None
     }
 }

@@ -19,7 +19,7 @@ use crate::{
 /// The sources of a builder.
 #[derive(Default)]
 pub(in crate::relay) struct Sources {
-    pub(in crate::relay) of_router: Vec<&'static AnyReception>,
+    pub(in crate::relay) of_router: Vec<AnyReception>,
     untyped: Vec<(Arc<AnySource>, Vec<String>)>,
 }
 
@@ -53,7 +53,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         state: &AnyState,
         outbox: &Outbox,
     ) -> Result<Arc<[Arc<Plan>]>, Error> {
-        let mut plans: Vec<Plan> = Vec::new();
+        let (mut plans, mut identities) = (Vec::<Plan>::new(), Vec::new());
         for reception in &self.sources.of_router {
             // The compiler does not see a forward in a router that joins the receiving one.
             if let Some(error) = self
@@ -63,11 +63,19 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
             {
                 return Err(Error::config(error.as_str()));
             }
-            let source = (reception.source)(state);
-            let known = plans
-                .iter()
-                .position(|plan| plan.source.type_id == source.type_id);
+            let source = (reception.source)(state.of(reception.module));
+            // Two modules may each have a source of the same type, and nothing shows whether those read from the same broker.
+            let identity = (source.type_id, reception.module);
+            let known = identities.iter().position(|known| *known == identity);
+            if known.is_none()
+                && let Some(plan) = plans.iter().find(|plan| {
+                    plan.source.type_id == source.type_id && plan.name == source.options.name
+                })
+            {
+                return Err(plan.error("routers with different states receive from it; move their `receives` to the router that joins them, or give each source a name of its own"));
+            }
             if known.is_none() {
+                identities.push(identity);
                 plans.push(Plan::new(Arc::new(source), outbox)?);
             }
             let at = known.unwrap_or(plans.len() - 1);

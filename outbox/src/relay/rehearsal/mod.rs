@@ -24,7 +24,7 @@ use crate::{
 #[must_use = "a rehearsal does nothing unless you `.await` it"]
 pub struct Rehearsal {
     pool: Handle,
-    entries: Vec<&'static AnyEntry>,
+    entries: Vec<AnyEntry>,
     outbox: Outbox,
     tenants: Vec<String>,
     error_texts: ErrorTexts,

@@ -6,7 +6,6 @@ use super::caught;
 use crate::{
     Outbox,
     decode::Undecodable,
-    handler::Raw,
     router::{AnyEntry, Callee, Work},
     row::{lane::Order, route::Route},
     seal::{self, Sealer},
@@ -33,19 +32,15 @@ pub(super) type Finding<'r> = (Option<&'r str>, Problem);
 
 /// The handlers and forwards of a router, with the settings that affect which rows they can read.
 pub(super) struct Readers<'a> {
-    by_topic: HashMap<&'static str, Vec<&'static AnyEntry>>,
+    by_topic: HashMap<&'static str, Vec<&'a AnyEntry>>,
     seal: Option<&'a Sealer>,
     tenants: &'a [String],
 }
 
 impl<'a> Readers<'a> {
-    pub(super) fn new(
-        entries: &[&'static AnyEntry],
-        outbox: &'a Outbox,
-        tenants: &'a [String],
-    ) -> Self {
+    pub(super) fn new(entries: &'a [AnyEntry], outbox: &'a Outbox, tenants: &'a [String]) -> Self {
         let mut by_topic = HashMap::<_, Vec<_>>::new();
-        for &entry in entries {
+        for entry in entries {
             by_topic.entry(entry.info.topic).or_default().push(entry);
         }
         Self {
@@ -133,7 +128,7 @@ impl<'a> Readers<'a> {
 /// Takes the steps that a delivery takes before it calls the entry's handler or sink.
 fn read(entry: &AnyEntry, version: u32, payload: &str) -> Result<(), String> {
     if let Work::Many(Callee::Sink(exit)) = &entry.work {
-        (exit.examine)(Raw { version, payload }).map_err(|error| error.to_string())?;
+        (exit.examine)(version, payload).map_err(|error| error.to_string())?;
         if let Some(encoder) = exit.encoder {
             encoder.encode(version, payload)?;
         }

@@ -5,46 +5,32 @@
 
 mod const_string;
 mod groups;
+mod info;
+pub mod lint;
+pub(crate) mod pairs;
 pub(crate) mod receptions;
+mod required;
 mod table;
-
-use crate::{
-    Message,
-    decode::Undecodable,
-    handler::Batched,
-    router::Handler,
-    row::{lane::Order, topic},
-    version::{Lineage, Successor},
-};
+pub(crate) mod variants;
 
 pub(crate) use self::const_string::ConstString;
-pub use self::table::{Part, Table, count, flatten, slots};
-
-/// The metadata of a handler that the compile-time checks use. It does not depend on the state type.
-#[derive(Debug, Clone, Copy)]
-pub struct HandlerInfo {
-    pub(crate) topic: &'static str,
-    /// The message and its earlier versions.
-    pub(crate) lineage: Lineage,
-    pub(crate) order: Order,
-    /// The subscriber name, if the handler receives its own copy of each message of the topic.
-    pub(crate) subscriber: Option<&'static str>,
-    /// Whether the message is declared with `subscribers`, which requires every handler to have a subscriber name.
-    pub(crate) all_have_names: bool,
-    pub(crate) name: &'static str,
-    /// The source location, as `file:line`.
-    pub(crate) at: &'static str,
-    /// Checks that the handler can decode a payload of a given version. `None` if it accepts any payload.
-    pub(crate) reads: Option<Read>,
-}
-
-/// Decodes a payload of the given version, and returns the reason if that fails.
-pub(crate) type Read = fn(u32, &str) -> Result<(), Undecodable>;
+pub use self::{
+    info::{EntryInfo, HandlerInfo},
+    table::{Part, Table, count, flatten, slots},
+};
+use crate::{
+    Message,
+    event::{OwnedMessages, Types},
+    handler::Batched,
+    router::Handler,
+    row::topic,
+    version::Successor,
+};
 
 /// Names the message type that a handler takes. The implementing type is private, because the message type may be private too.
 pub trait Payload {
     /// The message type.
-    type Message: Message;
+    type Message: OwnedMessages;
 }
 
 /// Names the messages that a batch handler takes. The macro implements it instead of [`Payload`].
@@ -57,111 +43,29 @@ impl<P: PayloadOfMany> Payload for P {
     type Message = <P::Taken as Batched>::Message;
 }
 
-impl HandlerInfo {
-    /// A handler that takes the message of `P`.
-    #[must_use]
-    pub const fn of<P: Payload>(name: &'static str, at: &'static str) -> Self {
-        Self {
-            topic: <P::Message as Message>::TOPIC,
-            lineage: Lineage::of::<P::Message>(),
-            order: <P::Message as Message>::ORDER,
-            subscriber: None,
-            all_have_names: <P::Message as Message>::SUBSCRIBERS,
-            name,
-            at,
-            reads: Some(|version, payload| {
-                crate::decode::decode::<P::Message>(version, payload).map(drop)
-            }),
-        }
+/// Returns the value of a limit that is given as a constant, and panics if it is below `least` or too large.
+#[must_use]
+#[track_caller]
+pub const fn limit(name: &str, least: u32, value: i128) -> u32 {
+    if value < least as i128 || value > u32::MAX as i128 {
+        ConstString::new()
+            .and("`")
+            .and(name)
+            .and("` must be between ")
+            .and_number(least as usize)
+            .and(" and 4294967295 here; change the constant")
+            .panic();
     }
-
-    /// Sets the handler's subscriber name, if it has one.
-    #[must_use]
-    pub const fn subscribed(mut self, subscriber: Option<&'static str>) -> Self {
-        self.subscriber = subscriber;
-        self
-    }
-
-    /// A forward for a topic that has no message type.
-    pub(crate) const fn of_topic(
-        topic: &'static str,
-        version: u32,
-        name: &'static str,
-        at: &'static str,
-    ) -> Self {
-        Self {
-            topic,
-            lineage: Lineage::of_topic(topic, version),
-            order: Order::None,
-            subscriber: None,
-            all_have_names: false,
-            name,
-            at,
-            reads: None,
-        }
-    }
-
-    /// A placeholder for a handler that did not compile. Its topic matches no message.
-    #[must_use]
-    pub const fn unknown(name: &'static str, topic: &'static str) -> Self {
-        Self {
-            topic,
-            lineage: Lineage::unknown(),
-            order: Order::None,
-            subscriber: None,
-            all_have_names: false,
-            name,
-            at: "",
-            reads: None,
-        }
-    }
-
-    /// Whether the entry has a message type, rather than only a topic.
-    pub(crate) const fn is_typed(&self) -> bool {
-        !self.lineage.path.is_empty() && !same(self.lineage.path, self.topic)
-    }
-
-    /// Whether this is a forward. `router!` names a forward `Message => Sink`, and a function's name has no `=`.
-    const fn is_forward(&self) -> bool {
-        let (name, mut at) = (self.name.as_bytes(), 0);
-        while at < name.len() && name[at] != b'=' {
-            at += 1;
-        }
-        at < name.len()
-    }
-
-    /// The path of the handler's message type, or an empty string if it is unknown.
-    const fn message_path(&self) -> &'static str {
-        self.lineage.path
-    }
-}
-
-/// A message that needs a handler in the router.
-#[derive(Debug, Clone, Copy)]
-pub struct Required {
-    topic: &'static str,
-    version: u32,
-    path: &'static str,
-    is_read: bool,
-}
-
-impl Required {
-    /// The message `M`.
-    #[must_use]
-    pub const fn of<M: Message>() -> Self {
-        Self {
-            topic: M::TOPIC,
-            version: M::VERSION,
-            path: M::PATH,
-            is_read: M::IS_READ,
-        }
-    }
+    value as u32
 }
 
 /// Panics unless the handler's topic is the one that its attribute declares.
 #[track_caller]
 pub const fn assert_declared_topic<H: Handler>(message: &str, topic: &str) {
-    let handler = H::INFO;
+    if matches!(H::INFO.types, Types::Event { .. }) {
+        ConstString::new().and("`").and(message).and("` has a topic for each variant; remove `topic`, or take the message of one variant").panic();
+    }
+    let handler = H::INFO.get(0);
     if !same(handler.topic, topic) {
         ConstString::new()
             .and("handler `")
@@ -215,6 +119,18 @@ pub const fn assert_previous_version<M: Successor>(earlier: &str) {
             .and("\", not \"")
             .and(topic)
             .and("\"; `from` names the previous version of the same topic")
+            .panic();
+    }
+    if M::OUTBOX_IS_VARIANT
+        && !M::ORDER_GROUP.is_empty()
+        && !same(M::ORDER_GROUP, <M::Earlier as Message>::ORDER_GROUP)
+    {
+        ConstString::new()
+            .and("later events could overtake a `")
+            .and(earlier)
+            .and("`; give that type the enum's key, and `ordered(group = \"")
+            .and(M::ORDER_GROUP)
+            .and("\")`")
             .panic();
     }
     let (version, of_earlier) = (

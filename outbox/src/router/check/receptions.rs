@@ -1,53 +1,90 @@
 //! Checks that a received message is not forwarded to the kind of broker that it came from.
 
-use super::{ConstString, same};
+use super::{ConstString, EntryInfo, same, variants::find};
 use crate::{
-    Router,
+    Router, Sink,
     router::{AnyEntry, Callee, Work},
     source::entry::{AnyReception, Reception},
 };
 
-/// Panics if the router, or one that it joins, forwards one of these messages back.
-#[track_caller]
-pub(crate) const fn assert_not_forwarded_back<S>(receptions: &[Reception<S>], router: &Router<S>) {
-    let mut at = 0;
-    while at < router.entries.len() {
-        let (entry, mut n) = (&router.entries[at].0, 0);
-        while n < receptions.len() && matches!(entry.work, Work::Many(Callee::Sink(_))) {
-            if let Some(error) = forwarded_back(&receptions[n].0, entry) {
-                error.panic();
-            }
-            n += 1;
-        }
-        at += 1;
+/// Where a router sends messages. Unlike its entries, this does not depend on the type of its state.
+#[derive(Debug, Clone, Copy)]
+pub enum Outbound {
+    /// A forward, and the kind of its broker.
+    Forward(&'static EntryInfo, &'static str),
+    /// The forwards of a joined router.
+    Joined(&'static [Outbound]),
+}
+
+impl Outbound {
+    /// A forward to the sink `K`.
+    #[must_use]
+    pub const fn forward<K: Sink>(info: &'static EntryInfo) -> Self {
+        Self::Forward(info, K::BROKER)
     }
-    let mut at = 0;
-    while at < router.joined.len() {
-        assert_not_forwarded_back(receptions, &router.joined[at]);
-        at += 1;
+
+    /// The forwards of a joined router.
+    #[must_use]
+    pub const fn joined<S>(router: &'static Router<S>) -> Self {
+        Self::Joined(router.outbound)
+    }
+}
+
+/// Panics if one of these forwards sends a received message back.
+#[track_caller]
+pub(crate) const fn assert_not_forwarded_back<S>(
+    reception: &Reception<S>,
+    mut outbound: &[Outbound],
+) {
+    while let [first, others @ ..] = outbound {
+        match *first {
+            Outbound::Joined(joined) => assert_not_forwarded_back(reception, joined),
+            Outbound::Forward(info, broker)
+                if !broker.is_empty() && same(broker, reception.not_back_to) =>
+            {
+                let mut at = 0;
+                while at < reception.types.count() {
+                    if find(
+                        std::slice::from_ref(&info.types),
+                        reception.types.get(at),
+                        false,
+                    )
+                    .is_some()
+                    {
+                        error(info.name, info.at, broker, reception.name).panic();
+                    }
+                    at += 1;
+                }
+            }
+            Outbound::Forward(..) => {}
+        }
+        outbound = others;
     }
 }
 
 /// Returns the error if the entry forwards this message back.
-pub(crate) const fn forwarded_back(
+pub(crate) fn forwarded_back(
     reception: &AnyReception,
-    entry: &AnyEntry,
+    AnyEntry { info, work, .. }: &AnyEntry,
 ) -> Option<ConstString> {
-    let Work::Many(Callee::Sink(exit)) = &entry.work else {
+    let Work::Many(Callee::Sink(exit)) = work else {
         return None;
     };
-    if exit.broker.is_empty()
-        || !same(exit.broker, reception.not_back_to)
-        || !same(entry.info.topic, reception.topic)
-    {
-        return None;
-    }
-    let error = ConstString::new()
-        .and_handler(entry.info)
+    (!exit.broker.is_empty()
+        && exit.broker == reception.not_back_to
+        && info.topic == reception.topic)
+        .then(|| error(info.name, info.at, exit.broker, reception.name))
+}
+
+const fn error(forward: &str, at: &str, broker: &str, reception: &str) -> ConstString {
+    ConstString::new()
+        .and("`")
+        .and(forward)
+        .and("` at ")
+        .and(at)
         .and(" sends a message back to ")
-        .and(exit.broker)
+        .and(broker)
         .and(", where it came from, so it could circle forever\nif the source never reads that destination, write `receives ")
-        .and(reception.name)
-        .and("(forward_back)`");
-    Some(error)
+        .and(reception)
+        .and("(forward_back)`")
 }

@@ -7,7 +7,7 @@ use schemars::generate::SchemaSettings;
 use serde_json::Value;
 
 use super::{Contract, describe};
-use crate::{Message, Router, message::MessageInfo};
+use crate::{Router, event::Messages, message::MessageInfo};
 
 /// A list of the messages that a service publishes and handles, which you can render as Markdown or as an AsyncAPI document.
 ///
@@ -104,8 +104,13 @@ impl Catalogue {
 
     /// Adds a message that the service publishes.
     #[must_use]
-    pub fn publishes<M: Message>(mut self) -> Self {
-        self.list(MessageInfo::of::<M>()).published = true;
+    pub fn publishes<M: Messages>(mut self) -> Self {
+        for message in M::OUTBOX_TYPES
+            .iter()
+            .filter_map(|message| message.lineage.message())
+        {
+            self.list(message).published = true;
+        }
         self
     }
 

@@ -72,10 +72,10 @@ impl Worded {
     }
 
     /// Makes the statement notify listening relays when the transaction commits. Only Postgres supports this.
-    fn waking(mut self, settings: &Settings) -> Self {
+    fn waking(mut self, settings: &Settings, payload: &str) -> Self {
         if settings.wake {
             let signals = Signals::of(&settings.table);
-            self.postgres = signals.notifying("answer", &self.postgres).into();
+            self.postgres = signals.announcing("answer", &self.postgres, payload).into();
         }
         self
     }
@@ -129,10 +129,13 @@ statements!(
 
 impl Statements {
     fn of(mut self, settings: &Settings) -> Self {
-        self.insert = self.insert.captured(settings.captured).waking(settings);
-        self.reschedule = self.reschedule.waking(settings);
+        self.insert = self
+            .insert
+            .captured(settings.captured)
+            .waking(settings, publish::ANNOUNCEMENT);
+        self.reschedule = self.reschedule.waking(settings, "''");
         // A relay may have skipped the row while it was locked.
-        self.replace = self.replace.waking(settings);
+        self.replace = self.replace.waking(settings, "''");
         self
     }
 }

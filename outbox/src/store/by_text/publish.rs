@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        Dialect, Envelope, Foreign, Prepared, Published,
+        Announcement, Dialect, Envelope, Foreign, Prepared, Published,
         publish::{CHUNK_BYTES, Existing, Writer, write},
     },
     read, unreadable,
@@ -16,6 +16,9 @@ use super::{
 use crate::{Error, MessageState, error::Kind};
 
 const PUBLISHING: &str = "publishing";
+
+/// Reads the announcement, which is the last string in the INSERT's parameter. Parsing the JSON a second time would cost more.
+pub(super) const ANNOUNCEMENT: &str = "split_part(right($1::text, 80), chr(34), -2)";
 
 pub(crate) async fn insert(
     outbox: &Prepared,
@@ -91,7 +94,11 @@ impl Inserts<'_, '_> {
                 row.dedup_window_ms
             ])
         });
-        Value::from_iter(rows).to_string()
+        let mut rows = Vec::from_iter(rows);
+        if let (Dialect::Postgres, Some(Value::Array(last))) = (self.on.dialect, rows.last_mut()) {
+            last.push(Announcement::payload(chunk).into());
+        }
+        Value::Array(rows).to_string()
     }
 
     /// Finds the existing rows that conflict with these envelopes.

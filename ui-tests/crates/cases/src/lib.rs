@@ -177,14 +177,45 @@ impl Cases {
         });
     }
 
-    /// A folder for what the compiler makes of one case.
-    fn folder(&self) -> TempDir {
-        TempDir::new_in(&self.scratch).expect("a folder")
+    /// Compiles a generated program. Returns the line, the level and the text of each diagnostic, and the program's output if it compiles.
+    ///
+    /// # Panics
+    ///
+    /// If the compiler or the program can't be started.
+    #[must_use]
+    pub fn diagnose(&self, program: &str) -> (Vec<(usize, String, String)>, Option<String>) {
+        let folder = self.folder();
+        let case = folder.path().join("generated.rs");
+        fs::write(&case, program).expect("the program can be written");
+        let ran = self.run(&case, "link", folder.path());
+        let diagnostic = |line: &str| {
+            let message: Value = serde_json::from_str(line).expect("the compiler writes JSON");
+            let span = message["spans"]
+                .as_array()?
+                .iter()
+                .find(|span| span["is_primary"] == true)?;
+            Some((
+                span["line_start"].as_u64()? as usize,
+                message["level"].as_str()?.to_owned(),
+                message["message"].as_str()?.to_owned(),
+            ))
+        };
+        let output = ran.status.success().then(|| {
+            Command::new(folder.path().join(CRATE))
+                .output()
+                .expect("the program starts")
+        });
+        (
+            String::from_utf8_lossy(&ran.stderr)
+                .lines()
+                .filter_map(diagnostic)
+                .collect(),
+            output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()),
+        )
     }
 
-    /// Whether the compiler refuses a case, and what it says in the form of `.stderr` files.
-    fn compile(&self, case: &Path, emit: &str, folder: &Path) -> (bool, String) {
-        let ran: Output = Command::new(&self.compiler)
+    fn run(&self, case: &Path, emit: &str, folder: &Path) -> Output {
+        Command::new(&self.compiler)
             .args(&self.arguments)
             .args(["--crate-type=bin", "--crate-name", CRATE])
             .args(["--error-format=json", "--diagnostic-width=140"])
@@ -193,7 +224,17 @@ impl Cases {
             .env("CARGO_MANIFEST_DIR", &self.manifest)
             .current_dir(&self.workspace)
             .output()
-            .expect("the compiler starts");
+            .expect("the compiler starts")
+    }
+
+    /// A folder for what the compiler makes of one case.
+    fn folder(&self) -> TempDir {
+        TempDir::new_in(&self.scratch).expect("a folder")
+    }
+
+    /// Whether the compiler refuses a case, and what it says in the form of `.stderr` files.
+    fn compile(&self, case: &Path, emit: &str, folder: &Path) -> (bool, String) {
+        let ran = self.run(case, emit, folder);
         let places = Places {
             case,
             package: &self.package,

@@ -25,6 +25,7 @@
     reason = "asks for the opposite of `unreachable_pub`"
 )]
 
+pub mod events;
 pub mod forbidden;
 
 use std::collections::BTreeMap;

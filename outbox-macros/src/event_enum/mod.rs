@@ -1,0 +1,61 @@
+//! `#[outbox::event]`: generates an ordinary `#[outbox::message]` struct for each variant of an enum, and the conversions between them.
+//!
+//! As for a message, the attribute only adds a hidden derive, which sees the variants after `#[cfg]` has been applied.
+
+mod check;
+mod expand;
+mod parse;
+mod structs;
+
+use proc_macro2::{Span, TokenStream};
+use quote::{ToTokens as _, quote, quote_spanned};
+use syn::spanned::Spanned as _;
+
+use crate::{
+    args::Args,
+    errors::Errors,
+    krate::{CRATE, Krate},
+    message,
+    span::{emitted, invocation, ours},
+};
+
+/// The helper attribute that carries the attribute's arguments to the derive.
+const CARRIER: &str = "__event";
+
+pub(crate) fn attribute(args: TokenStream, item: TokenStream) -> TokenStream {
+    let mut errors = Errors::default();
+    let Ok(input) = syn::parse2::<syn::ItemEnum>(item.clone()) else {
+        errors.at_span(
+            invocation(item.span()),
+            "`#[outbox::event]` can only be applied to an enum; for a struct, write `#[outbox::message(topic = \"...\")]`",
+        );
+        return quote!(#item #errors);
+    };
+    // The derive reports invalid arguments.
+    let krate = Krate::from_args(
+        &mut Args::parse(args.clone(), "", &[CRATE], &mut errors),
+        &mut errors,
+    );
+    let span = emitted(Span::call_site());
+    let (private, carrier) = (krate.private(span), ours(CARRIER));
+    let (first, rest) = message::split(item, &input.attrs);
+    quote_spanned!(span=> #first #[derive(#private::EventEnum)] #[outbox(#carrier(#args))] #rest)
+}
+
+/// Whether an item with these attributes is an `#[outbox::event]`, as seen by a derive below the attribute.
+pub(crate) fn is_event(attrs: &[syn::Attribute]) -> bool {
+    attrs
+        .iter()
+        .any(|attr| message::carried_by(attr, CARRIER).is_some())
+}
+
+pub(crate) fn derive(item: TokenStream) -> TokenStream {
+    let mut errors = Errors::default();
+    let event =
+        parse::parse(item, &mut errors).and_then(|parsed| check::check(parsed, &mut errors));
+    let mut tokens = event
+        .map(|event| expand::expand(&event))
+        .unwrap_or_default();
+    errors.to_tokens(&mut tokens);
+    tokens
+}

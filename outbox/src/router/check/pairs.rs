@@ -1,0 +1,201 @@
+//! Checks a handler by itself, and against another handler of its topic.
+
+use super::{ConstString, HandlerInfo, lint, same};
+use crate::row::{lane::Order, topic::MAX_TOPIC};
+
+/// Panics if `second` can't be in one router with an earlier handler of its topic.
+#[track_caller]
+pub(super) const fn check(first: HandlerInfo, second: HandlerInfo) {
+    if is_same_subscriber(&first, &second) {
+        ConstString::new()
+            .and("topic \"")
+            .and(second.topic)
+            .and("\" already has a handler\n  first:  ")
+            .and_handler(first)
+            .and("\n  second: ")
+            .and_handler(second)
+            .and_advice(first, second)
+            .panic();
+    }
+    if has_variant(&first, &second)
+        && let Some((one, other)) = two_types(&first, &second)
+    {
+        describe_two_types(&first, &second, one, other).panic();
+    }
+}
+
+/// Returns the warning for `own`, given another handler of its topic. A mistake that `check` refuses gets no warning.
+pub(super) const fn lint(own: &HandlerInfo, other: &HandlerInfo, is_other_earlier: bool) -> u8 {
+    if is_same_subscriber(own, other) {
+        lint::NONE
+    } else if two_types(own, other).is_some() {
+        lint::unless(
+            !is_other_earlier || has_variant(own, other),
+            lint::TWO_TYPES,
+        )
+    } else if own.lineage.version < other.lineage.version && own.declared_version.is_none() {
+        lint::OLD_VERSION
+    } else {
+        let is_in_step = !matches!(own.order, Order::None) || matches!(other.order, Order::None);
+        let is_refused = own.is_typed() && !other.lineage.group.is_empty();
+        lint::unless(
+            is_in_step || is_refused || own.lineage.declines_order,
+            lint::UNORDERED,
+        )
+    }
+}
+
+/// Returns the paths of two different types that the handlers have for one version, unless one of them is a view.
+pub(crate) const fn two_types(
+    first: &HandlerInfo,
+    second: &HandlerInfo,
+) -> Option<(&'static str, &'static str)> {
+    if !first.is_typed() || !second.is_typed() || first.lineage.is_view || second.lineage.is_view {
+        return None;
+    }
+    // One type has one chain of earlier versions, so the newest common version decides.
+    let (ours, theirs) = (first.lineage.version, second.lineage.version);
+    let version = if ours < theirs { ours } else { theirs };
+    match (first.lineage.at(version), second.lineage.at(version)) {
+        (Some(one), Some(other))
+            if !one.is_view && !other.is_view && !same(one.path, other.path) =>
+        {
+            Some((one.path, other.path))
+        }
+        _ => None,
+    }
+}
+
+pub(crate) const fn describe_two_types(
+    first: &HandlerInfo,
+    second: &HandlerInfo,
+    one: &str,
+    other: &str,
+) -> ConstString {
+    ConstString::new()
+        .and("`")
+        .and(one)
+        .and("` and `")
+        .and(other)
+        .and("` have the same version of topic \"")
+        .and(first.topic)
+        .and("\", so ")
+        .and_handler(*first)
+        .and(" and ")
+        .and_handler(*second)
+        .and(" get each other's messages; give each type a topic of its own, or add `role = reader` to the narrower one")
+}
+
+/// No released program has an `#[outbox::event]`, so its mistakes can be errors.
+const fn has_variant(first: &HandlerInfo, second: &HandlerInfo) -> bool {
+    first.lineage.is_variant || second.lineage.is_variant
+}
+
+const fn is_same_subscriber(first: &HandlerInfo, second: &HandlerInfo) -> bool {
+    match (first.subscriber, second.subscriber) {
+        (None, None) => true,
+        (Some(one), Some(other)) => same(one, other),
+        _ => false,
+    }
+}
+
+/// Panics if the argument `version` is not that of the handler's message.
+#[track_caller]
+pub(super) const fn check_version(handler: &HandlerInfo) {
+    if let Some(declared) = handler.declared_version
+        && declared != handler.lineage.version
+    {
+        ConstString::new()
+            .and_handler(*handler)
+            .and(" has `version = ")
+            .and_number(declared as usize)
+            .and("`, but takes version ")
+            .and_number(handler.lineage.version as usize)
+            .and(" of topic \"")
+            .and(handler.topic)
+            .and("\"; the message's type determines the version, so remove the argument")
+            .panic();
+    }
+}
+
+/// Panics if the handler lacks a subscriber name that its message requires, or if its subscriber name is too long.
+#[track_caller]
+pub(super) const fn check_subscriber(handler: HandlerInfo) {
+    let Some(name) = handler.subscriber else {
+        if handler.all_have_names {
+            ConstString::new()
+                .and_handler(handler)
+                .and(" has no subscriber name, but its message is declared with `subscribers`\nname it: ")
+                .and_naming(handler)
+                .panic();
+        }
+        return;
+    };
+    if handler.topic.len() + 1 + name.len() > MAX_TOPIC {
+        ConstString::new()
+            .and_handler(handler)
+            .and(" has a subscriber name that is too long: name and topic together may have at most 254 bytes")
+            .panic();
+    }
+}
+
+impl ConstString {
+    const fn and_advice(self, first: HandlerInfo, second: HandlerInfo) -> Self {
+        let versions = (first.lineage.version, second.lineage.version);
+        if same(first.name, second.name)
+            && same(first.at, second.at)
+            && same(first.message_path(), second.message_path())
+        {
+            return self.and(
+                "\nthe same handler is included twice: either list it or join its router, not both; if it takes an enum, give each variant a topic of its own",
+            );
+        }
+        let known = !first.message_path().is_empty() && !second.message_path().is_empty();
+        if known && versions.0 != versions.1 {
+            return self
+                .and("\nthey take versions ")
+                .and_number(versions.0 as usize)
+                .and(" and ")
+                .and_number(versions.1 as usize)
+                .and(
+                    ": keep the handler of the newest version; `from` converts earlier versions for it",
+                );
+        }
+        if known && !same(first.message_path(), second.message_path()) {
+            return self
+                .and("\nthey take different messages, `")
+                .and(first.message_path())
+                .and("` and `")
+                .and(second.message_path())
+                .and("`: give each a topic of its own");
+        }
+        if let Some(name) = first.subscriber {
+            return self
+                .and("\nboth are the subscriber \"")
+                .and(name)
+                .and("\": give each a name of its own");
+        }
+        let advice = self
+            .and("\nto have each of them called, name them: ")
+            .and_naming(first);
+        match first.is_forward() || second.is_forward() {
+            true => advice.and(" and ").and_naming(second),
+            false => advice,
+        }
+    }
+
+    /// Appends the syntax that sets the subscriber name of a handler or a forward.
+    const fn and_naming(self, handler: HandlerInfo) -> Self {
+        match handler.is_forward() {
+            true => self
+                .and("`")
+                .and(handler.name)
+                .and("(subscriber = \"...\")`"),
+            false => self.and("`#[outbox::handler(subscriber = \"...\")]`"),
+        }
+    }
+
+    pub(super) const fn and_handler(self, handler: HandlerInfo) -> Self {
+        self.and("`").and(handler.name).and("` at ").and(handler.at)
+    }
+}
