@@ -91,12 +91,13 @@ impl Executor<'_> {
     ) -> Result<Vec<Queue<String>>, sqlx::Error> {
         let queues = async {
             let (name, mut queues) = (queue.name().unwrap_or_default(), Vec::new());
+            let all = self.all_subscribers().await?;
             for row in self
                 .rows(topics::SQL.statement("members").bind(queue.topic))
                 .await?
             {
                 let topic = row.text(0)?;
-                let subscribers = self.subscribers_of(&topic).await?;
+                let subscribers = Vec::from_iter(all.iter().filter(|listed| listed.topic == topic));
                 let is_only_handler = name.is_empty() && subscribers.is_empty();
                 if is_only_handler || subscribers.iter().any(|listed| listed.name == name) {
                     let own = if name.is_empty() { UNNAMED } else { name };

@@ -158,6 +158,10 @@ impl Executor<'_> {
         Subscribed::read_all(&self.only(SQL.statement("list")).await?)
     }
 
+    pub(super) async fn all_subscribers(&mut self) -> Result<Vec<Subscribed>, sqlx::Error> {
+        Subscribed::read_all(&self.rows(SQL.statement("list")).await?)
+    }
+
     pub(super) async fn subscribers_of(
         &mut self,
         topic: &str,
