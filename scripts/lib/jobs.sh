@@ -10,6 +10,7 @@ list_full() {
   semver          the public API and the features, compared with the last release
   migration-tools the printed scripts in Flyway, Alembic and Django
   released        released programs, and the TypeScript and Python that the last release generates, on the current tables
+  diesel-async    the manual's wrapper for diesel-async 0.9, in a workspace of its own
   kafka           the sink and the source on three Apache Kafka brokers, with faults, compression, TLS and SCRAM
   packages        the crates as they would be published, and `cargo doc`
   sqlite          every behaviour on SQLite
@@ -226,6 +227,12 @@ job_packages() {
     scripts/setup
     RUSTDOCFLAGS='-D warnings' cargo doc "${workspace[@]}" --no-deps
     scripts/packages
+}
+
+job_diesel_async() {
+    prepare
+    cargo test --locked --manifest-path tests/diesel-async-0_9/Cargo.toml --target-dir "${CARGO_TARGET_DIR:-target}" \
+        --config "build.rustc-workspace-wrapper='$PWD/scripts/lib/clippy'"
 }
 
 job_semver() {

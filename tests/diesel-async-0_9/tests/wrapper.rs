@@ -1,0 +1,75 @@
+//! The manual's wrapper for diesel-async 0.9, on a real Postgres.
+
+use std::sync::{Arc, Mutex};
+
+use diesel_async::{AsyncConnection as _, AsyncPgConnection};
+use outbox::{Outbox, Relay, Router, State};
+use outbox_diesel_async_0_9::Tx;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+type Seen = Arc<Mutex<Vec<String>>>;
+
+#[outbox::message(topic = "notes.written")]
+struct Note(String);
+
+#[outbox::handler]
+async fn read(note: Note, seen: State<Seen>) {
+    seen.lock().expect("not poisoned").push(note.0);
+}
+
+static ROUTER: Router<Seen> = outbox::router![read];
+
+#[tokio::test]
+async fn only_the_message_of_a_committed_transaction_is_delivered() -> Result<(), Failure> {
+    let url = std::env::var("OUTBOX_TEST_POSTGRES")?;
+    let (database, outbox) = (
+        outbox::connect(&url)?,
+        Outbox::builder().table("diesel_outbox").build()?,
+    );
+    outbox.migrate(&database).await?;
+    let mut conn = AsyncPgConnection::establish(&url).await?;
+
+    let outside = outbox
+        .publish(&Note("outside".to_owned()), &mut Tx(&mut conn))
+        .await;
+    assert!(outside.expect_err("is refused").is_not_in_transaction());
+    for (text, commits) in [("rolled back", false), ("it's \"$1\" 🐚", true)] {
+        let result = conn.transaction(async |conn| {
+            let note = Note(text.to_owned());
+            for is_duplicate in [false, true] {
+                let published = note
+                    .publication()
+                    .dedup_key("one")
+                    .to(&outbox)
+                    .publish(&mut Tx(conn))
+                    .await?;
+                assert_eq!(published.is_duplicate(), is_duplicate);
+            }
+            if commits {
+                Ok(())
+            } else {
+                Err(Failure::from("rolls back"))
+            }
+        });
+        assert_eq!(result.await.is_ok(), commits);
+    }
+
+    let seen = Seen::default();
+    Relay::builder(&database, &ROUTER)
+        .outbox(&outbox)
+        .state(seen.clone())
+        .build()
+        .await?
+        .drain()
+        .await?;
+    assert_eq!(*seen.lock().expect("not poisoned"), ["it's \"$1\" 🐚"]);
+    Ok(())
+}
+
+#[test]
+fn the_manual_shows_this_wrapper() {
+    assert!(
+        include_str!("../../../outbox/docs/reference/driver-wrapper.md")
+            .contains(include_str!("../src/lib.rs"))
+    );
+}
