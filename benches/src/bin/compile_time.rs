@@ -71,13 +71,19 @@ fn main() -> Result<(), Box<dyn Error>> {
         );
     }
     println!();
-    for (what, ours, theirs) in [("messages", 1, 0), ("messages and handlers", 3, 2)] {
+    for (what, ours, theirs) in [
+        ("messages", 1, 0),
+        ("messages and handlers", 3, 2),
+        ("an event enum", 4, 1),
+        ("an event enum and handlers", 5, 3),
+    ] {
         let (a, b) = (&sides[ours], &sides[theirs]);
         println!(
-            "{what}: check {:.2} times, build {:.2} times, tokens {:.2} times by hand",
+            "{what}: check {:.2} times, build {:.2} times, tokens {:.2} times that of {}",
             a.check.median() / b.check.median(),
             a.build.median() / b.build.median(),
             tokens[ours] as f64 / tokens[theirs] as f64,
+            b.name,
         );
     }
     Ok(())
@@ -85,7 +91,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 type Program = fn(usize) -> String;
 
-/// In pairs: by hand, by macro.
+/// Two pairs, by hand and by macro, and then the same messages as the variants of one enum.
 const PROGRAMS: &[(&str, Program)] = &[
     ("messages by hand", |n| many(n, message_by_hand) + MAIN),
     ("messages by macro", |n| many(n, message_by_macro) + MAIN),
@@ -94,6 +100,10 @@ const PROGRAMS: &[(&str, Program)] = &[
     }),
     ("with handlers by macro", |n| {
         many(n, message_by_macro) + &many(n, handler_by_macro) + &router(n) + MAIN
+    }),
+    ("one event enum", |n| event_enum(n) + MAIN),
+    ("enum with handlers", |n| {
+        event_enum(n) + &many(n, handler_by_macro) + &router(n) + MAIN
     }),
 ];
 
@@ -110,6 +120,13 @@ fn message_by_macro(n: usize) -> String {
 pub struct M{n} {{ #[outbox(key)] pub id: u64, pub text: String }}
 "#
     )
+}
+
+fn event_enum(count: usize) -> String {
+    let variants = many(count, |n| {
+        format!("#[outbox(name = M{n})] V{n} {{ #[outbox(key)] id: u64, text: String }},\n")
+    });
+    format!("#[outbox::event(prefix = \"bench\")]\npub enum Event {{ {variants} }}\n")
 }
 
 fn message_by_hand(n: usize) -> String {
