@@ -37,6 +37,9 @@ page!(processes, "handle/processes.md", needs [], api
     "[`Delivery::begin`](crate::Delivery::begin), [`Publication`](crate::Publication), [`Outbox::cancel`](crate::Outbox::cancel)");
 page!(combinations, "reference/combinations.md", needs [], api "[`Publication`](crate::Publication)");
 page!(design, "reference/design.md", needs [], api "[`Relay`](crate::Relay)");
+page!(driver_wrapper, "reference/driver-wrapper.md", needs ["postgres"], api
+    "[`Enlist`](crate::publish::Enlist), [`Driver`](crate::driver::Driver)");
+page!(warnings, "reference/warnings.md", needs [], api "[`message`](macro@crate::message), [`router!`](crate::router!)");
 page!(message_limits, "reference/message-limits.md", needs [], api "[`Publication`](crate::Publication)");
 page!(operating_limits, "reference/operating-limits.md", needs [], api "[`Outbox`](crate::Outbox)");
 page!(relay_file, "reference/relay-file.md", needs [], api "[`RelayBuilder`](crate::RelayBuilder)");
@@ -55,6 +58,7 @@ page!(tls, "brokers/tls.md", needs [], api "[`sink`](crate::sink), [`source`](cr
 page!(publishing, "publish/publishing.md", needs ["postgres", "garde"], api
     "[`message`](macro@crate::message), [`Publication`](crate::Publication), [`Published`](crate::Published), \
      [`Event`](derive@crate::Event), [`Outbox`](crate::Outbox), [`Error`](crate::Error)");
+page!(events, "publish/events.md", needs [], api "[`event`](macro@crate::event), [`Event`](derive@crate::Event)");
 page!(replacing, "publish/replacing.md", needs ["postgres"], api
     "[`Publication::replace`](crate::Publication::replace), [`Replacement`](crate::Replacement)");
 page!(tenants, "handle/tenants.md", needs [], api
@@ -73,7 +77,8 @@ page!(recurring, "publish/recurring.md", needs ["postgres", "schedule"], api
 page!(handlers, "handle/handlers.md", needs ["postgres"], api
     "[`handler`](macro@crate::handler), [`router!`](crate::router!), [`Delivery`](crate::Delivery), \
      [`State`](crate::State), [`FromDelivery`](crate::FromDelivery), [`HandlerError`](crate::HandlerError), \
-     [`ResultExt`](crate::ResultExt)");
+     [`ResultExt`](crate::ResultExt), [`RelayBuilder::around`](crate::RelayBuilder::around), \
+     [`set_header_hook`](crate::publish::set_header_hook)");
 page!(batches, "handle/batches.md", needs [], api
     "[`handler`](macro@crate::handler), [`Batch`](crate::Batch), [`Item`](crate::Item)");
 page!(exactly_once, "handle/exactly-once.md", of_drivers, api
