@@ -6,6 +6,7 @@
 mod code;
 mod edits;
 mod ends;
+mod groups;
 mod order;
 mod pair;
 mod report;
@@ -127,6 +128,7 @@ pub fn check_builds(
         findings.extend(stored::findings(topic, live));
     }
     code::report_types_once(&mut findings, options);
+    groups::readers_first(&mut findings, &topics);
     order::advise(&mut findings, &topics);
     let against = builds
         .iter()

@@ -16,6 +16,7 @@ use super::{
     annotate::{described_fields, has_word, mentions},
     attribute::derives,
     manifest,
+    parse::attributes,
     terms::{has_custom_rule, has_rule},
 };
 use crate::{
@@ -118,6 +119,21 @@ impl Declaration<'_> {
         if let Some(path) = args.get("validate").and_then(|arg| arg.value.as_ref()) {
             add("validate", compact(path));
         }
+        if args
+            .get("validator")
+            .is_some_and(|arg| !matches!(arg.flag(""), Ok(false)))
+        {
+            let rules =
+                attributes(container.original).filter(|attr| attr.path().is_ident("validate"));
+            add(
+                "validate",
+                format!("validator{}", String::from_iter(rules.map(compact))),
+            );
+        }
+        let keys = Vec::from_iter(
+            args.get("key")
+                .and_then(|arg| Some(format!("key = {}", compact(arg.value.as_ref()?)))),
+        );
         let rules = rules(&container.original.attrs);
         if has_custom_rule(&container.original.attrs) {
             add("rule", rules.clone());
@@ -125,7 +141,7 @@ impl Declaration<'_> {
             add("rule", "impl Validate".to_owned());
         }
         self.parts
-            .push(json!({ "functions": functions, "rules": rules }));
+            .push(json!({ "functions": functions, "rules": rules, "keys": keys }));
         for (kind, name, ty) in [
             ("deserialize", "From", attrs.type_from()),
             ("deserialize", "TryFrom", attrs.type_try_from()),

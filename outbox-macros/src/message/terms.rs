@@ -15,6 +15,7 @@ use super::{
     annotate::has_word,
     check::Message,
     key::{Key, KeyField},
+    validator::Validator,
 };
 use crate::span::{ours, over};
 
@@ -61,6 +62,7 @@ fn key(key: &Key, container: &Container<'_>) -> Vec<Value> {
     };
     match (key, &container.data) {
         (Key::Field(key), Data::Struct(_, fields)) => Vec::from_iter(describe(None, fields, key)),
+        (Key::Function(_), _) => vec![json!({ "variant": null, "field": "", "computed": true })],
         (Key::Variants(keys), Data::Enum(variants)) => {
             let pairs = variants.iter().zip(keys);
             pairs
@@ -87,7 +89,11 @@ fn custom(message: &Message, container: &Container<'_>) -> (Vec<Value>, Vec<(Str
         custom.extend(is_custom.then(|| json!({ "kind": kind, "field": field })))
     };
     let attrs = &container.attrs;
-    add(message.validate.is_some(), "validate", "");
+    add(
+        message.validate.is_some() || matches!(message.validator, Validator::On(_)),
+        "validate",
+        "",
+    );
     add(has_custom_rule(&container.original.attrs), "rule", "");
     add(
         !message.serde || attrs.type_try_from().is_some() || attrs.remote().is_some(),

@@ -204,8 +204,9 @@ impl<'w> Walk<'w> {
             self.suspects
                 .push(at.site(Code::Rule, Origin::User, owner, &part.rules));
         }
-        let Some(ty) = ty else { return };
         for key in part.keys.iter().filter(|_| is_message) {
+            // A key method takes the whole message.
+            let ty = ty.unwrap_or(owner);
             let displays = ["ToString", name::base(ty)]
                 .iter()
                 .any(|prefix| key.ends_with(&format!("{prefix}::to_string")));
@@ -223,6 +224,7 @@ impl<'w> Walk<'w> {
                 &format!("{key} for {}", name::short(ty)),
             ));
         }
+        let Some(ty) = ty else { return };
         at.is_buffered |= part.is_buffered;
         at.is_validated &= part.dives;
         let is_replaced = |kind| {

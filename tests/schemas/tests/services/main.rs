@@ -9,6 +9,7 @@ mod catalogue;
 mod code;
 mod deploys;
 mod enums;
+mod events;
 mod everyday;
 mod files;
 mod generated;
