@@ -82,6 +82,11 @@ fn schemas(places: &[PathBuf], notes: &mut BTreeSet<String>) -> Result<Vec<Schem
                 .iter()
                 .map(|rule| format!("not checked in {message}: {rule}")),
         );
+        let files = Vec::from_iter(message.sources().iter().map(String::as_str)).join(", ");
+        message
+            .schema()
+            .verify()
+            .map_err(|why| Failure::Usage(format!("{files}: {why}")))?;
         schemas.push(message.schema().without_code());
     }
     Ok(schemas)

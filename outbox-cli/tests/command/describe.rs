@@ -216,3 +216,36 @@ async fn a_mistake_is_named_and_leaves_the_file_unchanged() {
     }
     shop.run(&format!("{line} --check")).await.ok();
 }
+
+#[tokio::test]
+async fn the_relay_of_one_publisher_does_not_forward_for_another() {
+    let shop = Shop::new();
+    shop.deploy("orders --publishes v1.json --relay all.toml")
+        .await;
+    shop.deploy("mailer --handles v1.json").await;
+    shop.check("kiosk --publishes v1.json", 5, "for every publisher")
+        .await;
+}
+
+#[tokio::test]
+async fn a_renamed_optional_field_breaks_in_a_variant_with_an_optional_tag_and_without_a_type() {
+    let shop = Shop::new();
+    for name in ["note", "remark"] {
+        let variant = |tag: &str, field: &str| json!({ "type": "object", "properties": { "kind": { "const": tag, "default": tag }, field: { "type": "string" } } });
+        let schema = json!({
+            "x-outbox-topic": "orders.placed", "x-outbox-version": 1, "x-outbox-contract": {}, "type": "object",
+            "properties": {
+                "union": { "anyOf": [variant("gift", name), variant("sale", "note")] },
+                "untyped": { "properties": { name: { "type": "string" } } },
+            },
+        });
+        shop.write(&format!("{name}.json"), &schema.to_string());
+    }
+    shop.deploy("orders --publishes note.json --relay all.toml")
+        .await;
+    shop.deploy("mailer --handles note.json").await;
+    for field in ["union.note", "untyped.note"] {
+        shop.check("orders --publishes remark.json --relay all.toml", 4, field)
+            .await;
+    }
+}

@@ -64,7 +64,9 @@ impl<'s> Topic<'s> {
     fn unforwarded(&self, publishers: &BTreeSet<&str>) -> Vec<Finding> {
         // Passing on received messages does not get them out of the publisher's table.
         let forwarders = self.services(|party, reader| {
-            forwards(reader) && (!receives(reader) || publishers.contains(party.name))
+            forwards(reader)
+                && (!receives(reader) || publishers.contains(party.name))
+                && (party.runtime != Runtime::ReadyMadeRelay || publishers.is_subset(&self.relayed))
         });
         if !forwarders.is_empty() || !self.external.is_disjoint(publishers) {
             return Vec::new();
@@ -72,7 +74,8 @@ impl<'s> Topic<'s> {
         let finding = |service: &&str| {
             let is_ours = *service == self.service
                 || publishers.contains(self.service)
-                || self.is_left_by_new_relay;
+                || self.is_left_by_new_relay
+                || replaced(&self.readers).any(forwards);
             let advice = format!(
                 "Forward it in the router of {}, or describe the ready-made relay that forwards it with `outbox describe --relay`. {}",
                 Vec::from_iter(publishers.iter().copied()).join(" or "),
@@ -81,7 +84,11 @@ impl<'s> Topic<'s> {
             self.loose_end(
                 Kind::Unpublished,
                 service,
-                "receives it, but no service forwards it",
+                if self.relayed.is_empty() {
+                    "receives it, but no service forwards it"
+                } else {
+                    "receives it, but no service forwards it for every publisher"
+                },
                 is_ours.then_some(advice),
             )
         };

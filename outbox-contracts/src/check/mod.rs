@@ -117,7 +117,18 @@ pub fn check_builds(
                 .push((party, reader));
         }
         for reader in relayed[at].iter().flatten() {
-            topic(&mut topics, &reader.topic, new).add_relay(party, reader);
+            let topic = topic(&mut topics, &reader.topic, new);
+            topic.add_relay(party, reader);
+            if !party.is_replaced() && !reader.forwards.is_empty() {
+                topic.relayed.extend(
+                    routing
+                        .relay
+                        .iter()
+                        .flat_map(|relay| &relay.outbox_of)
+                        .map(String::as_str),
+                );
+                topic.relayed.insert(party.name);
+            }
         }
         for name in routing.external.iter().filter(|_| !party.is_replaced()) {
             topic(&mut topics, name, new).external.insert(party.name);

@@ -61,6 +61,8 @@ pub(super) struct Topic<'s> {
     pub(super) external: BTreeSet<&'s str>,
     /// Whether the checked build has a ready-made relay that leaves the topic in its table.
     pub(super) is_left_by_new_relay: bool,
+    /// The services from whose tables a ready-made relay forwards the topic after the deploy.
+    pub(super) relayed: BTreeSet<&'s str>,
 }
 
 /// The writers or readers of the checked build.
@@ -97,6 +99,7 @@ impl<'s> Topic<'s> {
             readers: Vec::new(),
             external: BTreeSet::new(),
             is_left_by_new_relay: false,
+            relayed: BTreeSet::new(),
         }
     }
 

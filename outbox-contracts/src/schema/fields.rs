@@ -8,7 +8,7 @@ use super::{
     Schema,
     compatibility::{DEEPEST, MOST_STEPS, below, canonical, identity},
     is_within,
-    normalize::{normalize, properties, tag, type_of, values},
+    normalize::{Normalized, normalize, properties, tag, text, type_of, values},
 };
 
 /// A path, and the tags of the variants in which it exists.
@@ -116,8 +116,15 @@ impl Fields {
             return;
         }
         open.push(identity);
-        for one in normalize(schema, root) {
-            let tags: Vec<_> = tags.iter().cloned().chain(tag(&one, root)).collect();
+        let alternatives = normalize(schema, root);
+        let is_union = alternatives
+            .iter()
+            .filter(|one| properties(one).next().is_some())
+            .count()
+            > 1;
+        for one in alternatives {
+            let tag = tag(&one, root).or_else(|| is_union.then(|| constant(&one, root))?);
+            let tags: Vec<_> = tags.iter().cloned().chain(tag).collect();
             let place = (path.to_owned(), tags.clone());
             for (name, field) in properties(&one) {
                 self.fields.insert((below(path, name), place.clone()));
@@ -146,12 +153,23 @@ impl Fields {
                 .extend(names.map(|name| (path.to_owned(), name.to_owned())));
             match type_of(&one) {
                 Some("object") => drop(self.objects.insert(place)),
-                None if values(&one).is_none() => drop(self.open.insert(path.to_owned())),
+                None if values(&one).is_none() => {
+                    self.open.insert(path.to_owned());
+                    self.objects.extend(properties(&one).next().map(|_| place));
+                }
                 _ => {}
             }
         }
         open.pop();
     }
+}
+
+/// A tag that is optional, as pydantic writes it, or that is not a string.
+fn constant(object: &Normalized, root: &Value) -> Option<String> {
+    properties(object).find_map(|(_, field)| match normalize(field, root).as_slice() {
+        [one] => one.get("const").map(text),
+        _ => None,
+    })
 }
 
 /// Whether a value can be in both lists of variants. A struct, which has no tag, can read any variant.

@@ -10,7 +10,7 @@ const DEEPEST: usize = 64;
 
 impl Schema {
     /// Checks the limits, and that each keyword has a value of the right kind. The error names the place.
-    pub(crate) fn verify(&self) -> Result<(), String> {
+    pub fn verify(&self) -> Result<(), String> {
         let reads = (self.reads != self.writes).then_some(&self.reads);
         for root in [&self.writes].into_iter().chain(reads) {
             let root = &canonical(root)

@@ -97,6 +97,8 @@ pub(super) fn described_fields(input: &mut DeriveInput) -> Vec<&mut Field> {
             .iter()
             .filter(|attr| !attr.path().is_ident("serde"));
         !mentions(&field.attrs, &["skip", "skip_deserializing"]) && !mentions(overrides, REPLACES)
+// serde_with adds a schema of its own, unless the field already has one.
+&& !field.attrs.iter().any(|attr| has_word(attr.to_token_stream(), &["serde_as"]))
     });
     fields
 }
@@ -132,6 +134,8 @@ fn annotate(field: &mut Field, substitutes: bool, private: &TokenStream, errors:
     let described = match with_argument(field) {
         // schemars takes the path for a type, which is right for serde's `remote`.
         Some(with) if with.value().contains(|c: char| c.is_uppercase()) => return,
+        // An attribute macro also sees the fields that `cfg` removes.
+        Some(with) if field.attrs.iter().any(|attr| attr.path().is_ident("cfg")) && written_type(&with.value(), private).is_none() => return,
         Some(with) => written_type(&with.value(), private).unwrap_or_else(|| {
             let module = with.value();
             errors.at(&with, format!("the module `{module}` has no known schema; name the type that it writes, as in `#[schemars(with = \"String\")]`"));

@@ -55,8 +55,35 @@ impl<'s> Comparison<'s> {
                 ));
             }
         }
+        if problems.is_empty()
+            && writer.kind == Kind::Number
+            && rounds_across_a_bound(reader, writer)
+        {
+            problems.push(Problem::rejected(
+                path,
+                "values that rounding to 32 bits moves across a bound".to_owned(),
+                Err(Missing::NotFound),
+            ));
+        }
         problems
     }
+}
+
+/// Whether both sides have the same bound, and only one of them rounds a value before it compares it.
+fn rounds_across_a_bound(reader: &Branch<'_>, writer: &Branch<'_>) -> bool {
+    let rounds = |branch: &Branch<'_>| branch.all("format").any(|format| *format.schema == "float");
+    let bounds = match (rounds(reader), rounds(writer)) {
+        (true, false) => ["exclusiveMinimum", "exclusiveMaximum"],
+        (false, true) => ["minimum", "maximum"],
+        _ => return false,
+    };
+    bounds.into_iter().any(|bound| {
+        reader.all(bound).any(|read| {
+            writer
+                .all(bound)
+                .any(|written| written.schema.as_f64() == read.schema.as_f64())
+        })
+    })
 }
 
 impl Branch<'_> {

@@ -211,6 +211,26 @@ impl<'s> Comparison<'s> {
             of_values.map(|problem| problem.wrapped(|value| object(name()?, value))),
         );
         let accepted = self.branches(&Vec::from_iter(reader.all("propertyNames")));
+        // Generated publishers write a UUID in one spelling, except as a key.
+        let is_uuid = |name: &Branch<'s>| name.all("format").any(|format| *format.schema == "uuid");
+        let differs = |rule: &&str| {
+            accepted.iter().flat_map(|name| name.all(rule)).any(|read| {
+                !group
+                    .names
+                    .iter()
+                    .flat_map(|name| name.all(rule))
+                    .any(|written| written.schema == read.schema)
+            })
+        };
+        if group.names.iter().any(is_uuid)
+            && ["pattern", "minLength", "maxLength"].iter().any(differs)
+        {
+            problems.push(Problem::rejected(
+                path,
+                "any spelling of a UUID as a key".to_owned(),
+                Err(Missing::NotFound),
+            ));
+        }
         for mut problem in group
             .names
             .iter()

@@ -36,14 +36,7 @@ impl<'s> Comparison<'s> {
         self.comparing.borrow_mut().push(pair);
         let compare = |writer| self.union(&readers, writer, path);
         let mut problems = Vec::from_iter(writers.iter().flat_map(compare));
-        // A reader with one kind of object checks each field on its own, so combining the fields shows nothing new.
-        let objects = readers.iter().filter(|reader| reader.kind == Kind::Object);
-        if problems.is_empty()
-            && (objects.count() > 1
-                || readers
-                    .iter()
-                    .any(|reader| reader.has("maxProperties") || reader.has("not")))
-        {
+        if problems.is_empty() {
             problems.extend(
                 self.overlaps(&writers)
                     .iter()
@@ -247,11 +240,9 @@ impl<'s> Comparison<'s> {
             }
             one.and(other).filter(|both| !self.is_empty(both))
         };
-        let objects = Vec::from_iter(
-            writers
-                .iter()
-                .filter(|writer| writer.kind == Kind::Object && writer.has("anyOf")),
-        );
+        let objects = Vec::from_iter(writers.iter().filter(|writer| {
+            matches!(writer.kind, Kind::Object | Kind::Array) && writer.has("anyOf")
+        }));
         let mut overlaps = Vec::new();
         for (at, &first) in objects.iter().enumerate().take_while(|_| self.spend(1)) {
             let (later, known) = (objects[at + 1..].iter(), overlaps.len());

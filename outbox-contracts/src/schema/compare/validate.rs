@@ -94,10 +94,11 @@ impl<'s> Comparison<'s> {
     pub(super) fn fits(&self, branch: &Branch<'s>, value: &Value, role: Role) -> Valid {
         let fits = || {
             let is_listed = || {
-                branch
-                    .values
-                    .as_ref()
-                    .is_none_or(|values| values.contains_key(&key(value)))
+                branch.values.as_ref().is_none_or(|values| {
+                    values
+                        .get(&key(value))
+                        .is_some_and(|listed| listed.is_f64() || !value.is_f64())
+                })
             };
             let valid = match value {
                 _ if !branch.kind.includes(Kind::of(value)) || !is_listed() => Valid::No,
