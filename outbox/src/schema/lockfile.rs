@@ -78,7 +78,8 @@ impl Lockfile {
             self.golden::<M>(this)?;
             version = this.checked_sub(1).filter(|earlier| {
                 crate::version::Lineage::of::<M>()
-                    .path_of(*earlier)
+                    .at(*earlier)
+                    .map(|earlier| earlier.path)
                     .is_some()
             });
         }

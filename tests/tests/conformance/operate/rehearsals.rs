@@ -64,7 +64,7 @@ fn to_byte(parcel: &Parcel) -> Result<Vec<u8>, std::num::TryFromIntError> {
 }
 
 /// Another subscriber's type for the same topic.
-#[outbox::message(topic = "lab.parcel", version = 2, from = none)]
+#[outbox::message(topic = "lab.parcel", version = 2, from = none, role = reader)]
 struct Label {
     city: String,
 }

@@ -28,6 +28,7 @@ enum Chore {
 }
 
 #[derive(outbox::Event)]
+#[outbox(shared_topics)]
 enum Household<'a> {
     Chore(Chore),
     Boxed(Box<Task>),
