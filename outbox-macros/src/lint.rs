@@ -28,8 +28,5 @@ pub(crate) fn code(name: &str, krate: &Krate) -> TokenStream {
 pub(crate) fn probe(ty: &impl ToTokens, question: &str, krate: &Krate) -> TokenStream {
     let span = Span::mixed_site();
     let (private, question) = (krate.private(span), Ident::new(question, span));
-    quote_spanned!(span=> {
-        use #private::ProbeDefault as _;
-        #private::Probe::<#ty>::#question
-    })
+    quote_spanned!(span=> #private::probe!(#question, #ty)[0])
 }

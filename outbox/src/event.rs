@@ -76,7 +76,15 @@ pub struct Stored<'r> {
     pub(crate) payload: &'r str,
 }
 
+/// The result of decoding a [`Stored`].
+pub type Decoded<M> = Result<M, Undecodable>;
+
 impl Stored<'_> {
+    /// Decodes the message of a variant, and wraps it in its enum.
+    pub fn decode<M: OwnedMessages, E>(self, wrap: fn(M) -> E) -> Decoded<E> {
+        M::outbox_decode(self).map(wrap)
+    }
+
     /// Returns the index of the variant of `E` that reads this payload. A variant of exactly this version is preferred.
     pub fn variant_of<E: Messages>(self) -> usize {
         let Types::Event { variants, .. } = E::OUTBOX_TYPES else {
@@ -263,3 +271,13 @@ pub trait ProbeDefault {
 }
 
 impl<T: ?Sized> ProbeDefault for Probe<T> {}
+
+/// Returns an array with one of [`Probe`]'s constants for each type.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __probe {
+    ($constant:ident $(, $type:ty)*) => {{
+        use $crate::__private::ProbeDefault as _;
+        [$($crate::__private::Probe::<$type>::$constant),*]
+    }};
+}

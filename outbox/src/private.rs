@@ -16,9 +16,10 @@ pub use outbox_macros::{
 pub use serde;
 
 pub use crate::{
+    __probe as probe,
     decode::Undecodable,
     encode::{Encoder, encode_with},
-    event::{Messages, OwnedMessages, Pointee, Probe, ProbeDefault, Stored, Types},
+    event::{Decoded, Messages, OwnedMessages, Pointee, Probe, ProbeDefault, Stored, Types},
     expiry::Expires,
     handler::{
         Answering, Answers, Batched, CallItem, Decided, Delivery, FromState, IntoOutcome,

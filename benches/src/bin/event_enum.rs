@@ -1,7 +1,7 @@
 //! What an ordered event enum costs Postgres, idle and in a drain, beside the same events in one ordered topic.
 //!
 //! ```text
-//! scripts/test --serve cargo run --release -p outbox-benches --no-default-features --bin event_enum [-- KEYS [ROUNDS]]
+//! scripts/test --serve cargo run -p outbox-benches --no-default-features --bin event_enum [-- KEYS [ROUNDS]]
 //! ```
 //!
 //! Each key (default 500) has ten events of random variants. The keys' events are interleaved, as if all aggregates were active at once.

@@ -140,9 +140,7 @@ fn lint_variants(event: &Event) -> Option<TokenStream> {
     let variants = Vec::from_iter(variants.filter(|(_, ty)| !mentions(quote!(#ty), &is_parameter)));
     let (span, all) = (over(ident), ours("OUTBOX_VARIANTS"));
     let private = krate.private(span);
-    let types = variants
-        .iter()
-        .map(|(_, ty)| all_emitted(lint::probe(ty, "TYPES", krate)));
+    let types = variants.iter().map(|(_, ty)| all_emitted(quote!(#ty)));
     let warnings = variants
         .iter()
         .enumerate()
@@ -157,7 +155,7 @@ fn lint_variants(event: &Event) -> Option<TokenStream> {
     (!shared_topics && variants.len() > 1).then(|| {
         quote_spanned! {span=>
             const _: () = {
-                const #all: &[#private::Types] = &[#(#types),*];
+                const #all: &[#private::Types] = &#private::probe!(TYPES #(, #types)*);
                 #(#warnings)*
             };
         }

@@ -42,10 +42,10 @@ impl Messages<'_> {
         let (span, stored) = (over(self.ident), ours("outbox_stored"));
         let private = self.krate.private(span);
         let arms = self.variants.iter().zip(wrappers).enumerate().map(|(index, ((_, ty), wrap))| {
-            quote_spanned!(span=> #index => <#ty as #private::OwnedMessages>::outbox_decode(#stored).map(#wrap),)
+            quote_spanned!(span=> #index => #stored.decode::<#ty, _>(#wrap),)
         });
         let item = quote_spanned! {span=>
-            fn outbox_decode(#stored: #private::Stored<'_>) -> #private::Result<Self, #private::Undecodable> {
+            fn outbox_decode(#stored: #private::Stored<'_>) -> #private::Decoded<Self> {
                 match #stored.variant_of::<Self>() {
                     #(#arms)*
                     _ => ::core::unreachable!(),

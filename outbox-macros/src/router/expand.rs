@@ -154,7 +154,7 @@ impl Line {
                 alias: TokenStream::new(),
                 part: quote_spanned!(span=> #cfg #private::Part::joined(#n, &#path)),
                 check,
-                entry: quote_spanned!(span=> #cfg #private::Entry::joined(|#outer| #outer.join(&#path).contents())),
+                entry: quote_spanned!(span=> #cfg #private::Entry::joined(|#outer| #outer.join(&#path).outbox_contents())),
                 outbound: Some(quote_spanned!(span=> #cfg #private::Outbound::joined(&#path))),
             };
         }

@@ -114,6 +114,12 @@ struct Paths {
 
 /// Inherent methods, which take precedence over those of traits in scope.
 const INHERENT: &[&str] = &[
+    "decode",
+    "join",
+    "lint",
+    "lint_required",
+    "outbox_contents",
+    "variant_of",
     "with_timeout",
     "with_max_attempts",
     "with_backoff",
@@ -183,9 +189,9 @@ impl<'ast> Visit<'ast> for Paths {
             .path
             .segments
             .last()
-            .is_some_and(|last| last.ident == "leaves")
+            .is_some_and(|last| last.ident == "probe")
         {
-            // The arguments are the user's own types, as written in the event.
+            // The arguments are the name of a constant and the user's own types.
             return;
         }
         let args = Punctuated::<Expr, Token![,]>::parse_terminated.parse2(call.tokens.clone());

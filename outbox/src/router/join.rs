@@ -1,6 +1,6 @@
 //! Joins a router whose state may differ from that of the outer router.
 //!
-//! `router!` writes `|outer| outer.join(&ROUTES).contents()`. There are three methods `contents`, and the compiler takes the first that
+//! `router!` writes `|outer| outer.join(&ROUTES).outbox_contents()`. There are three such methods, and the compiler takes the first that
 //! applies: for the same state, for no state, and for a state that `FromRef` provides. One trait could not cover these, because they
 //! overlap. If the outer state is not known yet, the first method applies, so the outer router gets the state of the joined one.
 
@@ -75,13 +75,13 @@ pub struct Stateless<T: 'static, S>(OwnState<T, S>);
 pub struct OwnState<T: 'static, S>(&'static Router<T>, Outer<S>);
 
 impl<S> SameState<S, S> {
-    pub fn contents(&self) -> Contents {
+    pub fn outbox_contents(&self) -> Contents {
         self.router().contents()
     }
 }
 
 impl<S> Stateless<(), S> {
-    pub fn contents(&self) -> Contents {
+    pub fn outbox_contents(&self) -> Contents {
         self.router()
             .contents()
             .with_state(|_| AnyState::new(Arc::new(())))
@@ -89,7 +89,7 @@ impl<S> Stateless<(), S> {
 }
 
 impl<T, S> OwnState<T, S> {
-    pub fn contents(&self) -> Contents
+    pub fn outbox_contents(&self) -> Contents
     where
         T: PartOf<S> + Send + Sync,
         S: 'static,

@@ -76,12 +76,9 @@ impl Lockfile {
         let mut version = Some(schema.version());
         while let Some(this) = version {
             self.golden::<M>(this)?;
-            version = this.checked_sub(1).filter(|earlier| {
-                crate::version::Lineage::of::<M>()
-                    .at(*earlier)
-                    .map(|earlier| earlier.path)
-                    .is_some()
-            });
+            version = this
+                .checked_sub(1)
+                .filter(|earlier| crate::version::Lineage::of::<M>().at(*earlier).is_some());
         }
         Ok(())
     }

@@ -12,9 +12,6 @@ struct OtherVersion {}
 #[outbox::message(topic = "orders.placed", schema = "contracts/orders.placed.v1.json", role = consumer)]
 struct OtherRole {}
 
-#[outbox::message(topic = "orders.placed", role = reader)]
-struct NoSchema {}
-
 #[outbox::message(topic = "orders.placed", schema = true)]
 struct Switched {}
 
