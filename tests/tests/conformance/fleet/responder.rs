@@ -1,16 +1,21 @@
-//! One relay answers notifications, and the others step in when it cannot. No relay polls, so only notifications deliver anything.
+//! One relay answers notifications, and the others step in when it cannot. Most tests turn polling off.
 
 use outbox::{Delivery, HandlerError, RelayHandle, Router, State};
 use outbox_tests::{
     Db, Gate, Recorder, eventually, on_every_database,
     recorder::{ALL, OTHER_TASKS, OtherTask, TASKS, Task, run_errand},
     relay,
-    wait::{HARDLY_EVER, LONG, millis, within},
+    wait::{HARDLY_EVER, LONG, millis, secs, within},
     worker::{Settings, Workers},
 };
+use sqlx::postgres::PgListener;
 
 use crate::{
-    relay::{scheduling::gated, trickles::calls, wakes::armed},
+    relay::{
+        scheduling::gated,
+        trickles::calls,
+        wakes::{armed, channel},
+    },
     support::{all_delivered, delivered},
 };
 
@@ -18,6 +23,8 @@ on_every_database! {
     direct: [
         others_answer_when_the_responder_stops,
         others_answer_when_the_responder_is_frozen_or_killed,
+        a_responder_resigns_when_it_stops,
+        two_polls_deliver_what_the_responder_ignores,
         eight_relays_run_eight_slow_handlers,
         others_take_the_messages_beyond_a_handlers_limit,
         relays_with_other_topics_keep_answering,
@@ -115,6 +122,82 @@ async fn others_answer_when_the_responder_is_frozen_or_killed(db: Db) {
         delivered(&db, db.publish(&Task::named("unanswered")).await.id).await;
     }
     leader.shutdown().await.expect("stops");
+}
+
+/// Makes the only relay the responder. Returns a listener on the peers' channel, and the note with which it has volunteered.
+async fn overhear_election(db: &Db) -> (PgListener, String) {
+    armed(db).await;
+    let mut listener = PgListener::connect(&db.url()).await.expect("connects");
+    listener
+        .listen(&(channel(db).await + "_relays"))
+        .await
+        .expect("listens");
+    let trickle = async {
+        loop {
+            delivered(db, db.publish(&Task::named("task")).await.id).await;
+            tokio::time::sleep(millis(200)).await;
+        }
+    };
+    let note = tokio::select! {
+        note = next_note(&mut listener, "Answers") => note,
+        never = trickle => never,
+    };
+    (listener, note)
+}
+
+async fn next_note(listener: &mut PgListener, duty: &str) -> String {
+    within(LONG, async {
+        loop {
+            let note = listener.recv().await.expect("receives");
+            if note.payload().contains(duty) {
+                return note.payload().to_owned();
+            }
+        }
+    })
+    .await
+}
+
+/// Without this notification, the peers would only take over after a timeout.
+async fn a_responder_resigns_when_it_stops(db: Db) {
+    let relay = start(&db, &TASKS, &Recorder::succeeding()).await;
+    let (mut listener, volunteered) = overhear_election(&db).await;
+    relay.shutdown().await.expect("stops");
+    let resigned = next_note(&mut listener, "Resigns").await;
+    assert_eq!(resigned, volunteered.replace("Answers", "Resigns"));
+}
+
+/// This is worse than a frozen responder: one that keeps confirming and claims nothing, so that its peer never takes over.
+async fn two_polls_deliver_what_the_responder_ignores(db: Db) {
+    let (recorder, poll) = (Recorder::succeeding(), secs(3));
+    let gone = start(&db, &TASKS, &recorder).await;
+    let (mut listener, confirmation) = overhear_election(&db).await;
+    let channel = channel(&db).await;
+    gone.shutdown().await.expect("stops");
+
+    let peer = relay!(db, TASKS, recorder; poll_interval(poll), listener(db.url())).spawn();
+    let confirm = async {
+        loop {
+            sqlx::query("SELECT pg_notify($1, ''), pg_notify($1 || '_relays', $2)")
+                .bind(&channel)
+                .bind(&confirmation)
+                .execute(&mut listener)
+                .await
+                .expect("notifies");
+            tokio::time::sleep(millis(50)).await;
+        }
+    };
+    let deliver = async {
+        armed(&db).await;
+        for _ in 0..3 {
+            let id = db.publish(&Task::named("ignored")).await.id;
+            within(2 * poll, delivered(&db, id)).await;
+        }
+    };
+    tokio::select! {
+        () = deliver => {}
+        never = confirm => never,
+    }
+    peer.shutdown().await.expect("stops");
 }
 
 async fn eight_relays_run_eight_slow_handlers(db: Db) {

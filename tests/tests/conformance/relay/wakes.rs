@@ -51,6 +51,15 @@ pub(crate) async fn armed(db: &Db) {
     eventually(LONG, || db.scalar(ARMED), |armed| *armed == 1).await;
 }
 
+/// The channel on which the relays listen. One of them must be running.
+pub(crate) async fn channel(db: &Db) -> String {
+    // The notify leader's lock and the channel are derived from the same number.
+    let number = "SELECT objid::bigint FROM pg_locks \
+        WHERE locktype = 'advisory' AND classid = x'6f757462'::int AND granted \
+            AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+    format!("outbox_{:08x}", db.scalar(number).await)
+}
+
 /// Receives the same notifications as the relays.
 struct Overheard {
     listener: PgListener,
@@ -60,11 +69,7 @@ struct Overheard {
 
 impl Overheard {
     async fn of(db: &Db) -> Self {
-        // The notify leader's lock and the channel are derived from the same number.
-        let number = "SELECT objid::bigint FROM pg_locks \
-            WHERE locktype = 'advisory' AND classid = x'6f757462'::int AND granted \
-                AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
-        let channel = format!("outbox_{:08x}", db.scalar(number).await);
+        let channel = channel(db).await;
         let mut listener = PgListener::connect(&db.url()).await.expect("connects");
         listener.listen(&channel).await.expect("listens");
         Self {
