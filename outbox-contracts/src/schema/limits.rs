@@ -7,8 +7,6 @@ use crate::document::{MOST_PARTS, canonical, children, excerpt, resolve};
 
 /// The deepest nesting of schemas, with references followed.
 const DEEPEST: usize = 64;
-/// A part takes dozens of bytes, so a schema can still repeat each of its parts about a hundred times.
-const PARTS_PER_BYTE: usize = 4;
 
 impl Schema {
     /// Checks the limits, and that each keyword has a value of the right kind. The error names the place.
@@ -22,7 +20,6 @@ impl Schema {
                 open: Vec::new(),
                 place: vec!["#".to_owned()],
                 parts: 0,
-                most_parts: MOST_PARTS.min(PARTS_PER_BYTE * root.to_string().len()),
             };
             walk.size(root, 0)
                 .map_err(|what| format!("{self}, at `{}`: {what}", walk.place.join("/")))?;
@@ -38,7 +35,6 @@ struct Walk<'s> {
     /// The path to the current schema. An error leaves it at the offending place.
     place: Vec<String>,
     parts: usize,
-    most_parts: usize,
 }
 
 impl<'s> Walk<'s> {
@@ -96,10 +92,9 @@ impl<'s> Walk<'s> {
                     .saturating_mul(more)
                     .saturating_add(their_parts.saturating_mul(alternatives));
                 alternatives = alternatives.saturating_mul(more);
-                if parts.max(self.parts) > self.most_parts {
+                if parts.max(self.parts) > MOST_PARTS {
                     return Err(format!(
-                        "the schema expands to more than {} parts, the limit for its size; nest fewer references and alternatives",
-                        self.most_parts
+                        "the schema expands to more than {MOST_PARTS} parts"
                     ));
                 }
             }

@@ -19,8 +19,7 @@ use crate::{
     validate::validate,
 };
 
-/// Limits on the work for a schema, because nested alternatives multiply. Beyond `MOST_STEPS`, each byte allows only one step.
-const STEPS_PER_BYTE: usize = 8;
+/// The work allowed for a schema, plus one step for each of its bytes. Nested alternatives multiply, and released files may have many.
 const MOST_STEPS: usize = 100_000;
 /// A reference with further rules is expanded in place. Once the expansion has outgrown the file, a value that takes more steps than this
 /// gets a definition instead of further copies.
@@ -194,10 +193,10 @@ impl<'r> Compiler<'r> {
 
     /// Counts work against the limit, and returns whether to continue.
     pub(super) fn spend(&mut self, steps: usize, path: &str) -> bool {
-        let most = (STEPS_PER_BYTE * self.bytes).min(MOST_STEPS + self.bytes);
+        let most = MOST_STEPS + self.bytes;
         self.steps = self.steps.saturating_add(steps);
         if self.steps > most && !self.is_stopped {
-            self.error(path, &format!("the schema expands to more than {most} parts, the limit for its size; combine fewer `anyOf`, `oneOf` and `allOf` for one value"));
+            self.error(path, &format!("the schema expands to more than {most} parts; combine fewer `anyOf`, `oneOf` and `allOf` for one value"));
             self.is_stopped = true;
         }
         !self.is_stopped

@@ -172,10 +172,6 @@ fn a_schema_that_expands_too_far_gets_one_error() {
             "expands to more than",
         ),
         (
-            json!({ "allOf": vec![json!({ "anyOf": [true, true] }); 11] }),
-            "the limit for its size",
-        ),
-        (
             json!({ "allOf": vec![true; 100_000] }),
             "at `#/allOf/99999`: the schema has more than 100000 parts",
         ),
@@ -185,6 +181,19 @@ fn a_schema_that_expands_too_far_gets_one_error() {
             error.contains(expected) && error.lines().count() == 1,
             "{error}"
         );
+    }
+}
+
+/// The release `fbb09a8` reads such a file. schemars writes this form for a struct with several flattened enums.
+#[test]
+fn a_small_schema_can_multiply_hundreds_of_alternatives() {
+    let variant = |name: String| json!({ "type": "object", "properties": { &name: { "type": "integer" } }, "required": [name] });
+    let choice = |n| json!({ "anyOf": [variant(format!("a{n}")), variant(format!("b{n}"))] });
+    let schema = json!({ "allOf": Value::from_iter((0..9).map(choice)) });
+    let message = Message::from_json(&file("a.b", schema)).expect("a schema");
+    for (fields, is_valid) in [(9, true), (8, false)] {
+        let payload = Value::from_iter((0..fields).map(|n| (format!("b{n}"), n)));
+        assert_eq!(message.validate(&payload.to_string()).is_ok(), is_valid);
     }
 }
 

@@ -89,6 +89,14 @@ fn chain(count: usize, fields: &[&str]) -> Value {
     json!({ "$ref": "#/$defs/0", "$defs": Map::from_iter((0..count).map(|n| (n.to_string(), definition(n)))) })
 }
 
+/// The release `fbb09a8` reads such a file.
+#[test]
+fn a_small_schema_can_expand_to_thousands_of_parts() {
+    let text = publishing(chain(13, &["a", "b"]));
+    let service = File::from_json(&text).expect("a service file");
+    assert_eq!(service.publishes.len(), 1);
+}
+
 #[test]
 fn an_invalid_file_is_refused_with_the_place() {
     for (text, error) in [
@@ -126,10 +134,10 @@ fn an_invalid_file_is_refused_with_the_place() {
             "leads back to itself",
         ),
         (publishing(chain(1000, &["a"])), "the limit is 64 levels"),
-        (publishing(chain(13, &["a", "b"])), "the limit for its size"),
+        (publishing(chain(30, &["a", "b"])), "more than 100000 parts"),
         (
             publishing(json!({ "allOf": vec![json!({ "anyOf": [true, true] }); 60] })),
-            "the limit for its size",
+            "more than 100000 parts",
         ),
     ] {
         let refusal = File::from_json(&text).expect_err(error);
