@@ -186,12 +186,12 @@ fn a_schema_that_expands_too_far_gets_one_error() {
 
 /// The release `fbb09a8` reads such a file. schemars writes this form for a struct with several flattened enums.
 #[test]
-fn a_small_schema_can_multiply_hundreds_of_alternatives() {
+fn a_small_schema_can_multiply_thousands_of_alternatives() {
     let variant = |name: String| json!({ "type": "object", "properties": { &name: { "type": "integer" } }, "required": [name] });
     let choice = |n| json!({ "anyOf": [variant(format!("a{n}")), variant(format!("b{n}"))] });
-    let schema = json!({ "allOf": Value::from_iter((0..9).map(choice)) });
+    let schema = json!({ "allOf": Value::from_iter((0..11).map(choice)) });
     let message = Message::from_json(&file("a.b", schema)).expect("a schema");
-    for (fields, is_valid) in [(9, true), (8, false)] {
+    for (fields, is_valid) in [(11, true), (10, false)] {
         let payload = Value::from_iter((0..fields).map(|n| (format!("b{n}"), n)));
         assert_eq!(message.validate(&payload.to_string()).is_ok(), is_valid);
     }
