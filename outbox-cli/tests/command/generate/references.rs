@@ -184,7 +184,19 @@ fn a_schema_that_expands_too_far_gets_one_error() {
     }
 }
 
-/// The release `fbb09a8` reads such a file. schemars writes this form for a struct with several flattened enums.
+#[test]
+fn a_long_description_counts_towards_the_limit() {
+    let repeated = |field: Value| {
+        let choices = vec![json!({ "anyOf": [true, true] }); 11];
+        let schema = json!({ "type": "object", "properties": { "a": field }, "allOf": choices });
+        Message::from_json(&file("a.b", schema))
+    };
+    repeated(json!({ "type": "string" })).expect("a short field fits");
+    let error = repeated(json!({ "description": "x".repeat(16_000) })).expect_err("too large");
+    assert!(error.contains("expands to more than"), "{error}");
+}
+
+/// The release `fbb09a8` reads such a file.
 #[test]
 fn a_small_schema_can_multiply_thousands_of_alternatives() {
     let variant = |name: String| json!({ "type": "object", "properties": { &name: { "type": "integer" } }, "required": [name] });
