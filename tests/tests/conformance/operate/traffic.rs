@@ -142,7 +142,20 @@ async fn heartbeats_report_rates_causes_and_backlogs(db: Db) {
     .await;
     db.publish_all(&[Shared {}, Shared {}, Shared {}]).await;
 
-    let stats = eventually(LONG, || stats(&db), |stats| stats.activity.len() == 5).await;
+    // A bottleneck is only reported once messages have waited for 10 s, which can be after the first heartbeat.
+    let stats = eventually(
+        LONG,
+        || stats(&db),
+        |stats| {
+            let has_bottleneck = |topic| {
+                stats
+                    .activity_of(topic)
+                    .is_some_and(|it| it.bottleneck.is_some())
+            };
+            stats.activity.len() == 5 && has_bottleneck(TASK) && has_bottleneck("lab.limited")
+        },
+    )
+    .await;
     let of = |topic| stats.activity_of(topic).expect(topic);
     assert_eq!(
         (of(TASK).bottleneck, of(TASK).running),
