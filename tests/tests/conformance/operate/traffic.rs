@@ -45,7 +45,8 @@ async fn unnamed(_: Shared) -> Result<(), HandlerError> {
 #[outbox::message(topic = "lab.limited")]
 struct Limited {}
 
-#[outbox::handler(rate = "2/s")]
+/// The rate only counts as the bottleneck if the relay nearly reaches it, which must also be possible on a busy machine.
+#[outbox::handler(rate = "20/m")]
 async fn limited(_: Limited) {}
 
 static OTHERS: outbox::Router = outbox::router![mail, limited];
@@ -142,7 +143,7 @@ async fn heartbeats_report_rates_causes_and_backlogs(db: Db) {
     .await;
     db.publish_all(&[Shared {}, Shared {}, Shared {}]).await;
 
-    // A bottleneck is only reported once messages have waited for 10 s, which can be after the first heartbeat.
+    // The first heartbeat may cover too little work to show a bottleneck.
     let stats = eventually(
         LONG,
         || stats(&db),
@@ -163,7 +164,7 @@ async fn heartbeats_report_rates_causes_and_backlogs(db: Db) {
     );
     assert_eq!(of("lab.limited").bottleneck, Some(Bottleneck::RateLimit));
     assert!(
-        (3_600..14_400).contains(&of("lab.limited").delivered_per_hour),
+        (600..2_400).contains(&of("lab.limited").delivered_per_hour),
         "{stats:?}"
     );
     assert!(
