@@ -166,7 +166,7 @@ async fn a_refused_route_does_not_stop_those_that_share_its_claim(db: Db) {
 }
 
 async fn a_locked_lane_costs_other_topics_none_of_theirs(db: Db) {
-    let relay = relay!(db, ACCOUNTS, Judge::content(); lease(secs(6))).spawn();
+    let relay = relay!(db, ACCOUNTS, Judge::content(); lease(secs(10))).spawn();
     eventually(
         LONG,
         || db.scalar("SELECT count(*) FROM outbox_lanes"),
@@ -176,6 +176,13 @@ async fn a_locked_lane_costs_other_topics_none_of_theirs(db: Db) {
     let mut tx = db.begin().await;
     let (locked, now) = (AccountChanged::TOPIC, db.now());
     tx.execute(&format!("SELECT 1 FROM outbox_lanes WHERE topic = '{locked}' AND subscriber = '' AND lane = 1 FOR UPDATE")).await;
+    // Lanes that expire are acquired again at once, so only a renewal before that time shows that they were kept.
+    let renewed = format!(
+        "SELECT count(*) FROM outbox_lanes AS stuck, outbox_lanes AS kept \
+         WHERE stuck.topic = '{locked}' AND stuck.lane = 1 AND stuck.held_until > {now} \
+         AND kept.topic <> stuck.topic AND kept.held_until > stuck.held_until + INTERVAL '3' SECOND"
+    );
+    eventually(LONG, || db.scalar(&renewed), |lanes| *lanes == 16).await;
     let expired = format!("SELECT count(*) FROM outbox_lanes WHERE held_until < {now}");
     assert_eq!(
         eventually(LONG, || db.scalar(&expired), |lanes| *lanes > 0).await,
