@@ -28,6 +28,7 @@ on_every_database! {
         eight_relays_run_eight_slow_handlers,
         others_take_the_messages_beyond_a_handlers_limit,
         relays_with_other_topics_keep_answering,
+        a_relay_does_not_wait_for_the_responder_of_other_topics,
     ],
 }
 
@@ -247,4 +248,32 @@ async fn relays_with_other_topics_keep_answering(db: Db) {
     for relay in new.into_iter().chain([old]) {
         relay.shutdown().await.expect("stops");
     }
+}
+
+/// Notifications keep the responders confirming, so no timeout can rescue a relay that waits for the wrong one.
+async fn a_relay_does_not_wait_for_the_responder_of_other_topics(db: Db) {
+    let recorder = Recorder::succeeding();
+    let old = start(&db, &TASKS, &recorder).await;
+    let (mut listener, _) = overhear_election(&db).await;
+    let new = start(&db, &OTHER_TASKS, &recorder).await;
+    let notification = format!("SELECT pg_notify('{}', '')", channel(&db).await);
+    let notify = async {
+        loop {
+            db.execute(&notification).await;
+            tokio::time::sleep(millis(200)).await;
+        }
+    };
+    let deliver = async {
+        for _ in 0..5 {
+            next_note(&mut listener, "Answers").await;
+            db.publish(&Task::named("task")).await;
+            db.publish(&errand()).await;
+            all_delivered(&db).await;
+        }
+    };
+    tokio::select! {
+        () = deliver => {}
+        never = notify => never,
+    }
+    tokio::try_join!(old.shutdown(), new.shutdown()).expect("both stop");
 }
