@@ -141,6 +141,8 @@ async fn warm(db: &Db) {
 
 async fn database_defaults_do_not_affect_the_relay(db: Db) {
     warm(&db).await;
+    db.refuse_updates("current_setting('transaction_isolation') <> 'read committed'")
+        .await;
     for isolation in ["repeatable read", "serializable"] {
         set_defaults(
             &db,

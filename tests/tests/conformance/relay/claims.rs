@@ -397,6 +397,18 @@ async fn a_flood_of_one_topic_does_not_starve_another(db: Db) {
         before <= 2 * window,
         "{before} tasks ran first: more than two claims"
     );
+    // The first claim may have served both topics at once, so check again while the flood is being delivered.
+    let later = OtherTask {
+        name: "later".to_owned(),
+        number: 1,
+    };
+    delivered(&db, db.publish(&later).await.id).await;
+    let before = recorder
+        .calls()
+        .iter()
+        .take_while(|call| call.name != "later")
+        .count();
+    assert!(before < 9_000, "{before} tasks ran first");
     running.shutdown().await.expect("stops");
 }
 

@@ -41,6 +41,7 @@ const MESSAGES: u32 = 20;
 
 const PROBE: &str = "WITH clock%";
 pub(crate) const LANE_PROBE: &str = "%AS asked (lane, watermark, n)%";
+const LANE_OVERVIEW: &str = "%AS listed (queue, n)%";
 const SETTLE: &str = "WITH there AS%";
 
 /// Counts the executions of the statements that match this pattern.
@@ -108,13 +109,14 @@ async fn announced_messages_are_claimed_without_a_probe(db: Db) {
 
 async fn announced_messages_of_a_lane_are_claimed_without_a_probe(db: Db) {
     let relay = holding_lanes(&db).await;
-    let before = calls(&db, LANE_PROBE).await;
+    let count_probes = async || calls(&db, LANE_PROBE).await + calls(&db, LANE_OVERVIEW).await;
+    let before = count_probes().await;
     for number in 1..=2 {
         for name in ACCOUNTS_10 {
             delivered(&db, db.publish(&account(name, number)).await.id).await;
         }
     }
-    let probes = calls(&db, LANE_PROBE).await;
+    let probes = count_probes().await;
     assert!(before > 0, "the pattern matches the probe");
     assert!(probes - before < MESSAGES.into(), "{before} to {probes}");
     relay.shutdown().await.expect("stops");
