@@ -8,10 +8,19 @@ const HEADING: &str = "-- Table format ";
 
 #[tokio::test]
 async fn migrations_1_to_12_are_printed_as_they_were_released() {
+    check_migrations_of("fbb09a8").await;
+}
+
+#[tokio::test]
+async fn migrations_1_to_13_are_printed_as_they_were_released() {
+    check_migrations_of("4714c05").await;
+}
+
+async fn check_migrations_of(release: &str) {
     // This is not a snapshot, so that accepting new snapshots cannot change it.
-    let pinned = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../tests/released/fbb09a8/printed-migrations.txt"
+    let pinned = format!(
+        "{}/../tests/released/{release}/printed-migrations.txt",
+        env!("CARGO_MANIFEST_DIR")
     );
     let pinned = std::fs::read_to_string(pinned).expect("the checksums");
     let runs = Vec::from_iter(pinned.split("\n$ outbox ").skip(1));
