@@ -4,14 +4,14 @@
 use outbox::{RelayHandle, Router};
 use outbox_tests::{
     Db,
-    accounts::{ACCOUNTS, ACCOUNTS_10, AccountChanged, Judge, follow},
+    accounts::{ACCOUNTS, ACCOUNTS_10, AccountChanged, Judge, Passing, follow},
     eventually, on_every_database, relay,
     wait::{HARDLY_EVER, LONG, millis},
 };
 
 use crate::{
     relay::trickles::{LANE_PROBE, calls, withholding},
-    support::row,
+    support::{delivered, row},
 };
 
 on_every_database! {
@@ -36,7 +36,8 @@ fn account(name: &str, number: u32) -> AccountChanged {
     }
 }
 
-/// Returns a relay that has begun to receive a stream of messages. One becomes due every 10 ms, however slow the test is.
+/// Empties the outbox, and returns a relay that has begun to receive a stream of messages.
+/// One becomes due every 10 ms, however slow the test is.
 async fn busy(db: &Db, router: &'static Router<Judge>, judge: &Judge) -> RelayHandle {
     db.execute("DELETE FROM outbox").await;
     db.execute("DELETE FROM outbox_lanes").await;
@@ -82,6 +83,13 @@ async fn a_claim_from_busy_lanes_honours_pauses_and_outages(db: Db) {
             let relay = busy(&db, router, &Judge::content()).await;
             db.execute(&format!("INSERT INTO {table} {values}")).await;
             let id = db.publish(&account("withheld", 1)).await.id;
+            if std::ptr::eq(router, &raw const ACCOUNTS) {
+                // The other topic continues.
+                for number in 1..=2 {
+                    let account = "other".to_owned();
+                    delivered(&db, db.publish(&Passing { account, number }).await.id).await;
+                }
+            }
             // Let the relay run until it next renews its lanes.
             let held_until = || {
                 db.scalar("SELECT extract(epoch FROM max(held_until))::bigint FROM outbox_lanes")
