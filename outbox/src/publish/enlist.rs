@@ -76,7 +76,7 @@ pub trait EnlistedDatabase: sqlx::Database {
     /// Wraps the connection. The caller has checked that a transaction is open on it.
     fn enlisted(connection: &mut Self::Connection) -> Enlisted<'_>;
 
-    /// Begins a write transaction.
+    /// Begins a write transaction. Safe to cancel.
     fn begin(
         pool: &Pool<Self>,
     ) -> impl Future<Output = Result<Transaction<'static, Self>, sqlx::Error>> + Send;
@@ -112,7 +112,7 @@ impl Enlist for Enlisted<'_> {
 }
 
 macro_rules! enlist {
-    ($feature:literal, $database:ty, $connection:ty, $on:ident, $new:ident, $name:literal, $begin:literal) => {
+    ($feature:literal, $database:ty, $connection:ty, $on:ident, $new:ident, $name:literal, $begin:expr) => {
         #[cfg(feature = $feature)]
         impl EnlistedDatabase for $database {
             fn enlisted(connection: &mut Self::Connection) -> Enlisted<'_> {
@@ -120,7 +120,7 @@ macro_rules! enlist {
             }
 
             async fn begin(pool: &Pool<Self>) -> Result<Transaction<'static, Self>, sqlx::Error> {
-                pool.begin_with($begin).await
+                $begin(pool).await
             }
         }
 
@@ -153,7 +153,7 @@ enlist!(
     Mysql,
     mysql,
     "MySQL or MariaDB",
-    "BEGIN"
+    super::begin::on_mysql
 );
 enlist!(
     "postgres",
@@ -162,7 +162,7 @@ enlist!(
     Postgres,
     postgres,
     "Postgres",
-    "BEGIN"
+    Pool::begin
 );
 enlist!(
     "sqlite",
@@ -171,5 +171,5 @@ enlist!(
     Sqlite,
     sqlite,
     "SQLite",
-    "BEGIN IMMEDIATE"
+    |pool| Pool::begin_with(pool, "BEGIN IMMEDIATE")
 );

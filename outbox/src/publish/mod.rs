@@ -3,6 +3,8 @@
 //! The steps are always the same: validate and serialize, enlist in the transaction, then send one INSERT per chunk. Nothing is
 //! written until every message of the call has passed its checks, so an invalid message never aborts the caller's transaction.
 
+#[cfg(feature = "mysql")]
+mod begin;
 mod blocking;
 mod depth;
 mod enlist;

@@ -80,8 +80,13 @@ impl Database {
             #[cfg(feature = "mysql")]
             Self::Mysql(ref server) => {
                 use crate::error::Context as _;
-                let connection = server.pooled(|pool| Box::pin(pool.acquire())).await;
-                mysql(&mut *connection.context("connecting")?, depth).await
+                let lent = server
+                    .pooled(|pool| Box::pin(super::lent::Lent::of(pool)))
+                    .await;
+                let mut lent = lent.context("connecting")?;
+                let limit = mysql(&mut *lent, depth).await?;
+                lent.back();
+                Ok(limit)
             }
             #[cfg(feature = "postgres")]
             Self::Postgres(_) => Ok(beyond(POSTGRES, depth)),
