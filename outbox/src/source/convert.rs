@@ -9,7 +9,7 @@ use super::{
     Options, Record, Tombstones, UNROUTED,
     entry::Typed,
     format::{Body, Parts, parse},
-    record::Bytes,
+    record::{Bytes, WHOLE_BYTES},
 };
 use crate::{
     Error, Outbox,
@@ -55,13 +55,15 @@ pub(crate) struct Accepted {
 }
 
 /// The form in which a record is stored. If the database refuses one form, the relay tries the next.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Form {
     Message,
     WithoutMetadata,
     /// As an unreadable record, which has no deep nesting.
     Refused,
-    /// Also truncated and in ASCII, which fits every server encoding.
+    /// Also in ASCII, which fits every server encoding.
+    Ascii,
+    /// Also truncated.
     Minimal,
 }
 
@@ -70,7 +72,8 @@ impl Form {
         match self {
             Self::Message => Some(Self::WithoutMetadata),
             Self::WithoutMetadata => Some(Self::Refused),
-            Self::Refused => Some(Self::Minimal),
+            Self::Refused => Some(Self::Ascii),
+            Self::Ascii => Some(Self::Minimal),
             Self::Minimal => None,
         }
     }
@@ -128,16 +131,20 @@ impl Converter {
             (_, Err(reason)) => Err(Problem::Unreadable(reason.clone())),
             (Form::Message | Form::WithoutMetadata, Ok(_)) => Ok(draft),
             _ => Err(Problem::Unreadable(
-                "the database refused it; it may be nested too deeply".to_owned(),
+                "the database refused it; it may be nested too deeply, or be too large".to_owned(),
             )),
         });
         if matches!(draft, Err(Problem::Unrouted(_))) {
             accepted = None;
         }
-        if form == Form::Minimal {
+        if form >= Form::Ascii {
             source_id.take_if(|id| !id.is_ascii());
             key.take_if(|key| !key.is_ascii());
         }
+        let truncation = draft
+            .as_ref()
+            .err()
+            .and_then(|_| self.truncation(record, form));
         let (draft, reason) = match draft {
             Ok(draft) => (draft, None),
             Err(Problem::Unreadable(reason) | Problem::Unrouted(reason)) => {
@@ -148,7 +155,7 @@ impl Converter {
                             .filter(|own| versions.contains(own))
                             .unwrap_or(*versions.end())
                     }),
-                    payload: self.payload_of(record, &parts, &reason, form),
+                    payload: payload_of(record, &parts, &reason, form, truncation.is_some()),
                     tenant: None,
                 };
                 (draft, Some(reason))
@@ -183,12 +190,13 @@ impl Converter {
             key,
             headers: headers
                 .ok()
-                .filter(|_| accepted.is_some() && form != Form::Minimal),
+                .filter(|_| accepted.is_some() && form < Form::Ascii),
             expires_after_ms: expires.map(Expires::millis),
             on_expiry: expires.map(|expires| expires.then().column()),
             source_id,
             identity: parts.identity,
             is_unrouted: accepted.is_none(),
+            truncation,
             earlier_id: None,
             earlier_digest: record.digest.clone(),
         };
@@ -342,7 +350,7 @@ impl Converter {
         let (bytes, limit) = (body.as_slice(), self.outbox.settings().max_payload);
         if bytes.len() > limit {
             return Err(format!(
-                "its body has {} bytes, the limit is {limit}",
+                "its body has {} bytes, the limit is {limit}; raise `max_payload`",
                 bytes.len()
             ));
         }
@@ -367,22 +375,23 @@ impl Converter {
         Ok((version, json))
     }
 
-    /// Returns the payload that stores a whole record or, if it exceeds the outbox's limits, its start.
-    fn payload_of(&self, record: &Record, parts: &Parts<'_>, reason: &str, form: Form) -> String {
-        let settings = self.outbox.settings();
-        let fits = record.body_bytes() <= settings.max_payload
-            && record.metadata_bytes() <= settings.max_headers;
-        let mut stored = match fits && form != Form::Minimal {
-            true => record.clone(),
-            false => record.truncated(parts),
+    /// Returns the reason if a record that is no message cannot be stored whole either.
+    fn truncation(&self, record: &Record, form: Form) -> Option<String> {
+        let (settings, body, metadata) = (
+            self.outbox.settings(),
+            record.body_bytes(),
+            record.metadata_bytes(),
+        );
+        let cause = if body > settings.max_payload.max(WHOLE_BYTES) {
+            "it exceeds both 16 MiB and `max_payload`"
+        } else if metadata > settings.max_headers.max(WHOLE_BYTES) {
+            "its headers exceed both 16 MiB and `max_headers`"
+        } else if form == Form::Minimal {
+            "the database does not accept it; on MySQL and MariaDB, check `max_allowed_packet`"
+        } else {
+            return None;
         };
-        if let Identity::Guessed { digest, .. } = &parts.identity {
-            stored.digest.get_or_insert_with(|| digest.clone());
-        }
-        match form {
-            Form::Minimal => in_ascii(&stored.to_payload(reason)),
-            _ => stored.to_payload(reason),
-        }
+        Some(format!("it has {} bytes, and {cause}", body + metadata))
     }
 
     /// Returns a converter for records that hold a message as JSON, whatever the source's own format is.
@@ -394,6 +403,30 @@ impl Converter {
             accepted.message.decode = None;
         }
         plain
+    }
+}
+
+/// Returns the payload that stores a record, or its start.
+fn payload_of(
+    record: &Record,
+    parts: &Parts<'_>,
+    reason: &str,
+    form: Form,
+    is_truncated: bool,
+) -> String {
+    let (mut stored, reason) = match is_truncated {
+        true => (
+            record.truncated(parts),
+            format!("only its start was stored: {reason}"),
+        ),
+        false => (record.clone(), reason.to_owned()),
+    };
+    if let Identity::Guessed { digest, .. } = &parts.identity {
+        stored.digest.get_or_insert_with(|| digest.clone());
+    }
+    match stored.to_payload(&reason) {
+        payload if form >= Form::Ascii && !payload.is_ascii() => in_ascii(&payload),
+        payload => payload,
     }
 }
 

@@ -17,7 +17,7 @@ use std::time::SystemTime;
 
 pub use self::{
     options::{Location, Options, Tombstones},
-    record::Record,
+    record::{Record, Refusal},
     tagged::Tagged,
 };
 use crate::{Error, Invalid, Message, error::Kind};
@@ -180,7 +180,7 @@ pub trait Reader: Send + 'static {
         limit: usize,
     ) -> impl Future<Output = Result<Vec<Record>, SourceError>> + Send;
 
-    /// Acknowledges all records of the last `read`, which are now stored. It is not called for an empty batch.
+    /// Acknowledges all records of the last `read`, which are now stored or [refused](Record::refusable). It is not called for an empty batch.
     fn ack(&mut self) -> impl Future<Output = Result<(), SourceError>> + Send;
 
     /// Keeps the reader's place while the relay does not read, because its backlog is full or its database is unavailable. The relay

@@ -1,11 +1,21 @@
 //! A record as a broker delivered it, and the JSON in which it is stored if it cannot become a message.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
 
-/// The number of bytes that are kept of an oversized body.
+/// A record that exceeds the outbox's limits is still stored whole, as long as neither its body nor its headers exceed this size.
+pub(super) const WHOLE_BYTES: usize = 16 * 1024 * 1024;
+
+/// The number of bytes that are kept of a truncated body.
 pub(super) const KEPT_BYTES: usize = 64 * 1024;
 
 /// Longer metadata is left out, because a destination could refuse it as a header.
@@ -44,6 +54,20 @@ pub struct Record {
     /// The original size, if only a part of the record was stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) truncated_from: Option<usize>,
+    #[serde(skip)]
+    refusal: Option<Refusal>,
+}
+
+/// Tells a source whether the relay has refused a [refusable](Record::refusable) record.
+#[derive(Debug, Clone, Default)]
+pub struct Refusal(Arc<AtomicBool>);
+
+impl Refusal {
+    /// Whether the record was left out. The answer is final once the relay calls [`ack`](super::Reader::ack) for the record's batch.
+    #[must_use]
+    pub fn is_refused(&self) -> bool {
+        self.0.load(Ordering::Acquire)
+    }
 }
 
 impl Record {
@@ -134,6 +158,21 @@ impl Record {
         self.headers
             .insert(without_nul(name.into()), Bytes::new(value));
         self
+    }
+
+    /// Makes the relay leave this record out if it cannot be stored whole, and report that through `refusal`. Use it if the sender waits
+    /// for an answer, as with a webhook. By default, such a record is truncated, so that it does not block the source.
+    pub fn refusable(mut self, refusal: &Refusal) -> Self {
+        self.refusal = Some(refusal.clone());
+        self
+    }
+
+    /// Returns false if the record is not refusable.
+    pub(crate) fn refuse(&self) -> bool {
+        let refusal = self.refusal.as_ref();
+        refusal
+            .inspect(|it| it.0.store(true, Ordering::Release))
+            .is_some()
     }
 
     /// The total length of everything but the body.

@@ -20,6 +20,15 @@ pub(crate) enum Fault {
     Refused,
 }
 
+/// A statement was not sent because of its size.
+#[derive(Debug, thiserror::Error)]
+#[error("the statement exceeds the server's `max_allowed_packet`")]
+pub(super) struct ExceedsPacket;
+
+fn exceeds_packet(error: &Driver) -> bool {
+    matches!(error, Driver::Encode(error) if error.is::<ExceedsPacket>())
+}
+
 pub(crate) fn fault(error: &Error) -> Fault {
     let source = match error.kind() {
         Kind::Database { source, .. } => source,
@@ -29,6 +38,7 @@ pub(crate) fn fault(error: &Error) -> Fault {
         (Some(code), _) => code,
         // A column holds a value of an unexpected type or form.
         (None, Driver::ColumnDecode { .. } | Driver::Decode(_)) => return Fault::Refused,
+        (None, _) if exceeds_packet(source) => return Fault::Refused,
         (None, _) => return Fault::Connection,
     };
     match code {
@@ -49,6 +59,9 @@ pub(crate) fn is_bad_value(error: &Error) -> bool {
     let Kind::Database { source, .. } = error.kind() else {
         return false;
     };
+    if exceeds_packet(source) {
+        return true;
+    }
     Code::of(source).is_some_and(|code| match code {
         // Too big, a constraint.
         Code::Sqlite(code) => matches!(code, 18 | 19),

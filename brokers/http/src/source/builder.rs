@@ -76,6 +76,8 @@ impl WebhookSourceBuilder {
     }
 
     /// Sets the maximum size of a body, from 1 byte to 32 MiB. Default: 1 MiB.
+    ///
+    /// Raise the outbox's `max_payload` too. A body above that limit becomes a dead letter, or is refused if it cannot be stored whole.
     pub fn max_body(mut self, bytes: usize) -> Self {
         self.max_body = bytes;
         self

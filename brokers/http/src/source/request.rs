@@ -14,7 +14,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use futures_util::StreamExt as _;
-use outbox::source::{Options, Record};
+use outbox::source::{self, Options, Record};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -117,7 +117,14 @@ impl Endpoint {
             record = Record::ignored();
         }
 
-        match timeout(STORE_TIMEOUT, self.queues.submit(record, memory)).await {
+        let by_relay = source::Refusal::default();
+        match timeout(
+            STORE_TIMEOUT,
+            self.queues.submit(record.refusable(&by_relay), memory),
+        )
+        .await
+        {
+            Ok(Ok(())) if by_relay.is_refused() => Err(TOO_LARGE),
             Ok(Ok(())) if self.is_standard => Ok(StatusCode::NO_CONTENT.into_response()),
             // Shopify and Slack ask for this status.
             Ok(Ok(())) => Ok(StatusCode::OK.into_response()),

@@ -396,3 +396,34 @@ async fn full_messages_cross_webhooks_in_order_through_faults() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_cannot_be_stored_whole_is_refused() {
+    let (db, port) = (Db::postgres().await, free_port());
+    db.execute("ALTER TABLE outbox ADD CHECK (length(payload::text) < 1500000)")
+        .await;
+    let app = App {
+        source: serve(
+            port,
+            builder("hooks").max_body(20_000_000).body_timeout(LONG),
+        ),
+        recorder: Recorder::succeeding(),
+    };
+    let relay = relay!(db, RECEIVES, app).spawn();
+    let request = async |id: &str, padding: usize| {
+        let body = [&vec![b' '; padding], BODY].concat();
+        post(port, signed(SECRET, id, now(), &body), &body).await
+    };
+    eventually(LONG, || request("first", 0), |status| *status == 204).await;
+    assert_eq!(request("large", 17_000_000).await, 413);
+    assert_eq!(
+        tokio::join!(request("large", 2_000_000), request("beside", 0)),
+        (413, 204)
+    );
+    // The id of a refused request is not remembered.
+    assert_eq!(request("large", 0).await, 204);
+    app.recorder.started(3).await;
+    relay.shutdown().await.expect("stops");
+    assert_eq!(db.count("1 = 1").await, 0);
+    db.remove().await;
+}

@@ -140,6 +140,7 @@ impl<'r, 't> Reading<'r, 't> {
                 while let Err(failure) = Box::pin(self.writer.store(&mut pending)).await {
                     self.failed(failure, &mut waits).await?;
                 }
+                self.report_gap();
                 self.run.wake.look();
                 guarded(self.reader.ack()).await?;
                 self.progress.stored();

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use crate::{
     Error, meter,
     relay::connection::{Connection, with_session},
+    router::forwards::kept,
     seal,
     source::{
         Record, UNROUTED,
@@ -15,8 +16,8 @@ use crate::{
     store::{DbTime, Novelty, ReceivedBatch, Stored, UnroutedRow, is_bad_value},
 };
 
-/// How many unrouted records are examined together.
-const UNROUTED_CHUNK: usize = 50;
+/// How many unrouted records are examined together. Each can have 16 MiB.
+const UNROUTED_CHUNK: usize = 10;
 
 /// A transaction takes no further record once its rows have this size. Small records can decompress to large rows.
 const TRANSACTION_BYTES: usize = 16 * 1024 * 1024;
@@ -227,7 +228,7 @@ impl<'t> Writer<'t> {
         form: Form,
     ) -> Result<Option<(usize, Vec<Uuid>)>, Failure> {
         let (name, mut converted) = (self.name(), Vec::new());
-        let (mut taken, mut bytes) = (0, 0);
+        let (mut taken, mut bytes, mut refused) = (0, 0, Vec::new());
         while bytes < TRANSACTION_BYTES
             && let Some(Item { record, replaces }) = items.get(taken)
         {
@@ -235,7 +236,10 @@ impl<'t> Writer<'t> {
             if let Some(mut one) = self.converter.convert(record, form)? {
                 one.row.earlier_id = replaces.as_ref().and_then(|(_, id)| id.clone());
                 bytes += one.row.bytes();
-                converted.push(one);
+                match one.row.truncation.take_if(|_| record.refuse()) {
+                    Some(why) => refused.push(why),
+                    None => converted.push(one),
+                }
             }
             // A small record can take long to decompress, and leases must be renewed meanwhile.
             tokio::task::coop::consume_budget().await;
@@ -272,7 +276,15 @@ impl<'t> Writer<'t> {
         if is_from_broker {
             self.examined = source.unrouted;
         }
-        meter::received(name, "ignored", items.len() - converted.len());
+        meter::received(
+            name,
+            "ignored",
+            items.len() - converted.len() - refused.len(),
+        );
+        for why in refused {
+            tracing::error!(source = name, "a record was refused: {why}");
+            meter::received(name, "refused", 1);
+        }
         let mut outcomes = BTreeMap::from(
             ["conflict", "duplicate", "stored", "unreadable", "unrouted"]
                 .map(|outcome| (outcome, 0)),
@@ -291,6 +303,11 @@ impl<'t> Writer<'t> {
     /// Warns about a record that needs attention, and returns its outcome for the metrics.
     fn report(&mut self, Converted { row, reason }: &Converted, novelty: Novelty) -> &'static str {
         let (topic, version) = (row.topic, row.version.unsigned_abs());
+        if let Some(loss) = row.loss().filter(|_| novelty != Novelty::Repeat) {
+            tracing::error!(source = self.name(), "{loss}");
+            meter::source_gap(kept(self.name()));
+            self.recent_gap = Some(loss);
+        }
         match (novelty, reason) {
             (Novelty::Repeat, _) => "duplicate",
             (Novelty::Conflict, _) => {

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     seal::Sealer,
-    store::{Session, retry::retry},
+    store::{Dialect, Session, fault::ExceedsPacket, retry::retry, row::Columns as _},
 };
 
 /// An INSERT takes no further row once it has this many bytes, which keeps it within MySQL's packet size.
@@ -44,6 +44,9 @@ pub(crate) struct ReceivedRow {
     pub(crate) identity: Identity,
     #[serde(skip)]
     pub(crate) is_unrouted: bool,
+    /// Why the payload has only the start of its record.
+    #[serde(skip)]
+    pub(crate) truncation: Option<String>,
     /// The id and the digest under which this same record was remembered, when it was stored as unrouted or unreadable.
     #[serde(skip)]
     pub(crate) earlier_id: Option<String>,
@@ -52,6 +55,15 @@ pub(crate) struct ReceivedRow {
 }
 
 impl ReceivedRow {
+    /// Describes what is lost by storing this row. The loss counts as a gap of its source.
+    pub(crate) fn loss(&self) -> Option<String> {
+        let why = self.truncation.as_ref()?;
+        Some(format!(
+            "the record of message {} was truncated: {why}",
+            self.id
+        ))
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.payload.len() + self.headers.as_ref().map_or(0, String::len)
     }
@@ -112,6 +124,22 @@ impl dyn Session + '_ {
     }
 }
 
+impl Executor<'_> {
+    /// Fails if a statement with this much data would exceed MySQL's packet size. The server would close the connection, which looks
+    /// like an outage, so the source would repeat the statement forever.
+    pub(super) async fn check_packet(&mut self, bytes: usize) -> Result<(), sqlx::Error> {
+        /// Covers the rest of the statement. Every usable server accepts this much.
+        const MARGIN: usize = 64 * 1024;
+        if self.dialect == Dialect::Mysql && bytes > MARGIN {
+            let limit = super::one(self.rows(SQL.statement("packet")).await?)?.rows(0)?;
+            if (bytes + MARGIN) as u64 > limit {
+                return Err(sqlx::Error::Encode(ExceedsPacket.into()));
+            }
+        }
+        Ok(())
+    }
+}
+
 async fn store(tx: &mut Executor<'_>, batch: &ReceivedBatch<'_>) -> Result<Stored, sqlx::Error> {
     let mut source = SourceRow::read(tx.rows(SQL.statement("lock").bind(batch.source)).await?)?;
     if batch.holder.is_some() && batch.holder != source.holder {
@@ -140,6 +168,15 @@ async fn store(tx: &mut Executor<'_>, batch: &ReceivedBatch<'_>) -> Result<Store
         conflicts.extend((novelty == Novelty::Conflict).then_some(row.id));
     }
     insert(tx, batch.source, &new, &conflicts).await?;
+    for loss in new.iter().filter_map(|row| row.loss()) {
+        tx.change(
+            SQL.statement("gap")
+                .bind(batch.source)
+                .bind(1_u64)
+                .bind(&*loss),
+        )
+        .await?;
+    }
     if !conflicts.is_empty() {
         tx.change(
             dead_letters::SQL
@@ -185,6 +222,7 @@ async fn insert(
         let (chunk, rest) = rows.split_at(last.map_or(rows.len(), |last| last + 1));
         let json =
             serde_json::to_string(chunk).map_err(|error| sqlx::Error::Encode(error.into()))?;
+        tx.check_packet(json.len()).await?;
         let inserted = tx
             .change(
                 SQL.statement("insert")

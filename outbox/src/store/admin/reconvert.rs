@@ -217,6 +217,7 @@ impl Executor<'_> {
         row: &ReceivedRow,
         may_block: bool,
     ) -> Result<(), sqlx::Error> {
+        self.check_packet(row.bytes()).await?;
         let route = &dead.route;
         let stays = may_block
             && route.queue.topic == row.topic

@@ -100,7 +100,7 @@ async fn an_unrouted_record_is_not_overtaken_if_it_is_truncated_or_its_key_is_mi
         .kit(&db, &EARLIER, &Keys::named("old").outbox(&db))
         .await;
     earlier
-        .receive_record("log", record(1_100_000))
+        .receive_record("log", record(17_000_000))
         .await
         .expect("stores");
 

@@ -4,6 +4,7 @@ mod features;
 mod foreign;
 mod formats;
 pub(crate) mod log;
+mod oversized;
 mod progress;
 mod readers;
 pub(crate) mod redrives;

@@ -88,7 +88,7 @@ async fn each_subscriber_gets_its_sealed_copy_once(db: Db) {
 async fn a_record_that_cannot_be_converted_stays_dead_with_the_reason(db: Db) {
     let (_, kit) = service(&db, "log").await;
     let bad = [
-        Record::new("1".repeat(1_100_000)),
+        Record::new("1".repeat(17_000_000)),
         Record::new("{}"),
         booking("erased", 1).key("erased"),
     ];

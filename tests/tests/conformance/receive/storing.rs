@@ -141,7 +141,7 @@ async fn bad_records_become_dead_letters_with_their_bytes(db: Db) {
         let row = dead.iter().find(|row| row.last_text().contains(error));
         let row = row.unwrap_or_else(|| panic!("no dead letter says {error:?}"));
         assert!(
-            row.payload.contains(bytes) && row.payload.len() < 500_000,
+            row.payload.contains(bytes) && !row.payload.contains("truncated_from"),
             "{error}"
         );
     }

@@ -39,6 +39,9 @@ UPDATE `outbox_sources` SET caught_up_at = UTC_TIMESTAMP(6) WHERE name = ?1;
 -- name: list
 SELECT name, gaps, lost, last_gap, {{micros(last_gap_at)}} FROM `outbox_sources`;
 
+-- name: packet
+SELECT CAST(@@max_allowed_packet AS SIGNED);
+
 -- name: insert
 -- The rows get the same due time, so `seq` orders them.
 INSERT INTO `outbox` (id, topic, version, sealed, share, lane, `key`, payload, headers, expires_after_ms, on_expiry,
