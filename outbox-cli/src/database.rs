@@ -2,7 +2,7 @@
 
 use std::{str::FromStr as _, time::Duration};
 
-use outbox::{DatabaseUrl, Outbox};
+use outbox::{DatabaseUrl, Outbox, OutboxBuilder};
 use sqlx::{
     ConnectOptions as _, Connection as _, MySqlPool, PgPool, SqlitePool,
     mysql::{MySqlConnectOptions, MySqlPoolOptions, MySqlSslMode},
@@ -27,8 +27,10 @@ pub(crate) struct Database {
     pub(crate) pool: Pool,
     password: PasswordSource,
     /// The operator's name, if one was given.
-    #[cfg(feature = "web")]
     pub(crate) operator: Option<String>,
+    /// The operator's reason, and the other settings of `outbox`.
+    reason: Option<String>,
+    settings: OutboxBuilder,
     /// Whether the URL points to a pooler.
     #[cfg(any(feature = "relay", feature = "web"))]
     pub(crate) is_pooled: bool,
@@ -56,19 +58,26 @@ pub(crate) enum Pool {
     Sqlite(SqlitePool),
 }
 
+/// The library's default for `max_payload`.
+pub(crate) const MAX_PAYLOAD: usize = 1024 * 1024;
+
 /// How long to wait for a connection.
 const PATIENCE: Duration = Duration::from_secs(10);
+
+fn build(settings: OutboxBuilder) -> Result<Outbox, Failure> {
+    settings
+        .build()
+        .map_err(|error| Failure::Usage(error.to_string()))
+}
 
 impl Database {
     /// A missing SQLite file is created only if `may_be_new` is set and the URL asks for it.
     pub(crate) fn find(args: &args::Database, may_be_new: bool) -> Result<Self, Failure> {
-        let mut outbox = Outbox::builder().pooler(args.pooler);
+        let mut settings = Outbox::builder().pooler(args.pooler);
         if let Some(table) = &args.table {
-            outbox = outbox.table(table);
+            settings = settings.table(table);
         }
-        let outbox = outbox
-            .build()
-            .map_err(|error| Failure::Usage(error.to_string()))?;
+        let outbox = build(settings.clone())?;
         let url = url::url(args.database.as_deref())?;
         let pool = Pool::of(&url, args.pooler, may_be_new)?;
         let password = PasswordSource::new(args, &url)?;
@@ -78,8 +87,9 @@ impl Database {
             outbox,
             read: pool.read_in(&url),
             pool,
-            #[cfg(feature = "web")]
             operator: None,
+            reason: None,
+            settings,
             #[cfg(any(feature = "relay", feature = "web"))]
             is_pooled: args.pooler,
             #[cfg(any(feature = "relay", feature = "web"))]
@@ -92,14 +102,24 @@ impl Database {
     pub(crate) fn used_by(mut self, who: &args::Who) -> Self {
         let of_environment = || std::env::var("OUTBOX_OPERATOR").ok();
         let name = who.name.clone().or_else(of_environment);
-        if let Some(name) = name.filter(|name| !name.trim().is_empty()) {
-            self.outbox = self.outbox.operated_by(&name);
-            #[cfg(feature = "web")]
-            {
-                self.operator = Some(name);
-            }
+        self.operator = name.filter(|name| !name.trim().is_empty());
+        self.reason.clone_from(&who.because);
+        self.signed()
+    }
+
+    /// Replaces the default limit on the size of a payload.
+    pub(crate) fn with_max_payload(mut self, bytes: Option<usize>) -> Result<Self, Failure> {
+        if let Some(bytes) = bytes {
+            self.outbox = build(self.settings.clone().max_payload(bytes))?;
         }
-        if let Some(reason) = &who.because {
+        Ok(self.signed())
+    }
+
+    fn signed(mut self) -> Self {
+        if let Some(name) = &self.operator {
+            self.outbox = self.outbox.operated_by(name);
+        }
+        if let Some(reason) = &self.reason {
             self.outbox = self.outbox.because(reason);
         }
         self
@@ -115,6 +135,8 @@ impl Database {
             pool,
             password: self.password.clone(),
             operator: self.operator.clone(),
+            reason: self.reason.clone(),
+            settings: self.settings.clone(),
             is_pooled: self.is_pooled,
             url: self.url.clone(),
             table: self.table.clone(),

@@ -148,6 +148,9 @@ pub(crate) struct Redrive {
         help_heading = "Execution options"
     )]
     pub(crate) payload: Option<PathBuf>,
+    /// Size limit of that payload
+    #[arg(long, value_name = "BYTES", default_value_t = crate::database::MAX_PAYLOAD, requires = "payload", help_heading = "Execution options")]
+    pub(crate) max_payload: usize,
     /// Replace all headers with the JSON object of strings in FILE, or in standard input if FILE is `-`. Requires exactly one id
     #[arg(
         long,

@@ -29,6 +29,9 @@ pub(crate) struct Web {
     /// TOML file with a `[web]` table; other tables are ignored
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
+    /// Size limit of a corrected payload
+    #[arg(long, value_name = "BYTES", default_value_t = crate::database::MAX_PAYLOAD)]
+    pub(crate) max_payload: usize,
     /// Check the file and print the permissions that it grants, but serve nothing
     #[arg(long, requires = "config")]
     pub(crate) dry_run: bool,

@@ -28,7 +28,7 @@ pub(crate) mod topics;
 mod web;
 
 use crate::{
-    args::{Args, Command},
+    args::{Args, Command, Dead},
     database::Database,
     failure::Failure,
 };
@@ -46,7 +46,14 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     }
     let migrates =
         matches!(&args.command, Command::Migrate(args) if !args.check && !args.end_transition);
-    let database = Database::find(&args.database, migrates)?.used_by(&args.who);
+    let max_payload = match &args.command {
+        Command::Dead(Dead::Redrive(args)) => Some(args.max_payload),
+        Command::Web(args) => Some(args.max_payload),
+        _ => None,
+    };
+    let database = Database::find(&args.database, migrates)?
+        .used_by(&args.who)
+        .with_max_payload(max_payload)?;
     match &args.command {
         Command::Migrate(args) if args.print => {}
         Command::Doctor(_) | Command::Grants(_) | Command::PlainSql(_) => {}
@@ -90,7 +97,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         Command::Web(args) => web::web(&database, &args).await,
         Command::PlainSql(_) => plain_sql::plain_sql(&database),
         #[cfg(feature = "relay")]
-        Command::Relay(args) => crate::relay::relay(&database, &args).await,
+        Command::Relay(args) => crate::relay::relay(database, &args).await,
         #[cfg(not(feature = "relay"))]
         Command::Relay(_) => relay::relay(),
     }

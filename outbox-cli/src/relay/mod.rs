@@ -34,13 +34,14 @@ use crate::{
 };
 
 /// Forwards messages until Ctrl-C or SIGTERM. A dry run only makes the checks, and prints the destination of each topic.
-pub(crate) async fn relay(database: &Database, args: &Relay) -> Result<(), Failure> {
+pub(crate) async fn relay(database: Database, args: &Relay) -> Result<(), Failure> {
     let file = ConfigFile::read(&args.config)?;
     // The clients panic if the build has several crypto providers and none is installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut secrets = Variables::default();
     let config = Config::parse(&file.text, &mut secrets).await;
     let mut config = config.map_err(|wrong| file.failure(wrong, &secrets))?;
+    let database = &database.with_max_payload(config.relay.max_payload.map(usize::from))?;
     config.ignored_tls.extend(tls::ignored::in_database_url(
         &database.url,
         "the database URL",
@@ -61,8 +62,8 @@ async fn serve(
     is_once: bool,
 ) -> Result<(), Failure> {
     logs::begin(Arc::clone(&secrets))?;
-    for option in &config.ignored_tls {
-        tracing::warn!("{option}");
+    for warning in config.ignored_tls.iter().chain(&config.sources.warnings) {
+        tracing::warn!("{warning}");
     }
     let status = Arc::new(Status::new(secrets)?);
     if is_once {

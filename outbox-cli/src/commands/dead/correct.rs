@@ -54,6 +54,13 @@ pub(super) async fn of(database: &Database, args: &Redrive) -> Result<Correction
     if let Some(path) = &args.payload {
         let id = only_id("--payload")?;
         let payload = read("payload", path)?;
+        if payload.len() > args.max_payload {
+            return Err(Failure::Usage(format!(
+                "the payload has {} bytes, the limit is {}; raise it with --max-payload",
+                payload.len(),
+                args.max_payload
+            )));
+        }
         if !args.how.dry_run {
             ask(database, id, &payload, args.how.yes).await?;
         }

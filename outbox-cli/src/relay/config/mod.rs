@@ -22,10 +22,13 @@ use super::{
     source::Sources,
     tls::ignored,
 };
-use crate::config::{Variables, line_at};
 pub(crate) use crate::config::{Wrong, settings};
 #[cfg(feature = "web")]
 use crate::web::Page;
+use crate::{
+    config::{Variables, line_at},
+    database::MAX_PAYLOAD,
+};
 
 /// The parsed configuration.
 pub(crate) struct Config {
@@ -97,7 +100,14 @@ impl Config {
             None => Schedules::default(),
         };
         let sources = match receive {
-            Some(table) => Sources::parse(table, &patterns).await?,
+            Some(table) => {
+                Sources::parse(
+                    table,
+                    &patterns,
+                    relay.max_payload.map_or(MAX_PAYLOAD, usize::from),
+                )
+                .await?
+            }
             None => Sources::default(),
         };
         if let Some(url) = &relay.listener {

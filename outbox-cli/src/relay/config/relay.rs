@@ -1,5 +1,7 @@
 //! The table `[relay]`: the settings of the relay as a whole.
 
+use std::num::NonZeroUsize;
+
 use outbox::Retention;
 use serde::Deserialize;
 
@@ -15,6 +17,7 @@ pub(crate) struct Settings {
     pub(crate) listen: Listen,
     /// Where to listen for commits; Postgres only.
     pub(crate) listener: Option<String>,
+    pub(crate) max_payload: Option<NonZeroUsize>,
     concurrency: Option<usize>,
     max_attempts: Option<u32>,
     prefetch: Option<usize>,

@@ -86,6 +86,7 @@ pub(super) async fn run(
     if let Some(page) = &config.page {
         crate::show::print(&format!("\n{}", page.report(secrets)))?;
     }
+    warnings.extend_from_slice(&config.sources.warnings);
     warnings.extend(report::unused(config, &scan.stats));
     warnings.extend(abandoned(config, &scan.stats));
     warnings.iter().for_each(|text| warn(text));

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use super::AnySource;
+use super::{AnySource, Sources};
 use crate::{
     failure::Failure,
     relay::{
@@ -17,6 +17,9 @@ use crate::{
         tls::{Tls, server::TlsListener},
     },
 };
+
+/// The largest `max_body` that a source accepts.
+const LARGEST_BODY: usize = 32 * 1024 * 1024;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -66,7 +69,7 @@ impl Settings {
         self,
         options: Options,
         topics: &[String],
-        webhooks: &mut Webhooks,
+        sources: &mut Sources,
     ) -> Result<Box<dyn AnySource>, String> {
         let Ok(address) = self.listen.parse() else {
             return Err(
@@ -82,7 +85,16 @@ impl Settings {
         if self.secrets.is_empty() {
             return Err("`secrets` is empty; only signed webhooks are accepted".to_owned());
         }
-        let source = WebhookSource::builder(options);
+        let max_payload = sources.max_payload;
+        let max_body = self.max_body.unwrap_or(max_payload.min(LARGEST_BODY));
+        if max_body > max_payload {
+            sources.warnings.push(format!(
+                "`max_body` of [receive.{}] exceeds `max_payload`, so a request above {max_payload} bytes becomes a dead letter or is refused; \
+                 set `max_payload = {max_body}` in [relay]",
+                options.name()
+            ));
+        }
+        let source = WebhookSource::builder(options).max_body(max_body);
         let mut source = match self.scheme {
             Scheme::Standard => source,
             Scheme::GitHub => source.scheme(scheme::GitHub),
@@ -97,9 +109,6 @@ impl Settings {
         if let Some(Time(tolerance)) = self.tolerance {
             source = source.tolerance(tolerance);
         }
-        if let Some(bytes) = self.max_body {
-            source = source.max_body(bytes);
-        }
         if let Some(Time(timeout)) = self.body_timeout {
             source = source.body_timeout(timeout);
         }
@@ -110,7 +119,7 @@ impl Settings {
             source = source.drop_header(name);
         }
         let source = source.build().map_err(|error| error.to_string())?;
-        let server = webhooks.0.entry(address).or_default();
+        let server = sources.webhooks.0.entry(address).or_default();
         if !server.paths.is_empty() && server.tls != self.tls {
             return Err("another source has the same `listen` but different `tls` settings; use the same, or another port".to_owned());
         }

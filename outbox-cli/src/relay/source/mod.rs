@@ -39,6 +39,13 @@ const UNNAMED: &str = "give the source a name: [receive.NAME]";
 #[derive(Default)]
 pub(crate) struct Sources {
     entries: Vec<Entry>,
+    #[cfg_attr(
+        not(feature = "http"),
+        expect(dead_code, reason = "only webhooks have a size limit of their own")
+    )]
+    max_payload: usize,
+    /// Describes settings that disagree.
+    pub(crate) warnings: Vec<String>,
     #[cfg(feature = "http")]
     pub(crate) webhooks: http::Webhooks,
 }
@@ -71,8 +78,12 @@ impl Sources {
     pub(crate) async fn parse(
         table: Spanned<DeValue<'_>>,
         patterns: &Patterns<Target>,
+        max_payload: usize,
     ) -> Result<Self, Wrong> {
-        let mut sources = Self::default();
+        let mut sources = Self {
+            max_payload,
+            ..Self::default()
+        };
         for source in split(table)? {
             let Tables {
                 name,
@@ -150,7 +161,7 @@ impl Sources {
         let at = table.span();
         let source = match kind {
             #[cfg(feature = "http")]
-            "http" => settings::<http::Settings>(table)?.open(options, topics, &mut self.webhooks),
+            "http" => settings::<http::Settings>(table)?.open(options, topics, self),
             #[cfg(feature = "kafka")]
             "kafka" => settings::<kafka::Settings>(table)?.open(options),
             #[cfg(feature = "nats")]

@@ -2,6 +2,7 @@
 
 mod broker_source;
 mod config;
+mod oversized;
 mod released;
 
 use outbox_tests::{
