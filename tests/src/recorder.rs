@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use outbox::{Delivery, HandlerError, State};
 use uuid::Uuid;
 
-use crate::wait::{LONG, eventually};
+use crate::wait::{Gate, LONG, eventually};
 
 /// The topic of [`Task`].
 pub const TASK: &str = "lab.task";
@@ -229,6 +229,21 @@ impl Recorder {
     #[must_use]
     pub fn succeeding() -> Self {
         Self::new(|_| async { Ok(()) })
+    }
+
+    /// Handlers wait at the returned gate, and then succeed.
+    #[must_use]
+    pub fn gated() -> (Gate, Self) {
+        let gate = Gate::closed();
+        let of_handlers = gate.clone();
+        let recorder = Self::new(move |_| {
+            let gate = of_handlers.clone();
+            async move {
+                gate.pass().await;
+                Ok(())
+            }
+        });
+        (gate, recorder)
     }
 
     /// Records the call and runs the behaviour, as the handlers of this crate do.

@@ -136,7 +136,7 @@ fn newest(versions: &RangeInclusive<u32>) -> usize {
 }
 
 /// The limits that the variants of an enum share, by its first topic and the subscriber.
-pub(super) type SharedLimits = HashMap<(&'static str, Option<&'static str>), Limiter>;
+pub(super) type SharedLimits = HashMap<(&'static str, Option<&'static str>), Arc<Limiter>>;
 
 /// A route, with its settings from the handler's attribute and the builder.
 pub(super) struct Served {
@@ -218,14 +218,17 @@ impl Served {
                 (limiter, batch)
             }
         };
-        let limiter = Arc::new(match entry.limited_with {
-            // Each variant keeps its own count of claimed rows, or waiting events could keep the relay from claiming an earlier one.
-            Some(first) => shared
+        let mut limiter = Arc::new(limiter);
+        if let Some(first) = entry.limited_with {
+            let of_enum = shared
                 .entry((first, entry.info.subscriber))
-                .or_insert(limiter)
-                .sibling(),
-            None => limiter,
-        });
+                .or_insert(limiter);
+            limiter = match retry.is_ordered {
+                // Each variant keeps its own count of claimed rows, or waiting events could keep the relay from claiming an earlier one.
+                true => Arc::new(of_enum.sibling()),
+                false => Arc::clone(of_enum),
+            };
+        }
         let availability = Arc::new(Availability::default());
         entry.versions().map(move |number| {
             Ok(Self {

@@ -11,7 +11,12 @@ use outbox::{
     sink::{Outgoing, Sink},
     testing::{self, Kit, Recording},
 };
-use outbox_tests::{Call, Db, Recorder, each, on_every_database, relay, try_relay, wait::millis};
+use outbox_tests::{
+    Call, Db, Recorder, each, on_every_database,
+    recorder::{Task, run_task},
+    relay, try_relay,
+    wait::millis,
+};
 
 use crate::{
     receive::log::Log,
@@ -31,6 +36,7 @@ on_every_database! {
         an_invalid_variant_blocks_the_later_events_of_its_key,
         a_running_relay_waits_for_a_variant_that_a_newer_build_adds,
         the_limits_of_a_handler_count_all_variants_together,
+        a_limited_handler_of_an_enum_leaves_room_for_other_topics,
         a_handler_takes_an_enum_of_enums_in_batches,
         a_received_event_is_forwarded_to_one_destination_only,
     ],
@@ -411,4 +417,51 @@ async fn a_received_event_is_forwarded_to_one_destination_only(db: Db) {
         recording.messages::<Account>().expect("decodes"),
         history("a", 6)
     );
+}
+
+#[outbox::event(prefix = "lab.light")]
+#[derive(Clone, Copy)]
+enum Light {
+    Red { step: i64 },
+    Amber { step: i64 },
+    Green { step: i64 },
+    Off { step: i64 },
+}
+
+#[outbox::handler(concurrency = 2)]
+async fn switch(
+    _: Light,
+    State(recorder): State<Recorder>,
+    delivery: Delivery,
+) -> Result<(), HandlerError> {
+    recorder.run("light".to_owned(), 0, delivery).await
+}
+
+async fn a_limited_handler_of_an_enum_leaves_room_for_other_topics(db: Db) {
+    static ROUTER: Router<Recorder> = outbox::router![switch, run_task];
+    let ((gate, recorder), step) = (Recorder::gated(), 0);
+    let lights = [
+        Light::Red { step },
+        Light::Amber { step },
+        Light::Green { step },
+        Light::Off { step },
+    ];
+    db.publish_all(&lights.repeat(20)).await;
+    let relay = relay!(db, ROUTER, recorder; concurrency(8), prefetch(16)).spawn();
+    recorder.started(2).await;
+    db.publish(&Task::named("other")).await;
+    assert_eq!(recorder.started(3).await[2].name, "other");
+    assert!(
+        db.count("state = 'processing' AND topic <> 'lab.task'")
+            .await
+            <= 4
+    );
+    gate.open();
+    all_delivered(&db).await;
+    relay.shutdown().await.expect("stops");
+    // The variants share the limit, and take turns.
+    let early = recorder.calls().into_iter().take(40);
+    let topics =
+        std::collections::BTreeSet::from_iter(early.map(|call| call.delivery.topic().to_owned()));
+    assert_eq!(topics.len(), 5, "{topics:?}");
 }
