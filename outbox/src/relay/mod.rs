@@ -239,6 +239,8 @@ struct Run {
     renews_late: AtomicBool,
     /// Limits the rate of log lines about lost leases.
     losses: LogLimiter,
+    /// The first error after which a drain has continued.
+    drain_error: std::sync::Mutex<Option<Error>>,
     /// Marks the relay as running in its health state, until the run is dropped.
     _running: Running,
 }
@@ -314,6 +316,7 @@ impl Run {
             deliveries: TaskTracker::new(),
             renews_late: AtomicBool::new(false),
             losses: LogLimiter::default(),
+            drain_error: None.into(),
             _running: setup.health_state.begin(),
         });
         (run, settled)

@@ -15,7 +15,7 @@ use super::{
     Counts, Mode, Run,
     activity::Task,
     claim,
-    deliver::{renew, settle},
+    deliver::{in_flight::locked, renew, settle},
     fan_out, ordered, receive, unwrapped,
     upkeep::{purge, stranded},
     wake::{in_process, listener},
@@ -134,16 +134,20 @@ impl Run {
         lanes: oneshot::Receiver<Result<(), Error>>,
     ) -> Claimed {
         let mut claims = pin!(async {
+            // In a drain, each part runs to its end even if another has failed, so that one refused row does not stop the other topics.
             if self.mode == Mode::Drain {
                 let mut connection = self.connection(self.setup.config.store_timeout);
                 while Box::pin(stranded::check(self, &mut connection)).await {}
                 connection.close().await;
-                Box::pin(fan_out::drain(self)).await?;
+                Box::pin(fan_out::drain(self)).await;
             }
             // Boxed, because deeply nested futures exceed the compiler's recursion limit in an application's release build.
-            Box::pin(claim::run(self)).await?;
+            let unordered = Box::pin(claim::run(self)).await;
             // If the lanes task sends no result, it has panicked. The panic surfaces when the task is joined.
-            lanes.await.unwrap_or(Ok(()))
+            let ordered = lanes.await.unwrap_or(Ok(()));
+            locked(&self.drain_error)
+                .take()
+                .map_or(unordered.and(ordered), Err)
         });
         let ended = tokio::select! {
             biased;
@@ -190,6 +194,11 @@ impl Run {
             result,
             deadline: Some(quiet_at + SETTLE_MARGIN),
         }
+    }
+
+    /// Makes a drain fail with this error, once it has delivered the other messages.
+    pub(super) fn fail_at_the_end(&self, error: Error) {
+        locked(&self.drain_error).get_or_insert(error);
     }
 
     /// Completes when the shutdown should stop waiting for a claim in progress. That is at `margin_over`, or when the last

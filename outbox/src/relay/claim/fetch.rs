@@ -82,7 +82,7 @@ impl Claimer<'_> {
         for (route, served) in self.run.setup.served[..routes.len()].iter().enumerate() {
             served.availability.follow(probe.waits_for(route), began);
         }
-        if self.withheld(&probe.withheld).await? {
+        if self.withheld(&probe.withheld).await {
             return Ok(Step::Again);
         }
         self.forget_refused(&probe);

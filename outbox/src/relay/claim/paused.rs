@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use super::Claimer;
 use crate::{
-    Error,
     relay::{Mode, fan_out},
     store::Withheld,
 };
@@ -41,7 +40,7 @@ impl PausedRoutes {
 impl Claimer<'_> {
     /// Records which routes are withheld. Returns true if the relay has just learned that the topic of an unnamed handler has
     /// subscribers. That handler then receives its messages through a different route.
-    pub(super) async fn withheld(&mut self, withheld: &[Withheld]) -> Result<bool, Error> {
+    pub(super) async fn withheld(&mut self, withheld: &[Withheld]) -> bool {
         let (run, setup) = (self.run, &self.run.setup);
         let served = |is_chosen: fn(&&Withheld) -> bool| {
             let chosen = withheld.iter().filter(is_chosen);
@@ -52,12 +51,12 @@ impl Claimer<'_> {
         self.paused.withheld = withheld.iter().map(|it| it.route).collect();
         let shared = served(|route| route.has_subscribers).map(|served| served.topic);
         if !setup.subscribed.shares(shared.collect()) {
-            return Ok(false);
+            return false;
         }
         if run.mode == Mode::Drain {
-            Box::pin(fan_out::drain(run)).await?;
+            Box::pin(fan_out::drain(run)).await;
         }
         self.watermarks.reset();
-        Ok(true)
+        true
     }
 }

@@ -91,14 +91,15 @@ pub(super) async fn may_fan_out(run: &Run) -> Result<bool, Error> {
 }
 
 /// Fans out all messages that are currently due.
-pub(super) async fn drain(run: &Run) -> Result<(), Error> {
+pub(super) async fn drain(run: &Run) {
     if run.setup.subscribed.published().is_empty() {
-        return Ok(());
+        return;
     }
     let mut task = FanningOut::new(run, run.setup.subscribed.changes());
-    let drained = run.poll(&mut task, &run.stop).await;
+    if let Err(error) = run.poll(&mut task, &run.stop).await {
+        run.fail_at_the_end(error);
+    }
     task.connection.close().await;
-    drained
 }
 
 /// How long a message is skipped after the database has refused to fan it out.

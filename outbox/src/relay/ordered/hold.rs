@@ -158,15 +158,17 @@ impl LaneHolder<'_> {
     }
 
     async fn leave_topic(&mut self, topic: usize) -> Result<(), Error> {
-        let lanes = &mut self.topics[topic].lanes;
+        let lanes = &self.topics[topic].lanes;
         let ours = Vec::from_iter((0..LANES).filter(|number| lanes[*number].is_ours()));
         if ours.is_empty() {
             return Ok(());
         }
-        lanes.fill(Lane::Free);
         let (id, queue) = (self.run.id, self.run.setup.ordered[topic].queue);
         with_session!(self.connection, "releasing lanes", |session| session
-            .leave_lanes(id, queue, &ours))
+            .leave_lanes(id, queue, &ours))?;
+        // Only now, so that a release which failed or was cancelled is repeated.
+        self.topics[topic].lanes.fill(Lane::Free);
+        Ok(())
     }
 
     /// Restores newly acquired lanes: rows that a previous holder left claimed become pending again, in their original order.

@@ -310,6 +310,10 @@ impl LaneHolder<'_> {
     /// Reports the failure of a topic's statement. Returns the error if the whole task has to recover from it.
     fn confine(&self, topic: usize, error: Error, is_repeated: bool) -> Result<Fault, Error> {
         let fault = self.connection.fault(&error);
+        if self.run.mode == Mode::Drain && fault == Fault::Refused {
+            self.run.fail_at_the_end(error);
+            return Ok(fault);
+        }
         if self.run.mode == Mode::Drain || matches!(fault, Fault::Connection | Fault::Busy) {
             return Err(error);
         }

@@ -2,5 +2,7 @@
 
 mod connections;
 mod cost;
+mod drains;
+mod handover;
 mod responder;
 mod service;
