@@ -70,21 +70,6 @@ where
     }
 }
 
-/// Repeats a measurement until it is below `limit`. A busy machine slows some runs, but a fault slows all of them.
-///
-/// Use it only for a bound that the library fixes, where the slow alternative can't be set to [`HARDLY_EVER`].
-///
-/// # Panics
-///
-/// If no run is quick enough within [`LONG`].
-#[track_caller]
-pub fn quick_at_least_once<F: Future<Output = Duration>>(
-    limit: Duration,
-    measure: impl FnMut() -> F,
-) -> impl Future<Output = Duration> {
-    eventually(LONG, measure, move |took| *took < limit)
-}
-
 /// Fails the test if `future` takes longer than `timeout`.
 ///
 /// # Panics

@@ -14,7 +14,7 @@ use outbox_tests::{
     crossing::{self, Crossing},
     eventually,
     sources::{self, after, batch, gaps, lags, numbers, refuses, take},
-    wait::{LONG, millis, quick_at_least_once, secs, within},
+    wait::{LONG, millis, secs, within},
 };
 use serde_json::{Value, json};
 use tokio::{io::AsyncWriteExt as _, net::TcpStream, time::Instant};
@@ -220,14 +220,13 @@ async fn a_batch_is_limited_in_bytes_and_does_not_wait_to_fill() {
         assert!(batch(&mut reader, 1_000).await.len() <= expected);
         reader.ack().await.expect("acknowledges");
     }
-    let reader = tokio::sync::Mutex::new(reader);
-    quick_at_least_once(secs(1), async || {
-        let (mut reader, started) = (reader.lock().await, Instant::now());
-        tokio::join!(biased; batch(&mut *reader, 1_000), add(&context, 1..=1));
+    for _ in 0..5 {
+        let started = Instant::now();
+        tokio::join!(biased; batch(&mut reader, 1_000), add(&context, 1..=1));
+        // A request that waits to be filled expires after this time.
+        assert!(started.elapsed() < secs(2), "the batch waited for more");
         reader.ack().await.expect("acknowledges");
-        started.elapsed()
-    })
-    .await;
+    }
 }
 
 #[tokio::test]

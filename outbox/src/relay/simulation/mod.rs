@@ -7,10 +7,12 @@
 
 mod against_databases;
 mod checker;
+mod fleet;
 mod process;
 mod races;
 mod scenario;
 mod service;
+mod timing;
 
 use std::{cell::Cell, time::Duration};
 

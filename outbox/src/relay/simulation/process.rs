@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     Counts, Error, Outbox, Relay,
-    relay::{Common, Mode, Run, Setup, deliver::in_flight::locked},
+    relay::{Common, Mode, Run, Setup, config::Config, deliver::in_flight::locked},
     store::{
         DbTime,
         memory::{MemoryStore, Table},
@@ -32,7 +32,7 @@ pub(super) struct Settings {
     pub(super) concurrency: usize,
     prefetch: Option<usize>,
     lease: Duration,
-    poll_interval: Duration,
+    pub(super) poll_interval: Duration,
     pub(super) max_attempts: u32,
     pub(super) listens: bool,
     /// Connections beyond the lowest limit.
@@ -46,6 +46,8 @@ pub(super) enum Network {
     Slow,
     Lossy,
     Down,
+    /// No request is answered.
+    Silent,
 }
 
 pub(super) struct Process {
@@ -74,6 +76,21 @@ impl Settings {
             max_attempts: pick(&[2, 3, 5]),
             listens: false,
             spares: pick(&[0, 4]),
+        }
+    }
+
+    /// The library's defaults, apart from the backoff, the store timeout and the grace period.
+    pub(super) fn usual(topics: Vec<Topic>, listens: bool) -> Self {
+        let config = Config::default();
+        Self {
+            topics,
+            concurrency: config.concurrency,
+            prefetch: None,
+            lease: config.lease,
+            poll_interval: config.poll_interval,
+            max_attempts: config.retry.max_attempts,
+            listens,
+            spares: 4,
         }
     }
 
@@ -134,6 +151,7 @@ impl Process {
             Network::Slow if one_in(30) => (STORE_TIMEOUT, false),
             Network::Slow => (millis(below(300)), false),
             Network::Lossy => (millis(1), one_in(12)),
+            Network::Silent => (10 * STORE_TIMEOUT, true),
             Network::Down => (millis(1), true),
         };
         let store = MemoryStore {

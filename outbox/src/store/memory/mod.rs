@@ -84,6 +84,7 @@ impl Connected {
         mut statement: impl FnMut(&mut Table) -> Result<T, Locked>,
     ) -> Result<T, sqlx::Error> {
         self.store.transmit().await?;
+        self.store.table().operations += 1;
         let began = Instant::now();
         loop {
             let result = statement(&mut self.store.table());

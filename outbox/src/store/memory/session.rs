@@ -115,6 +115,7 @@ impl Session for Connected {
     async fn close(self: Box<Self>) {}
 
     async fn executor(&mut self, _: Access) -> Result<Executor<'_>, sqlx::Error> {
+        self.store.table().operations += 1;
         // This kind of error leaves the connection usable.
         Err(sqlx::Error::Decode(
             "the store in memory runs no SQL".into(),

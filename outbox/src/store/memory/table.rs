@@ -44,6 +44,8 @@ pub(crate) struct Table {
     pub(crate) relays: BTreeMap<Uuid, (DbTime, Vec<Queue<String>>)>,
     pub(crate) topics: BTreeMap<String, Recorded>,
     pub(crate) subscribers: BTreeSet<Queue<String>>,
+    /// How many operations the relays have sent.
+    pub(crate) operations: usize,
     /// All notifications so far.
     pub(crate) notifications: Vec<Notification>,
 }

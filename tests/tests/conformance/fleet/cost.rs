@@ -72,7 +72,8 @@ async fn a_fleet_costs_few_statements_and_connections(db: Db) {
     let (began, before) = (Instant::now(), db.scalar(&statements).await);
     tokio::time::sleep(secs(10)).await;
     let idle = (db.scalar(&statements).await - before) as f64 / began.elapsed().as_secs_f64();
-    assert!(idle / RELAYS as f64 <= 4.0, "{idle} statements a second");
+    // One statement for each ordered topic would exceed this. The exact bound needs the simulation's clock.
+    assert!(idle / RELAYS as f64 <= 8.0, "{idle} statements a second");
 
     let (began, before) = (Instant::now(), db.scalar(&statements).await);
     for key in ["a", "b", "c", "d"] {

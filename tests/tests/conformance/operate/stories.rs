@@ -9,7 +9,7 @@ use outbox_tests::{
     each, eventually, on_every_database,
     recorder::{ALL, OTHER_TASKS, TASK, TASKS, Task},
     relay,
-    wait::{LONG, millis, quick_at_least_once, secs, within},
+    wait::{LONG, millis, secs, within},
 };
 use uuid::Uuid;
 
@@ -352,17 +352,12 @@ async fn a_search_by_key_takes_bounded_time(db: Db) {
         );
         assert_eq!(looked.map(|story| story.id), Some(id));
     }
-    let look = async || {
-        let began = std::time::Instant::now();
-        let found =
-            each!(db, pool => db.outbox().find_by_key(pool, TASK, "nobody").await).expect("looks");
-        println!("looked at {} in {:?}", found.looked_at, began.elapsed());
-        assert!(found.messages.is_empty());
-        // An incomplete search reports that it is incomplete. Its last statement may be late on a busy machine.
-        assert!(!found.complete || found.looked_at == 2 * rows as u64 + 1);
-        began.elapsed()
-    };
-    quick_at_least_once(Duration::from_secs(10), look).await;
+    let found =
+        each!(db, pool => within(LONG, db.outbox().find_by_key(pool, TASK, "nobody")).await)
+            .expect("looks");
+    assert!(found.messages.is_empty());
+    // An incomplete search reports that it is incomplete.
+    assert!(!found.complete || found.looked_at == 2 * rows as u64 + 1);
 }
 
 async fn a_message_search_finds_messages_despite_network_latency(db: Db) {

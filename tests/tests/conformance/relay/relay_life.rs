@@ -7,7 +7,7 @@ use outbox_tests::{
     Call, Db, Gate, Recorder, eventually, on_every_database,
     recorder::{ALL, OTHER_TASK, TASK, TASKS, Task},
     relay,
-    wait::{HARDLY_EVER, LONG, SAFE_LEASE, millis, quick_at_least_once, secs, within},
+    wait::{HARDLY_EVER, LONG, SAFE_LEASE, millis, secs, within},
 };
 
 use crate::support::{all_delivered, delivered, insert, row};
@@ -19,7 +19,7 @@ on_every_database! {
         a_drain_does_not_retry_failed_messages,
         a_drain_skips_messages_published_after_it_started,
         a_delayed_message_is_delivered_when_it_is_due,
-        a_commit_is_noticed_within_the_poll_interval,
+        polling_finds_each_new_commit,
         settles_are_not_starved_by_a_slow_handler,
     ],
     postgres: [an_idle_relay_sends_one_probe_per_poll, rows_of_unserved_topics_do_not_slow_the_relay]
@@ -161,27 +161,14 @@ async fn a_delayed_message_is_delivered_when_it_is_due(db: Db) {
     running.shutdown().await.expect("stops");
 }
 
-async fn a_commit_is_noticed_within_the_poll_interval(db: Db) {
+/// The simulation's test `a_commit_is_noticed_within_the_poll_interval` has the bound on the time.
+async fn polling_finds_each_new_commit(db: Db) {
     let recorder = Recorder::succeeding();
     let running = relay!(db, TASKS, recorder; poll_interval(millis(100))).spawn();
-    let slowest_of_ten = async || {
-        let (mut worst, before) = (secs(0), recorder.calls().len());
-        for n in 0..10 {
-            let id = db
-                .publish(&Task {
-                    name: "tick".to_owned(),
-                    number: n,
-                })
-                .await
-                .id;
-            let committed = Instant::now();
-            delivered(&db, id).await;
-            worst = worst.max(committed.elapsed());
-        }
-        assert_eq!(recorder.calls().len(), before + 10);
-        worst
-    };
-    quick_at_least_once(secs(3), slowest_of_ten).await;
+    for task in Task::numbered(10) {
+        delivered(&db, db.publish(&task).await.id).await;
+    }
+    assert_eq!(recorder.calls().len(), 10);
     running.shutdown().await.expect("stops");
 }
 

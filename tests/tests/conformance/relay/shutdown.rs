@@ -3,17 +3,17 @@
 use std::time::Instant;
 
 use outbox_tests::{
-    Db, Gate, Recorder, eventually, on_every_database,
+    Db, Recorder, eventually, on_every_database,
     recorder::{End, TASKS, Task},
     relay,
-    wait::{HARDLY_EVER, LONG, millis, quick_at_least_once, secs, within},
+    wait::{HARDLY_EVER, LONG, millis, secs, within},
 };
 
 use crate::support::{all_delivered, delivered, expire_leases, row};
 
 on_every_database! {
     all: [
-        an_idle_relay_stops_at_once,
+        an_idle_relay_stops_without_waiting_for_a_poll,
         a_running_handler_may_end_within_the_grace,
         a_handler_that_outlasts_the_grace_is_dropped_and_not_settled,
         shutdown_releases_unstarted_rows_immediately_and_costs_no_attempt,
@@ -26,39 +26,19 @@ on_every_database! {
     postgres: [shutdown_awaits_a_claim_blocked_on_a_lock_and_releases_its_rows]
 }
 
-/// A recorder whose handlers wait at a gate.
-fn gated() -> (Gate, Recorder) {
-    let gate = Gate::closed();
-    let recorder = Recorder::new({
-        let gate = gate.clone();
-        move |_| {
-            let gate = gate.clone();
-            async move {
-                gate.pass().await;
-                Ok(())
-            }
-        }
-    });
-    (gate, recorder)
-}
-
-async fn an_idle_relay_stops_at_once(db: Db) {
-    let recorder = Recorder::succeeding();
-    let stop = async || {
-        let id = db.publish(&Task::named("first")).await.id;
-        let running =
-            relay!(db, TASKS, recorder; poll_interval(HARDLY_EVER), grace(HARDLY_EVER)).spawn();
-        // The relay's first poll finds this message. The relay then waits for the next poll.
-        delivered(&db, id).await;
-        let start = Instant::now();
-        within(LONG, running.shutdown()).await.expect("stops");
-        start.elapsed()
-    };
-    quick_at_least_once(millis(100), stop).await;
+/// The simulation's test `an_idle_relay_stops_at_once` has the bound on the time.
+async fn an_idle_relay_stops_without_waiting_for_a_poll(db: Db) {
+    let id = db.publish(&Task::named("first")).await.id;
+    let running =
+        relay!(db, TASKS, Recorder::succeeding(); poll_interval(HARDLY_EVER), grace(HARDLY_EVER))
+            .spawn();
+    delivered(&db, id).await;
+    within(LONG, running.shutdown()).await.expect("stops");
+    assert_eq!(db.scalar("SELECT count(*) FROM outbox_relays").await, 0);
 }
 
 async fn a_running_handler_may_end_within_the_grace(db: Db) {
-    let (gate, recorder) = gated();
+    let (gate, recorder) = Recorder::gated();
     let ids = db.publish_all(&Task::numbered(3)).await;
     // A shutdown that waited for the whole grace period would outlast the test.
     let running = relay!(db, TASKS, recorder; grace(HARDLY_EVER)).spawn();
@@ -131,7 +111,7 @@ async fn a_handler_that_outlasts_the_grace_is_dropped_and_not_settled(db: Db) {
 }
 
 async fn shutdown_releases_unstarted_rows_immediately_and_costs_no_attempt(db: Db) {
-    let (gate, recorder) = gated();
+    let (gate, recorder) = Recorder::gated();
     let ids = db.publish_all(&Task::numbered(6)).await;
     let running =
         relay!(db, TASKS, recorder; concurrency(2), window(6), grace(secs(60)), lease(secs(600)))
@@ -171,7 +151,7 @@ async fn shutdown_releases_unstarted_rows_immediately_and_costs_no_attempt(db: D
 }
 
 async fn releasing_a_reclaimed_row_restores_its_counters(db: Db) {
-    let (gate, recorder) = gated();
+    let (gate, recorder) = Recorder::gated();
     db.publish(&Task::named("runs")).await;
     let running =
         relay!(db, TASKS, recorder; concurrency(1), window(4), grace(secs(60)), lease(secs(600)))
@@ -341,7 +321,7 @@ async fn dropping_the_handle_stops_the_relay(db: Db) {
 }
 
 async fn nothing_is_claimed_after_the_stop(db: Db) {
-    let (gate, recorder) = gated();
+    let (gate, recorder) = Recorder::gated();
     db.publish(&Task::named("runs")).await;
     let (ask, running) = stoppable(relay!(db, TASKS, recorder; grace(secs(60))));
     recorder.started(1).await;

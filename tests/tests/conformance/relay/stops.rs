@@ -1,16 +1,14 @@
-//! How long a shutdown takes, and which messages it releases.
+//! A shutdown does not depend on the database, and releases its locks. The simulation's `timing` tests have the exact bounds.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use outbox::Retention;
 use outbox_tests::{
     Db, Recorder, eventually, on_every_database,
     recorder::{TASKS, Task},
     relay,
-    wait::{LONG, millis, quick_at_least_once, secs, within},
+    wait::{HARDLY_EVER, LONG, millis, secs, within},
 };
-
-use crate::support::delivered;
 
 on_every_database! {
     all: [shutdown_releases_the_maintenance_lock_for_purging],
@@ -20,52 +18,32 @@ on_every_database! {
     ]
 }
 
-/// Allowance for a busy machine that does not schedule this process for a while. It is far less than the store timeout.
-const SLACK: Duration = Duration::from_secs(3);
-
 async fn an_unresponsive_database_does_not_delay_stopping_an_idle_relay(db: Db) {
-    let stop = async || {
-        let (far, proxy) = db.behind_a_proxy().await;
-        let recorder = Recorder::succeeding();
-        let relay =
-            relay!(far, TASKS, recorder; lease(secs(60)), grace(secs(60)), store_timeout(secs(30)));
-        let running = relay.spawn();
-        let id = db.publish(&Task::named("before")).await.id;
-        delivered(&db, id).await;
-        // Wait until the relay has counted the delivery, too.
-        eventually(
-            LONG,
-            async || running.counts().delivered,
-            |count| *count == 1,
-        )
-        .await;
-        proxy.silence();
-        // Two polls later, the relay is waiting for a response.
-        tokio::time::sleep(millis(100)).await;
-        let began = Instant::now();
-        within(LONG, running.shutdown()).await.expect("stops");
-        began.elapsed()
-    };
-    quick_at_least_once(secs(2) + SLACK, stop).await;
+    let (far, proxy) = db.behind_a_proxy().await;
+    let running = relay!(far, TASKS, Recorder::succeeding(); lease(HARDLY_EVER), grace(HARDLY_EVER), store_timeout(HARDLY_EVER / 4)).spawn();
+    db.publish(&Task::named("before")).await;
+    eventually(
+        LONG,
+        async || running.counts().delivered,
+        |count| *count == 1,
+    )
+    .await;
+    proxy.silence();
+    // Two polls later, the relay is waiting for a response.
+    tokio::time::sleep(millis(100)).await;
+    within(LONG, running.shutdown()).await.expect("stops");
 }
 
 async fn an_unresponsive_database_does_not_delay_shutdown_beyond_the_grace(db: Db) {
-    let stop = async || {
-        let (far, proxy) = db.behind_a_proxy().await;
-        let recorder = Recorder::new(|_| std::future::pending());
-        let relay =
-            relay!(far, TASKS, recorder; lease(secs(60)), grace(secs(1)), store_timeout(secs(30)));
-        let running = relay.spawn();
-        db.publish(&Task::named("endless")).await;
-        recorder.started(1).await;
-        proxy.silence();
-        let began = Instant::now();
-        within(LONG, running.shutdown()).await.expect("stops");
-        let took = began.elapsed();
-        assert!(took >= secs(1), "the stop took {took:?}, the grace was 1 s");
-        took
-    };
-    quick_at_least_once(secs(3) + SLACK, stop).await;
+    let (far, proxy) = db.behind_a_proxy().await;
+    let recorder = Recorder::new(|_| std::future::pending());
+    let running = relay!(far, TASKS, recorder; lease(HARDLY_EVER), grace(secs(1)), store_timeout(HARDLY_EVER / 4)).spawn();
+    db.publish(&Task::named("endless")).await;
+    recorder.started(1).await;
+    proxy.silence();
+    let began = Instant::now();
+    within(LONG, running.shutdown()).await.expect("stops");
+    assert!(began.elapsed() >= secs(1), "the grace period was cut short");
 }
 
 async fn shutdown_releases_the_maintenance_lock_for_purging(db: Db) {

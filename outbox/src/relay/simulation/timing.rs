@@ -1,0 +1,75 @@
+//! Bounds on time and on rates of statements. They hold for every try, because the machine's load cannot affect the simulation's clock.
+
+use std::time::Duration;
+
+use super::{
+    RANDOM, below,
+    checker::Kind,
+    first_seed,
+    fleet::{Fleet, STEP},
+    millis, one_in,
+    process::{Network, Settings},
+    service::{FEATURES, ORDERED, PLAIN},
+};
+use crate::relay::deliver::in_flight::locked;
+
+/// Single relays, each at a random point between its polls.
+fn idle_relays() -> impl Iterator<Item = Fleet> {
+    RANDOM.set(Some(first_seed()));
+    (0..20).map(|_| {
+        let mut fleet = Fleet::new(Settings::usual(vec![PLAIN, ORDERED], one_in(2)), 1);
+        fleet.wait(millis(1_000 + below(12_000)));
+        fleet
+    })
+}
+
+#[test]
+fn an_idle_relay_stops_at_once() {
+    for mut fleet in idle_relays() {
+        fleet.processes[0].run.stop.cancel();
+        fleet.within(STEP, Fleet::has_stopped);
+    }
+}
+
+#[test]
+fn an_unresponsive_database_delays_a_shutdown_by_at_most_two_seconds() {
+    for (n, mut fleet) in idle_relays().enumerate() {
+        // A call that is still running adds the grace period of a second.
+        let calls = n % 2;
+        if calls > 0 {
+            fleet.publish(ORDERED, "key", Kind::Healthy, millis(20_000));
+            fleet.wait(millis(1_500));
+        }
+        *locked(&fleet.processes[0].network) = Network::Silent;
+        fleet.wait(millis(below(1_500)));
+        fleet.processes[0].run.stop.cancel();
+        fleet.within(millis(2_000 + 1_000 * calls), Fleet::has_stopped);
+    }
+}
+
+#[test]
+fn a_commit_is_noticed_within_the_poll_interval() {
+    for mut fleet in idle_relays() {
+        for topic in [PLAIN, ORDERED] {
+            fleet.publish(topic, "key", Kind::Healthy, Duration::ZERO);
+        }
+        fleet.within(fleet.settings.poll_interval + STEP, |it| {
+            locked(&it.checker).calls.len() == 2
+        });
+    }
+}
+
+#[test]
+fn an_idle_relay_sends_at_most_four_operations_a_second() {
+    RANDOM.set(Some(first_seed()));
+    let (relays, seconds) = (8, 30);
+    let mut fleet = Fleet::new(Settings::usual(FEATURES.concat(), true), relays);
+    fleet.wait(millis(30_000));
+    locked(&fleet.table).operations = 0;
+    fleet.wait(millis(1_000 * seconds));
+    let operations = locked(&fleet.table).operations;
+    assert!(
+        (1..=4 * relays * seconds).contains(&operations),
+        "{operations}"
+    );
+}
