@@ -243,6 +243,15 @@ impl Db {
         }
     }
 
+    /// Whether the server has the limits that the manual lists for old versions of MySQL.
+    pub async fn is_mysql_before_8_0_28(&self) -> bool {
+        matches!(self, Self::Mysql(_))
+            && self
+                .scalar("SELECT 0 /*!80000 + 1 */ /*!80028 - 1 */")
+                .await
+                == 1
+    }
+
     /// Makes each later `DELETE` of a row fail.
     pub async fn refuse_deletes(&self) {
         let sql = self.pick(

@@ -1,4 +1,4 @@
-//! A consumer group on Apache Kafka with relays of the last release and current ones. Run it with `scripts/test --full released`.
+//! A consumer group on Apache Kafka with released relays and current ones. Run it with `scripts/test --full released`.
 
 use outbox_tests::{Db, eventually, wait::LONG};
 use rdkafka::{
@@ -16,6 +16,10 @@ use crate::{
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_relay_and_a_current_one_recognize_each_others_positions() {
+    tokio::join!(take_turns_with("fbb09a8"), take_turns_with("30b6ab5"));
+}
+
+async fn take_turns_with(release: &str) {
     let [servers, released] =
         ["OUTBOX_TEST_KAFKA", "OUTBOX_TEST_RELEASED"].map(|name| std::env::var(name).expect(name));
     let (db, (hooks, received), name) = (
@@ -72,7 +76,7 @@ async fn a_released_relay_and_a_current_one_recognize_each_others_positions() {
         relay
     };
     let (old, new) = (
-        &*format!("{released}/fbb09a8/outbox"),
+        &*format!("{released}/{release}/outbox"),
         env!("CARGO_BIN_EXE_outbox"),
     );
     for (first, second) in [(old, new), (new, old), (old, new)] {

@@ -72,7 +72,7 @@ fn bank() -> Log {
     bank
 }
 
-async fn delivers_everything(db: Db) {
+pub(super) async fn delivers_everything(db: Db) {
     shop::delivers_everything(&db).await;
     let outbox = production(&db);
     let receipt = ReceiptDue {

@@ -1,6 +1,7 @@
 //! Migrations, and the tables and programs of released versions.
 
 mod format_12;
+mod format_13;
 mod format_6;
 mod gaps;
 mod grants;

@@ -1,5 +1,5 @@
 //! Programs of the released versions that run while their tables are upgraded. Their publishers continue. Relays of formats 2 and 6 stop,
-//! and those of format 12 continue.
+//! and later ones continue.
 
 use std::{
     collections::BTreeSet,
@@ -39,13 +39,18 @@ on_every_database! {
         a_released_command_changes_nothing_after_the_upgrade,
         a_released_relay_delivers_after_the_way_back,
         a_released_relay_of_format_12_continues_after_the_upgrade,
+        a_released_relay_of_format_13_continues_after_the_upgrade,
     ],
-    servers: [a_released_relay_of_format_12_shares_a_fleet_with_current_ones],
+    servers: [
+        a_released_relay_of_format_12_shares_a_fleet_with_current_ones,
+        a_released_relay_of_format_13_shares_a_fleet_with_current_ones,
+    ],
 }
 
 const FORMAT_2: &str = "340e23e";
 const FORMAT_6: &str = "d47032a";
 const FORMAT_12: &str = "fbb09a8";
+const FORMAT_13: &str = "30b6ab5";
 /// The releases that cannot use the current tables.
 const RELEASES: [&str; 2] = [FORMAT_2, FORMAT_6];
 
@@ -372,7 +377,23 @@ async fn a_released_relay_delivers_after_the_way_back(db: Db) {
 }
 
 async fn a_released_relay_of_format_12_continues_after_the_upgrade(db: Db) {
-    let (mut old, db) = Service::with_tables(FORMAT_12, &db).await;
+    if db.is_mysql_before_8_0_28().await {
+        // That release does not adjust the SQL mode, so it has the documented limit of the printed scripts.
+        let empty = db.empty().await;
+        let mut old = Service::start(FORMAT_12, &empty);
+        let answer = old.ask("migrate").await;
+        assert!(answer.contains("Invalid default value"), "{answer}");
+        upgrade(&empty).await;
+        return continues_after_the_upgrade((old, empty)).await;
+    }
+    continues_after_the_upgrade(Service::with_tables(FORMAT_12, &db).await).await;
+}
+
+async fn a_released_relay_of_format_13_continues_after_the_upgrade(db: Db) {
+    continues_after_the_upgrade(Service::with_tables(FORMAT_13, &db).await).await;
+}
+
+async fn continues_after_the_upgrade((mut old, db): (Service, Db)) {
     old.expect("relay polling", "running").await;
     upgrade(&db).await;
     db.publish(&Task::named("newer")).await;
@@ -390,12 +411,20 @@ async fn a_released_relay_of_format_12_continues_after_the_upgrade(db: Db) {
 }
 
 async fn a_released_relay_of_format_12_shares_a_fleet_with_current_ones(db: Db) {
+    shares_a_fleet(FORMAT_12, db).await;
+}
+
+async fn a_released_relay_of_format_13_shares_a_fleet_with_current_ones(db: Db) {
+    shares_a_fleet(FORMAT_13, db).await;
+}
+
+async fn shares_a_fleet(release: &str, db: Db) {
     db.execute("CREATE TABLE seen (id SERIAL, build VARCHAR(9), reader VARCHAR(9), k INT, n INT)")
         .await;
     let mut services = Vec::new();
     for build in ["old", "new", "old", "new"] {
         let mut service = match build {
-            "old" => Service::start(FORMAT_12, &db),
+            "old" => Service::start(release, &db),
             _ => Service::of_program(env!("CARGO_BIN_EXE_released").into(), &db),
         };
         service

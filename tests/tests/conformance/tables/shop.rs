@@ -1,4 +1,4 @@
-//! The service whose messages are in the released tables of formats 6 and 12.
+//! The service whose messages are in the released tables of format 6 and later.
 
 use std::{
     collections::BTreeMap,
@@ -152,7 +152,7 @@ pub(super) async fn delivers_everything(db: &Db) {
     each!(db, pool => {
         assert!(outbox.resume(pool, "users.joined@search").await.expect("resumes"));
         let mut letters = outbox.dead_letters(pool).list().await.expect("lists");
-        // Only the tables of format 12 have this topic.
+        // The tables of format 6 lack this topic.
         letters.retain(|letter| letter.topic != "parcels.packed");
         assert_eq!(letters.len(), 5, "{letters:?}");
         for letter in letters {
