@@ -1,16 +1,18 @@
 # shellcheck shell=bash disable=SC2154 # scripts/jobs and its other libraries set the variables.
 # The jobs of scripts/jobs. Each one runs in a subshell of its own, and installs, builds and starts what it needs.
+# inputs.txt lists the files that each job depends on.
 
 # After the build that the others share, the cheapest job comes first.
 list_full() {
     cat <<'TEXT'
   build           the test programs
   frameworks      the manual's code for Prisma, Drizzle, Kysely, Knex, zod and pydantic
+  simulation      real relays on a store in memory, with new seeds
   galera          a cluster of three MariaDB nodes
   debezium        Debezium on Postgres with the manual's settings, through Apache Kafka into the source
   semver          the public API and the features, compared with the last release
   migration-tools the printed scripts in Flyway, Alembic and Django
-  released        released programs, and the TypeScript and Python that the last release generates, on the current tables
+  released        released programs, and the TypeScript and Python that releases generate, on the current tables
   diesel-async    the manual's wrapper for diesel-async 0.9, in a workspace of its own
   kafka           the sink and the source on three Apache Kafka brokers, with faults, compression, TLS and SCRAM
   packages        the crates as they would be published and as installed from Git, their dependencies' licences, the site and `cargo doc`
@@ -53,6 +55,7 @@ mysql_9=9.6.0
 
 # Sets of tests, in nextest's filter language. The job `other` runs the remainder, so every test belongs to a job.
 released_tests='test(/released_(relay|command|programs)_/)'
+simulation_tests='test(::simulation::)'
 feature_tests='binary(features)'
 broker_tests='(package(/^outbox-(http|kafka|nats|rabbitmq|redis|sns)$/) | test(/^relay_(receiving|tls)::.*::full_/))'
 mariadb_only='test(/::a_server_that_is_too_old_is_refused_by_its_version|::an_engine_that_imitates_mysql_|::released_tables_/)'
@@ -87,7 +90,7 @@ run_soak() {
         benches/soak "$OUTBOX_TEST_MINUTES"
     elif [[ $1 == simulation ]]; then
         prepare
-        run_tests 'test(::simulation::)' --lib --no-capture
+        run_tests "$simulation_tests" --lib --no-capture
     else
         storage=disk prepare
         run_tests "$(tests_on "$1")"
@@ -135,9 +138,9 @@ on_postgres_version() {
     echo "NOT TESTED on Postgres $1: the JIT compiler and wal2json, which conda-forge's build lacks"
     local unsupported='::no_statement_is_compiled|::wal2json_has_each_message_once'
     if [[ $1 == 14.* ]]; then
-        echo "NOT TESTED on Postgres $1: ICU, which this build lacks, and row filters, the audit of plans and the dump of format 12, which need Postgres 15"
+        echo "NOT TESTED on Postgres $1: ICU, which this build lacks, and row filters, the audit of plans and the dumps of formats 12 and 13, which need Postgres 15"
         unsupported+='|::a_changed_collation_hides_|::a_row_filter_has_each_message_once|::a_publication_must_filter_out_'
-        unsupported+='|^databases::plans::|^tables::format_12::'
+        unsupported+='|^databases::plans::|^tables::format_1[23]::'
     fi
     run_tests "$(tests_on postgres) - test(/$unsupported/)"
 }
@@ -146,12 +149,7 @@ on_mysql_version() {
     prepare "mysql-server=$1"
     provide OUTBOX_TEST_RELEASED scripts/fetch released
     echo "NOT TESTED on MySQL $1: the released tables, which MariaDB dumped, and a server that pretends to be older"
-    local unsupported=$mariadb_only
-    if [[ $1 == 8.0.* ]]; then
-        echo "KNOWN TO FAIL on MySQL $1, and left out: the bounds on the rows and the time of a poll, and the migration by the release fbb09a8"
-        unsupported+=' | test(/::no_operation_scans_all_rows_of_a_burst|::a_burst_after_a_quiet_hour_|::a_released_relay_of_format_12_/)'
-    fi
-    run_tests "$(tests_on mariadb) - ($unsupported)"
+    run_tests "$(tests_on mariadb) - $mariadb_only"
 }
 
 job_build() {
@@ -159,6 +157,11 @@ job_build() {
     fetch_tools
     build_tests "${workspace[@]}"
     build_tests "${schemas[@]}"
+}
+
+job_simulation() {
+    prepare
+    OUTBOX_TEST_MINUTES=1 run_tests "$simulation_tests" --lib
 }
 
 job_galera() {
@@ -206,16 +209,18 @@ job_frameworks() {
 }
 
 job_released() {
+    local generated='test(/^generate::rows::[a-z]+::/)'
     prepare
     provide OUTBOX_TEST_RELEASED scripts/fetch released
     start_kafka
-    OUTBOX_TEST_GENERATOR=$OUTBOX_TEST_RELEASED/fbb09a8 run_tests "$released_tests | test(/^generate::rows::[a-z]+::/)"
+    OUTBOX_TEST_GENERATOR=$OUTBOX_TEST_RELEASED/30b6ab5 run_tests "$released_tests | $generated"
+    ((${#filters[@]})) || OUTBOX_TEST_GENERATOR=$OUTBOX_TEST_RELEASED/fbb09a8 run_tests "$generated"
 }
 
 job_other() {
     local status=0
     prepare
-    run_tests "not ($(tests_on 'postgres|pooler|mariadb|sqlite') | $released_tests | $feature_tests | $broker_tests | $tests_with_own_servers)" ||
+    run_tests "not ($(tests_on 'postgres|pooler|mariadb|sqlite') | $released_tests | $simulation_tests | $feature_tests | $broker_tests | $tests_with_own_servers)" ||
         status=1
     cargo nextest run --no-tests warn --final-status-level fail "${schemas[@]}" -- "${filters[@]}"
     return "$status"
