@@ -12,7 +12,7 @@ use crate::{
     Enlist, Enlisted, Error, Publishing,
     cause::{self, Cause},
     error::{Context as _, Kind},
-    publish::{EnlistedDatabase, answered},
+    publish::{EnlistedDatabase, answered, guarded::Guarded},
     store::{self, LeaseId},
 };
 
@@ -141,15 +141,15 @@ impl Delivery {
         if let Some(settles) = &self.0.settles {
             settles.pool_user.takes_from(pool);
         }
-        let mut tx = DB::begin(pool).await.context(DOING)?;
-        self.settle_in(&mut tx).await?;
+        let mut tx = Guarded::new(DB::begin(pool).await.context(DOING)?, DB::abandon);
+        self.settle_in(&mut *tx).await?;
         Ok(DeliveryTransaction(tx))
     }
 }
 
 /// A transaction that settles the handler's message; see [`Delivery::begin`]. If you drop it without calling
 /// [`commit`](Self::commit), it is rolled back.
-pub struct DeliveryTransaction<DB: sqlx::Database>(Transaction<'static, DB>);
+pub struct DeliveryTransaction<DB: sqlx::Database>(Guarded<Transaction<'static, DB>>);
 
 impl<DB: sqlx::Database> DeliveryTransaction<DB> {
     /// Borrows the underlying sqlx transaction, so that you can pass it to a function that takes one. Statements that you run on
@@ -181,7 +181,7 @@ impl<DB: sqlx::Database> DeliveryTransaction<DB> {
     pub async fn commit(self) -> Result<Committed, sqlx::Error> {
         // Postgres reports no error for the COMMIT of an aborted transaction, so the relay checks for itself whether the message
         // was settled.
-        self.0.commit().await?;
+        self.0.unguarded().commit().await?;
         Ok(Committed(()))
     }
 }
@@ -210,7 +210,7 @@ impl<DB: sqlx::Database> fmt::Debug for DeliveryTransaction<DB> {
 #[diagnostic::do_not_recommend]
 impl<DB: EnlistedDatabase> Enlist for DeliveryTransaction<DB> {
     fn enlist(&mut self) -> Result<Enlisted<'_>, Error> {
-        self.0.enlist()
+        self.as_transaction().enlist()
     }
 }
 

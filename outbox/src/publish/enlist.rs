@@ -80,6 +80,9 @@ pub trait EnlistedDatabase: sqlx::Database {
     fn begin(
         pool: &Pool<Self>,
     ) -> impl Future<Output = Result<Transaction<'static, Self>, sqlx::Error>> + Send;
+
+    /// Rolls back a transaction whose last statement may have been cancelled.
+    fn abandon(tx: Transaction<'static, Self>);
 }
 
 impl<DB: EnlistedDatabase> Enlist for Transaction<'_, DB> {
@@ -112,7 +115,7 @@ impl Enlist for Enlisted<'_> {
 }
 
 macro_rules! enlist {
-    ($feature:literal, $database:ty, $connection:ty, $on:ident, $new:ident, $name:literal, $begin:expr) => {
+    ($feature:literal, $database:ty, $connection:ty, $on:ident, $new:ident, $name:literal, $begin:expr, $abandon:expr) => {
         #[cfg(feature = $feature)]
         impl EnlistedDatabase for $database {
             fn enlisted(connection: &mut Self::Connection) -> Enlisted<'_> {
@@ -121,6 +124,10 @@ macro_rules! enlist {
 
             async fn begin(pool: &Pool<Self>) -> Result<Transaction<'static, Self>, sqlx::Error> {
                 $begin(pool).await
+            }
+
+            fn abandon(tx: Transaction<'static, Self>) {
+                $abandon(tx);
             }
         }
 
@@ -153,7 +160,8 @@ enlist!(
     Mysql,
     mysql,
     "MySQL or MariaDB",
-    super::begin::on_mysql
+    super::begin::on_mysql,
+    super::begin::abandon_on_mysql
 );
 enlist!(
     "postgres",
@@ -162,7 +170,8 @@ enlist!(
     Postgres,
     postgres,
     "Postgres",
-    Pool::begin
+    Pool::begin,
+    drop
 );
 enlist!(
     "sqlite",
@@ -171,5 +180,6 @@ enlist!(
     Sqlite,
     sqlite,
     "SQLite",
-    |pool| Pool::begin_with(pool, "BEGIN IMMEDIATE")
+    |pool| Pool::begin_with(pool, "BEGIN IMMEDIATE"),
+    drop
 );

@@ -10,6 +10,7 @@ mod depth;
 mod enlist;
 mod envelope;
 mod finite;
+pub(crate) mod guarded;
 mod header_hook;
 mod json;
 pub(crate) mod publication;

@@ -24,7 +24,7 @@ use super::{
 use crate::{
     Enlist as _, Error,
     error::Context as _,
-    publish::{EnlistedDatabase, answered},
+    publish::{EnlistedDatabase, answered, guarded::Guarded},
     store::{self, Handled},
 };
 
@@ -73,7 +73,7 @@ impl<DB: sqlx::Database> Idempotency<DB> {
 
 /// The transaction in which a request runs. The handler takes it as an `Extension`, and [`idempotent`] commits it or rolls it back.
 #[derive(Debug)]
-pub struct RequestTransaction<DB: sqlx::Database>(Arc<Mutex<Transaction<'static, DB>>>);
+pub struct RequestTransaction<DB: sqlx::Database>(Arc<Guarded<Mutex<Transaction<'static, DB>>>>);
 
 impl<DB: sqlx::Database> Clone for RequestTransaction<DB> {
     fn clone(&self) -> Self {
@@ -224,21 +224,22 @@ async fn run_once<DB: EnlistedDatabase>(
         .map_or(&parts.uri, |uri| &uri.0);
     let fingerprint = fingerprint_at(uri, &parts, &body);
 
-    let mut tx = DB::begin(pool).await.context(DOING)?;
-    let mut on = tx.enlist()?.0;
+    let tx = Mutex::new(DB::begin(pool).await.context(DOING)?);
+    let mut tx = Guarded::new(tx, |tx| DB::abandon(tx.into_inner()));
+    let mut on = tx.get_mut().enlist()?.0;
     match claim(inbox, &mut on, &key, Some(&fingerprint)).await? {
         Claim::Won => answered(&inbox.outbox(), DOING, store::start_request(&mut on)).await?,
         Claim::Running => return Err(Refused::RUNNING),
         Claim::Finished(row) => return replay(&row, &fingerprint, &parts, &body),
     }
 
-    let tx = RequestTransaction(Arc::new(Mutex::new(tx)));
+    let tx = RequestTransaction(Arc::new(tx));
     let mut request = Request::from_parts(parts, Body::from(body));
     request.extensions_mut().insert(tx.clone());
     let response = next.run(request).await;
     if invites_a_retry(response.status()) {
         if let Some(tx) = Arc::into_inner(tx.0) {
-            abandon(inbox, tx.into_inner()).await;
+            abandon(inbox, tx).await;
         }
         return Ok(response);
     }
@@ -256,18 +257,17 @@ async fn commit<DB: EnlistedDatabase>(
     let body = to_bytes(body, LARGEST).await;
     let body = body.map_err(|_| Refused::internal("the response is too large to be stored"))?;
     // A task that the handler spawned may still hold the transaction.
-    let tx = Arc::into_inner(tx.0)
+    let mut tx = Arc::into_inner(tx.0)
         .ok_or_else(|| Refused::internal("the request's transaction is still in use"))?;
-    let mut tx = tx.into_inner();
     if parts.extensions.get::<Rollback>().is_some() {
-        let mut on = tx.enlist()?.0;
+        let mut on = tx.get_mut().enlist()?.0;
         answered(&inbox.outbox(), DOING, store::roll_back_request(&mut on)).await?;
     }
     let stored = serde_json::json!(StoredResponse::of(&parts, &body)).to_string();
-    let (outbox, mut on) = (inbox.outbox(), tx.enlist()?.0);
+    let (outbox, mut on) = (inbox.outbox(), tx.get_mut().enlist()?.0);
     let keep = key.keep(&outbox, &mut on, inbox.consumer, &stored);
     match answered(&outbox, DOING, keep).await {
-        Ok(true) => tx.commit().await.context(DOING)?,
+        Ok(true) => tx.unguarded().into_inner().commit().await.context(DOING)?,
         // Postgres can't commit after a failed statement. A 4xx does not claim that work was done, so the client still gets it.
         _ if parts.status.is_client_error() => abandon(inbox, tx).await,
         Ok(false) => {
@@ -282,7 +282,11 @@ async fn commit<DB: EnlistedDatabase>(
 }
 
 /// Rolls back before the response is sent. A dropped transaction could still hold the key when a quick retry arrives.
-async fn abandon<DB: EnlistedDatabase>(inbox: &Inbox, tx: Transaction<'static, DB>) {
+async fn abandon<DB: EnlistedDatabase>(
+    inbox: &Inbox,
+    tx: Guarded<Mutex<Transaction<'static, DB>>>,
+) {
+    let tx = tx.unguarded().into_inner();
     let rollback = async { tx.rollback().await.context(DOING) };
     // If the rollback fails, the transaction ends with its connection.
     let _ = answered(&inbox.outbox(), DOING, rollback).await;
