@@ -1,4 +1,4 @@
-//! Passes verified requests to the relay. Dropping a request at any stage refuses it.
+//! Passes verified requests to the relay. A request whose reader closes waits for the next one.
 
 use std::{
     fmt,
@@ -10,7 +10,7 @@ use std::{
 };
 
 use outbox::source::{Reader, Record, SourceError};
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 
 /// Maximum number of requests that wait for one reader.
 const CAPACITY: usize = 1_000;
@@ -20,23 +20,26 @@ const READ_WAIT: Duration = Duration::from_secs(2);
 
 /// The [`Reader`] of a [`WebhookSource`](super::WebhookSource).
 pub struct WebhookReader {
-    requests: mpsc::Receiver<(Record, Receipt)>,
+    requests: mpsc::Receiver<Receipt>,
     is_paused: Arc<AtomicBool>,
     in_flight: Vec<Receipt>,
 }
 
 /// The queues of the open readers. There are two while one relay replaces another.
 #[derive(Default)]
-pub(super) struct Queues(Mutex<Vec<Queue>>);
+pub(super) struct Queues {
+    open: Mutex<Vec<Queue>>,
+    opened: Notify,
+}
 
 struct Queue {
-    requests: mpsc::Sender<(Record, Receipt)>,
+    requests: mpsc::Sender<Receipt>,
     is_paused: Arc<AtomicBool>,
 }
 
 struct Receipt {
-    stored: oneshot::Sender<()>,
-    _memory: OwnedSemaphorePermit,
+    request: Arc<(Record, OwnedSemaphorePermit)>,
+    is_acknowledged: oneshot::Sender<bool>,
 }
 
 impl Queues {
@@ -47,6 +50,7 @@ impl Queues {
             requests: sender,
             is_paused: Arc::clone(&is_paused),
         });
+        self.opened.notify_waiters();
         WebhookReader {
             requests,
             is_paused,
@@ -54,33 +58,39 @@ impl Queues {
         }
     }
 
-    /// Gives the record to the newest reader that is not paused. The result succeeds once the record is stored.
-    pub(super) fn submit(
-        &self,
-        record: Record,
-        memory: OwnedSemaphorePermit,
-    ) -> oneshot::Receiver<()> {
-        let (stored, result) = oneshot::channel();
-        if let Some(queue) = self
-            .current()
-            .iter()
-            .rfind(|queue| !queue.is_paused.load(Relaxed))
-        {
-            // A full queue drops the request.
-            let _ = queue.requests.try_send((
-                record,
-                Receipt {
-                    stored,
-                    _memory: memory,
-                },
-            ));
+    /// Gives the record to the newest reader that is not paused. Returns whether the relay has acknowledged it.
+    pub(super) async fn submit(&self, record: Record, memory: OwnedSemaphorePermit) -> bool {
+        let request = Arc::new((record, memory));
+        loop {
+            let (opened, (is_acknowledged, answer)) = (self.opened.notified(), oneshot::channel());
+            let receipt = Receipt {
+                request: Arc::clone(&request),
+                is_acknowledged,
+            };
+            let sent = {
+                let queues = self.current();
+                match queues.iter().rfind(|queue| !queue.is_paused.load(Relaxed)) {
+                    None if !queues.is_empty() => return false,
+                    queue => queue.map(|queue| queue.requests.try_send(receipt)),
+                }
+            };
+            match sent {
+                None => opened.await,
+                Some(Err(mpsc::error::TrySendError::Full(_))) => return false,
+                Some(sent) => {
+                    drop(sent);
+                    // If the closed reader has already stored the record, the next one finds a duplicate.
+                    if let Ok(is_acknowledged) = answer.await {
+                        return is_acknowledged;
+                    }
+                }
+            }
         }
-        result
     }
 
     fn current(&self) -> MutexGuard<'_, Vec<Queue>> {
         // No code panics while holding this lock.
-        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         queues.retain(|queue| !queue.requests.is_closed());
         queues
     }
@@ -95,15 +105,18 @@ impl Reader for WebhookReader {
         {
             return Err("the webhook source has been closed".into());
         }
-        let (records, receipts) = requests.into_iter().unzip();
-        self.in_flight = receipts;
-        Ok(records)
+        self.in_flight = requests;
+        Ok(self
+            .in_flight
+            .iter()
+            .map(|receipt| receipt.request.0.clone())
+            .collect())
     }
 
     async fn ack(&mut self) -> Result<(), SourceError> {
         for receipt in self.in_flight.drain(..) {
             // A sender that has stopped waiting will send a duplicate.
-            let _ = receipt.stored.send(());
+            let _ = receipt.is_acknowledged.send(true);
         }
         Ok(())
     }
@@ -112,7 +125,9 @@ impl Reader for WebhookReader {
         // With a batch in flight, the database may merely be slow, so requests wait for their timeout.
         if self.in_flight.is_empty() {
             self.is_paused.store(true, Relaxed);
-            while self.requests.try_recv().is_ok() {}
+            while let Ok(receipt) = self.requests.try_recv() {
+                let _ = receipt.is_acknowledged.send(false);
+            }
         }
         Ok(())
     }

@@ -124,10 +124,10 @@ impl Endpoint {
         )
         .await
         {
-            Ok(Ok(())) if by_relay.is_refused() => Err(TOO_LARGE),
-            Ok(Ok(())) if self.is_standard => Ok(StatusCode::NO_CONTENT.into_response()),
+            Ok(true) if by_relay.is_refused() => Err(TOO_LARGE),
+            Ok(true) if self.is_standard => Ok(StatusCode::NO_CONTENT.into_response()),
             // Shopify and Slack ask for this status.
-            Ok(Ok(())) => Ok(StatusCode::OK.into_response()),
+            Ok(true) => Ok(StatusCode::OK.into_response()),
             _ => Err(UNAVAILABLE),
         }
     }

@@ -248,14 +248,12 @@ async fn a_request_succeeds_only_after_it_is_acknowledged() {
     let mut old = open(&source).await;
     let (status, mut new) = tokio::join!(request(), async {
         batch(&mut old, 1).await;
-        let new = open(&source).await;
+        let mut new = open(&source).await;
         drop(old);
+        batch(&mut new, 1).await;
         new
     });
-    assert_eq!(
-        status, 503,
-        "the relay stopped before it stored the request"
-    );
+    assert_eq!(status, 503, "neither relay has stored the request");
     assert_eq!(tokio::join!(request(), take(&mut new, 1)).0, 204);
 
     new.keep_alive().await.expect("pauses");
@@ -426,4 +424,24 @@ async fn a_request_that_cannot_be_stored_whole_is_refused() {
     relay.shutdown().await.expect("stops");
     assert_eq!(db.count("1 = 1").await, 0);
     db.remove().await;
+}
+
+#[tokio::test]
+async fn a_request_waits_while_one_reader_replaces_another() {
+    let port = free_port();
+    let source = serve(port, builder("hooks"));
+    let mut old = open(&source).await;
+    let replace = async {
+        assert_eq!(batch(&mut old, 1).await.len(), 1);
+        drop(old);
+        sleep(millis(100)).await;
+        take(&mut open(&source).await, 1).await;
+    };
+    let request = async {
+        assert_eq!(
+            post(port, signed(SECRET, "a", now(), BODY), BODY).await,
+            204
+        )
+    };
+    tokio::join!(request, replace);
 }
