@@ -153,7 +153,7 @@ impl AnyBuilder {
             name: self.name.clone(),
             database: pool.handle(),
             store,
-            server: ServerTracker::new(&self.config),
+            server: ServerTracker::new(&self.config, pool.handle().provider()),
             environment: Arc::new(Environment::of(&outbox)?),
             outbox,
             routes,

@@ -33,6 +33,8 @@ pub(super) struct Config {
     pub(super) service_file: Option<ServiceFile>,
     pub(super) build_id: Option<String>,
     pub(super) traffic_history: bool,
+    /// A test advances the clock by itself, so its drains wait for no outage.
+    pub(super) is_in_test_kit: bool,
 }
 
 impl Default for Config {
@@ -67,6 +69,7 @@ impl Default for Config {
             service_file: None,
             build_id: None,
             traffic_history: true,
+            is_in_test_kit: false,
         }
     }
 }

@@ -28,6 +28,9 @@ pub struct Counts {
     pub lease_lost: u64,
     /// Handler panics. Each one also counts as a failed attempt.
     pub panicked: u64,
+    /// Due messages that a [drain](crate::Relay::drain) has left in its topics, apart from paused ones. They are counted only if the drain
+    /// met a failure, an outage or a blocked key, and up to the [limit](crate::Stats::limit) of the statistics. The test kit does not count them.
+    pub remaining: u64,
 }
 
 #[cfg(feature = "testing")]
@@ -55,6 +58,7 @@ pub(super) struct Counters {
     pub(super) given_back: AtomicU64,
     pub(super) lease_lost: AtomicU64,
     pub(super) panicked: AtomicU64,
+    pub(super) remaining: AtomicU64,
 }
 
 pub(super) fn add(counter: &AtomicU64, n: usize) {
@@ -74,6 +78,7 @@ impl Counters {
             given_back: read(&self.given_back),
             lease_lost: read(&self.lease_lost),
             panicked: read(&self.panicked),
+            remaining: read(&self.remaining),
         }
     }
 }

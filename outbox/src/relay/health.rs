@@ -21,7 +21,8 @@ pub enum Health {
     /// The relay is running, but some operations are failing and it keeps retrying them. The list is sorted by operation.
     ///
     /// A relay is also degraded if its type for a topic lacks `ordered`, and no running relay serves the topic's
-    /// [ordered](crate::docs::order) messages.
+    /// [ordered](crate::docs::order) messages; if one of its lanes waits for a version that it does not read; and while it has stepped
+    /// back from a topic that other relays deliver better.
     Degraded(Vec<Trouble>),
     /// The relay has not been started, or has stopped.
     Stopped,
@@ -55,6 +56,8 @@ pub(super) enum Operation {
     ClaimingTopic(&'static str),
     Delivering(&'static str),
     DeliveringAllKeys(&'static str),
+    /// Fails while a lane waits for a version that the relay does not read.
+    DeliveringAllVersions(&'static str),
     DeliveringInOrder(&'static str),
     FanningOut,
     FanningOutTopic(&'static str),
@@ -73,6 +76,8 @@ pub(super) enum Operation {
     #[cfg(feature = "schedule")]
     Scheduling,
     ServingOutbox(&'static str),
+    /// Fails while the relay has stepped back from the route with this name and index.
+    SharingWork(&'static str, usize),
     StartingFanOut(&'static str),
     Surveying(Option<&'static str>),
     SurveyingOutbox(&'static str),
@@ -90,7 +95,11 @@ impl Operation {
             // The dead letter that blocks the key is counted already.
             Self::DeliveringAllKeys(_) => return,
             // No statement has failed.
-            Self::DeliveringInOrder(_) | Self::ReceivingAll(_) | Self::ReceivingAlone(_) => return,
+            Self::DeliveringAllVersions(_)
+            | Self::SharingWork(..)
+            | Self::DeliveringInOrder(_)
+            | Self::ReceivingAll(_)
+            | Self::ReceivingAlone(_) => return,
             Self::FanningOut | Self::FanningOutTopic(_) | Self::StartingFanOut(_) => "hand out",
             Self::Listening => "listen",
             Self::Purging => "purge",
@@ -123,6 +132,10 @@ impl fmt::Display for Operation {
             Self::DeliveringAllKeys(topic) => {
                 return write!(f, "delivering all keys of topic `{topic}`");
             }
+            Self::DeliveringAllVersions(topic) => {
+                return write!(f, "delivering all versions of topic `{topic}`");
+            }
+            Self::SharingWork(topic, _) => return write!(f, "sharing the work of topic `{topic}`"),
             Self::DeliveringInOrder(topic) => {
                 return write!(f, "delivering ordered messages of topic `{topic}`");
             }

@@ -19,6 +19,7 @@ mod dead_letter_hook;
 mod deliver;
 #[cfg(feature = "testing")]
 mod deliver_one;
+mod drain;
 mod environment;
 mod error_text;
 mod failing;
@@ -28,6 +29,7 @@ mod health;
 mod log_limit;
 mod many;
 mod ordered;
+mod peers;
 mod polling;
 mod preflight;
 mod receive;
@@ -82,6 +84,7 @@ use self::{
     log_limit::LogLimiter,
     many::OneOfMany,
     ordered::keys::TopicState,
+    peers::Peers,
     receive::plan::Plan,
     scheduler::Scheduler,
     served::{Ordered, Part, Served},
@@ -197,12 +200,16 @@ impl Setup {
 
     /// All routes that the relay serves, ordered and unordered.
     fn all_routes(&self) -> Vec<Route> {
+        self.active()
+            .map(|route| self.served[route].route)
+            .collect()
+    }
+
+    /// The indexes in `served` of [`all_routes`](Self::all_routes).
+    fn active(&self) -> impl Iterator<Item = usize> {
         let has_handler =
             |ordered: &&Ordered| ordered.part != Part::Published { has_handler: false };
-        let ordered = self.ordered().filter(has_handler);
-        let ordered = ordered.flat_map(|ordered| &self.served[ordered.served()]);
-        let ordered = ordered.map(|served| served.route);
-        self.routes().iter().copied().chain(ordered).collect()
+        (0..self.routes().len()).chain(self.ordered().filter(has_handler).flat_map(Ordered::served))
     }
 }
 
@@ -230,6 +237,7 @@ struct Run {
     tallies: Tallies,
     /// Signals that a message may have been committed.
     wake: Wake,
+    peers: Peers,
     /// Cancelled to stop claiming, and to release the messages that have not started.
     stop: CancellationToken,
     /// Cancelled when the grace period ends, which drops the running handlers.
@@ -295,7 +303,7 @@ impl Run {
             slots,
             activity: Activity::default(),
             outcomes,
-            scheduler: Scheduler::new(setup.config.lease),
+            scheduler: Scheduler::new(setup, mode),
             delivery_connection: Mutex::new(
                 setup
                     .connection(setup.config.store_timeout)
@@ -311,6 +319,7 @@ impl Run {
             counters,
             tallies: Tallies::of(&setup.served),
             wake: Wake::default(),
+            peers: Peers::of(setup),
             stop,
             kill: CancellationToken::new(),
             deliveries: TaskTracker::new(),
@@ -385,7 +394,8 @@ impl<S: Send + Sync + 'static> Relay<S> {
     /// Delivers all messages that are currently due, waits for their handlers, and returns the counts.
     ///
     /// A drain skips messages that are in backoff, leased to another relay or locked by another transaction. It also skips
-    /// messages that are published while it runs.
+    /// messages that are published while it runs. During an outage, it makes a few trials within about 2 s, or within 8 s if only some
+    /// messages may be affected. [`Counts::remaining`] then says how many due messages it leaves.
     ///
     /// ```no_run
     /// # async fn example(relay: outbox::Relay) -> Result<(), outbox::Error> {

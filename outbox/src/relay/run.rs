@@ -16,7 +16,7 @@ use super::{
     activity::Task,
     claim,
     deliver::{in_flight::locked, renew, settle},
-    fan_out, ordered, receive, unwrapped,
+    fan_out, ordered, peers, receive, unwrapped,
     upkeep::{purge, stranded},
     wake::{in_process, listener},
 };
@@ -30,7 +30,7 @@ const SETTLE_MARGIN: Duration = Duration::from_millis(1_900);
 const CLAIM_MARGIN: Duration = Duration::from_millis(1_400);
 
 /// How long the last outcomes may take to reach the database, and aborted handlers to end.
-const LAST_OUTCOMES: Duration = Duration::from_millis(500);
+const LAST_OUTCOMES: Duration = Duration::from_secs(1);
 
 /// The result of a run's claiming phase. At this point its handlers have finished or have been cancelled.
 struct Claimed {
@@ -47,12 +47,16 @@ impl Run {
         #[cfg(feature = "schedule")]
         if self.mode == Mode::Drain {
             // Publish the due ticks before claiming, so that the drain delivers them too.
-            let published = schedules::drain(&self);
-            let published = self.stop.run_until_cancelled(published).await;
-            published.unwrap_or(Ok(()))?;
+            let published = super::connection::until_stopped(&self.stop, schedules::drain(&self));
+            tokio::select! {
+                biased;
+                published = published => published.unwrap_or(Ok(()))?,
+                () = async { self.stop.cancelled().await; tokio::time::sleep(CLAIM_MARGIN).await } => {}
+            }
         }
         let done = CancellationToken::new();
         // If this task panics, the other tasks must stop holding its leases.
+        let _stop_at_the_end = self.stop.clone().drop_guard();
         let _done_at_the_end = done.clone().drop_guard();
         let mut spares = JoinSet::new();
         spares.spawn(
@@ -82,7 +86,12 @@ impl Run {
             self.deliveries.wait().await;
             self.in_flight.settled().await;
         };
-        let _ = tokio::time::timeout(LAST_OUTCOMES, recorded).await;
+        let until = Instant::now() + LAST_OUTCOMES;
+        let _ = tokio::time::timeout_at(
+            claimed.deadline.map_or(until, |end| end.min(until)),
+            recorded,
+        )
+        .await;
         done.cancel();
         for task in [settler, renewer].into_iter().chain(helpers) {
             ended_by(claimed.deadline, task).await;
@@ -95,6 +104,7 @@ impl Run {
         )
         .await;
         claimed.result?;
+        Box::pin(self.stop.run_until_cancelled(self.count_remaining())).await;
         Ok(self.counters.read())
     }
 
@@ -106,7 +116,7 @@ impl Run {
             return tasks;
         }
         if let Some(listeners) = &self.setup.listeners {
-            let task = listener::run(Arc::clone(self), Arc::clone(listeners), done.clone());
+            let task = listener::run(Arc::clone(self), Arc::clone(listeners));
             tasks.push(tokio::spawn(task));
         }
         if let Some(published) = self.setup.store.published() {
@@ -114,9 +124,10 @@ impl Run {
             tasks.push(tokio::spawn(task));
         }
         for plan in &*self.setup.sources {
-            let task = receive::run(Arc::clone(self), Arc::clone(plan), done.clone());
+            let task = receive::run(Arc::clone(self), Arc::clone(plan));
             tasks.push(tokio::spawn(task));
         }
+        tasks.push(tokio::spawn(peers::run(Arc::clone(self), done.clone())));
         tasks.push(tokio::spawn(purge::run(Arc::clone(self), done.clone())));
         let fan_out = fan_out::run(Arc::clone(self), done.clone());
         tasks.push(tokio::spawn(fan_out));
@@ -182,23 +193,20 @@ impl Run {
         };
         let mut quiet_at = stopped_at;
         if !self.in_flight.is_empty() {
+            // The peers should not count on this relay during its grace period.
+            self.peers.report_soon();
             if !self.emptied_by(grace_over).await {
                 tracing::warn!(
                     "shutdown timeout reached: aborting running handlers; their messages will be redelivered"
                 );
                 self.kill.cancel();
             }
-            quiet_at = Instant::now();
+            quiet_at = Instant::now().min(grace_over);
         }
         Claimed {
             result,
             deadline: Some(quiet_at + SETTLE_MARGIN),
         }
-    }
-
-    /// Makes a drain fail with this error, once it has delivered the other messages.
-    pub(super) fn fail_at_the_end(&self, error: Error) {
-        locked(&self.drain_error).get_or_insert(error);
     }
 
     /// Completes when the shutdown should stop waiting for a claim in progress. That is at `margin_over`, or when the last

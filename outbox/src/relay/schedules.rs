@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Run,
-    connection::{Connection, with_session},
+    connection::{Connection, until_stopped, with_session},
     health::Operation,
     scheduler::backoff::Backoff,
 };
@@ -29,7 +29,7 @@ const SHORT: Duration = Duration::from_secs(5);
 /// Publishes ticks as they become due, until `done` is cancelled.
 pub(super) async fn run(run: Arc<Run>, done: CancellationToken) {
     let mut publisher = Publisher::new(&run);
-    let _ = done.run_until_cancelled(publisher.serve()).await;
+    let _ = until_stopped(&done, publisher.serve()).await;
     publisher.connection.close().await;
 }
 

@@ -13,8 +13,12 @@ use std::{
 
 use tokio::{sync::watch, time::Instant};
 
-use super::{RelayBuilder, config::Config};
-use crate::store::ServerId;
+use super::{RelayBuilder, config::Config, connection::within};
+use crate::{
+    Error,
+    error::Context as _,
+    store::{Provider, ServerId},
+};
 
 impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// Sets how often the relay replaces its connections, from 1 s to 30 days. Default: 10 min.
@@ -42,6 +46,10 @@ pub(super) struct ServerTracker {
     pub(super) ignores_read_only: bool,
     /// Old connections are replaced one at a time, because each stays open until its successor has connected.
     pub(super) replacing: tokio::sync::Mutex<()>,
+    provider: Option<Provider>,
+    login_timeout: Duration,
+    /// When the credentials were last requested in the background.
+    login_requested_at: Mutex<Option<Instant>>,
     max_age: Duration,
     created_at: Instant,
     current: Mutex<Option<ServerId>>,
@@ -50,16 +58,59 @@ pub(super) struct ServerTracker {
 }
 
 impl ServerTracker {
-    pub(super) fn new(config: &Config) -> Arc<Self> {
+    pub(super) fn new(config: &Config, provider: Option<Provider>) -> Arc<Self> {
         Arc::new(Self {
             ignores_read_only: config.ignore_read_only,
             replacing: tokio::sync::Mutex::new(()),
+            provider,
+            login_timeout: config.store_timeout,
+            login_requested_at: Mutex::default(),
             max_age: config.max_connection_age,
             created_at: Instant::now(),
             current: Mutex::default(),
             generation: watch::Sender::new(0),
             check_requests: AtomicU64::new(0),
         })
+    }
+
+    /// Gets credentials that are known to be slow, under a time limit of their own.
+    pub(super) async fn prepare_login(&self) -> Result<(), Error> {
+        const DOING: &str = "getting the relay's credentials";
+        match &self.provider {
+            Some(provider) => {
+                within(self.login_timeout, DOING, async {
+                    provider.prepare().await.context(DOING)
+                })
+                .await
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Whether a connection can be replaced without waiting for slow credentials. If not, requests them in the background, so that the
+    /// old connection stays in use meanwhile.
+    pub(super) fn request_login(self: &Arc<Self>) -> bool {
+        if self.provider.as_ref().is_none_or(Provider::is_prepared) {
+            return true;
+        }
+        let mut requested_at = self
+            .login_requested_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if requested_at.is_none_or(|at| at.elapsed() >= self.login_timeout) {
+            *requested_at = Some(Instant::now());
+            let tracker = Arc::clone(self);
+            tokio::spawn(async move {
+                if let Err(error) = tracker.prepare_login().await {
+                    tracing::warn!("keeping a connection beyond `max_connection_age`: {error}");
+                }
+            });
+        }
+        false
+    }
+
+    pub(super) fn forget_login(&self) {
+        self.provider.iter().for_each(Provider::forget);
     }
 
     pub(super) fn generation(&self) -> u64 {

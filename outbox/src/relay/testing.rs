@@ -138,6 +138,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
         });
         let mut config = config.clone();
         config.lease = lease(config.lease);
+        config.is_in_test_kit = true;
         let setup = Setup {
             name: None,
             sources: Arc::clone(&self.setup.sources),

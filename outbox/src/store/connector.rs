@@ -48,17 +48,21 @@ impl<DB: Networked> Connector<DB> {
         }
     }
 
-    /// Creates a pool that does not stay on a server which has become read-only.
+    /// Creates a pool that does not stay on a server which has become read-only, or with a user who has been replaced.
     pub(super) fn new(
         pool: PoolOptions<DB>,
         options: Options<DB>,
         provider: Option<Provider>,
     ) -> Self {
+        let users = provider.clone();
         let pool = pool
             .max_lifetime(LIFETIME)
-            .before_acquire(|connection, about| {
+            .before_acquire(move |connection, about| {
+                let is_current = !users.as_ref().is_some_and(|it| it.has_new_user(about.age));
                 Box::pin(async move {
-                    Ok(about.idle_for < IDLE || DB::is_writable(connection).await.unwrap_or(false))
+                    Ok(is_current
+                        && (about.idle_for < IDLE
+                            || DB::is_writable(connection).await.unwrap_or(false)))
                 })
             });
         Self {
@@ -98,7 +102,7 @@ impl<DB: Networked> Connector<DB> {
         }
     }
 
-    /// The options for a new connection.
+    /// The options for a new connection. The pool uses them from now on too.
     pub(super) async fn current_options(&self) -> Result<Options<DB>, sqlx::Error> {
         let options = Arc::unwrap_or_clone(self.connect_options());
         let Some((provider, _)) = &self.provider else {
@@ -112,7 +116,9 @@ impl<DB: Networked> Connector<DB> {
             );
             return Err(sqlx::Error::Configuration(text.into()));
         }
-        Ok(DB::apply(options, &credentials))
+        let options = DB::apply(options, &credentials);
+        self.pool.set_connect_options(options.clone());
+        Ok(options)
     }
 
     /// Opens a connection outside the pool.
@@ -134,11 +140,14 @@ impl<DB: Networked> Connector<DB> {
             let acquiring = acquire(pool);
             match acquiring.await {
                 Err(error)
-                    if self.provider.is_some() && is_connection(&error) && !is_down(&error) => {}
+                    if self.provider.is_some() && is_connection(&error) && !is_down(&error) =>
+                {
+                    self.provider().iter().for_each(Provider::forget)
+                }
                 result => return result,
             }
         }
-        pool.set_connect_options(self.current_options().await?);
+        self.current_options().await?;
         let acquiring = acquire(pool);
         acquiring.await
     }

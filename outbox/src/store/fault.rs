@@ -272,6 +272,11 @@ pub(super) fn lacks_privilege(error: &Driver) -> bool {
     is_denied(error) || matches!(Code::of(error), Some(Code::State(code)) if code == "42501")
 }
 
+/// Whether an operation failed for lack of a privilege, as it does in the sessions of a user that has been replaced.
+pub(crate) fn is_forbidden(error: &Error) -> bool {
+    matches!(error.kind(), Kind::Database { source, .. } if lacks_privilege(source))
+}
+
 /// The table, its schema or one of its columns does not exist.
 pub(crate) fn is_missing_table(error: &Driver) -> bool {
     match (Code::of(error), error) {

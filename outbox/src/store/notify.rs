@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::Announcement;
@@ -27,12 +26,11 @@ pub(crate) trait Listener: Send {
     /// Waits for the next notification. Safe to cancel.
     async fn next(&mut self) -> Result<Notification, Error>;
 
-    /// Checks that the server still answers. Returns true once this relay is the notify leader, which it remains for the lifetime of
-    /// the connection.
-    async fn ping(&mut self) -> Result<bool, Error>;
+    /// Checks that the server still answers. With `may_lead`, also tries to become the notify leader.
+    async fn ping(&mut self, may_lead: bool) -> Result<Pong, Error>;
 
-    /// Sends a note to all listeners, including this one. All of them receive notes and other notifications in the same order.
-    async fn send(&mut self, note: PeerNote) -> Result<(), Error>;
+    /// If this relay is the notify leader, lets another one take over at once.
+    async fn resign(&mut self) -> Result<(), Error>;
 }
 
 /// Turns publishers' notifications off under heavy load, because a NOTIFY in every transaction would serialize all commits in the
@@ -69,31 +67,19 @@ pub(crate) enum Notification {
     Published(Option<Announcement>),
     /// Messages may have been published without a notification.
     Poll,
-    /// Like `Poll`, and lanes may have been released.
+    /// Like `Poll`, and another relay may have released lanes, resigned as the notify leader, or changed its entry in the register.
     Look,
-    Peer(PeerNote),
     /// A relay tests its listener.
     Test(Uuid),
     /// The connection was lost.
     Lost,
 }
 
-/// A note among the relays that serve the same routes, about which of them answers notifications.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PeerNote {
-    /// A hash of the routes.
-    pub(crate) group: u64,
-    pub(crate) relay: Uuid,
-    pub(crate) says: Duty,
-}
-
-/// What the sender of a [`PeerNote`] does from now on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Duty {
-    /// It answers, so its peers don't have to.
-    Answers,
-    /// It cannot keep up with the route that has this index, so all peers answer for that route.
-    Shares(usize),
-    /// All peers answer again.
-    Resigns,
+/// The answer to [`Listener::ping`].
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Pong {
+    /// The relay remains the notify leader until it resigns or its connection ends.
+    pub(crate) is_leader: bool,
+    /// The server's queue of notifications is at least half full. Once it is full, every transaction that notifies fails.
+    pub(crate) is_queue_filling: bool,
 }

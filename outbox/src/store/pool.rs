@@ -107,6 +107,17 @@ impl Handle {
         self.0.exceeded(depth).await
     }
 
+    pub(crate) fn provider(&self) -> Option<Provider> {
+        match self.0 {
+            #[cfg(feature = "mysql")]
+            Database::Mysql(ref server) => server.provider(),
+            #[cfg(feature = "postgres")]
+            Database::Postgres(ref servers) => servers.provider(),
+            #[cfg(feature = "sqlite")]
+            Database::Sqlite(_) => None,
+        }
+    }
+
     /// The same database with a pool of its own.
     pub(crate) fn with_separate_pool(&self) -> Self {
         self.with_pool(None)
@@ -150,6 +161,12 @@ const POOL: u32 = 4;
 #[derive(Debug, Clone)]
 pub struct DatabaseUrl(Handle);
 
+impl DatabaseUrl {
+    pub(crate) fn of(handle: Handle) -> Self {
+        Self(handle)
+    }
+}
+
 #[diagnostic::do_not_recommend]
 impl DatabasePool for DatabaseUrl {
     fn handle(&self) -> Handle {
@@ -189,7 +206,8 @@ pub fn connect(url: &str) -> Result<DatabaseUrl, Error> {
 /// `with_credentials` inside a Tokio runtime.
 ///
 /// A relay retries if the function fails or exceeds the store timeout. It logs the error, so keep secrets out of the error's text. The
-/// function can be called several times a second during an outage; cache an answer that is expensive.
+/// function can be called several times a second during an outage; cache an answer that is expensive. An answer that took more than
+/// half a second is reused for 15 s, or until the server refuses it.
 ///
 /// ```no_run
 /// use outbox::relay::Credentials;

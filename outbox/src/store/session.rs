@@ -10,7 +10,7 @@ use super::{
     ListedClaims, LiveRelay, Recorded, Registration, ServedTopic, ServerId, ServerStatus, Settles,
     Subscribed, Unavailable, WatchedQueue, retry::retry,
 };
-use crate::row::route::Queue;
+use crate::row::{lane::LaneKey, route::Queue};
 
 /// A connection that belongs to a relay. An operation that fails leaves no transaction open.
 ///
@@ -52,6 +52,23 @@ pub(crate) trait Session:
     /// this.
     async fn test_listeners(&mut self, _test: Uuid) -> Result<(), sqlx::Error> {
         Ok(())
+    }
+
+    /// Sends [`Notification::Look`](super::Notification::Look), if the database has notifications.
+    async fn notify_relays(&mut self) -> Result<(), sqlx::Error> {
+        Ok(())
+    }
+
+    /// Lists the versions that wait in a lane or in a key's queue. It includes at least that of the first row, or the lowest and the highest.
+    async fn waiting_versions(
+        &mut self,
+        queue: Queue,
+        lane: usize,
+        key: Option<LaneKey>,
+    ) -> Result<Vec<u32>, sqlx::Error> {
+        let mut db = self.executor(Access::Read).await?;
+        let result = db.waiting_versions(queue, lane, key).await;
+        db.end(result).await
     }
 
     /// Records that this relay is alive and what it serves. Deletes the relays that were not seen for `forget`.

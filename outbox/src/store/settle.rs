@@ -147,8 +147,12 @@ pub(crate) enum Verdict {
     /// The handler is unavailable. The row is pending again and due after the delay, and the attempt is not counted. The reason is not
     /// stored.
     Postpone { delay: Duration, why: String },
-    /// The attempt never started. The row is restored to its state before the claim.
-    Release { attempts: u32, unsettled: u32 },
+    /// The attempt never started. The row is restored to its state before the claim, and keeps its due time unless there is a `delay`.
+    Release {
+        attempts: u32,
+        unsettled: u32,
+        delay: Option<Duration>,
+    },
     /// A message of an ordered topic failed. It becomes the first message in its key's queue, and blocks the key.
     Blocked {
         key: LaneKey,
@@ -223,7 +227,9 @@ impl<'a> RowAction<'a> {
             Verdict::Release {
                 attempts,
                 unsettled,
+                delay,
             } => {
+                change.due_in = *delay;
                 change.attempts = Some(*attempts);
                 change.unsettled = *unsettled;
             }

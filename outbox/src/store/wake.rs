@@ -31,12 +31,6 @@ impl Signals {
         format!("outbox_{:08x}", self.hash)
     }
 
-    /// The channel for notes among relays. Released relays would take such a note on the main channel for a publish.
-    #[cfg(feature = "postgres")]
-    pub(crate) fn peer_channel(self) -> String {
-        format!("{}_relays", self.channel())
-    }
-
     /// The lock that turns notifications on. The notify leader holds it exclusively while a relay is waiting. Transactions that
     /// published without notifying hold it in shared mode.
     pub(crate) fn enabled(self) -> String {

@@ -20,14 +20,13 @@ use crate::{
             dispatch::{self, Handling},
             workers::Workers,
         },
-        scheduler::capacity::MIN_SHARE,
+        scheduler::{capacity::MIN_SHARE, turns::SECOND_LOOK},
     },
     store::{Claim, Claimed, Fault, Probe, Reclaimed, Watermark},
 };
 
-/// A relay leaves rows to the responder up to this age, and probes again after `SECOND_LOOK` at the latest.
+/// A relay leaves rows up to this age to the relay whose turn it is.
 const HEAD_START: Duration = Duration::from_millis(500);
-const SECOND_LOOK: Duration = Duration::from_secs(1);
 
 impl Claimer<'_> {
     /// Finds the routes that have rows to claim, and starts a round with them.
@@ -61,7 +60,8 @@ impl Claimer<'_> {
             probe => {
                 let mut probe = probe?;
                 if probed.len() > routes.len() {
-                    let is_answered = self.run.wake.responder().is_answered_by_other(None, began);
+                    let is_answered =
+                        !self.follows_crash(&probe) && !self.run.peers.turns().answers(None);
                     let age = if is_answered {
                         self.head_start()
                     } else {
@@ -87,8 +87,8 @@ impl Claimer<'_> {
         }
         self.forget_refused(&probe);
         self.backlogs.probed(&probe);
-        if self.run.mode == Mode::Serve {
-            self.leave_to_responder(&mut probe);
+        if self.run.mode == Mode::Serve && !self.follows_crash(&probe) {
+            self.leave_to_peers(&mut probe);
             let due = probe.due.len();
             probe.linger(|route| self.run.setup.served[route].linger);
             if probe.due.len() < due {
@@ -117,16 +117,26 @@ impl Claimer<'_> {
         })
     }
 
-    /// Ignores the routes whose rows are so new that the responder is about to claim them. Otherwise each poll under load would find some,
+    /// Whether a new relay has found an expired lease. That message may soon crash this relay too, so the others must not wait for a peer
+    /// or for a full batch.
+    fn follows_crash(&self, probe: &Probe) -> bool {
+        probe
+            .leased
+            .iter()
+            .any(|(_, deadline)| *deadline <= probe.now)
+            && self.run.scheduler.is_starting()
+    }
+
+    /// Ignores the routes whose rows are so new that another relay is about to claim them. Otherwise each poll under load would find some,
     /// and would be followed by further probes and claims.
-    fn leave_to_responder(&self, probe: &mut Probe) {
-        let (responder, now) = (self.run.wake.responder(), Instant::now());
+    fn leave_to_peers(&self, probe: &mut Probe) {
+        let (turns, now) = (self.run.peers.turns(), probe.now);
         let new_since = probe.now.minus(self.head_start());
         let is_left = |(route, due_at): &mut (usize, _)| {
-            *due_at > new_since && responder.is_answered_by_other(Some(*route), now)
+            *due_at > new_since && turns.leaves(*route, *due_at, now)
         };
         if probe.due.extract_if(.., is_left).count() > 0 {
-            // The responder may not know of such a row, for example of a retry that this relay has scheduled.
+            // The other relay may not know of such a row, for example of a retry that this relay has scheduled.
             probe.next = Some(probe.next.map_or(SECOND_LOOK, |next| next.min(SECOND_LOOK)));
         }
     }
@@ -198,7 +208,6 @@ impl Claimer<'_> {
         let claimed = self.start(route, rows, filling, claim, sent);
         if full {
             self.cooldown.left_behind();
-            self.run.wake.overloaded(Some(route));
         } else if claimed > 0 && self.run.mode == Mode::Serve {
             self.cooldown.emptied(sent, Instant::now());
         }

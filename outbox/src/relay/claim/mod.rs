@@ -133,14 +133,12 @@ impl Poller for Claimer<'_> {
         if self.round.is_over() {
             self.cool_down().await;
         }
-        run.wake.responder().progressed();
         if !run.setup.has_turn() {
             run.stop.run_until_cancelled(run.setup.next_turn()).await;
             Ok(Step::Again)
         } else if self.has_room() {
             self.probe_or_claim().await
         } else {
-            run.wake.overloaded(None);
             let freed = run.in_flight.left(|| !self.has_room());
             run.stop.run_until_cancelled(freed).await;
             Ok(Step::Again)
@@ -162,7 +160,6 @@ impl Poller for Claimer<'_> {
 
     fn recover(&mut self, error: &Error) {
         self.has_large_backlog = false;
-        self.run.wake.overloaded(None);
         self.round.clear();
         self.run.scheduler.round_ended(Claimant::Unordered);
         self.unprobed.needs_probe = true;
@@ -238,14 +235,12 @@ impl Claimer<'_> {
         let Some(found) = self.round.next() else {
             return self.probe().await;
         };
-        let allowance = self.run.setup.served[found.route()].allowance();
+        let allowance = self.run.allowance(found.route());
         if allowance == 0 {
-            self.run.wake.overloaded(Some(found.route()));
-            let is_unavailable = self.run.setup.served[found.route()]
-                .availability
-                .is_unavailable();
-            if self.run.mode == Mode::Serve || !is_unavailable {
-                // A drain does not wait for an unavailable handler.
+            let served = &self.run.setup.served[found.route()];
+            let is_unavailable = served.availability.is_unavailable()
+                || self.run.peers.step_back(found.route()).waits().is_some();
+            if self.run.mode == Mode::Serve || !is_unavailable || self.run.awaits_trial(served) {
                 self.held_back.push(found.route());
             }
             if !is_unavailable {
@@ -258,7 +253,6 @@ impl Claimer<'_> {
             Found::Expired(_) => Request::Expired,
         };
         let Some(permit) = self.run.permit(Claimant::Unordered, request) else {
-            self.run.wake.overloaded(None);
             self.unprobed.needs_probe = true;
             return Ok(self.turn_ends());
         };
@@ -294,7 +288,6 @@ impl Claimer<'_> {
     /// Handles a failed claim. The other routes continue, unless the failure affects the whole database.
     async fn claim_refused(&mut self, found: Found, error: Error) -> Result<Step, Error> {
         let fault = self.connection.fault(&error);
-        self.run.wake.overloaded(Some(found.route()));
         self.unprobed.needs_probe = true;
         let is_refused = matches!(fault, Fault::Refused | Fault::Storage);
         if is_refused && self.refused.begin(found) {

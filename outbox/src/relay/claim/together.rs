@@ -31,7 +31,7 @@ impl Claimer<'_> {
         };
         let (token, mut claims, mut fillings) = (Uuid::new_v4(), Vec::new(), Vec::new());
         for &route in &routes {
-            let allowance = run.setup.served[route].allowance();
+            let allowance = run.allowance(route);
             let room = self.room(Found::Due(route), allowance, self.round.left());
             claims.push(Claim {
                 token,
@@ -83,7 +83,7 @@ impl Claimer<'_> {
             let is_quiet = !self.backlogs.has(route)
                 && !self.refused.has(Found::Due(route))
                 && served.linger.is_zero()
-                && served.allowance() > 0
+                && self.run.allowance(route) > 0
                 && !served.availability.is_unavailable();
             if !is_quiet || routes.iter().any(has_same_limits) {
                 break;

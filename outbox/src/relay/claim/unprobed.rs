@@ -75,7 +75,8 @@ impl Claimer<'_> {
         };
         let over = tokio::time::sleep_until(until);
         let _ = self.run.stop.run_until_cancelled(over).await;
-        if self.run.has_single_route() && self.begin_unprobed(&[0]) {
+        let has_turn = self.run.peers.turns().answers(Some(0));
+        if has_turn && self.run.has_single_route() && self.begin_unprobed(&[0]) {
             self.watermarks.request_reset_soon();
         }
     }

@@ -2,6 +2,7 @@
 
 mod budget;
 mod shared;
+mod stopping;
 
 use std::{
     future::Future,
@@ -13,13 +14,13 @@ use std::{
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
-pub(super) use self::shared::SharedSessions;
 use self::shared::Slot;
+pub(super) use self::{shared::SharedSessions, stopping::until_stopped};
 use super::server::ServerTracker;
 use crate::{
     Error,
     error::{Context as _, Kind},
-    store::{DbTime, Fault, Limits, ServerId, Session, Store, fault, is_outdated},
+    store::{DbTime, Fault, Limits, ServerId, Session, Store, fault, is_forbidden, is_outdated},
 };
 
 /// One task's access to the database, through a session of its own or through shared ones.
@@ -54,6 +55,8 @@ pub(super) struct OpenSession {
     /// How many checks the tracker had requested by `checked_at`.
     check_requests: u64,
     expires_at: Instant,
+    /// When a missing privilege last put its user in doubt.
+    doubted_at: Option<Instant>,
 }
 
 impl Deref for OpenSession {
@@ -141,6 +144,7 @@ impl Connection {
 
     /// Waits for a shared session, if this connection uses them, and moves it into this connection.
     pub(super) async fn lock_shared(&mut self) -> Option<Slot> {
+        stopping::before_operation().await;
         let (session, slot) = Box::pin(self.shared.as_ref()?.borrow()).await;
         (self.session, self.has_shared) = (session, false);
         Some(slot)
@@ -230,10 +234,12 @@ impl Connection {
                 let tracker = Arc::clone(&self.tracker);
                 if self.is_current(&session)
                     && session.expires_at <= Instant::now()
+                    && tracker.request_login()
                     && let Ok(_turn) = tracker.replacing.try_lock()
                 {
                     match self.open().await {
-                        Ok(new) => {
+                        Ok(mut new) => {
+                            new.doubted_at = session.doubted_at;
                             session.retire().await;
                             return Ok(new);
                         }
@@ -270,12 +276,14 @@ impl Connection {
                 .as_ref()
                 .map_or(self.limits, |shared| shared.limits)
         };
+        self.tracker.prepare_login().await?;
         let session = within(
             self.limits.statement,
             "connecting the relay",
             self.store.open(limits),
         )
-        .await?;
+        .await
+        .inspect_err(|_| self.tracker.forget_login())?;
         self.tracker.reached(session.server());
         self.is_new = true;
         Ok(OpenSession {
@@ -285,6 +293,7 @@ impl Connection {
             checked_at: Instant::now(),
             check_requests: self.tracker.check_requests(),
             expires_at: self.tracker.next_expiry(),
+            doubted_at: None,
         })
     }
 
@@ -328,6 +337,7 @@ impl Connection {
         name: &'static str,
         operation: impl Future<Output = Result<T, sqlx::Error>>,
     ) -> Result<T, Error> {
+        let _sent = stopping::during_statement();
         let operation = async { operation.await.context(name) };
         within(self.limits.statement, name, operation).await
     }
@@ -347,6 +357,18 @@ impl Connection {
             return false;
         };
         self.failed(error);
+        // A session outlives its user, so try a new one. The role may simply lack the privilege, so do that rarely.
+        if is_forbidden(error)
+            && session
+                .doubted_at
+                .is_none_or(|at| at.elapsed() >= CHECK_INTERVAL)
+        {
+            session.doubted_at = Some(Instant::now());
+            if !self.is_new {
+                session.expires_at = Instant::now();
+                self.tracker.forget_login();
+            }
+        }
         // The ping sends the rollback of a failed transaction. Postgres also reports an error before it releases the row locks, so a retry on
         // another session would skip those rows.
         if fault(error) != Fault::Connection

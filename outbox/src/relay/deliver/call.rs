@@ -19,7 +19,6 @@ use crate::{
     publish::trace_context,
     relay::{Run, Served, scheduler::availability::Admitted},
     router::Callee,
-    store::Verdict,
 };
 
 /// How a call ended.
@@ -148,7 +147,7 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
         Ended::Panicked(panic) => run.panicked(served.display_name, panic),
         Ended::TimedOut(after) => Failed::timed_out(after),
         Ended::LeaseLost => return,
-        Ended::Killed => return rows.abandon(),
+        Ended::Killed => return rows.settle_all(Leased::interrupted),
     };
     let chance = rows.chance;
     rows.settle_all(|leased| run.failed(served, leased, &failed, chance));
@@ -180,8 +179,7 @@ fn examined(
             continue;
         }
         if let Err(text) = examine(callee, served.version, &leased.row.payload) {
-            let text = run.setup.error_texts.of(&text).into();
-            rows.settle(number, |_| Verdict::Dead { text });
+            rows.settle(number, |leased| leased.undecodable(&text));
             continue;
         }
         let is_handler = matches!(callee, Callee::Handler(_));
@@ -276,8 +274,7 @@ fn record_answer(
             });
         }
         Reply::Undecodable(why) => {
-            let text = run.setup.error_texts.of(&why).into();
-            rows.settle(number, |_| Verdict::Dead { text });
+            rows.settle(number, |leased| leased.undecodable(&why));
         }
         Reply::Panicked(panic) => {
             let failed = run.panicked(served.display_name, panic);

@@ -12,7 +12,10 @@ use super::{
 };
 use crate::{
     lifecycle::Reclaim,
-    relay::{Served, scheduler::availability::Admitted},
+    relay::{
+        Served,
+        scheduler::{availability::Admitted, step_back::Candidate},
+    },
     row::headers::MESSAGE_ID,
     seal,
     store::Verdict,
@@ -29,11 +32,25 @@ impl Leased {
         verdict
     }
 
-    /// Ends the wait for a slot. Returns the message's headers, or its verdict if it has expired meanwhile or can't be delivered.
+    /// Ends the wait for a slot. Returns the message's headers, or its verdict if it has expired meanwhile, can't be delivered, or is
+    /// left to another relay.
     pub(super) fn check(&mut self) -> Result<Headers, Verdict> {
         self.starts();
         if let Some(verdict) = self.expired() {
             return Err(verdict);
+        }
+        let (run, row) = (&self.run, &self.row);
+        let candidate = Candidate {
+            subject: self.subject(),
+            attempt: row.attempts,
+            max_attempts: run.setup.served[self.route].retry.max_attempts,
+            due_at: row.due_at,
+            claimed_at: row.claimed_at,
+        };
+        if !run.peers.step_back(self.route).admits(candidate) {
+            run.peers.review_soon();
+            run.wake.asked();
+            return Err(self.release());
         }
         self.check_attempts()
             .and_then(|()| self.headers())
@@ -89,9 +106,7 @@ impl Leased {
                     let delay = served.availability.missing_key(admitted, self.row.id);
                     run.postponed(served, self, delay, run.setup.error_texts.of(&text))
                 }
-                false => Verdict::Dead {
-                    text: run.setup.error_texts.of(&text).into(),
-                },
+                false => self.undecodable(&text),
             }
         })?;
         self.was_sealed = true;

@@ -27,8 +27,6 @@ pub(crate) enum End {
     Verdict(Verdict),
     /// The lease has expired or was lost, so this relay can't record an outcome, whatever the handler did.
     LeaseLost,
-    /// The relay's grace period has ended.
-    Abandoned,
 }
 
 /// Delivers a row to its handler.
@@ -36,7 +34,6 @@ pub(super) async fn handle(mut leased: Box<Leased>, start: Start, claimed_at: In
     match attempt(&mut leased, start, claimed_at).await {
         End::Verdict(verdict) => leased.settle(verdict),
         End::LeaseLost => drop(leased),
-        End::Abandoned => leased.abandon(),
     }
 }
 
@@ -105,8 +102,7 @@ pub(crate) async fn attempt(leased: &mut Leased, start: Start, claimed_at: Insta
     let ended = match started {
         Err(panic) => Ended::Panicked(panic),
         Ok(Err(undecodable)) => {
-            let text = run.setup.error_texts.of(&undecodable.to_string()).into();
-            return judged(&span, lease, Verdict::Dead { text });
+            return judged(&span, lease, leased.undecodable(&undecodable.to_string()));
         }
         Ok(Ok(handler)) => {
             let handler = run
@@ -134,7 +130,7 @@ pub(crate) async fn attempt(leased: &mut Leased, start: Start, claimed_at: Insta
         Ended::Panicked(panic) => run.panicked(served.display_name, panic),
         Ended::TimedOut(after) => Failed::timed_out(after),
         Ended::LeaseLost => return End::LeaseLost,
-        Ended::Killed => return End::Abandoned,
+        Ended::Killed => return judged(&span, lease, leased.interrupted()),
     };
     judged(&span, lease, run.failed(served, leased, &failed, random()))
 }

@@ -18,6 +18,7 @@ use crate::{
         counts::add,
         deliver::{expiry::Expiring, in_flight::Ticket},
         ordered::lanes::{LaneSlot, Stop},
+        scheduler::step_back::Subject,
     },
     row::lane::LaneKey,
     store::{Claimed, CommitReport, LeaseId, Settlement, Verdict},
@@ -143,10 +144,8 @@ impl Leased {
         async { committed.await.ok() }
     }
 
-    /// Abandons the row because the relay has to stop. The row is reclaimed after its lease expires.
-    pub(crate) fn abandon(mut self) {
-        self.is_open = false;
-        self.run.in_flight.remove(self.ticket);
+    pub(super) fn subject(&self) -> Subject {
+        self.key.map_or(Subject::Message(self.row.id), Subject::Key)
     }
 
     /// The verdict for a delivery that succeeds.
@@ -164,6 +163,7 @@ impl Leased {
         Verdict::Release {
             attempts: self.row.attempts.saturating_sub(1),
             unsettled: self.row.unsettled_before,
+            delay: None,
         }
     }
 

@@ -12,7 +12,7 @@ use crate::{
     Error,
     relay::{
         Run,
-        connection::{Connection, with_session},
+        connection::{Connection, until_stopped, with_session},
         health::Operation,
         unwrapped,
         upkeep::{heartbeat::Heartbeat, stranded},
@@ -22,9 +22,6 @@ use crate::{
 
 /// The most leases that one statement renews.
 const RENEW_BATCH: usize = 500;
-
-/// How long a shutdown waits for a traffic report that has begun. The relay needs the remaining time to unregister.
-const LAST_REPORT: Duration = Duration::from_millis(500);
 
 /// Renews leases when they are half over. Uses its own connection, so that no claim or settle can block it.
 pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
@@ -46,34 +43,40 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
         Arc::clone(&has_registered),
         done.clone(),
     ));
-    loop {
-        tokio::select! {
-            biased;
-            () = done.cancelled() => break,
-            _ = tick.tick() => {}
-            () = heartbeat.due() => {}
-        }
-        let renewed = renew(&run, &mut connection, lease);
-        let Some(renewed) = done.run_until_cancelled(renewed).await else {
-            break;
-        };
-        health.note(Operation::Renewing, renewed);
-        if heartbeat.is_due() {
-            let sent = heartbeat.send(&run, &mut connection);
-            let Some(sent) = done.run_until_cancelled(sent).await else {
-                break;
+    let upkeep = async {
+        // While heartbeats fail, further ones would only delay the renewals.
+        let mut is_registered = false;
+        loop {
+            let has_news = tokio::select! {
+                biased;
+                _ = tick.tick() => false,
+                () = heartbeat.due() => false,
+                () = run.peers.report_due.notified(), if is_registered => true,
             };
-            if sent.is_ok() {
-                has_registered.notify_one();
+            health.note(
+                Operation::Renewing,
+                renew(&run, &mut connection, lease).await,
+            );
+            if heartbeat.is_due() {
+                let sent = heartbeat.send(&run, &mut connection).await;
+                is_registered = sent.is_ok();
+                if is_registered {
+                    has_registered.notify_one();
+                }
+                health.note(Operation::Registering, sent);
+            } else if has_news {
+                is_registered = Box::pin(heartbeat.register(&run, &mut connection))
+                    .await
+                    .is_ok();
             }
-            health.note(Operation::Registering, sent);
+            if done.is_cancelled() {
+                // `end` reports the traffic, after the relay has left the register.
+                return;
+            }
+            Box::pin(heartbeat.report_traffic(&run, &mut connection)).await;
         }
-        tokio::select! {
-            biased;
-            () = Box::pin(heartbeat.report_traffic(&run, &mut connection)) => {}
-            () = async { done.cancelled().await; tokio::time::sleep(LAST_REPORT).await } => break,
-        }
-    }
+    };
+    until_stopped(&done, upkeep).await;
     Box::pin(heartbeat.end(&run, &mut connection)).await;
     connection.close().await;
     if let Some(ended) = checks.join_next().await {

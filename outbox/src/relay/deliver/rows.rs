@@ -130,11 +130,4 @@ impl Rows {
     pub(super) fn cancel(&self) {
         self.all.iter().flatten().for_each(Joining::cancel);
     }
-
-    /// Abandons the rows. They are reclaimed after their leases expire.
-    pub(super) fn abandon(self) {
-        for row in self.all.into_iter().flatten() {
-            row.leased.abandon();
-        }
-    }
 }

@@ -20,7 +20,7 @@ use crate::{
     Error,
     relay::{
         Run,
-        connection::{Connection, with_session},
+        connection::{Connection, until_stopped, with_session},
         counts::add,
         health::Operation,
         log_limit::LogLimiter,
@@ -68,8 +68,7 @@ pub(crate) async fn run(
         refusals: LogLimiter::default(),
         pace: Pace::default(),
     };
-    // After `done`, no task waits for a settle, so a running settle is dropped along with its connection.
-    let _ = done.run_until_cancelled(settler.settle()).await;
+    let _ = until_stopped(&done, settler.settle()).await;
     settler.connection.close().await;
 }
 

@@ -2,13 +2,19 @@
 
 use std::time::{Duration, SystemTime};
 
+use tokio::time::Instant;
+
 use super::leased::Leased;
 use crate::{
     handler::{Decision, Failed, Outcome},
+    lifecycle::Retry,
     relay::{
         Run, Served,
         health::Operation,
-        scheduler::availability::{Admitted, FIRST_WAIT},
+        scheduler::{
+            availability::{Admitted, FIRST_WAIT},
+            step_back::Reason,
+        },
     },
     store::Verdict,
 };
@@ -16,6 +22,9 @@ use crate::{
 /// The error for a handler that returned without committing the transaction in which it settled the message. If the transaction did
 /// commit, this text is never stored.
 const UNCOMMITTED: &str = "the handler settled the message in a transaction that it did not commit";
+
+const INTERRUPTED: &str =
+    "the relay shut down, and interrupted the call at the end of its grace period";
 
 impl Run {
     /// The verdict for a handler's result. `chance` returns the jitter for a retry, from 0 to 1.
@@ -43,7 +52,10 @@ impl Run {
                 let failed = Failed::retry(UNCOMMITTED.to_owned());
                 self.failed(served, leased, &failed, chance())
             }
-            Ok(()) => leased.success(),
+            Ok(()) => {
+                self.peers.step_back(leased.route).succeeded();
+                leased.success()
+            }
             Err(failed) => self.failed(served, leased, &failed, chance()),
         }
     }
@@ -65,7 +77,8 @@ impl Run {
             let left = until.duration_since(SystemTime::now()).unwrap_or_default();
             left.min(served.max_unavailable)
         });
-        let delay = match left.filter(|left| *left > FIRST_WAIT) {
+        // A relay that has stepped back does not speak for its peers.
+        let delay = match left.filter(|left| *left > FIRST_WAIT && !leased.has_stepped_back()) {
             Some(left) => {
                 served.availability.missing_for(left, &why);
                 // The whole topic waits, which also holds back this message. Keep its own delay short, because an operator can end the
@@ -88,15 +101,16 @@ impl Run {
         let operation = Operation::Delivering(served.name);
         self.setup.health_state.note(operation, Err(&why));
         self.tallies.failed(served.display_name);
-        if leased.row.attempts > served.retry.max_attempts && !served.retry.is_ordered {
-            // This isolated run was granted beyond the last attempt. Without another one, the next claim would dead-letter the message.
-            let attempts = served.retry.max_attempts - 1;
-            return Verdict::Release {
-                attempts,
-                unsettled: 0,
-            };
-        }
-        Verdict::Postpone { delay, why }
+        leased.note_failure(Some(delay));
+        // A peer need not wait for the end of this relay's outage.
+        leased.uncounted(
+            if leased.has_stepped_back() {
+                FIRST_WAIT
+            } else {
+                delay
+            },
+            why,
+        )
     }
 
     /// The verdict for a failed attempt.
@@ -112,9 +126,83 @@ impl Run {
         let text = self.setup.error_texts.with_detail(&failed.text, detail);
         let attempt = leased.row.attempts;
         let delay = served.retry.after_failure(attempt, failed.decision, chance);
-        match delay {
+        leased.counted(match delay {
             Some(delay) => Verdict::Retry { delay, text },
             None => Verdict::Dead { text },
+        })
+    }
+}
+
+impl Leased {
+    /// The verdict for a payload that this build cannot read.
+    pub(super) fn undecodable(&self, why: &str) -> Verdict {
+        let text = self.run.setup.error_texts.of(why).into();
+        self.counted(Verdict::Dead { text })
+    }
+
+    /// The verdict for a call that the relay has dropped at the end of its grace period. The call's work may go on, so the message waits
+    /// until its lease would have ended. The attempt counts, unless it was the last of several.
+    pub(super) fn interrupted(&self) -> Verdict {
+        let delay = self
+            .lease
+            .deadline()
+            .saturating_duration_since(Instant::now());
+        match self.row.attempts < self.retry().max_attempts || self.retry().max_attempts == 1 {
+            true => Verdict::Retry {
+                delay,
+                text: INTERRUPTED.to_owned().into(),
+            },
+            false => self.uncounted(delay, INTERRUPTED.to_owned()),
         }
+    }
+
+    /// Returns the verdict of a failure, unless the relay has stepped back. Its failures then say nothing about the message.
+    fn counted(&self, verdict: Verdict) -> Verdict {
+        self.note_failure(None);
+        match verdict {
+            // With a single attempt, the application relies on there being no second call.
+            Verdict::Retry { text, .. } | Verdict::Dead { text }
+                if self.has_stepped_back() && self.retry().max_attempts > 1 =>
+            {
+                let topic = self.run.setup.served[self.route].display_name;
+                self.run.tallies.failed(topic);
+                self.run.setup.health_state.handlers.failed(
+                    self.run.attempt(self.row.id, topic, self.row.attempts),
+                    text.logged(),
+                );
+                self.uncounted(FIRST_WAIT, text.logged().to_owned())
+            }
+            verdict => verdict,
+        }
+    }
+
+    /// The verdict that gives the attempt back.
+    fn uncounted(&self, delay: Duration, why: String) -> Verdict {
+        let retry = self.retry();
+        if self.row.attempts > retry.max_attempts && !retry.is_ordered {
+            // This isolated run was granted beyond the last attempt. Without another one, the next claim would dead-letter the message.
+            return Verdict::Release {
+                attempts: retry.max_attempts - 1,
+                unsettled: 0,
+                delay: Some(delay),
+            };
+        }
+        Verdict::Postpone { delay, why }
+    }
+
+    fn note_failure(&self, outage: Option<Duration>) {
+        let (peers, version) = (&self.run.peers, self.run.setup.served[self.route].version);
+        peers
+            .step_back(self.route)
+            .failed(self.subject(), version, outage);
+        peers.review_soon();
+    }
+
+    fn has_stepped_back(&self) -> bool {
+        self.run.peers.step_back(self.route).reason() == Some(Reason::Failures)
+    }
+
+    fn retry(&self) -> &Retry {
+        &self.run.setup.served[self.route].retry
     }
 }

@@ -7,7 +7,7 @@ pub(super) mod subscribed;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -19,7 +19,7 @@ use super::{
     Mode, Run,
     activity::Task,
     claim::watermarks::Watermarks,
-    connection::{Connection, with_session, within},
+    connection::{Connection, until_stopped, with_session, within},
     health::Operation,
     polling::{Idled, Poller, Step},
     wake::poll::committed,
@@ -43,7 +43,7 @@ pub(super) async fn run(run: Arc<Run>, done: CancellationToken) {
     }
     let mut task = FanningOut::new(&run, changes);
     let polling = run.poll(&mut task, &done);
-    let _ = done.run_until_cancelled(polling).await;
+    let _ = until_stopped(&done, polling).await;
     task.connection.close().await;
 }
 
@@ -143,7 +143,7 @@ impl Poller for FanningOut<'_> {
             self.is_allowed = Some(may_fan_out(self.run).await?);
         }
         if self.is_allowed == Some(false) {
-            self.run.wake.responder().withdraw();
+            self.run.peers.cannot_fan_out.store(true, Ordering::Relaxed);
         } else if !self.all_announced().await? {
             self.all_due().await?;
             (self.probed_at, self.probe_at) = (Instant::now(), None);

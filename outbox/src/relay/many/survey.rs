@@ -97,11 +97,11 @@ impl<'m> Survey<'m> {
         Ok(Self {
             many,
             name: other.map(|other| other.name),
-            database: Arc::new(Database::new(pool, config.outboxes_at_once)),
+            database: Arc::new(Database::new(Arc::clone(&pool), config.outboxes_at_once)),
             // A table that is locked by a migration must not block the survey of the others.
             connection: Connection::new(
                 store,
-                ServerTracker::new(config),
+                ServerTracker::new(config, pool.handle().provider()),
                 settle::limits(config.store_timeout),
             ),
             members: BTreeMap::new(),

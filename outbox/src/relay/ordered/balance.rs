@@ -2,12 +2,14 @@
 //!
 //! A lane whose holder has gone is acquired at once, by any relay. A relay later releases the lanes beyond its fair share, and only
 //! relays below their share acquire those. So a lane normally moves at most twice when a relay joins or leaves.
+//!
+//! A relay also releases the lanes that it *declines* (see `scheduler/step_back.rs`), and acquires those only if no other relay does.
 
 use std::{cmp::Reverse, collections::HashMap, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{Lane, LaneHolder};
+use super::{Lane, LaneHolder, fan_out::Readers};
 use crate::{
     Error,
     relay::{
@@ -16,7 +18,7 @@ use crate::{
         scheduler::lane_share::LaneShare,
     },
     row::{fnv::hash_32, lane::LANES},
-    store::ALIVE,
+    store::Participation,
 };
 
 /// How often the relay counts the other relays. It also keeps surplus lanes this long, so that their previous holder is no longer counted.
@@ -25,9 +27,25 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 /// After this many polls, a relay acquires a released lane even beyond its share, because no other relay seems to want it.
 const OFFERED_FOR: u32 = 3;
 
+/// A relay acquires a lane that it has declined once the others have had twice that many polls, and this much more time.
+const UNWANTED_AFTER: Duration = Duration::from_secs(2);
+
 impl LaneHolder<'_> {
+    fn declined_lanes(&self, topic: usize) -> [bool; LANES] {
+        match self.topics[topic].readers {
+            Readers::One => self
+                .run
+                .peers
+                .step_back(self.run.setup.ordered[topic].first)
+                .declined_lanes(),
+            // A fan-out calls no handler.
+            _ => [false; LANES],
+        }
+    }
+
     /// Acquires lanes that no relay holds.
     pub(super) async fn acquire(&mut self, topic: usize) -> Result<(), Error> {
+        let (declined, mut unwanted) = (self.declined_lanes(topic), Vec::new());
         let (holding, now) = (&mut self.topics[topic], Instant::now());
         let overview = holding.overview.unwrap_or_default();
         let (mut abandoned, mut offered, mut kept_for) = (Vec::new(), Vec::new(), COUNT_INTERVAL);
@@ -35,6 +53,13 @@ impl LaneHolder<'_> {
             match *lane {
                 _ if lane.is_ours() => {}
                 _ if overview.taken.contains(number) => *lane = Lane::Free,
+                Lane::Offered(since) if declined[number] => {
+                    unwanted.extend(
+                        (now >= since + 2 * OFFERED_FOR * self.poll + UNWANTED_AFTER)
+                            .then_some(number),
+                    );
+                }
+                _ if declined[number] => *lane = Lane::Offered(now),
                 Lane::Offered(since) if now >= since + OFFERED_FOR * self.poll => {
                     abandoned.push(number);
                     kept_for = 2 * COUNT_INTERVAL;
@@ -50,6 +75,16 @@ impl LaneHolder<'_> {
                 }
                 _ => abandoned.push(number),
             }
+        }
+        if !unwanted.is_empty() && self.take(topic, &unwanted).await? {
+            self.topics[topic].keeps_surplus_until = now + 2 * COUNT_INTERVAL;
+            let mut step_back = self
+                .run
+                .peers
+                .step_back(self.run.setup.ordered[topic].first);
+            unwanted
+                .into_iter()
+                .for_each(|lane| step_back.took_back(lane));
         }
         if !abandoned.is_empty() && self.take(topic, &abandoned).await? {
             self.topics[topic].keeps_surplus_until = now + kept_for;
@@ -82,22 +117,22 @@ impl LaneHolder<'_> {
         Ok(!taken.is_empty())
     }
 
-    /// Updates the fair share of every topic, unless that was done within `max_age`.
+    /// Updates the fair share of every topic, from a view of at most this age.
     async fn count_relays(&mut self, max_age: Duration) -> Result<(), Error> {
-        if self.counted_at.is_some_and(|at| at.elapsed() < max_age) {
+        let view = self.run.view(&mut self.connection, max_age).await?;
+        if self.counted_at.replace(view.read_at) == Some(view.read_at) {
             return Ok(());
         }
-        let began = Instant::now();
-        let relays = with_session!(self.connection, "listing relays", |session| session
-            .live_relays())?;
-        // A relay that has missed a heartbeat would probably not take its lanes.
-        let others = relays
-            .iter()
-            .filter(|relay| relay.id != self.run.id && relay.seen < ALIVE / 2);
         // For each queue, how many other relays serve it, and how many of those started earlier.
         let mut counts = HashMap::<_, (usize, usize)>::new();
-        for relay in others {
-            for queue in &relay.ordered {
+        for relay in &*view.relays {
+            let left = relay
+                .claims
+                .iter()
+                .zip(&relay.reports)
+                .filter(|it| it.1.part == Participation::SteppedBack);
+            let left = Vec::from_iter(left.map(|(route, _)| &route.queue));
+            for queue in relay.ordered.iter().filter(|queue| !left.contains(queue)) {
                 let (all, earlier) = counts.entry(queue.borrowed()).or_default();
                 *all += 1;
                 *earlier += usize::from(relay.id < self.run.id);
@@ -115,11 +150,10 @@ impl LaneHolder<'_> {
             };
             holding.share = LaneShare::of(earlier, others + 1, offset);
         }
-        self.counted_at = Some(began);
         Ok(())
     }
 
-    /// Releases surplus lanes to relays that hold fewer.
+    /// Releases surplus lanes to relays that hold fewer, and declined ones.
     pub(super) async fn rebalance(&mut self, topic: usize) -> Result<(), Error> {
         let (holding, states) = (&self.topics[topic], &self.run.ordered_topics[topic].lanes);
         let mut held = Vec::from_iter((0..LANES).filter(|lane| holding.lanes[*lane].is_in_order()));
@@ -130,11 +164,18 @@ impl LaneHolder<'_> {
             self.count_relays(COUNT_INTERVAL).await?;
         }
         // The lanes with the fewest rows leave. The choice is made anew each time, because a call may hang in one of them.
-        let share = self.topics[topic].share;
-        held.sort_by_cached_key(|lane| (Reverse(states.in_flight(*lane)), share.distance(*lane)));
+        let (share, declined) = (self.topics[topic].share, self.declined_lanes(topic));
+        held.sort_by_cached_key(|lane| {
+            (
+                declined[*lane],
+                Reverse(states.in_flight(*lane)),
+                share.distance(*lane),
+            )
+        });
         let (holding, mut left) = (&mut self.topics[topic], Vec::new());
         for (rank, lane) in held.into_iter().enumerate() {
-            holding.lanes[lane] = if rank < holding.share.lanes || !may_release {
+            holding.lanes[lane] = if !declined[lane] && (rank < holding.share.lanes || !may_release)
+            {
                 Lane::Held
             } else if states.in_flight(lane) > 0 {
                 Lane::Leaving

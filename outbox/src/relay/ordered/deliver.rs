@@ -85,10 +85,6 @@ async fn deliver(topic: usize, key: LaneKey, first: InOrder) {
             (None, Work::One(start)) => match attempt(&mut leased, start, claimed_at).await {
                 End::Verdict(verdict) => Some((leased, verdict)),
                 End::LeaseLost => None,
-                End::Abandoned => {
-                    leased.abandon();
-                    None
-                }
             },
         };
         // If the lease was lost, the relay restarts the lane.
@@ -116,6 +112,9 @@ async fn deliver(topic: usize, key: LaneKey, first: InOrder) {
             Verdict::Postpone { delay, .. } => {
                 if leased.crashes > 0 && !needs_isolation && !leased.waits_in_group {
                     state.clear_suspect(key, leased.row.id);
+                }
+                if needs_isolation || run.awaits_trial(&run.setup.served[leased.route]) {
+                    state.note_postponed();
                 }
                 // Block the key for that time, so that the next trial takes another key. Only this one may be failing.
                 let verdict = Verdict::Behind {

@@ -18,7 +18,7 @@ use crate::{
         connection::{Connection, with_session},
         counts::add,
         deliver::leased::Leased,
-        scheduler::capacity::Room,
+        scheduler::{availability::FIRST_WAIT, capacity::Room},
     },
     row::lane::{LANES, LaneKey},
     store::{Fault, OrderedClaim, OrderedRow, Scan},
@@ -108,6 +108,13 @@ impl LaneHolder<'_> {
         self.waits |= blocked_keys.is_busy;
         // The key's rows may be settled before this round ends, and a drain must not take that for the end.
         self.is_held_back |= blocked_keys.is_busy && self.run.mode == Mode::Drain;
+        let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
+        // The key that has met an outage may be the only one for the next trial.
+        let is_soon = |at: Instant| {
+            at <= Instant::now() + served.availability.waits().unwrap_or_default() + FIRST_WAIT
+        };
+        self.is_held_back |=
+            self.run.awaits_trial(served) && blocked_keys.next.is_some_and(is_soon);
         round = round.or_at(blocked_keys.next);
         round = round.and(
             self.claim_blocked(topic, blocked_keys.suspects, Source::Suspect)
@@ -116,7 +123,6 @@ impl LaneHolder<'_> {
         if self.topics[topic].lanes_go_first {
             round = round.and(self.claim_lanes(topic, source).await?.step);
             // If the lanes found no room, keep the next room for them, unless rows of their own are using it.
-            let served = &self.run.setup.served[self.run.setup.ordered[topic].first];
             let is_scarce = blocked_keys.is_busy || served.availability.is_unavailable();
             if !(self.topics[topic].lanes_go_first && is_scarce) {
                 round = round.and(
@@ -135,7 +141,7 @@ impl LaneHolder<'_> {
             // The claims may have stopped at rows without a lane, which only a probe finds.
             return Ok(Step::Again);
         }
-        let refilled = self.run.setup.served[self.run.setup.ordered[topic].first].refilled();
+        let refilled = self.run.refilled(self.run.setup.ordered[topic].first);
         Ok(match refilled {
             Some(refilled) => round.and(Step::Idle(Some(refilled))),
             None => round,
@@ -245,6 +251,9 @@ impl LaneHolder<'_> {
         let error = match claimed {
             Ok(claimed) => {
                 backoffs.retain(|scan| !asked.contains(scan));
+                if !fans_out && source != Source::BusyLanes {
+                    self.topics[topic].stalls.claimed(&asked, &claimed);
+                }
                 return Ok(Some(claimed));
             }
             Err(error) => error,

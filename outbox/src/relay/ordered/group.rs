@@ -27,7 +27,7 @@ use crate::{
     Error,
     relay::{
         Mode, Run,
-        connection::{Connection, with_session},
+        connection::{Connection, until_stopped, with_session},
         deliver::{in_flight::locked, leased::Leased},
         health::Operation,
     },
@@ -191,7 +191,7 @@ pub(in crate::relay) async fn run(run: Arc<Run>, done: CancellationToken) {
         queues: HashMap::new(),
         stuck: HashMap::new(),
     };
-    done.run_until_cancelled(checker.serve()).await;
+    until_stopped(&done, checker.serve()).await;
     checker.connection.close().await;
 }
 

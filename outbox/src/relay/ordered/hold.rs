@@ -5,7 +5,12 @@ use std::collections::{HashMap, HashSet};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Lane, LaneHolder, Step, keys::Blocked, lanes::Stop, watermark::LaneWatermark};
+use super::{
+    Lane, LaneHolder, Step,
+    keys::{Blocked, TopicState},
+    lanes::Stop,
+    watermark::LaneWatermark,
+};
 use crate::{
     Error,
     relay::{
@@ -139,35 +144,70 @@ impl LaneHolder<'_> {
         }
     }
 
-    /// Releases all lanes of a topic, provided that it has no rows in flight.
-    pub(super) async fn leave_all(&mut self, topic: usize) -> Result<(), Error> {
-        if !self.run.ordered_topics[topic].is_empty() {
-            return Ok(());
-        }
-        self.leave_topic(topic).await
-    }
-
-    /// Releases all lanes, so that other relays can acquire them.
-    pub(super) async fn leave(&mut self) {
-        for topic in 0..self.topics.len() {
-            if self.leave_topic(topic).await.is_err() {
-                // The holds expire on their own.
-                return;
+    /// Releases each lane as soon as it has no rows in flight, and keeps renewing the others.
+    pub(super) async fn finish(&mut self) {
+        let topics = 0..self.topics.len();
+        while !self.run.ordered_topics.iter().all(TopicState::is_empty) {
+            let mut has_failed = self.renew_lanes().await.is_err();
+            for topic in topics.clone() {
+                has_failed |= self.leave_idle(topic).await.is_err();
+            }
+            let left = self.run.in_flight.next_removal();
+            if has_failed
+                || topics
+                    .clone()
+                    .all(|topic| self.idle_lanes(topic).is_empty())
+            {
+                let _ = tokio::time::timeout(self.hold / 6, left).await;
             }
         }
     }
 
-    async fn leave_topic(&mut self, topic: usize) -> Result<(), Error> {
-        let lanes = &self.topics[topic].lanes;
-        let ours = Vec::from_iter((0..LANES).filter(|number| lanes[*number].is_ours()));
-        if ours.is_empty() {
+    fn idle_lanes(&self, topic: usize) -> Vec<usize> {
+        let (lanes, states) = (
+            &self.topics[topic].lanes,
+            &self.run.ordered_topics[topic].lanes,
+        );
+        Vec::from_iter(
+            (0..LANES).filter(|lane| lanes[*lane].is_ours() && states.in_flight(*lane) == 0),
+        )
+    }
+
+    /// Releases the lanes of a topic that have no rows in flight.
+    pub(super) async fn leave_idle(&mut self, topic: usize) -> Result<(), Error> {
+        self.release(topic, self.idle_lanes(topic)).await
+    }
+
+    /// Releases all lanes, so that other relays can acquire them. After a failure, a hold expires on its own.
+    pub(super) async fn leave(&mut self) {
+        let mut has_reconnected = false;
+        for topic in 0..self.topics.len() {
+            let ours =
+                Vec::from_iter((0..LANES).filter(|lane| self.topics[topic].lanes[*lane].is_ours()));
+            while let Err(error) = self.release(topic, ours.clone()).await
+                && matches!(
+                    self.connection.fault(&error),
+                    Fault::Connection | Fault::Busy
+                )
+            {
+                if std::mem::replace(&mut has_reconnected, true) {
+                    return;
+                }
+            }
+        }
+    }
+
+    async fn release(&mut self, topic: usize, lanes: Vec<usize>) -> Result<(), Error> {
+        if lanes.is_empty() {
             return Ok(());
         }
         let (id, queue) = (self.run.id, self.run.setup.ordered[topic].queue);
         with_session!(self.connection, "releasing lanes", |session| session
-            .leave_lanes(id, queue, &ours))?;
-        // Only now, so that a release which failed or was cancelled is repeated.
-        self.topics[topic].lanes.fill(Lane::Free);
+            .leave_lanes(id, queue, &lanes))?;
+        // Only now, so that a release which failed or was never sent is repeated.
+        for lane in lanes {
+            self.topics[topic].lanes[lane] = Lane::Free;
+        }
         Ok(())
     }
 

@@ -67,8 +67,8 @@ struct Keys {
     suspects: HashSet<LaneKey>,
     /// Suspects whose isolated run ended with a postponement. Their rows still show the crashes, but they are not isolated again.
     cleared: HashMap<LaneKey, Uuid>,
-    /// A suspect was added since the last call of `forget_new_suspects`.
-    has_new_suspects: bool,
+    /// A key was postponed, for a trial or an isolated run, since the last call of `forget_postponed`.
+    has_postponed: bool,
 }
 
 /// How long a key stays blocked.
@@ -293,9 +293,11 @@ impl TopicState {
     }
 
     pub(super) fn add_suspect(&self, key: LaneKey) {
-        let mut keys = self.keys();
-        keys.suspects.insert(key);
-        keys.has_new_suspects = true;
+        self.keys().suspects.insert(key);
+    }
+
+    pub(super) fn note_postponed(&self) {
+        self.keys().has_postponed = true;
     }
 
     pub(super) fn clear_suspect(&self, key: LaneKey, message: Uuid) {
@@ -312,12 +314,12 @@ impl TopicState {
 
     /// Whether a drain has nothing left to wait for in this topic.
     pub(super) fn is_drained(&self) -> bool {
-        self.is_empty() && !self.lanes.is_any_stopped() && !self.keys().has_new_suspects
+        self.is_empty() && !self.lanes.is_any_stopped() && !self.keys().has_postponed
     }
 
-    /// Call this before a round. If nothing is in flight, the round will see all suspects.
-    pub(super) fn forget_new_suspects(&self) {
+    /// Call this before a round. If nothing is in flight, the round will see all postponed keys.
+    pub(super) fn forget_postponed(&self) {
         let mut keys = self.keys();
-        keys.has_new_suspects &= !self.is_empty();
+        keys.has_postponed &= !self.is_empty();
     }
 }

@@ -17,6 +17,7 @@ pub(super) mod lanes;
 mod overview;
 mod probe;
 mod room;
+mod stalls;
 mod topic;
 mod unprobed;
 pub(super) mod warnings;
@@ -39,7 +40,7 @@ use crate::{
     relay::{
         Mode, Run,
         activity::Task,
-        connection::Connection,
+        connection::{Connection, until_stopped},
         deliver::workers::Workers,
         health::Operation,
         log_limit::LogLimiter,
@@ -104,14 +105,12 @@ pub(in crate::relay) async fn run(
         is_held_back: false,
         had_turn: true,
     };
-    let result = tokio::select! {
-        biased;
-        result = run.poll(&mut holder, &run.stop) => result,
-        () = done.cancelled() => Ok(()),
-    };
+    let result = until_stopped(&done, run.poll(&mut holder, &run.stop))
+        .await
+        .unwrap_or(Ok(()));
     // The caller of a drain may have stopped waiting.
     let _ = drained.send(result);
-    let _ = done.run_until_cancelled(holder.finish()).await;
+    until_stopped(&done, holder.finish()).await;
     holder.leave().await;
     holder.connection.close().await;
 }
@@ -133,7 +132,7 @@ struct LaneHolder<'r> {
     renewed_at: Instant,
     /// When the relay last checked for free lanes and blocked keys.
     polled_at: Option<Instant>,
-    /// When it last counted the relays that serve its topics.
+    /// The time of the view from which it has derived its shares.
     counted_at: Option<Instant>,
     overview_failures: LogLimiter,
     /// Since when a lock on a lane's row has made the renewals fail.
@@ -230,19 +229,6 @@ impl LaneHolder<'_> {
             && self.run.ordered_topics.iter().all(TopicState::is_drained)
     }
 
-    /// Keeps renewing the lanes until their in-flight rows are finished.
-    async fn finish(&mut self) {
-        while !self.run.ordered_topics.iter().all(TopicState::is_empty) {
-            let _ = self.renew_lanes().await;
-            for topic in 0..self.topics.len() {
-                let _ = self.leave_all(topic).await;
-            }
-            let is_busy = || !self.run.ordered_topics.iter().all(TopicState::is_empty);
-            let left = self.run.in_flight.left(is_busy);
-            let _ = tokio::time::timeout(self.hold / 3, left).await;
-        }
-    }
-
     /// Runs one round: maintains the lanes of every topic, and claims the rows that are due.
     async fn round(&mut self) -> Result<Step, Error> {
         let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
@@ -265,6 +251,9 @@ impl LaneHolder<'_> {
         self.read_overview(is_poll).await?;
         for topic in (first..self.topics.len()).chain(0..first) {
             let turn_began = Instant::now();
+            if self.run.stop.is_cancelled() {
+                break;
+            }
             if !self.backoffs.is_due(topic, turn_began) {
                 continue;
             }
@@ -331,14 +320,17 @@ impl LaneHolder<'_> {
 
     /// Maintains the lanes of one topic, and claims its rows that are due.
     async fn turn(&mut self, topic: usize, is_poll: bool) -> Result<Step, Error> {
-        self.run.ordered_topics[topic].forget_new_suspects();
+        self.run.ordered_topics[topic].forget_postponed();
         if is_poll && self.may_have_new_readers(topic) {
             self.check_subscribers(topic).await?;
+        }
+        if is_poll {
+            self.check_stalls(topic).await?;
         }
         if !self.is_served(topic) {
             self.topics[topic].backoffs = Backoffs::default();
             if is_poll {
-                self.leave_all(topic).await?;
+                self.leave_idle(topic).await?;
             }
             return Ok(Step::Idle(None));
         }

@@ -32,14 +32,16 @@ impl<'r> LaneHolder<'r> {
                 None,
             ));
         }
-        let served = &run.setup.served[run.setup.ordered[topic].first];
+        let route = run.setup.ordered[topic].first;
+        let served = &run.setup.served[route];
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
         let is_idle = run.in_flight.is_empty();
         let (room, request) = match source {
             Source::Suspect => {
                 // Rows in flight may be using the handler's limits, but they will be gone before the isolated run.
                 let rows = usize::from(
-                    served.availability.trials() != Some(0) && (!is_idle || served.allowance() > 0),
+                    served.availability.trials() != Some(0)
+                        && (!is_idle || run.allowance(route) > 0),
                 );
                 (
                     Room {
@@ -56,10 +58,10 @@ impl<'r> LaneHolder<'r> {
             ),
         };
         if room.per_lane.iter().all(|limit| *limit == 0) {
-            // Claiming continues when rows are settled or the rate allows another start. A drain does not wait for an unavailable
+            // Claiming continues when rows are settled or the rate allows another start. A drain waits only briefly for an unavailable
             // handler.
             self.waits |= !is_idle;
-            self.is_held_back |= !served.availability.is_unavailable();
+            self.is_held_back |= !served.availability.is_unavailable() || run.awaits_trial(served);
             return None;
         }
         Some((room, Some(run.permit(Claimant::Ordered, request)?)))
@@ -74,7 +76,8 @@ impl<'r> LaneHolder<'r> {
     ) -> Room {
         let (run, holding) = (self.run, &mut self.topics[topic]);
         let (states, capacity) = (&run.ordered_topics[topic].lanes, run.in_flight.capacity());
-        let served = &run.setup.served[run.setup.ordered[topic].first];
+        let route = run.setup.ordered[topic].first;
+        let served = &run.setup.served[route];
         // Reading past a stalled call is only useful if another call can start.
         let most_stalled = if run.slots.available_permits() > 0 {
             capacity.quarter()
@@ -94,14 +97,17 @@ impl<'r> LaneHolder<'r> {
         let mut room = capacity.for_lanes(&LaneDemand {
             lanes: rooms.collect(),
             in_flight: states.total(),
-            allowance: served.allowance(),
+            allowance: run.allowance(route),
             // After a cooldown, the claim is as large as it is going to be.
             may_wait: !is_idle && !matches!(source, Source::KeyQueues | Source::BusyLanes),
             updates_rows: source != Source::KeyQueues
                 && lanes.iter().any(|lane| holding.written[*lane]),
         });
         let is_awaited = run.gate.is_stalled() && run.setup.subscribed.is_grouped(served.topic);
-        if is_awaited && !served.availability.is_unavailable() {
+        if is_awaited
+            && !served.availability.is_unavailable()
+            && run.peers.step_back(route).waits().is_none()
+        {
             // Messages of the group's other topics may be using the room while they wait for these.
             for (lane, limit) in lanes.iter().zip(&mut room.per_lane) {
                 if *limit == 0 && states.in_flight(*lane) == 0 {

@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::{
     fan_out::{self, Readers},
+    stalls::Stalls,
     watermark::LaneWatermark,
 };
 use crate::{
@@ -62,6 +63,7 @@ pub(super) struct Topic {
     pub(super) had_rows: bool,
     pub(super) probed_at: Instant,
     pub(super) is_paused: bool,
+    pub(super) stalls: Stalls,
     /// The lane that is claimed from first.
     pub(super) first: usize,
 }
@@ -105,6 +107,7 @@ impl Topic {
             had_rows: false,
             probed_at: Instant::now(),
             is_paused: false,
+            stalls: Stalls::default(),
             first: match setup.one_of_many {
                 // Start at a random lane, because a short run may not reach all of them.
                 Some(_) => (random() * LANES as f64) as usize,

@@ -15,13 +15,12 @@ use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc, time::Duratio
 
 use futures_util::{FutureExt as _, future::join};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::{plan::Plan, progress::Progress, read::Reading, status::SourceState, writer::Writer};
 use super::{
     Run,
-    connection::{Connection, SharedSessions, with_session},
+    connection::{Connection, SharedSessions, until_stopped, with_session},
     health::Operation,
     scheduler::backoff::Backoff,
 };
@@ -53,7 +52,7 @@ impl<E: Into<SourceError>> From<E> for Interruption {
 }
 
 /// Receives from one source. Ends as soon as the shutdown begins, so that another relay can take over during the grace period.
-pub(super) async fn run(run: Arc<Run>, plan: Arc<Plan>, done: CancellationToken) {
+pub(super) async fn run(run: Arc<Run>, plan: Arc<Plan>) {
     let limit = run.setup.config.store_timeout;
     let session = SharedSessions::single(limit.into());
     let connection = || {
@@ -75,8 +74,7 @@ pub(super) async fn run(run: Arc<Run>, plan: Arc<Plan>, done: CancellationToken)
         task.serve(),
         Box::pin(overlap::watch(&run, &plan, connection())),
     );
-    done.run_until_cancelled(run.stop.run_until_cancelled(serving))
-        .await;
+    until_stopped(&run.stop, serving).await;
     plan.status.set_state(SourceState::Stopped);
     task.close().await;
     session.close().await;

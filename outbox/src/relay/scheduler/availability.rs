@@ -397,6 +397,15 @@ impl Availability {
         self.is_unavailable.load(Ordering::Relaxed)
     }
 
+    /// Whether there is an outage whose waits are still short. That covers three single trials, or five growing rounds of them.
+    pub(crate) fn is_outage_young(&self) -> bool {
+        let outage = self.locked();
+        let longest = FIRST_WAIT * if outage.further_trials > 0 { 16 } else { 4 };
+        outage
+            .wait
+            .is_some_and(|wait| wait.length <= longest && !wait.is_for_all)
+    }
+
     /// The time until the next round of trials, or `None` if there is no such wait.
     pub(crate) fn waits(&self) -> Option<Duration> {
         if !self.is_unavailable() {

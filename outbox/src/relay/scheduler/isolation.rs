@@ -3,6 +3,7 @@
 //! A suspect runs only while no other row is in flight. In a busy relay, it first waits for one lease. All claims then pause until the
 //! relay is empty, but for no longer than the suspect has waited. If that is not enough, both periods double. A slow handler can
 //! therefore neither stop all claims nor keep a suspect from running. Between two isolated runs, the other messages get one round.
+//! They also get the first round of a new relay, whose predecessor the suspect may have crashed.
 
 use std::{mem::take, time::Duration};
 
@@ -49,6 +50,10 @@ pub(super) struct Isolation {
     forget_at: Instant,
     /// After an isolated run, the tasks that were refused go first until this time.
     turns_until: Instant,
+    /// For each task, the time until which suspects wait for its first round.
+    first_rounds: [Instant; 2],
+    /// No suspect runs before this time, which lets a fan-out finish too.
+    started_up_at: Instant,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +82,23 @@ impl Isolation {
             lease,
             forget_at: now,
             turns_until: now,
+            first_rounds: [now; 2],
+            started_up_at: now,
         }
+    }
+
+    /// Makes suspects wait for the first round of these tasks, for at most a lease.
+    pub(super) fn begin_with_others(&mut self, tasks: [bool; 2], is_serving: bool) {
+        self.first_rounds = tasks.map(|exists| self.now + self.lease * exists.into());
+        if is_serving {
+            self.started_up_at = self.now + LONGEST_TURN.min(self.lease / 2);
+        }
+    }
+
+    pub(super) fn first_run_at(&self) -> Instant {
+        self.first_rounds
+            .into_iter()
+            .fold(self.started_up_at, Instant::max)
     }
 
     /// Call this before `admit` and `waits_until`. `is_idle` is true if every row in flight has a parked outcome. `is_safe_to_crash` also
@@ -140,6 +161,7 @@ impl Isolation {
     pub(super) fn round_ended(&mut self, task: Claimant) {
         let [previous, current] = &mut self.rounds[task as usize];
         *previous = take(current);
+        self.first_rounds[task as usize] = self.started_up_at;
     }
 
     pub(super) fn is_waiting(&self, task: Claimant) -> bool {
@@ -156,6 +178,7 @@ impl Isolation {
         }
         let times = [
             self.turns_until,
+            self.first_run_at(),
             self.pause_at + self.period,
             self.now + self.lease,
         ];
@@ -168,7 +191,8 @@ impl Isolation {
     }
 
     fn may_isolate(&self) -> bool {
-        let others_go_first = self.now < self.turns_until && self.any(|waits| waits.was_refused);
+        let others_go_first = self.now < self.first_run_at()
+            || (self.now < self.turns_until && self.any(|waits| waits.was_refused));
         self.phase == Phase::Shared && self.is_safe_to_crash && self.claims == 0 && !others_go_first
     }
 

@@ -195,11 +195,6 @@ impl Limiter {
         }
     }
 
-    /// Whether as many calls are running as the handler's concurrency allows.
-    pub(crate) fn is_saturated(&self) -> bool {
-        self.most.is_some() && self.slots.available_permits() == 0
-    }
-
     /// Whether any row is waiting to start.
     pub(crate) fn has_waiting(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0

@@ -16,8 +16,9 @@ pub(super) mod lane_prefetch;
 pub(super) mod lane_share;
 pub(super) mod limits;
 pub(super) mod prefetch;
-pub(super) mod responder;
 pub(super) mod round_robin;
+pub(super) mod step_back;
+pub(super) mod turns;
 
 use std::{
     sync::{Mutex, MutexGuard},
@@ -28,7 +29,7 @@ use tokio::{sync::Notify, time::Instant};
 
 use self::isolation::Isolation;
 pub(super) use self::isolation::{Claimant, Request};
-use super::{Run, deliver::in_flight::locked};
+use super::{Mode, Run, Setup, deliver::in_flight::locked};
 
 /// The state that the claiming tasks of a run share.
 pub(super) struct Scheduler {
@@ -44,9 +45,12 @@ pub(super) struct Permit<'r> {
 }
 
 impl Scheduler {
-    pub(super) fn new(lease: Duration) -> Self {
+    pub(super) fn new(setup: &Setup, mode: Mode) -> Self {
+        let mut isolation = Isolation::new(setup.config.lease, Instant::now());
+        let tasks = [!setup.routes.is_empty(), !setup.ordered.is_empty()];
+        isolation.begin_with_others(tasks, mode == Mode::Serve);
         Self {
-            isolation: Mutex::new(Isolation::new(lease, Instant::now())),
+            isolation: Mutex::new(isolation),
             changed: Notify::new(),
         }
     }
@@ -66,6 +70,11 @@ impl Scheduler {
         self.changed.notify_waiters();
     }
 
+    /// Whether suspects still wait for the first messages of a new relay.
+    pub(super) fn is_starting(&self) -> bool {
+        Instant::now() < locked(&self.isolation).first_run_at()
+    }
+
     /// Whether the task has work that is waiting for a permit.
     pub(super) fn is_waiting(&self, task: Claimant) -> bool {
         locked(&self.isolation).is_waiting(task)
@@ -80,9 +89,18 @@ impl Drop for Permit<'_> {
 }
 
 impl Run {
-    /// Whether a new message would have to wait in this relay.
-    pub(super) fn is_full(&self) -> bool {
-        self.slots.available_permits() == 0 || !self.in_flight.capacity().is_half_free()
+    /// How many rows a claim from this route may take now.
+    pub(super) fn allowance(&self, route: usize) -> usize {
+        self.setup.served[route]
+            .allowance()
+            .min(self.peers.step_back(route).allowance())
+    }
+
+    /// How long until a claim may take another row. `None` if that does not depend on time.
+    pub(super) fn refilled(&self, route: usize) -> Option<Duration> {
+        self.setup.served[route]
+            .refilled()
+            .max(self.peers.step_back(route).waits())
     }
 
     /// Asks for permission to claim. After a refusal, wait for [`permit_available`](Self::permit_available).

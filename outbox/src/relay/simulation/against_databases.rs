@@ -325,6 +325,7 @@ impl Script {
             (2, _) => Verdict::Release {
                 attempts,
                 unsettled: row.unsettled_before,
+                delay: None,
             },
             (3, false) => Verdict::Retry { delay, text },
             (4, false) => Verdict::Dead { text },

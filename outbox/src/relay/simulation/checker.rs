@@ -38,6 +38,13 @@ pub(super) enum Destination {
     Flaky(usize),
 }
 
+/// Why all calls of one process fail.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Defect {
+    Errors,
+    CutOff,
+}
+
 /// A message's number, and one of its subscribers.
 type MessageCopy = (usize, String);
 
@@ -51,10 +58,10 @@ struct Sequence {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Call {
     at: DbTime,
-    process: usize,
+    pub(super) process: usize,
     topic: &'static str,
     messages: Vec<MessageCopy>,
-    is_isolated: bool,
+    pub(super) is_isolated: bool,
 }
 
 #[derive(Debug, Default)]
@@ -64,6 +71,7 @@ pub(super) struct Checker {
     pub(super) calls: Vec<Call>,
     pub(super) violations: Vec<String>,
     pub(super) destinations: BTreeMap<&'static str, Destination>,
+    pub(super) defects: BTreeMap<usize, Defect>,
     pub(super) is_hanging: bool,
     pub(super) crashed: BTreeSet<usize>,
     /// The rows whose isolated run was hit by a fault. No relay can tell them from poison messages.
@@ -86,6 +94,15 @@ impl Checker {
 
     pub(super) fn was_called(&self, row: Uuid) -> bool {
         self.copies.contains_key(&row)
+    }
+
+    /// The processes that have called a handler for this message, once for each call.
+    pub(super) fn callers(&self, number: usize) -> Vec<usize> {
+        let calls = self
+            .calls
+            .iter()
+            .filter(|call| call.messages.iter().any(|copy| copy.0 == number));
+        calls.map(|call| call.process).collect()
     }
 
     pub(super) fn message_of(&self, row: Uuid) -> Message {

@@ -7,6 +7,7 @@
 
 mod against_databases;
 mod checker;
+mod deploys;
 mod fleet;
 mod process;
 mod races;
@@ -14,7 +15,12 @@ mod scenario;
 mod service;
 mod timing;
 
-use std::{cell::Cell, time::Duration};
+use std::{
+    cell::Cell,
+    sync::atomic::{AtomicU64, Ordering},
+    thread,
+    time::Duration,
+};
 
 thread_local! {
     /// The state of splitmix64. While it is set, the relay's jitter comes from it too.
@@ -59,29 +65,49 @@ fn first_seed() -> u64 {
     variable("OUTBOX_TEST_SEED").unwrap_or(1)
 }
 
-#[test]
-fn relays_keep_their_guarantees() {
+/// Runs at least this many seeds on all processors, each on a thread that is named after it.
+fn run_seeds(least: u64, run: fn(u64)) {
     let (began, minutes) = (
         std::time::Instant::now(),
         variable("OUTBOX_TEST_MINUTES").unwrap_or(0),
     );
-    let mut runs = 12;
-    std::thread::scope(|threads| {
-        for seed in first_seed()..first_seed() + runs {
-            threads.spawn(move || scenario::run(seed));
+    let next = AtomicU64::new(0);
+    let work = || {
+        while let n = next.fetch_add(1, Ordering::Relaxed)
+            && (n < least || began.elapsed().as_secs() < 60 * minutes)
+        {
+            let seed = first_seed() + n;
+            let thread = thread::Builder::new().name(format!("OUTBOX_TEST_SEED={seed}"));
+            assert!(
+                thread
+                    .spawn(move || run(seed))
+                    .expect("a thread")
+                    .join()
+                    .is_ok()
+            );
+        }
+    };
+    thread::scope(|threads| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            threads.spawn(work);
         }
     });
-    while began.elapsed().as_secs() < 60 * minutes {
-        scenario::run(first_seed() + runs);
-        runs += 1;
-    }
-    println!("{runs} seeds passed, starting at {}", first_seed());
+}
+
+#[test]
+fn relays_keep_their_guarantees() {
+    run_seeds(12, |seed| drop(scenario::run(seed)));
+}
+
+#[test]
+fn relays_keep_delivering_through_deploys() {
+    run_seeds(100, deploys::run);
 }
 
 #[test]
 fn a_seed_repeats_its_run_exactly() {
     let seed = first_seed();
-    let other = std::thread::spawn(move || scenario::run(seed));
+    let other = thread::spawn(move || scenario::run(seed));
     assert!(
         scenario::run(seed) == other.join().expect("the run passes"),
         "the calls differ for seed {seed}"

@@ -12,7 +12,7 @@ use super::{
     below,
     checker::Checker,
     millis, one_in, pick,
-    service::{FEATURES, ORDERED, PLAIN, ROUTER, Service, Topic},
+    service::{FEATURES, NEWER_BUILD, OLDER_BUILD, ORDERED, PLAIN, Service, Topic},
 };
 use crate::{
     Counts, Error, Outbox, Relay,
@@ -25,13 +25,16 @@ use crate::{
 
 pub(super) const STORE_TIMEOUT: Duration = millis(5_000);
 
-/// The settings of all relays of a run.
+/// The settings with which a relay starts.
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) topics: Vec<Topic>,
     pub(super) concurrency: usize,
     prefetch: Option<usize>,
-    lease: Duration,
+    pub(super) lease: Duration,
+    pub(super) grace: Duration,
+    pub(super) is_newer: bool,
+    pub(super) mode: Mode,
     pub(super) poll_interval: Duration,
     pub(super) max_attempts: u32,
     pub(super) listens: bool,
@@ -68,14 +71,16 @@ impl Settings {
             .flatten()
             .copied();
         Self {
-            topics: [PLAIN, ORDERED].into_iter().chain(features).collect(),
             concurrency: pick(&[8, 32]),
             prefetch: pick(&[None, None, Some(32), Some(64)]),
             lease: millis(pick(&[3_000, 6_000])),
             poll_interval: millis(pick(&[500, 1_000])),
             max_attempts: pick(&[2, 3, 5]),
-            listens: false,
             spares: pick(&[0, 4]),
+            ..Self::usual(
+                [PLAIN, ORDERED].into_iter().chain(features).collect(),
+                false,
+            )
         }
     }
 
@@ -91,6 +96,9 @@ impl Settings {
             max_attempts: config.retry.max_attempts,
             listens,
             spares: 4,
+            grace: millis(1_000),
+            is_newer: false,
+            mode: Mode::Serve,
         }
     }
 
@@ -98,17 +106,24 @@ impl Settings {
     pub(super) fn relay(&self, service: Service) -> (Arc<Setup>, Common) {
         let unused = sqlx::SqlitePool::connect_lazy("sqlite:never-opened.db").expect("a valid URL");
         let store = Arc::new(service.store.clone());
-        let (mut builder, state) = Relay::builder(&unused, &ROUTER)
-            .state(service)
-            .concurrency(self.concurrency)
-            .lease(self.lease)
-            .poll_interval(self.poll_interval)
-            .max_attempts(self.max_attempts)
-            .backoff(millis(500), millis(2_000))
-            .store_timeout(STORE_TIMEOUT)
-            .grace(millis(1_000))
-            .max_connections(self.spares + if self.listens { 4 } else { 2 })
-            .erased();
+        let (mut builder, state) = Relay::builder(
+            &unused,
+            if self.is_newer {
+                &NEWER_BUILD
+            } else {
+                &OLDER_BUILD
+            },
+        )
+        .state(service)
+        .concurrency(self.concurrency)
+        .lease(self.lease)
+        .poll_interval(self.poll_interval)
+        .max_attempts(self.max_attempts)
+        .backoff(millis(500), millis(2_000))
+        .store_timeout(STORE_TIMEOUT)
+        .grace(self.grace)
+        .max_connections(self.spares + if self.listens { 4 } else { 2 })
+        .erased();
         builder.config.prefetch = self.prefetch;
         builder.entries.retain(|entry| {
             self.topics
@@ -164,7 +179,7 @@ impl Process {
             checker: Arc::clone(checker),
             store,
         });
-        let (run, work) = Run::begin(&setup, Mode::Serve, common);
+        let (run, work) = Run::begin(&setup, settings.mode, common);
         Self {
             id,
             run,

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{
     below,
-    checker::{Checker, Destination, Kind},
+    checker::{Checker, Defect, Destination, Kind},
     millis,
 };
 use crate::{
@@ -39,8 +39,15 @@ const fn topic(
 pub(super) const PLAIN: Topic = topic("plain", None, &[""]);
 pub(super) const ORDERED: Topic = topic("ordered", Some("ordered"), &[""]);
 
-/// A run has some of these, besides the two above.
-pub(super) const FEATURES: [&[Topic]; 7] = [
+/// Only the newer build reads its second version.
+pub(super) const VERSIONED: Topic = topic("versioned", Some("versioned"), &[""]);
+
+/// A run has some of these, besides the first two above.
+pub(super) const FEATURES: [&[Topic]; 8] = [
+    &[
+        topic("door.locked", Some("door"), &[""]),
+        topic("door.unlocked", Some("door"), &[""]),
+    ],
     &[topic("limited", None, &[""])],
     &[topic("batched", None, &[""])],
     &[topic("forwarded", None, &[""])],
@@ -75,6 +82,27 @@ messages! {
     Closed(topic = "closed", ordered(group = "group"));
     Shared(topic = "shared");
     SharedInOrder(topic = "shared-in-order", ordered);
+    First(topic = "versioned", ordered);
+    Second(topic = "versioned", ordered, version = 2, from = First);
+}
+
+impl From<First> for Second {
+    fn from(First { key, number }: First) -> Self {
+        Self { key, number }
+    }
+}
+
+#[outbox::event(prefix = "door", ordered, key = Self::name)]
+enum Door {
+    Locked { key: String, number: usize },
+    Unlocked { key: String, number: usize },
+}
+
+impl Door {
+    fn name(&self) -> &str {
+        let (Self::Locked { key, .. } | Self::Unlocked { key, .. }) = self;
+        key
+    }
 }
 
 macro_rules! handlers {
@@ -91,6 +119,9 @@ handlers! {
     plain(Plain);
     ordered(Ordered);
     limited(Limited, concurrency = 2, rate = "20/s");
+    first(First);
+    second(Second);
+    door(Door);
     opened(Opened);
     closed(Closed);
     shared_a(Shared, subscriber = "a");
@@ -113,8 +144,11 @@ async fn batched(
     .await
 }
 
-pub(super) static ROUTER: Router<Service> = outbox::router![
-    plain, ordered, limited, batched, opened, closed, shared_a, shared_b, shared_in_order_a, shared_in_order_b,
+pub(super) static OLDER_BUILD: Router<Service> = outbox::router![..COMMON, first];
+pub(super) static NEWER_BUILD: Router<Service> = outbox::router![..COMMON, second];
+
+static COMMON: Router<Service> = outbox::router![
+    door, plain, ordered, limited, batched, opened, closed, shared_a, shared_b, shared_in_order_a, shared_in_order_b,
     Forwarded => Service, ForwardedInOrder => Service
 ];
 
@@ -149,6 +183,11 @@ impl Service {
             sleep(millis(500)).await;
         }
         let mut checker = locked(&self.checker);
+        match checker.defects.get(&self.store.process) {
+            Some(Defect::Errors) => return Err(HandlerError::retry("wrong password")),
+            Some(Defect::CutOff) => return Err(HandlerError::unavailable("no route")),
+            None => {}
+        }
         match (message.kind, checker.destination(message.topic)) {
             (Kind::Poison, _) => {
                 // From now on, none of the process's statements arrives.

@@ -73,3 +73,42 @@ fn an_idle_relay_sends_at_most_four_operations_a_second() {
         "{operations}"
     );
 }
+
+/// Four listening relays that hardly ever poll.
+fn listening_relays() -> Fleet {
+    RANDOM.set(Some(first_seed()));
+    let mut settings = Settings::usual(vec![PLAIN], true);
+    (settings.poll_interval, settings.concurrency) = (millis(600_000), 5);
+    let mut fleet = Fleet::new(settings, 4);
+    fleet.wait(millis(2_000));
+    fleet
+}
+
+#[test]
+fn at_half_of_their_capacity_no_relay_of_four_runs_more_than_two_fifths() {
+    let mut fleet = listening_relays();
+    for _ in 0..300 {
+        fleet.publish(PLAIN, "", Kind::Healthy, millis(1_000));
+        fleet.step();
+    }
+    fleet.within(millis(3_000), Fleet::is_empty);
+    for process in &fleet.processes {
+        let delivered = process.run.counters.read().delivered;
+        assert!(delivered <= 120, "{delivered} of 300");
+    }
+}
+
+#[test]
+fn a_message_waits_at_most_two_seconds_for_frozen_relays() {
+    let mut fleet = listening_relays();
+    fleet.processes[1..]
+        .iter_mut()
+        .for_each(|it| it.is_frozen = true);
+    for _ in 0..20 {
+        let message = fleet.publish(PLAIN, "", Kind::Healthy, Duration::ZERO);
+        fleet.within(millis(2_000), |it| {
+            !locked(&it.checker).callers(message).is_empty()
+        });
+        fleet.wait(millis(below(1_500)));
+    }
+}

@@ -75,6 +75,13 @@ impl Tallies {
         self.change(name, |tally| tally.current.figures.failed += 1);
     }
 
+    /// Whether any attempt has failed in the current interval.
+    pub(in crate::relay) fn has_failures(&self) -> bool {
+        self.queues
+            .values()
+            .any(|(tally, _)| locked(tally).current.figures.failed > 0)
+    }
+
     /// Counts a call that starts `now`, whose oldest message has been due for `delay`.
     pub(in crate::relay) fn call(
         &self,

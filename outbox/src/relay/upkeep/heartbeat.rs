@@ -13,7 +13,7 @@ use crate::{
         service_file::ServiceFile,
         traffic::history::History,
     },
-    store::{ALIVE, Registration, traffic::FiguresByQueue},
+    store::{ALIVE, RecentWork, Registration, traffic::FiguresByQueue},
 };
 
 /// The time between heartbeats. A relay counts as alive for three of these intervals.
@@ -31,6 +31,8 @@ pub(crate) struct Heartbeat {
     has_begun: bool,
     /// The counts that the last heartbeat took for the history.
     unreported: Option<FiguresByQueue>,
+    /// The rates at that time.
+    activity: Vec<RecentWork>,
     history: History,
     clock: ClockWatch,
 }
@@ -42,6 +44,7 @@ impl Heartbeat {
             omits_service_file: false,
             has_begun: false,
             unreported: None,
+            activity: Vec::new(),
             history: History::default(),
             clock: ClockWatch::default(),
         }
@@ -71,25 +74,44 @@ impl Heartbeat {
         run: &Run,
         connection: &mut Connection,
     ) -> Result<(), Error> {
-        let (id, routes) = (run.id, run.setup.all_routes());
+        let taken = std::mem::replace(&mut self.has_begun, true).then(|| run.tallies.take());
+        let (figures, activity) = taken.unzip();
+        self.activity = activity.unwrap_or_default();
+        let asked_at = Instant::now();
+        let now = connection.check_server().await?;
+        self.clock.read(now, asked_at);
+        run.peers.turns().clock = Some((now, Instant::now()));
+        self.unreported = figures;
+        self.register(run, connection)
+            .await
+            .inspect_err(|_| self.unreported = None)
+    }
+
+    /// Updates the relay's entry, without ending the current interval of its traffic.
+    pub(crate) async fn register(
+        &mut self,
+        run: &Run,
+        connection: &mut Connection,
+    ) -> Result<(), Error> {
+        let active = run
+            .setup
+            .active()
+            .map(|route| (run.setup.served[route].route, run.report_on(route)));
+        let (routes, reports): (Vec<_>, Vec<_>) = active.unzip();
         let mut unavailable = run.setup.health_state.unavailable();
         unavailable.extend(run.setup.environment.leaves(&routes));
         let ordered: Vec<_> = run.setup.ordered().map(|ordered| ordered.queue).collect();
         let untyped = run.setup.served.iter().filter(|served| !served.is_typed);
         let untyped = untyped.map(|served| served.route.queue).collect();
         let service_file = run.setup.config.service_file.as_ref();
-        let taken = std::mem::replace(&mut self.has_begun, true).then(|| run.tallies.take());
-        let (figures, activity) = taken.unzip();
-        let asked_at = Instant::now();
-        self.clock.read(connection.check_server().await?, asked_at);
-        self.unreported = figures;
         let served = Registration {
             host: HOST.as_deref(),
             build: run.setup.build(),
             endpoints: &run.setup.endpoints(),
-            activity: &activity.unwrap_or_default(),
+            activity: &self.activity,
             name: run.setup.name.as_deref(),
             routes: &routes,
+            reports: &reports,
             ordered: &ordered,
             untyped: &untyped,
             unavailable: &unavailable,
@@ -98,12 +120,9 @@ impl Heartbeat {
                 .map(ServiceFile::text),
         };
         let sent = with_session!(*connection, "registering the relay", |session| session
-            .heartbeat(id, &served, FORGET_AFTER));
+            .heartbeat(run.id, &served, FORGET_AFTER));
         self.omits_service_file = sent.is_err() && !self.omits_service_file;
-        if sent.is_err() {
-            self.unreported = None;
-        }
-        sent
+        sent.map(|()| run.peers.has_reported(reports))
     }
 
     /// Adds the counts of the last heartbeat to the history, unless that was already done.
@@ -123,6 +142,11 @@ impl Heartbeat {
         let removed = with_session!(*connection, "unregistering the relay", |session| session
             .unregister(id));
         if removed.is_ok() {
+            if run.is_notified() {
+                // Otherwise the peers notice within a few seconds.
+                let _ = with_session!(*connection, "notifying other relays", |session| session
+                    .notify_relays());
+            }
             self.report_traffic(run, connection).await;
             self.unreported = Some(run.tallies.take().0).filter(|figures| !figures.is_empty());
             self.report_traffic(run, connection).await;

@@ -11,7 +11,7 @@ use crate::{
     relay::{
         Run,
         activity::Task,
-        connection::{Connection, with_session},
+        connection::{Connection, until_stopped, with_session},
         health::Operation,
     },
     store::{Store, Uses},
@@ -35,7 +35,7 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
     if !config.retention.purges() {
         run.activity.idle(Task::Purging);
         let found = inbox(&*run.setup.store, &mut connection);
-        let found = done.run_until_cancelled(found).await;
+        let found = until_stopped(&done, found).await;
         if found.is_none() {
             return;
         }
@@ -44,19 +44,19 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut mine, mut unrecorded) = (false, config.retention.inbox);
     while done.run_until_cancelled(tick.tick()).await.is_some() {
-        let ours = done.run_until_cancelled(run.setup.environment.check(&mut connection));
+        let ours = until_stopped(&done, run.setup.environment.check(&mut connection));
         if !matches!(ours.await, Some(Ok(()))) {
             // The claiming task reports this error.
             run.activity.idle(Task::Purging);
             continue;
         }
         if let Some(age) = unrecorded
-            && done.run_until_cancelled(record(&mut connection, age)).await == Some(true)
+            && until_stopped(&done, record(&mut connection, age)).await == Some(true)
         {
             unrecorded = None;
         }
         let purge = purge(&run, &mut connection, tick.period(), &mut mine);
-        let Some(purged) = done.run_until_cancelled(purge).await else {
+        let Some(purged) = until_stopped(&done, purge).await else {
             break;
         };
         let result = purged.map(|purged| match purged {
@@ -146,7 +146,7 @@ async fn purge(
     let mut purging: Option<Purging> = None;
     let mut purged = 0;
     loop {
-        // Set this first: the lock may be granted even if this future is dropped before the response arrives.
+        // Set this first: the lock may be granted even if the response is lost.
         *mine = true;
         *mine = with_session!(*connection, "acquiring the maintenance lock", |session| {
             session.acquire_lock(MAINTENANCE_LOCK, relay, hold)

@@ -10,7 +10,7 @@ use crate::{
     Error,
     relay::{
         Run,
-        connection::{Connection, with_session},
+        connection::{Connection, until_stopped, with_session},
         counts::add,
         health::Operation,
     },
@@ -41,7 +41,7 @@ pub(crate) async fn run(run: Arc<Run>, has_registered: Arc<Notify>, done: Cancel
             }
         }
     };
-    done.run_until_cancelled(checks).await;
+    until_stopped(&done, checks).await;
     connection.close().await;
 }
 

@@ -2,8 +2,6 @@
 
 use std::collections::HashMap;
 
-use tokio::time::Instant;
-
 use crate::{
     relay::{Run, Setup},
     row::{lane::LANES, route::lane_of_column},
@@ -35,15 +33,17 @@ impl Audience {
         Self(readers)
     }
 
+    /// Whether the announcement may be for one of the relay's unordered routes.
+    pub(super) fn has_route_for(&self, announced: Option<Announcement>) -> bool {
+        announced.is_none_or(|it| it.lane == 0 && self.0.contains_key(&it.topic))
+    }
+
     /// Wakes the tasks that can use the rows. A relay that does not serve an announced topic sends no statement.
     pub(super) fn tell(&self, run: &Run, announced: Option<Announcement>) {
         let wake = &run.wake;
-        if run.is_full() {
-            wake.overloaded(None);
-        }
         let Some(announced) = announced else {
             wake.lanes.published();
-            if wake.responder().notified(None, Instant::now()) {
+            if run.peers.turns().answers(None) {
                 wake.claims.published();
                 wake.fan_out.published();
             }
@@ -72,15 +72,16 @@ fn tell_route(run: &Run, index: usize, announced: Announcement) -> bool {
     if served.route.variant != announced.variant || (announced.is_copy && !has_copies) {
         return false;
     }
-    let answers = wake.responder().notified(Some(index), Instant::now());
+    // The route of an unnamed handler has no turns until its topic has subscribers.
+    let answers = run
+        .peers
+        .turns()
+        .answers(Some(index).filter(|it| *it < run.setup.routes().len()));
     if has_copies && !announced.is_copy {
-        if !wake.responder().is_standing_by() {
+        if answers {
             wake.fan_out.announce([index]);
         }
         return false;
-    }
-    if served.limiter.is_saturated() {
-        wake.overloaded(Some(index));
     }
     if index >= run.setup.routes().len() {
         // Only a probe tells an unnamed handler that its topic has gained subscribers.

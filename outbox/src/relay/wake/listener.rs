@@ -5,65 +5,38 @@
 
 use std::{fmt, future::Future, sync::Arc, time::Duration};
 
-use tokio::{
-    sync::{Mutex, Notify},
-    time::Instant,
-};
-use tokio_util::sync::CancellationToken;
+use tokio::{sync::Notify, time::Instant};
 use uuid::Uuid;
 
 use crate::{
     Error, meter,
     relay::{
-        Run, Setup,
-        connection::{Connection, with_session, within},
+        Run,
+        connection::{Connection, until_stopped, with_session, within},
         health::Operation,
-        scheduler::{backoff::Backoff, responder::Action},
+        scheduler::{backoff::Backoff, turns::SECOND_LOOK},
         wake::{
             audience::Audience,
             notify_gate::{self, WakeCounter},
         },
     },
-    row::fnv::hash_64,
-    store::{Listener, ListenerFactory, Notification, PeerNote},
+    store::{Listener, ListenerFactory, Notification},
 };
 
 /// The delay before retrying a listener whose address is wrong, which is unlikely to be fixed soon.
 const WRONG_PLACE: Duration = Duration::from_secs(60);
 
-/// How long a shutdown waits for the relay to resign as the responder.
-const LAST_NOTE: Duration = Duration::from_millis(200);
-
 /// Listens until the relay stops.
-pub(crate) async fn run(
-    run: Arc<Run>,
-    listeners: Arc<dyn ListenerFactory>,
-    done: CancellationToken,
-) {
+pub(crate) async fn run(run: Arc<Run>, listeners: Arc<dyn ListenerFactory>) {
     let config = &run.setup.config;
     let listening = ListenerTask {
         listeners: &*listeners,
         heartbeat: config.heartbeat(),
         timeout: config.store_timeout,
         audience: Audience::of(&run.setup),
-        group: peer_group(&run.setup),
-        on_duty: Mutex::new(()),
         run: &run,
     };
-    let resigned = async {
-        done.cancelled().await;
-        let _ = tokio::time::timeout(LAST_NOTE, listening.on_duty.lock()).await;
-    };
-    tokio::select! {
-        biased;
-        () = resigned => {}
-        () = listening.serve() => {}
-    }
-}
-
-/// Identifies the relays that can answer notifications for each other. During a rolling deploy, old and new relays may form two groups.
-fn peer_group(setup: &Setup) -> u64 {
-    hash_64(&format!("{:?} {:?}", setup.routes, setup.config.max_delay))
+    listening.serve().await;
 }
 
 struct ListenerTask<'a> {
@@ -71,9 +44,6 @@ struct ListenerTask<'a> {
     heartbeat: Duration,
     timeout: Duration,
     audience: Audience,
-    group: u64,
-    /// Locked while the relay may still have to resign.
-    on_duty: Mutex<()>,
     run: &'a Arc<Run>,
 }
 
@@ -83,6 +53,8 @@ enum Ended {
     Unheard,
     /// It is connected to a pooler, which shares its sessions.
     Pooled,
+    /// Without a listener there is no notify leader, so publishers stop notifying.
+    QueueFilling,
     Lost(Option<Error>),
 }
 
@@ -98,6 +70,10 @@ impl fmt::Display for Ended {
                 "the listener's address is a connection pooler, which does not support LISTEN; \
                  give `listener(..)` the direct address of the relay's database",
             ),
+            Self::QueueFilling => f.write_str(
+                "the server's queue of notifications is at least half full, and a full one would fail every transaction that publishes; \
+                 end the session that has run LISTEN and stays in a transaction, which the server's log names",
+            ),
             Self::Lost(Some(error)) => write!(f, "the listener was lost: {error}"),
             Self::Lost(None) => f.write_str("the listener's connection was lost"),
         }
@@ -110,18 +86,31 @@ impl ListenerTask<'_> {
         let health_state = &self.run.setup.health_state;
         loop {
             let generation = self.run.setup.server.generation();
-            let ended = match self.open().await {
-                Ok(listener) => {
+            let Some(opened) = until_stopped(&self.run.stop, self.open()).await else {
+                return;
+            };
+            let ended = match opened {
+                Ok(mut listener) => {
                     health_state.note(Operation::Listening, Ok::<_, Ended>(()));
                     if std::mem::replace(&mut listened_before, true) {
                         meter::listener_reconnected();
                     }
                     backoff.reset();
-                    self.listen(listener).await
+                    self.run.peers.set_listening(true);
+                    let Err(ended) = self.listen(&mut *listener).await else {
+                        // If this fails, a successor takes over at its next ping.
+                        let _ = self
+                            .answered("resigning as the notify leader", listener.resign())
+                            .await;
+                        return;
+                    };
+                    self.run.peers.set_listening(false);
+                    // The relay may have left messages to a peer that has failed too.
+                    self.run.wake.look();
+                    ended
                 }
                 Err(ended) => ended,
             };
-            self.run.wake.responder().forget();
             health_state.note(Operation::Listening, Err(&ended));
             let pause = match ended {
                 // If the database has just moved, the test may have been sent to the other server.
@@ -130,9 +119,13 @@ impl ListenerTask<'_> {
                 {
                     WRONG_PLACE
                 }
+                Ended::QueueFilling => self.heartbeat,
                 _ => backoff.next(),
             };
-            tokio::time::sleep(pause).await;
+            self.run
+                .stop
+                .run_until_cancelled(tokio::time::sleep(pause))
+                .await;
         }
     }
 
@@ -146,6 +139,7 @@ impl ListenerTask<'_> {
             .await
             .map_err(lost)?
             .ok_or(Ended::Pooled)?;
+        self.ping(&mut *listener, false).await?;
         let test = Uuid::new_v4();
         let mut connection = self.run.connection(self.timeout);
         let sent = with_session!(connection, "testing the listener", |session| session
@@ -159,7 +153,6 @@ impl ListenerTask<'_> {
                     Notification::Lost => return Ok(false),
                     Notification::Test(_)
                     | Notification::Published(_)
-                    | Notification::Peer(_)
                     | Notification::Poll
                     | Notification::Look => {}
                 }
@@ -176,9 +169,9 @@ impl ListenerTask<'_> {
         Ok(listener)
     }
 
-    /// Listens until an error occurs. An error in the notify leader also ends the listener, so that a relay that cannot lead does
+    /// Listens until the relay stops. An error in the notify leader also ends the listener, so that a relay that cannot lead does
     /// not prevent another from taking the role.
-    async fn listen(&self, listener: Box<dyn Listener>) -> Ended {
+    async fn listen(&self, listener: &mut dyn Listener) -> Result<(), Ended> {
         let (chosen, received) = (Notify::new(), WakeCounter::default());
         let server = &self.run.setup.server;
         let leader = async {
@@ -187,97 +180,77 @@ impl ListenerTask<'_> {
                 self.listeners,
                 self.heartbeat,
                 self.timeout,
-                &self.run.wake,
+                &|| self.run.look_in_turn(),
                 &received,
             )
             .await
         };
         tokio::select! {
             biased;
-            () = server.ended(server.generation()) => Ended::Lost(None),
-            error = leader => Ended::Lost(Some(error)),
+            () = server.ended(server.generation()) => Err(Ended::Lost(None)),
+            error = leader => Err(Ended::Lost(Some(error))),
             ended = self.receive(listener, &chosen, &received) => ended,
         }
     }
 
     async fn receive(
         &self,
-        mut listener: Box<dyn Listener>,
+        listener: &mut dyn Listener,
         chosen: &Notify,
         received: &WakeCounter,
-    ) -> Ended {
-        let (run, wake) = (self.run, &self.run.wake);
-        let (mut beat_at, mut on_duty) = (Instant::now(), Some(self.on_duty.lock().await));
+    ) -> Result<(), Ended> {
+        let (run, mut beat_at, mut look_at) = (self.run, Instant::now(), None);
         loop {
             // Ping even while notifications keep arriving, because the server ends a session that sends nothing.
             if beat_at <= Instant::now() {
-                match self.answered("pinging the listener", listener.ping()).await {
-                    Ok(true) => chosen.notify_one(),
-                    Ok(false) => {}
-                    Err(error) => return Ended::Lost(Some(error)),
+                if self.ping(listener, true).await? {
+                    chosen.notify_one();
                 }
                 beat_at = Instant::now() + self.heartbeat;
             }
-            let stopping = on_duty.take_if(|_| run.stop.is_cancelled());
-            if stopping.is_some() {
-                wake.responder().withdraw();
+            if look_at.take_if(|at| *at <= Instant::now()).is_some() {
+                run.wake.look_unordered();
             }
-            let until = match self.tell_peers(&mut *listener).await {
-                Ok(next) => next.map_or(beat_at, |next| next.min(beat_at)),
-                Err(error) => return Ended::Lost(Some(error)),
-            };
-            drop(stopping);
             let next = tokio::select! {
                 biased;
-                next = listener.next() => next,
-                () = tokio::time::sleep_until(until) => continue,
-                () = wake.overload.notified() => continue,
-                () = run.stop.cancelled(), if on_duty.is_some() => continue,
+                () = run.stop.cancelled() => return Ok(()),
+                next = listener.next() => next.map_err(|error| Ended::Lost(Some(error)))?,
+                () = tokio::time::sleep_until(look_at.map_or(beat_at, |at| beat_at.min(at))) => continue,
             };
             match next {
-                Ok(Notification::Published(announced)) => {
+                Notification::Published(announced) => {
                     received.add();
                     self.audience.tell(run, announced);
-                }
-                Ok(Notification::Poll) => {
-                    if run.is_full() {
-                        wake.overloaded(None);
-                    }
-                    wake.poll();
-                }
-                Ok(Notification::Look) => wake.asked(),
-                Ok(Notification::Peer(note)) if note.group == self.group => {
-                    if wake
-                        .responder()
-                        .heard(note.says, note.relay == run.id, Instant::now())
-                    {
-                        wake.look_unordered();
+                    if !self.audience.has_route_for(announced) {
+                        continue;
                     }
                 }
-                Ok(Notification::Test(_) | Notification::Peer(_)) => {}
-                Ok(Notification::Lost) => return Ended::Lost(None),
-                Err(error) => return Ended::Lost(Some(error)),
+                Notification::Poll => run.look_in_turn(),
+                Notification::Look => {
+                    run.wake.asked();
+                    run.peers.read_soon();
+                    // The notify leader may have resigned. One ping covers a burst of these notifications.
+                    beat_at = beat_at.min(Instant::now() + Duration::from_millis(50));
+                }
+                Notification::Test(_) => continue,
+                Notification::Lost => return Err(Ended::Lost(None)),
+            }
+            // The relay whose turn it is may be dead or busy. With a short interval, the next poll covers that.
+            if run.setup.config.poll_interval > SECOND_LOOK && run.peers.turns().are_shared() {
+                look_at.get_or_insert(Instant::now() + SECOND_LOOK);
             }
         }
     }
 
-    /// Sends the notes that are due, and returns when the next one may be.
-    async fn tell_peers(&self, listener: &mut dyn Listener) -> Result<Option<Instant>, Error> {
-        loop {
-            let action = self.run.wake.responder().next(Instant::now());
-            match action {
-                Action::Wait(until) => return Ok(until),
-                Action::Look => self.run.wake.look_unordered(),
-                Action::Send(says) => {
-                    let note = PeerNote {
-                        group: self.group,
-                        relay: self.run.id,
-                        says,
-                    };
-                    self.answered("notifying other relays", listener.send(note))
-                        .await?;
-                }
-            }
+    /// Returns whether this relay is the notify leader.
+    async fn ping(&self, listener: &mut dyn Listener, may_lead: bool) -> Result<bool, Ended> {
+        match self
+            .answered("pinging the listener", listener.ping(may_lead))
+            .await
+        {
+            Ok(pong) if pong.is_queue_filling => Err(Ended::QueueFilling),
+            Ok(pong) => Ok(pong.is_leader),
+            Err(error) => Err(Ended::Lost(Some(error))),
         }
     }
 

@@ -9,20 +9,17 @@ mod signal;
 
 use std::{
     sync::{
-        Mutex, MutexGuard,
+        Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
-use tokio::{
-    sync::{Notify, watch},
-    time::Instant,
-};
+use tokio::{sync::watch, time::Instant};
 
 pub(super) use self::signal::Reasons;
 use self::signal::Signal;
-use super::{Mode, Run, deliver::in_flight::locked, scheduler::responder::Responder};
+use super::{Mode, Run, deliver::in_flight::locked};
 
 #[derive(Debug, Default)]
 pub(super) struct Wake {
@@ -34,9 +31,6 @@ pub(super) struct Wake {
     pub(super) fan_out: Signal<usize>,
     /// When the claiming task last probed on behalf of the fan-out task.
     fan_out_probed_at: Mutex<Option<Instant>>,
-    responder: Mutex<Responder>,
-    /// Wakes the listener, because the relay may have to tell its peers that it is overloaded.
-    overload: Notify,
     /// Whether another relay may have released lanes.
     lanes_left: AtomicBool,
     /// When the earliest retry that this relay scheduled is due.
@@ -47,6 +41,14 @@ impl Run {
     /// Whether the relay hears of every new message, so that a task that has taken all due rows need not look again.
     pub(super) fn is_notified(&self) -> bool {
         self.mode == Mode::Serve && self.setup.listeners.is_some()
+    }
+
+    /// Like [`Wake::look`], for a signal that all relays receive. Unordered messages are left to the relay whose turn it is.
+    fn look_in_turn(&self) {
+        self.wake.lanes.look();
+        if self.peers.turns().answers(None) {
+            self.wake.look_unordered();
+        }
     }
 }
 
@@ -60,14 +62,6 @@ impl Wake {
     fn look_unordered(&self) {
         self.claims.look();
         self.fan_out.look();
-    }
-
-    /// Like `look`, for a signal that all relays receive. Unordered messages are left to the responder.
-    fn poll(&self) {
-        self.lanes.look();
-        if self.responder().notified(None, Instant::now()) {
-            self.look_unordered();
-        }
     }
 
     pub(super) fn probed_for_fan_out(&self, has_work: bool) {
@@ -89,17 +83,7 @@ impl Wake {
         }
     }
 
-    pub(super) fn responder(&self) -> MutexGuard<'_, Responder> {
-        locked(&self.responder)
-    }
-
-    /// Asks the relay's peers to answer notifications too, for this route or for all.
-    pub(super) fn overloaded(&self, route: Option<usize>) {
-        self.responder().overloaded(route, Instant::now());
-        self.overload.notify_one();
-    }
-
-    /// Signals that a relay has asked all others to poll.
+    /// Like `look`, and lanes may have to be acquired or released.
     pub(super) fn asked(&self) {
         self.lanes_left.store(true, Ordering::Release);
         self.look();

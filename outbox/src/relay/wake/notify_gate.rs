@@ -16,7 +16,7 @@ use tokio::{sync::Notify, time::Instant};
 
 use crate::{
     Error,
-    relay::{connection::within, wake::Wake},
+    relay::connection::within,
     store::{ListenerFactory, NotifyGate},
 };
 
@@ -49,13 +49,13 @@ pub(super) async fn run(
     listeners: &dyn ListenerFactory,
     heartbeat: Duration,
     timeout: Duration,
-    wake: &Wake,
+    look: &(dyn Fn() + Sync),
     received: &WakeCounter,
 ) -> Error {
     let mut leader = NotifyLeader {
         heartbeat,
         timeout,
-        wake,
+        look,
         received,
         checked_at: None,
     };
@@ -78,7 +78,8 @@ enum Load {
 struct NotifyLeader<'a> {
     heartbeat: Duration,
     timeout: Duration,
-    wake: &'a Wake,
+    /// Makes this relay poll.
+    look: &'a (dyn Fn() + Sync),
     received: &'a WakeCounter,
     /// When the leader last checked for waiting commits.
     checked_at: Option<Instant>,
@@ -119,7 +120,7 @@ impl NotifyLeader<'_> {
         }
         self.received.forget_last();
         // The publishers that did not notify have committed, so all relays have to poll.
-        self.wake.poll();
+        (self.look)();
         let next = tokio::time::timeout(AT_ONCE, self.received.next());
         if next.await.is_ok() {
             // In this order, because `notify_all` has to wait for the commits that notify.
@@ -291,7 +292,7 @@ mod tests {
             has_queue,
             ..Recording::default()
         };
-        let (wake, received, mut sent) = (Wake::default(), WakeCounter::default(), 0);
+        let (received, mut sent) = (WakeCounter::default(), 0);
         let publishers = async {
             sleep(2 * AT_ONCE).await;
             while sent < 1_000 {
@@ -302,7 +303,7 @@ mod tests {
         };
         tokio::select! {
             biased;
-            error = run(&gate, MINUTE, MINUTE, &wake, &received) => panic!("{error}"),
+            error = run(&gate, MINUTE, MINUTE, &|| (), &received) => panic!("{error}"),
             () = gate.is_disabled.notified() => {}
             () = publishers => {}
         }
@@ -319,11 +320,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_cooldown_grows_with_the_load_up_to_a_hundred_milliseconds() {
         const ANSWER: Duration = Duration::from_millis(1);
-        let (gate, wake, received) = (
-            Recording::default(),
-            Wake::default(),
-            WakeCounter::default(),
-        );
+        let (gate, received) = (Recording::default(), WakeCounter::default());
         let publishers = async {
             for notifications in [1, 1, 6, 50, 1, 0] {
                 gate.is_enabled.notified().await;
@@ -333,7 +330,7 @@ mod tests {
         };
         tokio::select! {
             biased;
-            error = run(&gate, MINUTE, MINUTE, &wake, &received) => panic!("{error}"),
+            error = run(&gate, MINUTE, MINUTE, &|| (), &received) => panic!("{error}"),
             done = timeout(MINUTE, publishers) => done.expect("notifications are turned on again"),
         }
         let enabled = gate.enabled.lock().expect("not poisoned");

@@ -29,11 +29,10 @@ pub(crate) async fn idle(
 
 /// Waits until the limits of one of these routes allow another row to start.
 async fn freed(run: &Run, held_back: &[usize]) {
-    let served = held_back.iter().map(|&route| &run.setup.served[route]);
-    let served: Vec<_> = served.collect();
-    let held_back = || served.iter().all(|served| served.allowance() == 0);
+    let routes = || held_back.iter().copied();
+    let held_back = || routes().all(|route| run.allowance(route) == 0);
     while held_back() {
-        let refilled = served.iter().filter_map(|served| served.refilled());
+        let refilled = routes().filter_map(|route| run.refilled(route));
         let refilled = async {
             match refilled.min() {
                 Some(wait) => tokio::time::sleep(wait).await,

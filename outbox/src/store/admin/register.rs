@@ -5,6 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -33,12 +34,65 @@ pub(crate) struct Registration<'a> {
     pub(crate) activity: &'a [RecentWork],
     /// Every queue and variant that the relay serves, including those of ordered topics. Lanes are ignored.
     pub(crate) routes: &'a [Route],
+    /// One for each route.
+    pub(crate) reports: &'a [RouteReport],
     /// The queues that the relay serves in order.
     pub(crate) ordered: &'a [Queue],
     /// The queues that the relay forwards without a message type.
     pub(crate) untyped: &'a HashSet<Queue>,
     pub(crate) unavailable: &'a [Unavailable],
     pub(crate) service_file: Option<&'a str>,
+}
+
+/// What a relay tells its peers about one of its routes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RouteReport {
+    pub(crate) part: Participation,
+    pub(crate) failing: FailingMessages,
+    /// The time from the last success to the heartbeat.
+    pub(crate) succeeded_ms_ago: Option<u64>,
+}
+
+/// How a relay takes part in the work of a route.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Participation {
+    #[default]
+    Serving,
+    /// It also answers notifications in its turns.
+    TakingTurns,
+    SteppedBack,
+    Stopping,
+}
+
+/// How many different messages have failed since the last success.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum FailingMessages {
+    #[default]
+    None,
+    Few,
+    Several,
+}
+
+impl RouteReport {
+    /// Earlier releases write no report, so it is estimated from their recent work.
+    fn estimated(queue: &Queue<String>, activity: &[RecentWork]) -> Self {
+        let queue = queue.reported();
+        let mut report = Self::default();
+        match activity
+            .iter()
+            .find(|it| it.topic == queue.topic && it.subscriber == queue.subscriber)
+        {
+            Some(work) if work.delivered > work.failed => {
+                report.succeeded_ms_ago = Some(work.period_ms / work.delivered)
+            }
+            Some(work) if work.failed > 0 => report.failing = FailingMessages::Several,
+            _ => {}
+        }
+        report
+    }
 }
 
 impl Registration<'_> {
@@ -57,7 +111,8 @@ impl Registration<'_> {
 
     /// The column `routes`: an object for each route, followed by one for each queue that is served in order.
     fn routes_json(&self) -> String {
-        let routes = self.routes.iter().map(|Route { queue, variant, .. }| {
+        let routes = self.routes.iter().zip(self.reports);
+        let routes = routes.map(|(Route { queue, variant, .. }, report)| {
             json!({
                 "topic": queue.topic,
                 "subscriber": queue.subscriber,
@@ -65,6 +120,7 @@ impl Registration<'_> {
                 "sealed": variant.sealed,
                 "share": variant.share,
                 "typed": !self.untyped.contains(queue),
+                "report": report,
             })
         });
         let ordered = self.ordered.iter().map(
@@ -168,6 +224,8 @@ pub struct LiveRelay {
     pub(crate) ordered: Vec<Queue<String>>,
     /// The queues and variants that the relay serves. None of these routes has a lane.
     pub(crate) claims: Vec<Route<String>>,
+    /// One for each entry of `claims`.
+    pub(crate) reports: Vec<RouteReport>,
 }
 
 impl LiveRelay {
@@ -210,7 +268,14 @@ impl LiveRelay {
         // A value or an entry in any other format was written by another program, and is ignored.
         let entries = |json: String| serde_json::from_str::<Vec<Value>>(&json).unwrap_or_default();
         let (served, outages) = (entries(row.text(1)?), entries(row.text(5)?));
-        let claims: Vec<_> = served.iter().filter_map(route_of).collect();
+        let activity: Vec<_> = serde_json::from_str(&row.text(9)?).unwrap_or_default();
+        let with_report = |entry: &Value| {
+            let route = route_of(entry)?;
+            let report = RouteReport::deserialize(&entry["report"]);
+            let report = report.unwrap_or_else(|_| RouteReport::estimated(&route.queue, &activity));
+            Some((route, report))
+        };
+        let (claims, reports): (Vec<_>, _) = served.iter().filter_map(with_report).unzip();
         let ordered = served.iter().filter(|entry| entry["ordered"] == true);
         let routes = claims
             .iter()
@@ -227,7 +292,8 @@ impl LiveRelay {
             host: row.maybe_text(6)?,
             build: row.maybe_text(7)?,
             endpoints: serde_json::from_str(&row.text(8)?).unwrap_or_default(),
-            activity: serde_json::from_str(&row.text(9)?).unwrap_or_default(),
+            activity,
+            reports,
             ordered: ordered.filter_map(queue_of).collect(),
             claims,
         })

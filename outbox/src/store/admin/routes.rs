@@ -8,7 +8,10 @@ use super::{
     statement::{File, Sql, Value, sql_file},
 };
 use crate::{
-    row::route::{Queue, Route, Variant, lane_column},
+    row::{
+        lane::LaneKey,
+        route::{Queue, Route, Variant, lane_column},
+    },
     store::{
         Dialect,
         row::{Columns as _, Row},
@@ -104,12 +107,11 @@ impl Executor<'_> {
     }
 
     /// On MySQL, lists the variants that have rows outside the lanes, in a lane, or in a blocked key's queue.
-    #[cfg(feature = "mysql")]
     pub(in crate::store) async fn variants(
         &mut self,
         queue: Queue<&str>,
         lane: Option<usize>,
-        blocked_key: Option<crate::row::lane::LaneKey>,
+        blocked_key: Option<LaneKey>,
     ) -> Result<Vec<Variant>, sqlx::Error> {
         let start = Route {
             queue,
@@ -154,6 +156,47 @@ impl Executor<'_> {
                 return Ok(routes);
             }
         }
+    }
+
+    pub(in crate::store) async fn waiting_versions(
+        &mut self,
+        queue: Queue<&str>,
+        lane: usize,
+        blocked_key: Option<LaneKey>,
+    ) -> Result<Vec<u32>, sqlx::Error> {
+        let (lane, mut versions) = (Some(lane), Vec::new());
+        if self.dialect != Dialect::Mysql {
+            let statement = SQL
+                .statement("versions")
+                .bind_queue(&queue)
+                .bind(lane_column(lane));
+            for row in self
+                .rows(statement.bind(blocked_key.map_or(0, LaneKey::column)))
+                .await?
+            {
+                versions.extend(
+                    row.maybe_big(0)?
+                        .and_then(|version| u32::try_from(version).ok()),
+                );
+            }
+            return Ok(versions);
+        }
+        for variant in self.variants(queue, lane, blocked_key).await? {
+            let route = Route {
+                queue,
+                lane,
+                blocked_key,
+                variant,
+            };
+            if !self
+                .rows(SQL.statement("waits").bind_route(&route))
+                .await?
+                .is_empty()
+            {
+                versions.push(variant.number());
+            }
+        }
+        Ok(versions)
     }
 
     /// Selects the queues that have pending or processing rows in a lane or in a blocked key's queue.

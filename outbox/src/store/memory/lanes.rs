@@ -12,8 +12,8 @@ use super::{
 use crate::{
     row::{lane::LANES, route::Queue},
     store::{
-        BlockedKey, DbTime, FirstInLane, KeptLane, LaneOverview, LaneProbe, Lanes, OrderedClaim,
-        OrderedRow, Restored, Restorer, Snapshot, WatchedQueue,
+        BlockedKey, DbTime, FirstInLane, KeptLane, LaneOverview, LaneProbe, Lanes, Notification,
+        OrderedClaim, OrderedRow, Restored, Restorer, Snapshot, WatchedQueue,
     },
 };
 
@@ -32,7 +32,13 @@ impl Table {
         self.lanes.entry((queue.owned(), lane)).or_default()
     }
 
-    fn holds(&self, relay: Uuid, queue: Queue, lane: usize, token: Option<Uuid>) -> bool {
+    pub(crate) fn holds(
+        &self,
+        relay: Uuid,
+        queue: Queue,
+        lane: usize,
+        token: Option<Uuid>,
+    ) -> bool {
         self.lanes.get(&(queue.owned(), lane)).is_some_and(|row| {
             let is_fenced = self.has_unwritten_rows && token.is_some() && token != row.token;
             row.holder == relay && row.held_until > self.now && !is_fenced
@@ -102,8 +108,10 @@ impl Table {
             };
             let rows = rows.filter(|row| row.is_waiting() && !is_skipped(row));
             found.extend(
-                rows.take_while(|row| row.retry_at <= self.now)
-                    .take(scan.limit as usize),
+                rows.take_while(|row| {
+                    row.retry_at <= self.now && claim.versions.contains(&row.version.cast_signed())
+                })
+                .take(scan.limit as usize),
             );
         }
         found.sort_by_key(|row| row.position());
@@ -161,7 +169,7 @@ impl Table {
                 row.lease(claim.token, 1, until);
             }
             OrderedRow {
-                version: 1,
+                version: row.version,
                 failed: row.error.0,
                 sealed: false,
                 seq: row.position().1,
@@ -256,6 +264,7 @@ impl Lanes for Connected {
                     table.lane(queue, *number).held_until = table.now;
                 }
             }
+            table.notifications.push(Notification::Look);
         })
         .await
     }

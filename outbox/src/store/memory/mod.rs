@@ -1,6 +1,6 @@
 //! A store in memory, for the relay's simulation. It has row locks, late commits, delays and lost replies.
 //!
-//! It implements the operations on which deliveries depend, for one version of each message. Statements of `admin` fail, so there are
+//! It implements the operations on which deliveries depend, for one version of each unordered message. Statements of `admin` fail, so there are
 //! no sources, schedules, pauses or purges. `relay/simulation/against_databases.rs` compares it with the real stores.
 
 mod lanes;

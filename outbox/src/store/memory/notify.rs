@@ -8,7 +8,7 @@ use super::MemoryStore;
 use crate::{
     Error,
     error::Context as _,
-    store::{Listener, ListenerFactory, Notification, NotifyGate, PeerNote},
+    store::{Listener, ListenerFactory, Notification, NotifyGate, Pong},
 };
 
 struct Listening {
@@ -42,17 +42,12 @@ impl Listener for Listening {
         }
     }
 
-    async fn ping(&mut self) -> Result<bool, Error> {
+    async fn ping(&mut self, _: bool) -> Result<Pong, Error> {
         self.store.transmit().await.context("pinging")?;
-        Ok(false)
+        Ok(Pong::default())
     }
 
-    async fn send(&mut self, note: PeerNote) -> Result<(), Error> {
-        self.store.transmit().await.context("notifying")?;
-        self.store
-            .table()
-            .notifications
-            .push(Notification::Peer(note));
-        self.store.transmit().await.context("notifying")
+    async fn resign(&mut self) -> Result<(), Error> {
+        Ok(())
     }
 }

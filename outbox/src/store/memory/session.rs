@@ -11,7 +11,10 @@ use uuid::Uuid;
 use super::{Connected, Locked};
 use crate::{
     lifecycle::Retry,
-    row::route::{Queue, Route},
+    row::{
+        lane::LaneKey,
+        route::{Queue, Route},
+    },
     store::{
         ALIVE, Access, Claim, Claimed, Claims, DbTime, Earlier, Executor, FanOut, FansOut,
         LaneOverview, LeaseId, ListedClaims, LiveRelay, Notification, OrderedFanOut, Probe,
@@ -148,31 +151,55 @@ impl Session for Connected {
         registration: &Registration<'_>,
         _: Duration,
     ) -> Result<(), sqlx::Error> {
-        let ordered = || registration.ordered.iter().map(Queue::owned).collect();
-        self.run(|table| drop(table.relays.insert(relay, (table.now, ordered()))))
+        let entry = LiveRelay {
+            id: relay,
+            ordered: registration.ordered.iter().map(Queue::owned).collect(),
+            claims: registration.routes.iter().map(Route::owned).collect(),
+            reports: registration.reports.to_vec(),
+            seen: Duration::ZERO,
+            started_at: SystemTime::UNIX_EPOCH,
+            routes: Vec::new(),
+            unavailable: Vec::new(),
+            host: None,
+            build: None,
+            endpoints: Vec::new(),
+            activity: Vec::new(),
+            name: None,
+        };
+        self.run(|table| drop(table.relays.insert(relay, (table.now, entry.clone()))))
             .await
     }
 
     async fn live_relays(&mut self) -> Result<Vec<LiveRelay>, sqlx::Error> {
         self.run(|table| {
-            let relays = table
+            let live = table
                 .relays
-                .iter()
-                .map(|(id, (seen_at, ordered))| LiveRelay {
-                    id: *id,
-                    seen: table.now.since(*seen_at),
-                    ordered: ordered.clone(),
-                    started_at: SystemTime::UNIX_EPOCH,
-                    routes: Vec::new(),
-                    unavailable: Vec::new(),
-                    host: None,
-                    build: None,
-                    endpoints: Vec::new(),
-                    activity: Vec::new(),
-                    name: None,
-                    claims: Vec::new(),
-                });
-            relays.filter(|relay| relay.seen < ALIVE).collect()
+                .values()
+                .filter(|(at, _)| table.now.since(*at) < ALIVE);
+            live.map(|(at, entry)| LiveRelay {
+                seen: table.now.since(*at),
+                ..entry.clone()
+            })
+            .collect()
+        })
+        .await
+    }
+
+    async fn notify_relays(&mut self) -> Result<(), sqlx::Error> {
+        self.run(|table| table.notifications.push(Notification::Look))
+            .await
+    }
+
+    async fn waiting_versions(
+        &mut self,
+        queue: Queue,
+        lane: usize,
+        key: Option<LaneKey>,
+    ) -> Result<Vec<u32>, sqlx::Error> {
+        self.run(|table| {
+            let mut rows = table.of(queue);
+            rows.retain(|row| row.is_waiting() && (row.lane, row.blocked_key) == (Some(lane), key));
+            rows.iter().map(|row| row.version).collect()
         })
         .await
     }

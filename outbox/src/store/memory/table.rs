@@ -17,8 +17,8 @@ use crate::{
         route::{Queue, Route, Variant, lane_column},
     },
     store::{
-        Announcement, Claim, Claimed, DbTime, LeaseId, Notification, Position, Probe, Reclaimed,
-        Recorded, Renewed, Settlement, Verdict, Watermark,
+        Announcement, Claim, Claimed, DbTime, LeaseId, LiveRelay, Notification, Position, Probe,
+        Reclaimed, Recorded, Renewed, Settlement, Verdict, Watermark,
         reclaim::{self, Expired, ExpiredRows},
     },
 };
@@ -41,7 +41,7 @@ pub(crate) struct Table {
     /// Ids of rows and of transactions come from this counter.
     pub(crate) last_id: i64,
     pub(crate) lanes: BTreeMap<(Queue<String>, usize), LaneRow>,
-    pub(crate) relays: BTreeMap<Uuid, (DbTime, Vec<Queue<String>>)>,
+    pub(crate) relays: BTreeMap<Uuid, (DbTime, LiveRelay)>,
     pub(crate) topics: BTreeMap<String, Recorded>,
     pub(crate) subscribers: BTreeSet<Queue<String>>,
     /// How many operations the relays have sent.
@@ -57,6 +57,8 @@ pub(crate) struct Row {
     pub(crate) key: String,
     /// With the key, this is the payload.
     pub(crate) number: usize,
+    /// Only claims from lanes look at it.
+    pub(crate) version: u32,
     pub(crate) lane: Option<usize>,
     pub(crate) blocked_key: Option<LaneKey>,
     pub(crate) is_dead: bool,
@@ -131,6 +133,7 @@ impl Table {
             queue: Queue::published(topic).owned(),
             key: key.to_owned(),
             number,
+            version: 1,
             lane: is_ordered.then(|| LaneKey::of(Some(key)).lane()),
             blocked_key: None,
             is_dead: false,
@@ -307,7 +310,11 @@ impl Table {
                 Verdict::Release {
                     attempts,
                     unsettled,
-                } => (row.attempts, row.unsettled, row.leased_until) = (attempts, unsettled, now),
+                    delay,
+                } => {
+                    (row.attempts, row.unsettled, row.leased_until) = (attempts, unsettled, now);
+                    row.due_at = delay.map_or(row.due_at, |delay| now.plus(delay));
+                }
                 Verdict::Blocked { key, delay, text } => {
                     row.fail(text.stored(), false);
                     (row.blocked_key, row.retry_at) = (Some(key), now.plus(delay));

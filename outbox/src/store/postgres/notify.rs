@@ -10,11 +10,11 @@ use sqlx::{
 
 use super::{
     super::{
-        Announcement, Listener, ListenerFactory, Notification, NotifyGate, PeerNote, is_retryable,
+        Announcement, Listener, ListenerFactory, Notification, NotifyGate, Pong, is_retryable,
     },
     servers::{Chosen, Servers},
     settings::SessionSettings,
-    signals::{LOOK, Signals},
+    signals::{LOOK, QUEUE_IS_FILLING, Signals},
 };
 use crate::{Error, error::Context as _};
 
@@ -72,15 +72,13 @@ impl ListenerFactory for Listeners {
         }
         // Notifications sent during a reconnect are lost. So the relay opens a new listener instead, and polls after each LISTEN.
         listener.eager_reconnect(false);
-        let (channel, peer_channel) = (self.signals.channel(), self.signals.peer_channel());
         listener
-            .listen_all([&*channel, &*peer_channel])
+            .listen(&self.signals.channel())
             .await
             .context(LISTENING)?;
         Ok(Some(Box::new(SessionListener {
             listener,
-            peer_channel,
-            leader: self.signals.leader(),
+            signals: self.signals,
             is_leader: false,
             _pool: pool,
         })))
@@ -109,9 +107,7 @@ impl ListenerFactory for Listeners {
 
 struct SessionListener {
     listener: PgListener,
-    peer_channel: String,
-    /// The key of the notify leader's lock.
-    leader: String,
+    signals: Signals,
     is_leader: bool,
     /// Owns the listener's connection.
     _pool: PgPool,
@@ -123,11 +119,6 @@ impl Listener for SessionListener {
         loop {
             match self.listener.try_recv().await.context(LISTENING)? {
                 None => return Ok(Notification::Lost),
-                Some(note) if note.channel() == self.peer_channel => {
-                    if let Ok(note) = serde_json::from_str(note.payload()) {
-                        return Ok(Notification::Peer(note));
-                    }
-                }
                 Some(note) if note.payload() == LOOK => return Ok(Notification::Look),
                 Some(note) if note.payload() == POLL => return Ok(Notification::Poll),
                 Some(note) => match note.payload().strip_prefix("test ") {
@@ -143,29 +134,36 @@ impl Listener for SessionListener {
         }
     }
 
-    async fn ping(&mut self) -> Result<bool, Error> {
-        let ping = match self.is_leader {
-            true => "SELECT true".to_owned(),
-            false => format!("SELECT pg_try_advisory_lock({})", self.leader),
+    async fn ping(&mut self, may_lead: bool) -> Result<Pong, Error> {
+        let leads = match may_lead && !self.is_leader {
+            true => format!("pg_try_advisory_lock({})", self.signals.leader()),
+            false => self.is_leader.to_string(),
         };
-        self.is_leader = sqlx::query_scalar(AssertSqlSafe(ping))
-            .persistent(false)
-            .fetch_one(&mut self.listener)
-            .await
-            .context(LISTENING)?;
-        Ok(self.is_leader)
+        let (is_leader, is_queue_filling) =
+            sqlx::query_as(AssertSqlSafe(format!("SELECT {leads}, {QUEUE_IS_FILLING}")))
+                .persistent(false)
+                .fetch_one(&mut self.listener)
+                .await
+                .context(LISTENING)?;
+        self.is_leader = is_leader;
+        Ok(Pong {
+            is_leader,
+            is_queue_filling,
+        })
     }
 
-    async fn send(&mut self, note: PeerNote) -> Result<(), Error> {
-        let notify = sqlx::query("SELECT pg_notify($1, $2)")
-            .persistent(false)
-            .bind(&self.peer_channel)
-            .bind(serde_json::json!(note).to_string());
-        notify
-            .execute(&mut self.listener)
-            .await
-            .map(drop)
-            .context(LISTENING)
+    async fn resign(&mut self) -> Result<(), Error> {
+        if std::mem::take(&mut self.is_leader) {
+            let resign = format!(
+                "SELECT pg_advisory_unlock_all(), pg_notify('{}', '{LOOK}')",
+                self.signals.channel()
+            );
+            sqlx::query(AssertSqlSafe(resign))
+                .execute(&mut self.listener)
+                .await
+                .context(LISTENING)?;
+        }
+        Ok(())
     }
 }
 

@@ -121,7 +121,7 @@ impl Servers {
         })
     }
 
-    pub(super) fn provider(&self) -> Option<Provider> {
+    pub(in crate::store) fn provider(&self) -> Option<Provider> {
         self.pools[0].provider()
     }
 

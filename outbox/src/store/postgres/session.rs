@@ -235,6 +235,12 @@ impl Session for Connected {
         Ok(status(&mut self.connection).await?.0)
     }
 
+    async fn notify_relays(&mut self) -> Result<(), sqlx::Error> {
+        self.run(signals::notify(&self.outbox, signals::LOOK.to_owned()))
+            .await
+            .map(drop)
+    }
+
     async fn test_listeners(&mut self, test: Uuid) -> Result<(), sqlx::Error> {
         let notify = signals::notify(&self.outbox, signals::test_payload(test));
         self.run(notify).await.map(drop)

@@ -104,9 +104,12 @@ fn with_payload(silent: &str, signals: Signals) -> String {
     signals.notify_with(&format!("${}", last + 1))
 }
 
-/// Builds a statement that notifies all listeners of this outbox when its transaction commits.
+/// Postgres itself begins to warn at this level.
+pub(super) const QUEUE_IS_FILLING: &str = "pg_notification_queue_usage() >= 0.5";
+
+/// Builds a statement that notifies all listeners of this outbox when its transaction commits, unless that could fail the commit.
 pub(super) fn notify(outbox: &Prepared, payload: String) -> Query {
-    let notify: Arc<str> = "SELECT pg_notify($1, $2)".into();
+    let notify: Arc<str> = format!("SELECT pg_notify($1, $2) WHERE NOT {QUEUE_IS_FILLING}").into();
     super::query(outbox, &notify)
         .bind(Signals::of(&outbox.settings().table).channel())
         .bind(payload)

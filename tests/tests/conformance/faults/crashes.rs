@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use outbox_tests::{
     Db, Recorder, eventually, on_every_database,
-    recorder::{ALL, OtherTask, TASKS, Task},
+    recorder::{ALL, OrderedTask, OtherTask, TASKS, Task},
     relay,
     wait::{HARDLY_EVER, LONG, SAFE_LEASE, millis, secs, within},
     worker::{HOLD, POISON, Settings, Workers},
@@ -22,6 +22,7 @@ on_every_database![
     a_possible_poison_message_runs_in_isolation,
     a_message_whose_last_attempt_crashed_among_others_gets_an_isolated_run,
     isolated_runs_do_not_starve_other_messages,
+    other_topics_deliver_between_the_crashes_of_a_poison_message,
     a_message_deleted_while_awaiting_isolation_blocks_no_others,
     a_failed_claim_for_an_isolated_run_blocks_no_other_messages,
     a_suspended_relay_does_not_overwrite_a_newer_claim,
@@ -396,4 +397,25 @@ async fn a_failed_claim_for_an_isolated_run_blocks_no_other_messages(db: Db) {
     }
     let counts = running.shutdown().await.expect("stops");
     assert_eq!((counts.delivered, db.count("unsettled = 2").await), (4, 1));
+}
+
+async fn other_topics_deliver_between_the_crashes_of_a_poison_message(db: Db) {
+    let workers = workers(&db);
+    insert_expired(&db, POISON).await;
+    for serves_ordered_tasks in [false, true] {
+        let (name, number) = ("good".to_owned(), 0);
+        match serves_ordered_tasks {
+            false => db.publish_all(&vec![OtherTask { name, number }; 5]).await,
+            true => db.publish_all(&vec![OrderedTask { name, number }; 5]).await,
+        };
+        let settings = Settings {
+            serves_ordered_tasks,
+            max_attempts: 10,
+            lease: LONG,
+            ..Settings::default()
+        };
+        assert!(!workers.relay(&settings).ended(LONG).await.success());
+        assert_eq!(db.count("topic <> 'lab.task'").await, 0);
+        expire_leases(&db).await;
+    }
 }

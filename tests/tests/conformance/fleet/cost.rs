@@ -113,7 +113,7 @@ async fn lanes_are_divided_evenly_after_relays_join_and_leave(db: Db) {
     stop(relays).await;
 }
 
-async fn stop(relays: Vec<RelayHandle>) {
+pub(super) async fn stop(relays: Vec<RelayHandle>) {
     for relay in relays {
         relay.shutdown().await.expect("stops");
     }

@@ -1,8 +1,11 @@
 //! Several relays with many topics: what they cost, and how they divide the work.
 
+mod broken_replicas;
 mod connections;
 mod cost;
 mod drains;
 mod handover;
-mod responder;
+mod notify_queue;
 mod service;
+mod turns;
+mod versions;

@@ -9,13 +9,13 @@ use outbox_tests::{
     wait::{HARDLY_EVER, LONG, millis, secs, within},
 };
 
-use crate::support::{all_delivered, delivered, expire_leases, row};
+use crate::support::{all_delivered, delivered, row};
 
 on_every_database! {
     all: [
         an_idle_relay_stops_without_waiting_for_a_poll,
         a_running_handler_may_end_within_the_grace,
-        a_handler_that_outlasts_the_grace_is_dropped_and_not_settled,
+        a_handler_that_outlasts_the_grace_is_retried_after_its_lease,
         shutdown_releases_unstarted_rows_immediately_and_costs_no_attempt,
         releasing_a_reclaimed_row_restores_its_counters,
         a_claim_under_way_at_the_stop_loses_nothing,
@@ -65,7 +65,7 @@ async fn a_running_handler_may_end_within_the_grace(db: Db) {
     }
 }
 
-async fn a_handler_that_outlasts_the_grace_is_dropped_and_not_settled(db: Db) {
+async fn a_handler_that_outlasts_the_grace_is_retried_after_its_lease(db: Db) {
     let recorder = Recorder::new(|call| async move {
         if call.delivery.attempt() == 1 {
             std::future::pending::<()>().await;
@@ -84,7 +84,7 @@ async fn a_handler_that_outlasts_the_grace_is_dropped_and_not_settled(db: Db) {
     );
     assert_eq!(
         (counts.delivered, counts.retried, counts.dead),
-        (0, 0, 0),
+        (0, 1, 0),
         "{counts:?}"
     );
     assert!(
@@ -95,11 +95,16 @@ async fn a_handler_that_outlasts_the_grace_is_dropped_and_not_settled(db: Db) {
     let left = row(&db, id).await;
     assert_eq!(
         (left.state.as_str(), left.attempts, left.errors.len()),
-        ("processing", 1, 0),
-        "not settled"
+        ("pending", 1, 1)
     );
+    let early = relay!(db, TASKS, recorder).drain().await.expect("drains");
+    assert_eq!(early.claimed, 0, "the call's work may still go on");
 
-    expire_leases(&db).await;
+    db.execute(&format!(
+        "UPDATE outbox SET available_at = {}",
+        db.ago(secs(1))
+    ))
+    .await;
     let next = relay!(db, TASKS, recorder).spawn();
     delivered(&db, id).await;
     next.shutdown().await.expect("stops");

@@ -406,7 +406,7 @@ async fn only_one_relay_is_the_notify_leader(db: Db) {
     };
     let relays = [relay().await, relay().await, relay().await];
     let asked = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() \
-        AND application_name = 'outbox listener' AND query ~ 'pg_try_advisory_lock|pg_notify'";
+        AND application_name = 'outbox listener' AND query ~ 'pg_try_advisory_lock|SELECT true'";
     eventually(LONG, || db.scalar(asked), |asked| *asked == 3).await;
     let lookouts = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND classid = x'6f757463'::int \
         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";

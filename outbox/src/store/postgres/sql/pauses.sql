@@ -19,4 +19,5 @@ DELETE FROM "public"."outbox_pauses" WHERE topic = $1 AND subscriber = $2;
 DELETE FROM "public"."outbox_pauses" WHERE topic = $1;
 
 -- name: notify
-SELECT pg_notify($1, '');
+-- With a full queue, a notification would fail the commit.
+SELECT pg_notify($1, '') WHERE pg_notification_queue_usage() < 0.5;

@@ -85,3 +85,14 @@ WHERE r.topic = coalesce($1, r.topic) AND $2 IN (0, r.lane);
 -- Binds `[[topic, subscriber], ...]`. Returns the queues that have a pending or processing row in a lane or a key's queue.
 SELECT queue->>0, queue->>1 FROM jsonb_array_elements($1::text::jsonb) AS queue
 WHERE {{waits_in_lanes}};
+
+-- name: versions
+-- Binds a queue, a lane and a blocked key. Returns the versions of the written rows there, and that of the first unwritten one.
+{{variants}}, scanned AS (
+    SELECT $3::smallint AS lane, $4::bigint AS blocked_key
+)
+SELECT version::bigint FROM variants
+UNION ALL
+(SELECT o.version FROM "public"."outbox" AS o
+    WHERE $4 = 0 AND (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, $3) AND o.state = 'pending' AND o.fencing_token IS NOT NULL
+    ORDER BY o.available_at, o.seq, o.id LIMIT 1);

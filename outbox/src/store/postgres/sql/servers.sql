@@ -9,6 +9,7 @@ SELECT pg_is_in_recovery();
 -- name: status
 -- The setting of a database, or of all roles, is read where it is stored, because it does not reach sessions that are already open.
 -- The server's setting does reach them. `pg_settings` is slow, so it is only asked for the source of a setting that is on.
+-- `current_user` fails if the session's role has been dropped, so that the session is replaced.
 SELECT (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint, d.oid::bigint,
     (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, pg_is_in_recovery(),
     COALESCE(
@@ -18,7 +19,7 @@ SELECT (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint, d.oid
         CASE WHEN current_setting('default_transaction_read_only')::boolean
             THEN (SELECT source IN ('configuration file', 'command line') FROM pg_settings WHERE name = 'default_transaction_read_only')
             ELSE false END),
-    current_setting('default_transaction_read_only')::boolean
+    current_setting('default_transaction_read_only')::boolean, current_user
 FROM pg_database AS d WHERE d.datname = current_database();
 
 -- name: status_without_catalogs

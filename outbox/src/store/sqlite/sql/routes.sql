@@ -71,3 +71,11 @@ WHERE EXISTS (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
                 AND o.unsettled = 0)
         OR EXISTS (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_leases"
             WHERE o.topic = queue.value->>0 AND o.subscriber = queue.value->>1 AND o.lane > 0 AND o.unsettled > 0);
+
+-- name: versions
+-- Binds a queue, a lane and a blocked key. Returns the lowest and the highest version that waits there.
+SELECT min(o.version) FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'pending' AND o.unsettled = 0
+UNION ALL
+SELECT max(o.version) FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'pending' AND o.unsettled = 0;

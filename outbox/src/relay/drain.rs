@@ -1,0 +1,57 @@
+//! What a drain does about the messages that it cannot deliver.
+
+use std::sync::atomic::Ordering;
+
+use super::{Mode, Run, Served, connection::within, deliver::in_flight::locked};
+use crate::{DatabaseUrl, Error};
+
+impl Run {
+    /// Makes a drain fail with this error, once it has delivered the other messages.
+    pub(super) fn fail_at_the_end(&self, error: Error) {
+        locked(&self.drain_error).get_or_insert(error);
+    }
+
+    /// Whether this is a drain that waits for the next trial of an unavailable handler.
+    pub(super) fn awaits_trial(&self, served: &Served) -> bool {
+        self.mode == Mode::Drain
+            && !self.setup.config.is_in_test_kit
+            && served.availability.is_outage_young()
+    }
+
+    /// Counts and logs the due messages that a drain leaves. That takes dozens of statements, so it needs a failure as a reason.
+    pub(super) async fn count_remaining(&self) {
+        let setup = &self.setup;
+        let has_failed = self.tallies.has_failures()
+            || !setup.health_state.is_well()
+            || setup
+                .served
+                .iter()
+                .any(|it| it.availability.is_unavailable());
+        if self.mode != Mode::Drain || setup.config.is_in_test_kit || !has_failed {
+            return;
+        }
+        let stats = setup
+            .outbox
+            .stats(&DatabaseUrl::of(setup.database.clone()))
+            .into_future();
+        let mut routes = match within(
+            setup.config.store_timeout,
+            "counting the remaining messages",
+            stats,
+        )
+        .await
+        {
+            Ok(stats) => stats.routes,
+            Err(error) => return tracing::warn!("the drain may leave due messages: {error}"),
+        };
+        routes
+            .retain(|route| !route.paused && setup.served.iter().any(|it| it.name == route.topic));
+        let remaining = routes.iter().map(|route| route.due).sum();
+        if remaining > 0 {
+            tracing::warn!(remaining, "the drain leaves due messages");
+            self.counters
+                .remaining
+                .fetch_add(remaining, Ordering::Relaxed);
+        }
+    }
+}

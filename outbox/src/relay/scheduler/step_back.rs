@@ -1,0 +1,351 @@
+//! Decides when a relay leaves the work of a queue to its peers, because it cannot do that work and they can.
+//!
+//! * It *steps back* from the queue once several messages have failed in a row, during which a peer has succeeded. Likewise if a lane
+//!   waits for a version that only a peer reads. It makes trials at growing intervals, and resumes when no peer takes the work.
+//! * Without such evidence, it *offers* a message that keeps failing: it releases the row, and its lane if it has one, so that a peer gets
+//!   the next attempt. That protects a single message, and gives an idle peer the chance to succeed.
+
+use std::{collections::HashSet, ops::RangeInclusive, time::Duration};
+
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::{
+    row::lane::{LANES, LaneKey},
+    store::{ALIVE, DbTime, FailingMessages},
+};
+
+/// This many different messages, or keys of an ordered topic, must have failed.
+const SEVERAL: usize = 4;
+
+/// Upper limit on the remembered messages. Beyond it, every message is assumed to have failed here.
+const MOST_REMEMBERED: usize = 1_000;
+
+/// An outage of all relays does not reach them at the same moment, so the start of a series of failures proves nothing.
+const ONSET: Duration = Duration::from_secs(1);
+
+/// The wait before the first trial, which doubles up to the second value.
+const TRIAL_WAITS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(120)];
+
+/// The pause between two trials while the first one has no outcome.
+const BETWEEN_TRIALS: Duration = Duration::from_secs(1);
+
+/// Failures and unread versions are forgotten after this time, unless they recur.
+const FORGET_AFTER: Duration = Duration::from_secs(600);
+
+/// How long the relay does not acquire a lane that it has offered, so that the lane can pass several broken peers.
+const DECLINED_FOR: Duration = Duration::from_secs(20);
+
+/// Another live relay that serves the queue.
+#[derive(Debug, Clone)]
+pub(crate) struct Peer {
+    pub(crate) versions: RangeInclusive<u32>,
+    pub(crate) has_stepped_back: bool,
+    pub(crate) failing: FailingMessages,
+    pub(crate) succeeded_at: Option<Instant>,
+}
+
+/// What counts as one message. The messages of an ordered key count together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Subject {
+    Message(Uuid),
+    Key(LaneKey),
+}
+
+/// A claimed row whose call is about to start.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Candidate {
+    pub(crate) subject: Subject,
+    pub(crate) attempt: u32,
+    pub(crate) max_attempts: u32,
+    pub(crate) due_at: DbTime,
+    pub(crate) claimed_at: DbTime,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reason {
+    Failures,
+    Version(u32),
+}
+
+#[derive(Debug)]
+pub(crate) struct StepBack {
+    versions: RangeInclusive<u32>,
+    /// The time within which every peer polls.
+    offer_lasts: Duration,
+    peers: Vec<Peer>,
+    succeeded_at: Option<Instant>,
+    series: Option<Series>,
+    /// For each lane, an unread version that it has waited for, and when.
+    unread: [Option<(u32, Instant)>; LANES],
+    /// When the relay had to take back a lane, because no peer wanted it.
+    needed_at: Option<Instant>,
+}
+
+/// The failures since the last success.
+#[derive(Debug)]
+struct Series {
+    began: Instant,
+    last: Instant,
+    subjects: HashSet<Subject>,
+    /// The version of the last message.
+    version: u32,
+    /// If the last failure counted no attempt, the end of the wait that it started.
+    outage_until: Option<Instant>,
+    /// Set while the relay has stepped back: the time of the next trial, and the wait before it.
+    trial: Option<(Instant, Duration)>,
+    /// No row is claimed before this time.
+    paused_until: Instant,
+    /// The unordered rows that were due at this time have been offered.
+    offered_up_to: Option<DbTime>,
+    offered_lanes: [Option<Instant>; LANES],
+}
+
+impl StepBack {
+    pub(crate) fn new(versions: RangeInclusive<u32>, poll_interval: Duration) -> Self {
+        Self {
+            versions,
+            offer_lasts: (2 * poll_interval)
+                .clamp(Duration::from_millis(500), Duration::from_secs(10)),
+            peers: Vec::new(),
+            succeeded_at: None,
+            series: None,
+            unread: [None; LANES],
+            needed_at: None,
+        }
+    }
+
+    pub(crate) fn set_peers(&mut self, peers: Vec<Peer>) {
+        self.peers = peers;
+    }
+
+    pub(crate) fn succeeded(&mut self) {
+        (self.succeeded_at, self.series) = (Some(Instant::now()), None);
+    }
+
+    /// Records a failure. `outage` is the delay of a failure that counts no attempt.
+    pub(crate) fn failed(&mut self, subject: Subject, version: u32, outage: Option<Duration>) {
+        let now = Instant::now();
+        let series = self.series.get_or_insert_with(|| Series {
+            began: now,
+            last: now,
+            subjects: HashSet::new(),
+            version,
+            outage_until: None,
+            trial: None,
+            paused_until: now,
+            offered_up_to: None,
+            offered_lanes: [None; LANES],
+        });
+        (series.last, series.version, series.outage_until) =
+            (now, version, outage.map(|wait| now + wait));
+        if series.subjects.len() < MOST_REMEMBERED {
+            series.subjects.insert(subject);
+        }
+        series.end_trial(now);
+        self.update();
+    }
+
+    /// Records that a lane waits for a version that this relay does not read.
+    pub(crate) fn stalled(&mut self, lane: usize, version: u32) {
+        self.unread[lane] = Some((version, Instant::now()));
+    }
+
+    /// Records that no peer has taken a lane which this relay declined. The relay then resumes for a while.
+    pub(crate) fn took_back(&mut self, lane: usize) {
+        (self.needed_at, self.unread[lane]) = (Some(Instant::now()), None);
+        self.update();
+    }
+
+    /// Steps back or resumes, according to the latest reports of the peers.
+    pub(crate) fn update(&mut self) {
+        for unread in &mut self.unread {
+            unread.take_if(|(_, at)| at.elapsed() >= FORGET_AFTER);
+        }
+        self.series.take_if(|it| it.last.elapsed() >= FORGET_AFTER);
+        let successes = self.promising_peers().filter_map(|peer| peer.succeeded_at);
+        let recent = Vec::from_iter(successes.filter(|at| at.elapsed() < ALIVE));
+        let Some(series) = &mut self.series else {
+            return;
+        };
+        let meanwhile = series.began + ONSET..=series.last;
+        if recent.is_empty() {
+            series.trial = None;
+        } else if series.trial.is_none()
+            && series.subjects.len() >= SEVERAL
+            && recent.iter().any(|at| meanwhile.contains(at))
+        {
+            series.wait_for_trial(TRIAL_WAITS[0]);
+        }
+    }
+
+    /// The peers that may succeed with the messages that fail here.
+    fn promising_peers(&self) -> impl Iterator<Item = &Peer> {
+        let series = self.series.as_ref().filter(|_| !self.is_needed());
+        self.peers.iter().filter(move |peer| {
+            series.is_some_and(|series| {
+                let does_better = match peer.failing {
+                    FailingMessages::None => true,
+                    FailingMessages::Few => peer.succeeded_at > Some(series.began + ONSET),
+                    FailingMessages::Several => false,
+                };
+                does_better && !peer.has_stepped_back && peer.versions.contains(&series.version)
+            })
+        })
+    }
+
+    fn is_needed(&self) -> bool {
+        self.needed_at.is_some_and(|at| at.elapsed() < ALIVE)
+    }
+
+    /// Whether the call may start. If not, the row has to be released.
+    pub(crate) fn admits(&mut self, row: Candidate) -> bool {
+        let has_alternative = self.series.is_some() && self.promising_peers().next().is_some();
+        let Some(series) = self.series.as_mut().filter(|_| has_alternative) else {
+            return true;
+        };
+        let now = Instant::now();
+        if let Some((trial_at, _)) = series.trial {
+            if row.attempt >= row.max_attempts && series.outage_until.is_none() {
+                series.end_trial(now);
+                return false;
+            }
+            series.paused_until = now + BETWEEN_TRIALS;
+            return now >= trial_at;
+        }
+        // An offer delays other messages, so a relay that has worked before waits longer with it.
+        let own_attempts =
+            (row.max_attempts / 2).min(if self.succeeded_at.is_some() { 5 } else { 2 });
+        let has_failed_here =
+            series.subjects.len() == MOST_REMEMBERED || series.subjects.contains(&row.subject);
+        let keeps_failing =
+            has_failed_here && row.attempt > own_attempts && series.outage_until.is_none();
+        let has_outage = series.outage_until.is_some() && series.last > series.began + ONSET;
+        match row.subject {
+            Subject::Key(key) => {
+                // After each failed trial of an outage, the lanes that have work are offered for a moment. The next trial follows.
+                let mut offers = series.offered_lanes.iter().flatten();
+                let is_cut_off = has_outage
+                    && !offers.any(|at| *at > series.last && *at + self.offer_lasts < now);
+                if keeps_failing || is_cut_off {
+                    series.offered_lanes[key.lane()] = Some(now);
+                }
+                !(keeps_failing || is_cut_off)
+            }
+            Subject::Message(_) => {
+                let keeps_failing = keeps_failing || (has_failed_here && has_outage);
+                if keeps_failing && Some(row.due_at) > series.offered_up_to {
+                    (series.offered_up_to, series.paused_until) =
+                        (Some(row.claimed_at), now + self.offer_lasts);
+                }
+                !keeps_failing || now >= series.paused_until
+            }
+        }
+    }
+
+    /// Why the relay has stepped back. A trial does not end that until it has succeeded.
+    pub(crate) fn reason(&self) -> Option<Reason> {
+        let has_failed = self
+            .series
+            .as_ref()
+            .and_then(|it| it.trial)
+            .map(|_| Reason::Failures);
+        has_failed.or_else(|| self.version_of_peer().map(Reason::Version))
+    }
+
+    /// A version that a lane has waited for, if a working peer reads it and also all versions of this relay.
+    fn version_of_peer(&self) -> Option<u32> {
+        let mut unread = self.unread.iter().flatten().map(|(version, _)| *version);
+        unread.find(|version| {
+            let needed = [version, self.versions.start(), self.versions.end()];
+            let mut working = self
+                .peers
+                .iter()
+                .filter(|it| !it.has_stepped_back && it.failing == FailingMessages::None);
+            !self.is_needed()
+                && working.any(|peer| needed.iter().all(|it| peer.versions.contains(it)))
+        })
+    }
+
+    /// Whether the relay has stepped back, and is not ready for a trial.
+    pub(crate) fn is_away(&self) -> bool {
+        let trial = self.series.as_ref().and_then(|it| it.trial);
+        trial.is_some_and(|(at, _)| Instant::now() < at) || self.version_of_peer().is_some()
+    }
+
+    /// The lanes that the relay should not hold.
+    pub(crate) fn declined_lanes(&self) -> [bool; LANES] {
+        let series = self
+            .series
+            .as_ref()
+            .filter(|_| self.promising_peers().next().is_some());
+        let (is_away, is_recent) = (self.is_away(), |at: Instant| at.elapsed() < DECLINED_FOR);
+        let has_reader = |version| {
+            self.peers
+                .iter()
+                .any(|peer| peer.versions.contains(&version))
+        };
+        std::array::from_fn(|lane| {
+            is_away
+                || series
+                    .and_then(|it| it.offered_lanes[lane])
+                    .is_some_and(is_recent)
+                || self.unread[lane]
+                    .is_some_and(|(version, at)| is_recent(at) && has_reader(version))
+        })
+    }
+
+    /// How many rows a claim may take now.
+    pub(crate) fn allowance(&self) -> usize {
+        match &self.series {
+            Some(_) if self.waits().is_some() => 0,
+            Some(Series { trial: Some(_), .. }) => 1,
+            _ => usize::MAX,
+        }
+    }
+
+    /// The time until the relay may claim again.
+    pub(crate) fn waits(&self) -> Option<Duration> {
+        let series = self.series.as_ref()?;
+        let until = series
+            .trial
+            .map_or(series.paused_until, |(at, _)| at.max(series.paused_until));
+        Some(until.saturating_duration_since(Instant::now())).filter(|wait| !wait.is_zero())
+    }
+
+    /// What the relay reports to its peers.
+    pub(crate) fn outcomes(&self) -> (FailingMessages, Option<Instant>) {
+        let failing = match self
+            .series
+            .as_ref()
+            .filter(|it| it.began.elapsed() >= ONSET / 2)
+        {
+            None => FailingMessages::None,
+            Some(series) if series.subjects.len() < SEVERAL => FailingMessages::Few,
+            Some(_) => FailingMessages::Several,
+        };
+        (failing, self.succeeded_at)
+    }
+
+    /// Whether a change of the peers' reports could change a decision soon.
+    pub(crate) fn watches_peers(&self) -> bool {
+        let stalls = self.unread.iter().flatten().map(|(_, at)| *at);
+        let mut troubles = stalls.chain(self.series.as_ref().map(|it| it.last));
+        self.reason().is_some() || troubles.any(|at| at.elapsed() < DECLINED_FOR)
+    }
+}
+
+impl Series {
+    /// Starts a longer wait, if a trial was due.
+    fn end_trial(&mut self, now: Instant) {
+        if let Some((_, wait)) = self.trial.filter(|(at, _)| *at <= now) {
+            self.wait_for_trial((2 * wait).min(TRIAL_WAITS[1]));
+        }
+    }
+
+    /// The wait outlasts that of an outage, or the relay would hold lanes from which it cannot claim.
+    fn wait_for_trial(&mut self, wait: Duration) {
+        let at = Instant::now() + wait;
+        self.trial = Some((self.outage_until.map_or(at, |until| until.max(at)), wait));
+    }
+}

@@ -1,0 +1,215 @@
+//! Short runs in which replicas are half broken, differ, or come and go. Besides the checker's guarantees, three rules hold:
+//!
+//! * While one sound replica serves a topic, none of its healthy messages dies or stays behind.
+//! * An orderly handover is bounded.
+//! * No relay is `Live` while one of its lanes stalls.
+
+use std::time::Duration;
+
+use super::{
+    RANDOM, below,
+    checker::{Defect, Destination, Kind},
+    fleet::{Fleet, STEP},
+    millis, one_in, pick,
+    process::Settings,
+    service::{FEATURES, ORDERED, PLAIN, VERSIONED},
+};
+use crate::{
+    Health,
+    relay::{Mode, deliver::in_flight::locked},
+    row::{lane::LaneKey, route::Queue},
+};
+
+/// The time within which work reaches a sound replica, past up to three broken ones.
+const RESCUE: Duration = millis(90_000);
+
+/// The time within which a lane is served again after its relay began to stop. Without notifications, it takes a few polls.
+const HANDOVER: Duration = millis(5_000);
+
+pub(super) fn run(seed: u64) {
+    RANDOM.set(Some(seed));
+    let topics = [&[PLAIN, ORDERED][..], pick(&FEATURES)].concat();
+    let mut settings = Settings::usual(topics, !one_in(3));
+    settings.lease = millis(6_000);
+    let mut fleet = Fleet::new(settings, 0);
+    locked(&fleet.table).has_unwritten_rows = fleet.settings.listens;
+    match seed % 8 {
+        0..3 => broken_replicas(&mut fleet),
+        3 => new_version(&mut fleet),
+        4 => interrupted_call(&mut fleet),
+        5 => slow_shutdown(&mut fleet),
+        6 => crash_loop(&mut fleet),
+        _ => drains(&mut fleet),
+    }
+}
+
+impl Fleet {
+    /// Publishes to each topic about once in `rarity` steps.
+    fn traffic(&mut self, duration: Duration, rarity: usize) {
+        for _ in 0..duration.div_duration_f64(STEP) as usize {
+            for topic in self.settings.topics.iter().filter(|_| one_in(rarity)) {
+                self.publish(
+                    *topic,
+                    &format!("key-{}", below(40)),
+                    Kind::Healthy,
+                    millis(pick(&[0, 5, 80])),
+                );
+            }
+            self.step();
+        }
+    }
+
+    fn start_several(&mut self, relays: usize) -> Vec<usize> {
+        let start = |_| {
+            self.wait(millis(below(1_000)));
+            self.start()
+        };
+        (0..relays).map(start).collect()
+    }
+
+    /// Waits for the given call of a message, counted from 0, and stops the relay that makes it.
+    fn stop_during(&mut self, message: usize, call: usize) {
+        self.within(millis(15_000), |it| {
+            locked(&it.checker).callers(message).len() > call
+        });
+        let caller = locked(&self.checker).callers(message)[call];
+        let process = self.processes.iter().find(|it| it.id == caller);
+        process.expect("it runs").run.stop.cancel();
+    }
+}
+
+fn broken_replicas(fleet: &mut Fleet) {
+    let mut relays = fleet.start_several(2 + below(3));
+    // The defect is there from the start, or begins while the relay is working.
+    fleet.traffic(millis(pick(&[0, 7_000])), 10);
+    relays.remove(below(relays.len()));
+    relays.truncate(1 + below(3));
+    let defects = relays
+        .into_iter()
+        .map(|id| (id, pick(&[Defect::Errors, Defect::CutOff])));
+    locked(&fleet.checker).defects.extend(defects);
+    fleet.traffic(millis(15_000), pick(&[3, 10, 60]));
+    fleet.within(RESCUE, Fleet::is_empty);
+}
+
+fn new_version(fleet: &mut Fleet) {
+    fleet.settings.topics.push(VERSIONED);
+    fleet.start_several(1 + below(3));
+    fleet.traffic(millis(8_000), 10);
+    let keys = Vec::from_iter((0..1 + below(8)).map(|_| format!("key-{}", below(40))));
+    for key in &keys {
+        fleet.publish(VERSIONED, key, Kind::Healthy, Duration::ZERO);
+        locked(&fleet.table)
+            .rows
+            .values_mut()
+            .next_back()
+            .expect("a row")
+            .version = 2;
+    }
+    fleet.traffic(millis(8_000), 10);
+    for process in &fleet.processes {
+        let holds = |key: &String| {
+            locked(&fleet.table).holds(
+                process.run.id,
+                Queue::published(VERSIONED.name),
+                LaneKey::of(Some(key)).lane(),
+                None,
+            )
+        };
+        assert_eq!(
+            process.run.setup.health_state.health() != Health::Live,
+            keys.iter().any(holds)
+        );
+    }
+    fleet.settings.is_newer = true;
+    fleet.start();
+    fleet.traffic(millis(3_000), 10);
+    fleet.within(millis(15_000), Fleet::is_empty);
+}
+
+fn interrupted_call(fleet: &mut Fleet) {
+    fleet.settings.max_attempts = pick(&[2, 3, 10]);
+    fleet.start_several(2);
+    let mut topics = fleet.settings.topics.clone();
+    topics.retain(|topic| topic.subscribers.len() == 1);
+    let slow = fleet.publish(pick(&topics), "slow", Kind::Healthy, millis(2_500));
+    for call in 0..4 {
+        fleet.stop_during(slow, call);
+        fleet.start();
+        fleet.traffic(millis(2_000), 10);
+    }
+    fleet.within(millis(20_000), Fleet::is_empty);
+    assert!(
+        locked(&fleet.checker)
+            .calls
+            .iter()
+            .all(|call| !call.is_isolated)
+    );
+}
+
+fn slow_shutdown(fleet: &mut Fleet) {
+    fleet.settings.grace = millis(30_000);
+    fleet.start_several(2 + below(3));
+    fleet.traffic(millis(below(10_000)), 10);
+    let slow = fleet.publish(ORDERED, "slow", Kind::Healthy, millis(10_000));
+    fleet.stop_during(slow, 0);
+    let lane = |key: &str| LaneKey::of(Some(key)).lane();
+    for key in (0..40).map(|n| format!("key-{n}")) {
+        fleet.publish(ORDERED, &key, Kind::Healthy, Duration::ZERO);
+    }
+    let bound = if fleet.settings.listens {
+        millis(1_500)
+    } else {
+        HANDOVER
+    };
+    fleet.within(bound, |it| {
+        locked(&it.table)
+            .rows
+            .values()
+            .all(|row| row.queue.topic != ORDERED.name || lane(&row.key) == lane("slow"))
+    });
+    fleet.within(millis(10_000) + HANDOVER, Fleet::is_empty);
+}
+
+/// Each restart comes after the lease has expired.
+fn crash_loop(fleet: &mut Fleet) {
+    fleet.publish(PLAIN, "poison", Kind::Poison, Duration::ZERO);
+    for crashes in 0..5 {
+        fleet.wait(fleet.settings.lease + 2 * STEP);
+        // The first two runs are not isolated.
+        if crashes >= 2 {
+            for topic in &fleet.settings.topics {
+                fleet.publish(*topic, "key", Kind::Healthy, millis(5));
+            }
+        }
+        fleet.start();
+        fleet.within(millis(15_000), Fleet::has_stopped);
+        assert_eq!(
+            locked(&fleet.table).rows.len(),
+            1,
+            "after {crashes} crashes: {:?}",
+            fleet.settings
+        );
+    }
+}
+
+fn drains(fleet: &mut Fleet) {
+    fleet.start();
+    fleet.wait(millis(2_000));
+    // The drains run beside a serving relay, or alone.
+    if one_in(2) {
+        fleet.processes[0].run.stop.cancel();
+        fleet.within(HANDOVER, Fleet::has_stopped);
+    }
+    let (serving, topic) = (fleet.processes.len(), pick(&[PLAIN, ORDERED]));
+    fleet.settings.mode = Mode::Drain;
+    for outage in [Destination::Down, Destination::Up] {
+        locked(&fleet.checker)
+            .destinations
+            .insert(topic.name, outage);
+        fleet.traffic(millis(3_000), 2);
+        fleet.start();
+        fleet.within(millis(10_000), |it| it.processes.len() == serving);
+    }
+    fleet.within(RESCUE, Fleet::is_empty);
+}
