@@ -492,6 +492,9 @@ pub(crate) struct Relay {
     /// Deliver the messages that are due, and exit
     #[arg(long, conflicts_with = "dry_run")]
     pub(crate) once: bool,
+    /// With --once, exit with 1 if messages remain due or have to be retried
+    #[arg(long, requires = "once")]
+    pub(crate) strict: bool,
     /// Make the checks of a start and print each topic's destination, but send no messages
     #[arg(long)]
     pub(crate) dry_run: bool,

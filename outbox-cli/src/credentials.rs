@@ -8,7 +8,7 @@ use serde::Deserialize;
 use sqlx::{ConnectOptions as _, postgres::PgConnectOptions};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
-    process::Command,
+    process::{Child, Command},
 };
 
 use crate::{args, failure::Failure, url};
@@ -127,15 +127,32 @@ Some([program, arguments @ ..]) => Origin::Program(program.clone(), arguments.to
     }
 }
 
+/// If the program is abandoned before it has exited, ends the processes that it has started too.
+struct Program(Child);
+
+#[cfg(unix)]
+impl Drop for Program {
+    fn drop(&mut self) {
+        use rustix::process::{Pid, Signal, kill_process_group};
+        // A child has an id only until it is reaped, so the id cannot belong to another process yet.
+        if let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+    }
+}
+
 async fn output(mut command: Command) -> Result<String, String> {
     command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .kill_on_drop(true);
-    let mut child = command
+    #[cfg(unix)]
+    command.process_group(0);
+    let started = command
         .spawn()
         .map_err(|error| format!("cannot be started: {error}"))?;
+    let Program(child) = &mut Program(started);
     let text = read_text(child.stdout.take().ok_or("has no output")?).await?;
     match child
         .wait()

@@ -50,7 +50,7 @@ pub(crate) async fn relay(database: Database, args: &Relay) -> Result<(), Failur
     schemas::apply(&args.schemas, &config)?;
     let served = match args.dry_run {
         true => dry_run::run(database, &config, &secrets).await,
-        false => serve(database, &config, Arc::clone(&secrets), args.once).await,
+        false => serve(database, &config, Arc::clone(&secrets), args).await,
     };
     served.map_err(|failure| failure.worded(|text| secrets.hidden_in(text)))
 }
@@ -59,15 +59,15 @@ async fn serve(
     database: &Database,
     config: &Config,
     secrets: Arc<Variables>,
-    is_once: bool,
+    args: &Relay,
 ) -> Result<(), Failure> {
     logs::begin(Arc::clone(&secrets))?;
     for warning in config.ignored_tls.iter().chain(&config.sources.warnings) {
         tracing::warn!("{warning}");
     }
     let status = Arc::new(Status::new(secrets)?);
-    if is_once {
-        return once::run(database, config, status).await;
+    if args.once {
+        return once::run(database, config, status, args.strict).await;
     }
     if let Listen(Some(address)) = &config.relay.listen {
         let listener = TcpListener::bind(address).await.map_err(|error| {

@@ -2,20 +2,27 @@
 
 use std::{sync::Arc, time::Duration};
 
-use outbox::{Counts, Health};
+use outbox::{Counts, Health, operator::RouteStats};
 
 use super::{
     assemble::{self, Topics},
     config::Config,
+    patterns::split_queue,
     plan::{Scan, plan},
     status::Status,
 };
-use crate::{database::Database, failure::Failure, show::print, signal::stopped};
+use crate::{
+    database::Database,
+    failure::Failure,
+    show::{print, tell},
+    signal::stopped,
+};
 
 pub(super) async fn run(
     database: &Database,
     config: &Config,
     status: Arc<Status>,
+    is_strict: bool,
 ) -> Result<(), Failure> {
     if !config.sources.is_empty() {
         tracing::warn!(
@@ -30,12 +37,22 @@ pub(super) async fn run(
     assemble::extend(&mut topics, &plan);
     if topics.is_empty() {
         assemble::check_without_topics(database, config).await?;
-        return report(Counts::default());
+        return report(Counts::default(), &[], is_strict);
     }
     let builder = assemble::builder(database, config, &topics)?.error_text(status.hider());
     let relay = builder.build().await.map_err(assemble::refusal)?;
     tokio::select! {
-        counts = relay.drain() => return report(counts?),
+        counts = relay.drain() => {
+            let counts = counts?;
+            // Unlike `Counts::remaining`, this includes the lanes of other relays, and messages that arrived meanwhile.
+            let mut routes = database.outbox.stats(&database.handle).await?.routes;
+            routes.retain(|route| {
+                let (topic, subscriber) = split_queue(&route.topic);
+                let is_ours = plan.forwards.get(topic).is_some_and(|it| topic == route.topic || it.line.serves(subscriber));
+                is_ours && !route.paused
+            });
+            return report(counts, &routes, is_strict);
+        }
         () = stopped()? => {}
     }
     // A dropped drain shuts down in the background. Exiting first would count as a crash for its messages.
@@ -47,10 +64,27 @@ pub(super) async fn run(
     ))
 }
 
-fn report(counts: Counts) -> Result<(), Failure> {
-    let postponed = counts.failed + counts.given_back + counts.lease_lost;
+fn report(counts: Counts, routes: &[RouteStats], is_strict: bool) -> Result<(), Failure> {
+    // A message that was released during an outage may have been delivered later in the run.
+    let undelivered = routes
+        .iter()
+        .map(|it| it.due + it.scheduled + it.processing)
+        .sum();
+    let postponed = (counts.failed + counts.given_back + counts.lease_lost).min(undelivered);
     print(&format!(
         "{} delivered, {postponed} to be retried, {} dead-lettered, {} expired",
         counts.delivered, counts.dead, counts.expired
-    ))
+    ))?;
+    let due: u64 = routes.iter().map(|it| it.due).sum();
+    if due > 0 {
+        tell(&format!(
+            "at least {due} due messages remain; `outbox stats` shows why"
+        ));
+    }
+    match is_strict && due + postponed > 0 {
+        true => Err(Failure::Failed(
+            "not all messages were delivered; the next run tries again".to_owned(),
+        )),
+        false => Ok(()),
+    }
 }

@@ -2,6 +2,7 @@
 
 mod credentials;
 mod once;
+mod secrets_managers;
 mod servers;
 
 use outbox_tests::{

@@ -1,6 +1,17 @@
 //! `outbox relay --once`, and destinations that are down.
 
-use outbox_tests::{Db, Proxy, accounts, on_every_database, process::free_port, wait::secs};
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use axum::http::StatusCode;
+use outbox_tests::{
+    Db, Proxy, accounts, on_every_database,
+    process::free_port,
+    recorder::{OrderedTask, Task},
+    wait::secs,
+};
 
 use super::{FORWARD, shows};
 use crate::{
@@ -11,20 +22,116 @@ use crate::{
 
 on_every_database! {
     all: [once_delivers_what_is_due_and_exits, a_destination_that_is_down_affects_neither_once_nor_readiness],
+    unpooled: [once_continues_after_a_short_outage, once_reaches_the_messages_behind_refused_ones, once_ends_dedup_windows],
+    sqlite: [once_gives_up_after_a_few_trials_and_reports_what_remains],
 }
 
 async fn once(db: &Db, text: &str) -> Ran {
+    once_with(db, text, &[]).await
+}
+
+async fn once_with(db: &Db, text: &str, options: &[&str]) -> Ran {
     let file = config(text);
     outbox(
         db,
         &[
-            "relay",
-            "--once",
-            "--config",
-            file.path().to_str().expect("a path"),
-        ],
+            &[
+                "relay",
+                "--once",
+                "--config",
+                file.path().to_str().expect("a path"),
+            ],
+            options,
+        ]
+        .concat(),
     )
     .await
+}
+
+/// Starts a receiver whose status depends on the number and the body of the request. Returns a file that forwards to it, and its count.
+async fn answering(status: fn(usize, &str) -> u16) -> (String, Arc<AtomicUsize>) {
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&requests);
+    let pages = axum::Router::new().fallback(async move |body: String| {
+        StatusCode::from_u16(status(counted.fetch_add(1, Ordering::Relaxed), &body))
+            .expect("a status")
+    });
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+        .await
+        .expect("a port");
+    let address = listener.local_addr().expect("an address");
+    tokio::spawn(async { axum::serve(listener, pages).await });
+    let destination = format!("[http.hooks]\nurl = 'http://{address}'\nallow_plain_http = true");
+    (
+        format!("relay.concurrency = 4\nforward.'lab.*' = 'http.hooks'\n{destination}"),
+        requests,
+    )
+}
+
+async fn once_continues_after_a_short_outage(db: Db) {
+    let status = |request, _: &str| if request == 0 { 503 } else { 204 };
+    accounts::change(&db, &["a"], 1..=20).await;
+    let ran = once_with(&db, &answering(status).await.0, &["--strict"]).await;
+    assert_eq!(
+        ran.ok(),
+        "20 delivered, 0 to be retried, 0 dead-lettered, 0 expired\n"
+    );
+    db.publish_all(&Task::numbered(200)).await;
+    let ran = once(&db, &answering(status).await.0).await;
+    assert!(
+        ran.ok().starts_with("199 delivered, 1 to be retried"),
+        "{}",
+        ran.shown()
+    );
+}
+
+async fn once_reaches_the_messages_behind_refused_ones(db: Db) {
+    let (text, _) = answering(|_, body| if body.contains("refused") { 404 } else { 204 }).await;
+    for (name, messages) in [("refused", 100), ("good", 50)] {
+        db.publish_all(&vec![Task::named(name); messages]).await;
+        let keys = (0..messages).map(|key| OrderedTask {
+            name: format!("{name}-{key}"),
+            number: 0,
+        });
+        db.publish_all(&Vec::from_iter(keys)).await;
+    }
+    let ran = once(&db, &text).await;
+    assert!(ran.ok().starts_with("100 delivered"), "{}", ran.shown());
+}
+
+async fn once_gives_up_after_a_few_trials_and_reports_what_remains(db: Db) {
+    let (text, requests) = answering(|_, _| 503).await;
+    db.publish_all(&Task::numbered(200)).await;
+    let ran = once(&db, &text).await;
+    assert!(ran.ok().starts_with("0 delivered"));
+    assert_eq!(requests.load(Ordering::Relaxed), 4);
+    // The last trials may still be waiting for their retry.
+    assert!(
+        (196..=200).any(|due| ran.err.contains(&format!("{due} due messages remain"))),
+        "{}",
+        ran.shown()
+    );
+    assert_eq!(once_with(&db, &text, &["--strict"]).await.code, 1);
+    assert_eq!(db.count("state = 'pending' AND attempts = 0").await, 200);
+}
+
+async fn once_ends_dedup_windows(db: Db) {
+    let (text, _) = answering(|_, _| 204).await;
+    db.publish(&Task::named("task").publication().dedup_key("one"))
+        .await;
+    db.execute("UPDATE outbox SET dedup_window_ms = 3600000")
+        .await;
+    once(&db, &text).await.ok();
+    assert_eq!(
+        db.execute(&format!(
+            "UPDATE outbox SET remembered_until = {0}, settled_at = {0}",
+            db.ago(secs(1))
+        ))
+        .await,
+        1
+    );
+    once(&db, &text).await.ok();
+    assert_eq!(db.count("1 = 1").await, 0);
 }
 
 async fn once_delivers_what_is_due_and_exits(db: Db) {
