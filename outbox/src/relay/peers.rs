@@ -30,7 +30,7 @@ use super::{
 use crate::{
     Error,
     row::route::Queue,
-    store::{ALIVE, LiveRelay, Participation, RouteReport, traffic::millis},
+    store::{ALIVE, LiveRelay, Participation, RouteReport},
 };
 
 /// How often the decisions are reviewed, and how often the register is read while messages fail.
@@ -241,12 +241,7 @@ impl Run {
         } else {
             Participation::Serving
         };
-        let (failing, succeeded_at) = step_back.outcomes();
-        RouteReport {
-            part,
-            failing,
-            succeeded_ms_ago: succeeded_at.map(|at| millis(at.elapsed())),
-        }
+        step_back.report(part)
     }
 
     /// Returns the other relays. Reads the register unless that was done within `max_age`.
@@ -326,14 +321,16 @@ impl Run {
                         .iter()
                         .any(|queue| queue.borrowed() == own.route.queue);
                     let versions = of_relay.iter().map(|it| it.1.number());
-                    let success_age = report
-                        .succeeded_ms_ago
-                        .map(|ms| relay.seen + Duration::from_millis(ms));
+                    let time = |ms| {
+                        view.read_at
+                            .checked_sub(relay.seen + Duration::from_millis(ms))
+                    };
                     (is_ordered == own.retry.is_ordered).then_some(Peer {
                         versions: versions.clone().min()?..=versions.max()?,
                         has_stepped_back: report.part == Participation::SteppedBack,
                         failing: report.failing,
-                        succeeded_at: success_age.and_then(|age| view.read_at.checked_sub(age)),
+                        newest_failed_at: report.newest_failed_ms_ago.and_then(time),
+                        succeeded_at: report.succeeded_ms_ago.and_then(time),
                     })
                 });
             locked(step_back).set_peers(peers.collect());

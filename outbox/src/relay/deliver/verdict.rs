@@ -77,8 +77,10 @@ impl Run {
             let left = until.duration_since(SystemTime::now()).unwrap_or_default();
             left.min(served.max_unavailable)
         });
-        // A relay that has stepped back does not speak for its peers.
-        let delay = match left.filter(|left| *left > FIRST_WAIT && !leased.has_stepped_back()) {
+        let is_for_all = |left: &Duration| {
+            *left > FIRST_WAIT && self.peers.step_back(leased.route).may_make_all_wait()
+        };
+        let delay = match left.filter(is_for_all) {
             Some(left) => {
                 served.availability.missing_for(left, &why);
                 // The whole topic waits, which also holds back this message. Keep its own delay short, because an operator can end the
@@ -87,7 +89,15 @@ impl Run {
             }
             None => served.availability.missing(admitted, leased.row.id, asked),
         };
-        self.postponed(served, leased, delay, why)
+        match self.postponed(served, leased, delay, why) {
+            // A drain does not see a postponed row again, and would have none for its first trial.
+            Verdict::Postpone { .. }
+                if delay == FIRST_WAIT && !served.retry.is_ordered && self.awaits_trial(served) =>
+            {
+                leased.release()
+            }
+            verdict => verdict,
+        }
     }
 
     /// The verdict for a failure that does not count as an attempt.

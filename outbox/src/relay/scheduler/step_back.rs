@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::{
     row::lane::{LANES, LaneKey},
-    store::{ALIVE, DbTime, FailingMessages},
+    store::{ALIVE, DbTime, FailingMessages, Participation, RouteReport, traffic::millis},
 };
 
 /// This many different messages, or keys of an ordered topic, must have failed.
@@ -42,6 +42,8 @@ pub(crate) struct Peer {
     pub(crate) versions: RangeInclusive<u32>,
     pub(crate) has_stepped_back: bool,
     pub(crate) failing: FailingMessages,
+    /// When the newest of its failing messages first failed.
+    pub(crate) newest_failed_at: Option<Instant>,
     pub(crate) succeeded_at: Option<Instant>,
 }
 
@@ -80,6 +82,8 @@ pub(crate) struct StepBack {
     unread: [Option<(u32, Instant)>; LANES],
     /// When the relay had to take back a lane, because no peer wanted it.
     needed_at: Option<Instant>,
+    /// When the relay first made all relays wait, since its last success.
+    made_all_wait_at: Option<Instant>,
 }
 
 /// The failures since the last success.
@@ -88,6 +92,8 @@ struct Series {
     began: Instant,
     last: Instant,
     subjects: HashSet<Subject>,
+    /// When the newest subject first failed.
+    newest_at: Instant,
     /// The version of the last message.
     version: u32,
     /// If the last failure counted no attempt, the end of the wait that it started.
@@ -112,6 +118,7 @@ impl StepBack {
             series: None,
             unread: [None; LANES],
             needed_at: None,
+            made_all_wait_at: None,
         }
     }
 
@@ -121,6 +128,22 @@ impl StepBack {
 
     pub(crate) fn succeeded(&mut self) {
         (self.succeeded_at, self.series) = (Some(Instant::now()), None);
+        self.made_all_wait_at = None;
+    }
+
+    /// Whether an outage with a known end may stop the peers too. A second such wait without a success has to come from a peer, or one
+    /// broken replica could stop the topic for good.
+    pub(crate) fn may_make_all_wait(&mut self) -> bool {
+        let is_first = self
+            .made_all_wait_at
+            .get_or_insert_with(Instant::now)
+            .elapsed()
+            < ONSET;
+        let has_sound_peer = self
+            .peers
+            .iter()
+            .any(|peer| peer.failing == FailingMessages::None);
+        self.reason() != Some(Reason::Failures) && (is_first || !has_sound_peer)
     }
 
     /// Records a failure. `outage` is the delay of a failure that counts no attempt.
@@ -130,6 +153,7 @@ impl StepBack {
             began: now,
             last: now,
             subjects: HashSet::new(),
+            newest_at: now,
             version,
             outage_until: None,
             trial: None,
@@ -139,6 +163,9 @@ impl StepBack {
         });
         (series.last, series.version, series.outage_until) =
             (now, version, outage.map(|wait| now + wait));
+        if !series.subjects.contains(&subject) {
+            series.newest_at = now;
+        }
         if series.subjects.len() < MOST_REMEMBERED {
             series.subjects.insert(subject);
         }
@@ -162,7 +189,8 @@ impl StepBack {
         for unread in &mut self.unread {
             unread.take_if(|(_, at)| at.elapsed() >= FORGET_AFTER);
         }
-        self.series.take_if(|it| it.last.elapsed() >= FORGET_AFTER);
+        self.series
+            .take_if(|it| it.trial.is_none() && it.last.elapsed() >= FORGET_AFTER);
         let successes = self.promising_peers().filter_map(|peer| peer.succeeded_at);
         let recent = Vec::from_iter(successes.filter(|at| at.elapsed() < ALIVE));
         let Some(series) = &mut self.series else {
@@ -184,10 +212,17 @@ impl StepBack {
         let series = self.series.as_ref().filter(|_| !self.is_needed());
         self.peers.iter().filter(move |peer| {
             series.is_some_and(|series| {
+                // A peer's trouble with earlier messages says nothing about a new one. Its report can be a heartbeat old.
+                let failed_earlier = |margin| {
+                    peer.newest_failed_at
+                        .is_some_and(|at| at + margin < series.newest_at)
+                };
                 let does_better = match peer.failing {
                     FailingMessages::None => true,
-                    FailingMessages::Few => peer.succeeded_at > Some(series.began + ONSET),
-                    FailingMessages::Several => false,
+                    FailingMessages::Few => {
+                        failed_earlier(ONSET) || peer.succeeded_at > Some(series.began + ONSET)
+                    }
+                    FailingMessages::Several => failed_earlier(ALIVE),
                 };
                 does_better && !peer.has_stepped_back && peer.versions.contains(&series.version)
             })
@@ -314,7 +349,7 @@ impl StepBack {
     }
 
     /// What the relay reports to its peers.
-    pub(crate) fn outcomes(&self) -> (FailingMessages, Option<Instant>) {
+    pub(crate) fn report(&self, part: Participation) -> RouteReport {
         let failing = match self
             .series
             .as_ref()
@@ -324,7 +359,15 @@ impl StepBack {
             Some(series) if series.subjects.len() < SEVERAL => FailingMessages::Few,
             Some(_) => FailingMessages::Several,
         };
-        (failing, self.succeeded_at)
+        RouteReport {
+            part,
+            failing,
+            newest_failed_ms_ago: self
+                .series
+                .as_ref()
+                .map(|it| millis(it.newest_at.elapsed())),
+            succeeded_ms_ago: self.succeeded_at.map(|at| millis(at.elapsed())),
+        }
     }
 
     /// Whether a change of the peers' reports could change a decision soon.

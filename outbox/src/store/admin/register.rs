@@ -50,6 +50,8 @@ pub(crate) struct Registration<'a> {
 pub(crate) struct RouteReport {
     pub(crate) part: Participation,
     pub(crate) failing: FailingMessages,
+    /// The time from the first failure of the newest failing message to the heartbeat.
+    pub(crate) newest_failed_ms_ago: Option<u64>,
     /// The time from the last success to the heartbeat.
     pub(crate) succeeded_ms_ago: Option<u64>,
 }

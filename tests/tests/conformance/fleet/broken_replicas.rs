@@ -1,6 +1,6 @@
 //! Replicas whose handlers fail while those of their peers work. Unless a test says otherwise, all settings are the defaults.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::{collections::BTreeMap, sync::OnceLock, time::SystemTime};
 
 use outbox::{HandlerError, Health, Relay, RelayHandle, operator::Role};
 use outbox_tests::{
@@ -27,6 +27,8 @@ on_every_database! {
         messages_use_all_their_attempts_if_all_replicas_fail,
         a_replica_resumes_when_its_peer_stops,
         a_replica_that_has_stepped_back_cannot_make_its_peers_wait,
+        a_replica_makes_its_peers_wait_only_once,
+        a_rejected_message_does_not_disqualify_the_sound_replica,
     ],
 }
 
@@ -275,5 +277,63 @@ async fn a_replica_that_has_stepped_back_cannot_make_its_peers_wait(db: Db) {
     trickle_until(&db, |_| over_quota.calls().len() > before).await;
     trickle_until(&db, |published| published == 40).await;
     all_delivered(&db).await;
+    stop(relays).await;
+}
+
+async fn a_replica_makes_its_peers_wait_only_once(db: Db) {
+    let first_end = OnceLock::new();
+    let over_quota = Recorder::new(move |_| {
+        let now = SystemTime::now();
+        let first_end = *first_end.get_or_init(|| now + secs(3));
+        let end = if now < first_end {
+            first_end
+        } else {
+            now + secs(3_600)
+        };
+        std::future::ready(Err(HandlerError::unavailable("over quota").until(end)))
+    });
+    let relays = vec![
+        start(&db, &over_quota).await,
+        start(&db, &Recorder::succeeding()).await,
+    ];
+    while over_quota.calls().len() < 3 {
+        db.publish(&Task::named("task")).await;
+        all_delivered(&db).await;
+    }
+    stop(relays).await;
+}
+
+async fn a_rejected_message_does_not_disqualify_the_sound_replica(db: Db) {
+    let picky = Recorder::new(|call| async move {
+        match call.number {
+            0 => Err(HandlerError::dead_letter("no such account")),
+            _ => Ok(()),
+        }
+    });
+    let mut relays = vec![start(&db, &picky).await];
+    db.publish(&ordered(0)).await;
+    eventually(
+        LONG,
+        || db.execute("DELETE FROM outbox WHERE state = 'dead'"),
+        |dead| *dead == 1,
+    )
+    .await;
+    let sound: i64 = db
+        .scalar("SELECT hashtext(id::text)::bigint FROM outbox_relays")
+        .await;
+    let broken = broken();
+    relays.push(start(&db, &broken).await);
+    lanes_have_holders(&db, 2).await;
+    tokio::time::sleep(secs(2)).await;
+    // Leave one message, in a lane of the broken replica, so that the sound one has no success to show.
+    let outbox = db.outbox();
+    each!(db, pool => outbox.pause(pool, "lab.ordered-task", None).await).expect("pauses");
+    db.publish_all(&Vec::from_iter((1..50).map(ordered))).await;
+    db.execute(&format!(
+        "DELETE FROM outbox WHERE id <> (SELECT id FROM outbox JOIN outbox_lanes USING (lane) WHERE hashtext(holder::text) <> {sound} LIMIT 1)"
+    )).await;
+    each!(db, pool => outbox.resume(pool, "lab.ordered-task").await).expect("resumes");
+    all_delivered(&db).await;
+    assert!(!broken.calls().is_empty());
     stop(relays).await;
 }
