@@ -45,7 +45,13 @@ pub(super) async fn run(
         counts = relay.drain() => {
             let counts = counts?;
             // Unlike `Counts::remaining`, this includes the lanes of other relays, and messages that arrived meanwhile.
-            let mut routes = database.outbox.stats(&database.handle).await?.routes;
+            let mut routes = match database.outbox.stats(&database.handle).await {
+                Err(error) if !is_strict => {
+                    tracing::warn!("the remaining messages cannot be counted: {error}");
+                    return print_counts(counts, u64::MAX).map(drop);
+                }
+                stats => stats?.routes,
+            };
             routes.retain(|route| {
                 let (topic, subscriber) = split_queue(&route.topic);
                 let is_ours = plan.forwards.get(topic).is_some_and(|it| topic == route.topic || it.line.serves(subscriber));
@@ -70,11 +76,7 @@ fn report(counts: Counts, routes: &[RouteStats], is_strict: bool) -> Result<(), 
         .iter()
         .map(|it| it.due + it.scheduled + it.processing)
         .sum();
-    let postponed = (counts.failed + counts.given_back + counts.lease_lost).min(undelivered);
-    print(&format!(
-        "{} delivered, {postponed} to be retried, {} dead-lettered, {} expired",
-        counts.delivered, counts.dead, counts.expired
-    ))?;
+    let postponed = print_counts(counts, undelivered)?;
     let due: u64 = routes.iter().map(|it| it.due).sum();
     if due > 0 {
         tell(&format!(
@@ -87,4 +89,14 @@ fn report(counts: Counts, routes: &[RouteStats], is_strict: bool) -> Result<(), 
         )),
         false => Ok(()),
     }
+}
+
+/// Returns the number of messages to be retried, which is at most `undelivered`.
+fn print_counts(counts: Counts, undelivered: u64) -> Result<u64, Failure> {
+    let postponed = (counts.failed + counts.given_back + counts.lease_lost).min(undelivered);
+    print(&format!(
+        "{} delivered, {postponed} to be retried, {} dead-lettered, {} expired",
+        counts.delivered, counts.dead, counts.expired
+    ))?;
+    Ok(postponed)
 }

@@ -18,15 +18,24 @@ impl Run {
             && served.availability.is_outage_young()
     }
 
+    /// Whether the drain has released or postponed any row. A step that began with rows in flight then proves no end: they may have been
+    /// released after its probe, or have held the room for a trial.
+    pub(super) fn has_released(&self) -> bool {
+        self.counters.given_back.load(Ordering::Relaxed) > 0 || self.has_outage()
+    }
+
+    fn has_outage(&self) -> bool {
+        self.setup
+            .served
+            .iter()
+            .any(|it| it.availability.is_unavailable())
+    }
+
     /// Counts and logs the due messages that a drain leaves. That takes dozens of statements, so it needs a failure as a reason.
     pub(super) async fn count_remaining(&self) {
         let setup = &self.setup;
-        let has_failed = self.tallies.has_failures()
-            || !setup.health_state.is_well()
-            || setup
-                .served
-                .iter()
-                .any(|it| it.availability.is_unavailable());
+        let has_failed =
+            self.tallies.has_failures() || !setup.health_state.is_well() || self.has_outage();
         if self.mode != Mode::Drain || setup.config.is_in_test_kit || !has_failed {
             return;
         }

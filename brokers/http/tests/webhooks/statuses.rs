@@ -50,7 +50,8 @@ async fn action(
     match [delivered, retried, given_back, dead] {
         [2, 0, 0, 0] => StatusAction::Delivered,
         [0, 2, 0, 0] => StatusAction::Retry,
-        [0, 0, 1 | 2, 0] if requests == 1 => StatusAction::Unavailable,
+        // The first request, and a trial with each message.
+        [0, 0, _, 0] if requests == 3 => StatusAction::Unavailable,
         [0, 0, 2, 0] => StatusAction::Ambiguous,
         [0, 0, 0, 2] => StatusAction::DeadLetter,
         _ => panic!("{status}: {counts:?}"),

@@ -76,13 +76,22 @@ async fn once_continues_after_a_short_outage(db: Db) {
         ran.ok(),
         "20 delivered, 0 to be retried, 0 dead-lettered, 0 expired\n"
     );
-    db.publish_all(&Task::numbered(200)).await;
-    let ran = once(&db, &answering(status).await.0).await;
-    assert!(
-        ran.ok().starts_with("199 delivered, 1 to be retried"),
-        "{}",
-        ran.shown()
-    );
+    for messages in [1, 200] {
+        db.publish_all(&Task::numbered(messages)).await;
+        // On Postgres, only a full scan finds such rows again.
+        db.execute(&format!(
+            "UPDATE outbox SET available_at = {}",
+            db.ago(secs(60))
+        ))
+        .await;
+        let ran = once(&db, &answering(status).await.0).await;
+        assert!(
+            ran.ok()
+                .starts_with(&format!("{messages} delivered, 0 to be retried")),
+            "{}",
+            ran.shown()
+        );
+    }
 }
 
 async fn once_reaches_the_messages_behind_refused_ones(db: Db) {

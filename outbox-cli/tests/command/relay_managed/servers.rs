@@ -252,7 +252,8 @@ async fn a_clock_that_steps_back_is_logged(db: Db) {
     ))
     .await;
     let relay = start(&db.url(), &format!("{FORWARD}{hooks}"));
-    for seconds in [60, 60] {
+    // A starting relay also updates its entry between two heartbeats.
+    for seconds in [60; 3] {
         eventually(
             LONG,
             || db.execute("DELETE FROM outbox_relays"),

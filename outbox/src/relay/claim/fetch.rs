@@ -31,6 +31,7 @@ const HEAD_START: Duration = Duration::from_millis(500);
 impl Claimer<'_> {
     /// Finds the routes that have rows to claim, and starts a round with them.
     pub(super) async fn probe(&mut self) -> Result<Step, Error> {
+        self.has_seen_all = self.watermarks.are_reset() && self.run.in_flight.is_empty();
         let (routes, cutoff) = (self.run.setup.routes(), self.cutoff);
         self.round_begins();
         (self.unprobed.is_current, self.unprobed.needs_probe) = (false, true);

@@ -55,6 +55,7 @@ pub(super) async fn run(run: &Arc<Run>) -> Result<(), Error> {
         round: Round::new(run.setup.one_of_many.is_some()),
         watermarks: Watermarks::new(run.setup.routes.len(), config.lease),
         probed_at: Instant::now(),
+        has_seen_all: false,
         max_rows: CLAIM_BATCH,
         prefetch: match config.prefetch {
             Some(_) => Vec::new(),
@@ -99,6 +100,8 @@ struct Claimer<'a> {
     /// Where the index scans of probes and claims begin.
     watermarks: Watermarks,
     probed_at: Instant,
+    /// The last probe was a full scan, and began with no row in flight.
+    has_seen_all: bool,
     /// The row limit of the next claim. It drops below `CLAIM_BATCH` after a timeout.
     max_rows: usize,
     /// The prefetch of each route. Empty if the builder set a fixed prefetch.
@@ -150,7 +153,10 @@ impl Poller for Claimer<'_> {
         if run.mode == Mode::Serve || self.is_held_back() {
             self.wait_for_rows(next).await;
         } else if run.in_flight.is_empty() {
-            return ControlFlow::Break(self.refused.take_error().map_or(Ok(()), Err));
+            if self.has_seen_all || !run.has_released() {
+                return ControlFlow::Break(self.refused.take_error().map_or(Ok(()), Err));
+            }
+            self.watermarks.reset();
         } else {
             let left = run.in_flight.left(|| !run.in_flight.is_empty());
             let _ = run.stop.run_until_cancelled(left).await;

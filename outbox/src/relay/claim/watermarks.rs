@@ -70,6 +70,10 @@ impl Watermarks {
         self.reset_requested = false;
     }
 
+    pub(super) fn are_reset(&self) -> bool {
+        self.of.iter().all(|mark| *mark == Watermark::default())
+    }
+
     /// Marks the route as crowded: several other relays are working through its backlog. If dozens of relays each ran a full scan
     /// every second, the database would do little else. `chance`, from 0 to 1, spreads their full scans over time.
     pub(super) fn leave_to_others(&mut self, route: usize, chance: f64) {
@@ -114,9 +118,7 @@ impl Watermarks {
 
     /// Updates the watermarks from the result of a probe. `cutoff` is true if the probe searched only up to a drain's cutoff.
     pub(in crate::relay) fn probed(&mut self, probe: &Probe, took: Duration, cutoff: bool) {
-        if std::mem::take(&mut self.is_rewound)
-            || self.of.iter().all(|mark| *mark == Watermark::default())
-        {
+        if std::mem::take(&mut self.is_rewound) || self.are_reset() {
             (self.full_scan_at, self.full_scan_took) = (Instant::now(), took);
         }
         let behind_now = Some(behind(probe.now));

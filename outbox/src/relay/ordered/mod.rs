@@ -103,6 +103,7 @@ pub(in crate::relay) async fn run(
         announced: None,
         waits: false,
         is_held_back: false,
+        was_busy: false,
         had_turn: true,
     };
     let result = until_stopped(&done, run.poll(&mut holder, &run.stop))
@@ -154,6 +155,8 @@ struct LaneHolder<'r> {
     is_held_back: bool,
     /// The last round was allowed to claim.
     had_turn: bool,
+    /// Rows of ordered topics were in flight when the last round of a drain began.
+    was_busy: bool,
 }
 
 impl Poller for LaneHolder<'_> {
@@ -191,10 +194,11 @@ impl Poller for LaneHolder<'_> {
     }
 
     async fn idle(&mut self, next: Option<Duration>) -> Idled {
-        if self.is_drained() {
+        if !self.is_drained() {
+            self.wait_for_work(next).await;
+        } else if !(self.was_busy && self.run.has_released()) {
             return ControlFlow::Break(Ok(()));
         }
-        self.wait_for_work(next).await;
         ControlFlow::Continue(())
     }
 
@@ -237,6 +241,8 @@ impl LaneHolder<'_> {
         let _claiming = self.run.setup.claiming().await;
         self.had_turn = self.run.setup.has_turn();
         self.is_held_back = false;
+        self.was_busy = self.run.mode == Mode::Drain
+            && !self.run.ordered_topics.iter().all(TopicState::is_empty);
         let mut round = Step::Idle(None);
         let are_lanes_left = self.run.wake.take_lanes_left();
         self.is_notified |= self.run.wake.lanes.take_notified();
@@ -324,7 +330,9 @@ impl LaneHolder<'_> {
         if is_poll && self.may_have_new_readers(topic) {
             self.check_subscribers(topic).await?;
         }
-        if is_poll {
+        // Such a run may end before its next poll.
+        let is_brief = self.run.mode == Mode::Drain || self.run.setup.one_of_many.is_some();
+        if is_poll && !is_brief {
             self.check_stalls(topic).await?;
         }
         if !self.is_served(topic) {
@@ -344,10 +352,19 @@ impl LaneHolder<'_> {
             self.list_blocked_keys(topic).await?;
         }
         let restored = self.restore(topic).await?;
-        match self.had_turn {
-            true => Ok(restored.and(self.claim_due(topic).await?)),
-            false => Ok(restored),
+        if !self.had_turn {
+            return Ok(restored);
         }
+        let step = restored.and(self.claim_due(topic).await?);
+        let is_idle = matches!(step, Step::Idle(_)) && self.run.ordered_topics[topic].is_empty();
+        if is_brief
+            && (is_idle || (is_poll && self.polled_at.is_some()))
+            && !self.run.setup.config.is_in_test_kit
+        {
+            self.topics[topic].stalls.skip_waiting();
+            Box::pin(self.check_stalls(topic)).await?;
+        }
+        Ok(step)
     }
 
     /// Whether the relay may claim from this lane.

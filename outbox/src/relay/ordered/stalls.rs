@@ -24,6 +24,11 @@ pub(super) struct Stalls {
 }
 
 impl Stalls {
+    /// Makes the next check examine the places that have had just one empty claim.
+    pub(super) fn skip_waiting(&mut self) {
+        self.empty[1] = self.empty[0].clone();
+    }
+
     pub(super) fn claimed(&mut self, asked: &[Place], claimed: &Claimed) {
         for place @ (lane, key) in asked {
             if key.map_or(claimed.lanes[*lane] > 0, |key| claimed.keys.contains(&key)) {

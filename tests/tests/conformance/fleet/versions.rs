@@ -16,6 +16,7 @@ on_every_database! {
         lanes_move_to_the_replica_that_reads_their_version,
         a_lane_alternates_between_replicas_without_a_common_version,
         a_version_that_no_replica_reads_is_reported,
+        a_drain_and_a_relay_of_many_outboxes_report_an_unread_version,
     ],
 }
 
@@ -129,5 +130,26 @@ async fn a_version_that_no_replica_reads_is_reported(db: Db) {
     db.execute("DELETE FROM outbox WHERE version = 2").await;
     all_delivered(&db).await;
     is_live().await;
+    relay.shutdown().await.expect("stops");
+}
+
+async fn a_drain_and_a_relay_of_many_outboxes_report_an_unread_version(db: Db) {
+    db.publish(&Newer::from(task(0, 0))).await;
+    db.publish(&task(0, 1)).await;
+    let counts = relay!(db, MIXED, Recorder::succeeding())
+        .drain()
+        .await
+        .expect("drains");
+    assert_eq!((counts.delivered, counts.remaining), (0, 2));
+    let relay = relay!(db, MIXED, Recorder::succeeding(); outboxes(vec![outbox::Outboxes::table("outbox")])).spawn();
+    troubled(&relay, "version 2").await;
+    db.execute("DELETE FROM outbox WHERE version = 2").await;
+    all_delivered(&db).await;
+    eventually(
+        LONG,
+        async || relay.health(),
+        |health| *health == Health::Live,
+    )
+    .await;
     relay.shutdown().await.expect("stops");
 }
