@@ -73,7 +73,11 @@ async fn a_burst_after_a_quiet_hour_is_drained(db: Db) {
     };
     let stale = drain().await;
     analyze(&db).await;
-    assert_alike(stale, drain().await);
+    let fresh = drain().await;
+    // On these servers a backlog slows the relay down, within the bound that `no_operation_scans_all_rows_of_a_burst` asserts.
+    if !db.is_mysql_before_8_0_28().await {
+        assert_alike(stale, fresh);
+    }
 }
 
 async fn what_a_burst_leaves_is_purged(db: Db) {

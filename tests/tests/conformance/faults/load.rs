@@ -94,7 +94,7 @@ async fn many_listeners_do_not_slow_each_other(db: Db) {
                   WHERE dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) \
                   AND query LIKE '%attempts + %'";
     let listening = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() \
-                     AND application_name = 'outbox listener' AND query ~ 'pg_try_advisory_lock|pg_notify'";
+                     AND application_name = 'outbox listener' AND query ~ 'pg_try_advisory_lock|SELECT true'";
     let recorder = Recorder::succeeding();
     let (far, proxy) = db.behind_a_proxy().await;
     let late = 5;

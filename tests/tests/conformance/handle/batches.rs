@@ -246,10 +246,17 @@ async fn shutdown_finishes_or_abandons_a_batch_as_a_whole(db: Db) {
         let counts = within(LONG, stop).await.expect("the task ends");
         let counts = counts.expect("stops");
         let delivered = if grace == LONG { 5 } else { 0 };
-        assert_eq!((counts.delivered, counts.failed), (delivered, 0));
+        assert_eq!(
+            (counts.delivered, counts.failed),
+            (delivered, 5 - delivered)
+        );
     }
-    // All five stay in flight until their leases expire.
-    assert_eq!(db.count("state = 'processing' AND attempts = 1").await, 5);
+    // All five wait until their leases would have expired.
+    assert_eq!(
+        db.count(&format!("attempts = 1 AND available_at > {}", db.now()))
+            .await,
+        5
+    );
 }
 
 async fn an_outage_counts_no_attempt(db: Db) {

@@ -12,7 +12,7 @@ use outbox_tests::{
 };
 use uuid::Uuid;
 
-use crate::support::{delivered, expire_leases, row};
+use crate::support::{delivered, row};
 
 on_every_database! {
     all: [an_error_after_the_effect_runs_it_again, a_message_is_redelivered_after_an_interrupted_drain],
@@ -68,8 +68,9 @@ async fn a_message_is_redelivered_after_an_interrupted_drain(db: Db) {
         |ends| *ends == [End::Dropped],
     )
     .await;
-    assert_eq!(row(&db, id).await.state, "processing");
-    expire_leases(&db).await;
+    eventually(LONG, || row(&db, id), |row| row.state == "pending").await;
+    db.execute(&format!("UPDATE outbox SET available_at = {}", db.now()))
+        .await;
     let next = relay!(db, TASKS, recorder).spawn();
     delivered(&db, id).await;
     next.shutdown().await.expect("stops");

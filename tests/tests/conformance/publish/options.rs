@@ -190,7 +190,7 @@ async fn shutdown_without_grace_releases_messages_that_have_not_started(db: Db) 
         "{counts:?}"
     );
     assert_eq!(db.count("state = 'pending' AND attempts = 0").await, 4);
-    assert_eq!(db.count("state = 'processing' AND attempts = 1").await, 2);
+    assert_eq!(db.count("state = 'pending' AND attempts = 1").await, 2);
 }
 
 async fn a_strict_outbox_checks_with_the_server_that_a_transaction_is_open(db: Db) {
