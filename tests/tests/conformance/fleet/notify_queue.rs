@@ -19,7 +19,7 @@ on_every_database! {
     direct: [notifications_are_off_while_their_queue_is_full],
 }
 
-/// Before Postgres 17, the queue always has 8 GB. There, these functions stand in for a full one while the table has a row.
+/// Before Postgres 17, the queue always has 8 GB. There, these functions simulate a full one while the table has a row.
 const SMALL_QUEUE: &str = "
     CREATE TABLE is_full ();
     CREATE FUNCTION public.pg_notification_queue_usage() RETURNS float8 LANGUAGE sql AS 'SELECT count(*)::float8 FROM is_full';

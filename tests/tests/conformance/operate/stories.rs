@@ -353,7 +353,7 @@ async fn a_search_by_key_takes_bounded_time(db: Db) {
         assert_eq!(looked.map(|story| story.id), Some(id));
     }
     let found =
-        each!(db, pool => within(LONG, db.outbox().find_by_key(pool, TASK, "nobody")).await)
+        each!(db, pool => within(LONG, db.outbox().find_by_key(pool, TASK, "absent")).await)
             .expect("looks");
     assert!(found.messages.is_empty());
     // An incomplete search reports that it is incomplete.
