@@ -174,7 +174,12 @@ async fn a_redirect_is_not_followed() {
     .await;
     publish(&db, 5).await;
     let counts = drained(&db, &to(&url).build().expect("a sink")).await;
-    assert_eq!((counts.delivered, counts.given_back), (0, 1), "{counts:?}");
+    assert_eq!(
+        (counts.delivered, counts.retried, counts.dead),
+        (0, 0, 0),
+        "{counts:?}"
+    );
+    assert!(counts.given_back > 0, "{counts:?}");
     assert!(stolen.lock().expect("not poisoned").is_empty());
     db.remove().await;
 }

@@ -111,6 +111,14 @@ impl Leased {
 
     /// Sends the outcome to the settling task.
     pub(crate) fn settle(mut self: Box<Self>, verdict: Verdict) {
+        let verdict = match verdict {
+            // Without a delay, the row keeps its due time, and so its place in the queue.
+            Verdict::Postpone {
+                delay: Duration::ZERO,
+                ..
+            } if self.key.is_none() => self.release(),
+            verdict => verdict,
+        };
         self.settle_and(verdict, None);
     }
 

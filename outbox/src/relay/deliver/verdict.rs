@@ -91,10 +91,13 @@ impl Run {
         };
         match self.postponed(served, leased, delay, why) {
             // A drain does not see a postponed row again, and would have none for its first trial.
-            Verdict::Postpone { .. }
+            Verdict::Postpone { why, .. }
                 if delay == FIRST_WAIT && !served.retry.is_ordered && self.awaits_trial(served) =>
             {
-                leased.release()
+                Verdict::Postpone {
+                    delay: Duration::ZERO,
+                    why,
+                }
             }
             verdict => verdict,
         }
