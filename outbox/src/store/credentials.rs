@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{FutureExt as _, future::BoxFuture};
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, join_all, select_ok},
+};
 use tokio::time::{Instant, timeout};
 
 /// The credentials for one new connection. See [`with_credentials`](crate::with_credentials).
@@ -89,16 +92,61 @@ pub(crate) struct Provider(Arc<Shared>);
 struct Shared {
     function: Box<Function>,
     answers: Mutex<Answers>,
-    /// Connections wait for one slow call, instead of each making its own.
-    slow_call: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
 struct Answers {
-    /// The logins whose last call was slow, each with its answer and the time until which that is reused.
-    slow: Vec<(Login, Option<(Credentials, Instant)>)>,
+    logins: Vec<(Login, Speed)>,
     /// The user of the last answer, and since when the answers have named it.
     user: Option<(Option<String>, Instant)>,
+}
+
+/// How long the last call for a login took.
+#[derive(Clone)]
+enum Speed {
+    Quick,
+    Slow {
+        /// The answer, and the time until which it is reused.
+        answer: Option<(Credentials, Instant)>,
+        /// Connections wait for one call, instead of each making its own.
+        call: Arc<tokio::sync::Mutex<()>>,
+    },
+}
+
+impl Speed {
+    fn reusable(&self) -> Option<Credentials> {
+        match self {
+            Self::Slow {
+                answer: Some((credentials, until)),
+                ..
+            } if Instant::now() < *until => Some(credentials.clone()),
+            _ => None,
+        }
+    }
+}
+
+impl Answers {
+    fn speed(&mut self, login: &Login) -> Option<&mut Speed> {
+        self.logins
+            .iter_mut()
+            .find(|(other, _)| other == login)
+            .map(|(_, speed)| speed)
+    }
+
+    fn set_speed(&mut self, login: &Login, is_slow: bool) {
+        let new = match is_slow {
+            true => Speed::Slow {
+                answer: None,
+                call: Arc::default(),
+            },
+            false => Speed::Quick,
+        };
+        match self.speed(login) {
+            Some(Speed::Slow { .. }) if is_slow => {}
+            Some(speed) => *speed = new,
+            None => self.logins.push((login.clone(), new)),
+        }
+    }
 }
 
 impl Provider {
@@ -106,33 +154,39 @@ impl Provider {
         Self(Arc::new(Shared {
             function,
             answers: Mutex::default(),
-            slow_call: ().into(),
         }))
     }
 
-    /// Whether a new connection would get its credentials without a slow call.
+    /// Whether a new connection would get credentials without a slow call. One server's are enough, because the call for another may hang.
     pub(crate) fn is_prepared(&self) -> bool {
-        self.slow_logins()
-            .iter()
-            .all(|login| self.reusable(login).is_some())
+        let logins = &self.answers().logins;
+        logins.is_empty()
+            || logins
+                .iter()
+                .any(|(_, speed)| matches!(speed, Speed::Quick) || speed.reusable().is_some())
     }
 
     /// Makes the slow calls that a new connection needs, so that they do not count against its time limit.
     pub(crate) async fn prepare(&self) -> Result<(), sqlx::Error> {
-        let mut answers = Vec::new();
-        for login in self.slow_logins() {
-            answers.push(self.ask(login).await.map(drop));
+        if self.is_prepared() {
+            return Ok(());
         }
-        // With several servers, the one that the connection needs may be any of them.
-        answers.into_iter().reduce(Result::or).unwrap_or(Ok(()))
+        let logins = self.answers().logins.clone();
+        let (_, others) = select_ok(Vec::from_iter(
+            logins.into_iter().map(|(login, _)| self.ask(login).boxed()),
+        ))
+        .await?;
+        let _ = timeout(SLOW, join_all(others)).await;
+        Ok(())
     }
 
     /// Stops reusing answers, because the server has refused one.
     pub(crate) fn forget(&self) {
-        self.answers()
-            .slow
-            .iter_mut()
-            .for_each(|(_, answer)| *answer = None);
+        for (_, speed) in &mut self.answers().logins {
+            if let Speed::Slow { answer, .. } = speed {
+                *answer = None;
+            }
+        }
     }
 
     /// Whether a connection of this age has logged in as an earlier user.
@@ -145,26 +199,27 @@ impl Provider {
     }
 
     pub(super) async fn ask(&self, login: Login) -> Result<Credentials, sqlx::Error> {
-        let _slow_call = match self.slow_logins().contains(&login) {
-            true => Some(self.0.slow_call.lock().await),
-            false => None,
+        let speed = self.answers().speed(&login).cloned();
+        let _slow_call = match &speed {
+            Some(Speed::Slow { call, .. }) => Some(call.lock().await),
+            _ => None,
         };
-        if let Some(credentials) = self.reusable(&login) {
+        if let Some(credentials) = self
+            .answers()
+            .speed(&login)
+            .and_then(|speed| speed.reusable())
+        {
             return Ok(credentials);
         }
         let mut call = pin!(self.call(login.clone()));
         let quick = timeout(SLOW, &mut call).await.ok();
-        {
-            let slow = &mut self.answers().slow;
-            slow.retain(|(other, _)| *other != login);
-            slow.extend(quick.is_none().then(|| (login.clone(), None)));
-        }
+        self.answers().set_speed(&login, quick.is_none());
         let credentials = match quick {
             Some(answer) => answer?,
             None => call.await?,
         };
         let mut answers = self.answers();
-        if let Some((_, answer)) = answers.slow.iter_mut().find(|(other, _)| *other == login) {
+        if let Some(Speed::Slow { answer, .. }) = answers.speed(&login) {
             *answer = Some((credentials.clone(), Instant::now() + REUSED_FOR));
         }
         if answers
@@ -182,25 +237,6 @@ impl Provider {
             .answers
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn slow_logins(&self) -> Vec<Login> {
-        self.answers()
-            .slow
-            .iter()
-            .map(|(login, _)| login.clone())
-            .collect()
-    }
-
-    fn reusable(&self, login: &Login) -> Option<Credentials> {
-        let (credentials, until) = self
-            .answers()
-            .slow
-            .iter()
-            .find(|(other, _)| other == login)?
-            .1
-            .clone()?;
-        (Instant::now() < until).then_some(credentials)
     }
 
     /// A failure counts as an I/O error, so that a relay retries as it does for an unreachable server.

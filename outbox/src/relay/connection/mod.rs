@@ -283,7 +283,11 @@ impl Connection {
             self.store.open(limits),
         )
         .await
-        .inspect_err(|_| self.tracker.forget_login())?;
+        .inspect_err(|error| {
+            if !error.is_down() {
+                self.tracker.forget_login();
+            }
+        })?;
         self.tracker.reached(session.server());
         self.is_new = true;
         Ok(OpenSession {

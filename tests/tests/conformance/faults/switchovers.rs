@@ -11,7 +11,7 @@ use outbox_tests::{
     recorder::{TASKS, Task},
     relay,
     switchover::{Switchover, set_read_only},
-    wait::{LONG, secs},
+    wait::{HARDLY_EVER, LONG, secs},
 };
 
 use crate::support::{all_delivered, names, troubled};
@@ -28,6 +28,7 @@ on_every_database! {
         old_connections_are_kept_if_new_ones_are_refused,
         the_listener_follows_the_options_of_a_pool,
         a_failing_credentials_function_is_retried,
+        credentials_that_hang_for_one_host_do_not_block_another,
     ],
     mariadb: [old_connections_are_replaced],
 }
@@ -178,6 +179,30 @@ async fn a_failing_credentials_function_is_retried(db: Db) {
     listens(&db).await;
     ready(&relay).await;
     assert!(!format!("{credentials:?} {database:?}").contains("hunter2"));
+    relay.shutdown().await.expect("stops");
+}
+
+async fn credentials_that_hang_for_one_host_do_not_block_another(db: Db) {
+    let (_, other) = db.behind_a_proxy().await;
+    let hanging = other.port();
+    let url = db.url().replace('@', &format!("@127.0.0.1:{hanging},"));
+    let database = outbox::with_credentials(
+        &outbox::connect(&url).expect("a URL"),
+        move |login| async move {
+            // Both calls count as slow.
+            tokio::time::sleep(if login.port == hanging {
+                HARDLY_EVER
+            } else {
+                secs(1)
+            })
+            .await;
+            Ok(Credentials::default())
+        },
+    );
+    let builder = Relay::builder(&database, &TASKS).state(Recorder::succeeding());
+    let relay = builder.build().await.expect("builds").spawn();
+    db.publish(&Task::named("task")).await;
+    all_delivered(&db).await;
     relay.shutdown().await.expect("stops");
 }
 
