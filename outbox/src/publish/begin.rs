@@ -38,16 +38,20 @@ impl Drop for Unfinished {
     }
 }
 
-/// Rolls back in the background. If a statement was dropped while it was being prepared, sqlx misreads all later answers. Its own
-/// rollback would then wait forever, and the pool would lose the connection's slot.
+/// Makes a rollback possible. If a statement was dropped while it was being prepared, sqlx misreads all later answers. Its own rollback
+/// would then wait forever, and the pool would lose the connection's slot.
+pub(super) async fn recover_on_mysql(tx: &mut MySqlTransaction<'static>) {
+    if tx.ping().await.is_err() {
+        // The server closes the connection, so the pool replaces it.
+        let _ = sqlx::raw_sql("ROLLBACK RELEASE").execute(&mut **tx).await;
+    }
+}
+
+/// Rolls back in the background.
 pub(super) fn abandon_on_mysql(mut tx: MySqlTransaction<'static>) {
-    let check = async move {
-        if tx.ping().await.is_err() {
-            // The server closes the connection, so the pool replaces it.
-            let _ = sqlx::raw_sql("ROLLBACK RELEASE").execute(&mut *tx).await;
-        }
-    };
     if let Ok(runtime) = Handle::try_current() {
-        runtime.spawn(tokio::time::timeout(CHECK_TIMEOUT, check));
+        runtime.spawn(tokio::time::timeout(CHECK_TIMEOUT, async move {
+            recover_on_mysql(&mut tx).await
+        }));
     }
 }

@@ -82,7 +82,14 @@ pub trait EnlistedDatabase: sqlx::Database {
     ) -> impl Future<Output = Result<Transaction<'static, Self>, sqlx::Error>> + Send;
 
     /// Rolls back a transaction whose last statement may have been cancelled.
-    fn abandon(tx: Transaction<'static, Self>);
+    fn abandon(tx: Transaction<'static, Self>) {
+        drop(tx);
+    }
+
+    /// Prepares such a transaction for an explicit rollback.
+    fn recover(_tx: &mut Transaction<'static, Self>) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 }
 
 impl<DB: EnlistedDatabase> Enlist for Transaction<'_, DB> {
@@ -115,7 +122,7 @@ impl Enlist for Enlisted<'_> {
 }
 
 macro_rules! enlist {
-    ($feature:literal, $database:ty, $connection:ty, $on:ident, $new:ident, $name:literal, $begin:expr, $abandon:expr) => {
+    ($feature:literal, $database:ty, $connection:ty, $on:ident, $new:ident, $name:literal, $begin:expr $(, $abandon:expr, $recover:expr)?) => {
         #[cfg(feature = $feature)]
         impl EnlistedDatabase for $database {
             fn enlisted(connection: &mut Self::Connection) -> Enlisted<'_> {
@@ -126,9 +133,15 @@ macro_rules! enlist {
                 $begin(pool).await
             }
 
-            fn abandon(tx: Transaction<'static, Self>) {
-                $abandon(tx);
-            }
+            $(
+                fn abandon(tx: Transaction<'static, Self>) {
+                    $abandon(tx);
+                }
+
+                async fn recover(tx: &mut Transaction<'static, Self>) {
+                    $recover(tx).await;
+                }
+            )?
         }
 
         #[cfg(feature = $feature)]
@@ -161,7 +174,8 @@ enlist!(
     mysql,
     "MySQL or MariaDB",
     super::begin::on_mysql,
-    super::begin::abandon_on_mysql
+    super::begin::abandon_on_mysql,
+    super::begin::recover_on_mysql
 );
 enlist!(
     "postgres",
@@ -170,8 +184,7 @@ enlist!(
     Postgres,
     postgres,
     "Postgres",
-    Pool::begin,
-    drop
+    Pool::begin
 );
 enlist!(
     "sqlite",
@@ -180,6 +193,5 @@ enlist!(
     Sqlite,
     sqlite,
     "SQLite",
-    |pool| Pool::begin_with(pool, "BEGIN IMMEDIATE"),
-    drop
+    |pool| Pool::begin_with(pool, "BEGIN IMMEDIATE")
 );

@@ -284,10 +284,12 @@ async fn commit<DB: EnlistedDatabase>(
 /// Rolls back before the response is sent. A dropped transaction could still hold the key when a quick retry arrives.
 async fn abandon<DB: EnlistedDatabase>(
     inbox: &Inbox,
-    tx: Guarded<Mutex<Transaction<'static, DB>>>,
+    mut tx: Guarded<Mutex<Transaction<'static, DB>>>,
 ) {
-    let tx = tx.unguarded().into_inner();
-    let rollback = async { tx.rollback().await.context(DOING) };
+    let rollback = async {
+        DB::recover(tx.get_mut()).await;
+        tx.unguarded().into_inner().rollback().await.context(DOING)
+    };
     // If the rollback fails, the transaction ends with its connection.
     let _ = answered(&inbox.outbox(), DOING, rollback).await;
 }

@@ -1,8 +1,11 @@
 //! The `Idempotency-Key` middleware on every database: which responses are stored, and what a replay contains.
 
 use std::{
+    future::poll_fn,
     io::{Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpStream},
+    pin::pin,
+    task::Poll,
 };
 
 use axum::{
@@ -25,6 +28,7 @@ on_every_database! {
         concurrent_repeats_of_a_finished_request_are_replayed,
         a_replay_has_the_headers_but_no_cookie,
         a_safe_method_needs_no_key,
+        a_statement_that_timed_out_costs_the_pool_no_connection,
         a_client_error_commits_by_default,
         a_rollback_undoes_the_work_and_stores_the_response,
         quotes_and_uuid_spellings_give_the_same_key,
@@ -65,6 +69,18 @@ macro_rules! routes {
                         .await
                         .expect_err("violates NOT NULL");
                     (StatusCode::CONFLICT, Rollback, "violated").into_response()
+                }
+                "time out" => {
+                    let mut statement = pin!(
+                        sqlx::query("SELECT 1, 2")
+                            .persistent(false)
+                            .execute(&mut **tx)
+                    );
+                    poll_fn(|context| {
+                        drop(statement.as_mut().poll(context));
+                        Poll::Ready(StatusCode::SERVICE_UNAVAILABLE.into_response())
+                    })
+                    .await
                 }
                 "decline" => (StatusCode::PAYMENT_REQUIRED, Rollback, "declined").into_response(),
                 status => (
@@ -192,6 +208,17 @@ async fn the_same_key_under_another_prefix_gets_422(db: Db) {
         assert_eq!(answer.status, status, "{key} at {path}");
     }
     assert_eq!(rows(&db).await, (2, 2));
+}
+
+async fn a_statement_that_timed_out_costs_the_pool_no_connection(db: Db) {
+    let app = db.another_pool(1).await;
+    let server = serve(&app).await;
+    for _ in 0..5 {
+        assert_eq!(refund(server, "a", "time out").await.status, 503);
+    }
+    assert_eq!(refund(server, "b", "201").await.status, 201);
+    assert_eq!(rows(&db).await, (1, 1));
+    each!(app, pool => pool.close().await);
 }
 
 async fn a_response_that_invites_a_retry_is_not_stored(db: Db) {
