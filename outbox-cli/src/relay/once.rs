@@ -29,7 +29,8 @@ pub(super) async fn run(
             "--once does not read the sources in [receive]; they need a relay that keeps running"
         );
     }
-    let plan = plan(config, &Scan::of(database, &config.patterns).await?);
+    let scan = Scan::of(database, &config.patterns).await?;
+    let plan = plan(config, &scan);
     if let Some(taken) = plan.taken.first() {
         return Err(Failure::Usage(taken.to_string()));
     }
@@ -57,6 +58,12 @@ pub(super) async fn run(
                 let is_ours = plan.forwards.get(topic).is_some_and(|it| topic == route.topic || it.line.serves(subscriber));
                 is_ours && !route.paused
             });
+            for route in &mut routes {
+                // A postponed message counts as delayed too, so only the earlier count tells the two apart.
+                let before = scan.stats.routes.iter().find(|it| (&it.topic, it.version) == (&route.topic, route.version));
+                let delayed = before.map(|it| it.delayed).filter(|count| Some(*count) != scan.stats.limit);
+                route.scheduled -= delayed.unwrap_or(0).min(route.delayed);
+            }
             return report(counts, &routes, is_strict);
         }
         () = stopped()? => {}

@@ -23,7 +23,7 @@ use crate::{
 on_every_database! {
     all: [once_delivers_what_is_due_and_exits, a_destination_that_is_down_affects_neither_once_nor_readiness],
     unpooled: [once_continues_after_a_short_outage, once_reaches_the_messages_behind_refused_ones, once_ends_dedup_windows],
-    sqlite: [once_gives_up_after_a_few_trials_and_reports_what_remains],
+    sqlite: [once_gives_up_after_a_few_trials_and_reports_what_remains, a_delayed_message_does_not_fail_a_strict_run],
 }
 
 async fn once(db: &Db, text: &str) -> Ran {
@@ -122,6 +122,21 @@ async fn once_gives_up_after_a_few_trials_and_reports_what_remains(db: Db) {
     );
     assert_eq!(once_with(&db, &text, &["--strict"]).await.code, 1);
     assert_eq!(db.count("state = 'pending' AND attempts = 0").await, 200);
+}
+
+async fn a_delayed_message_does_not_fail_a_strict_run(db: Db) {
+    waiting(&db, "lab.task", &db.ahead(secs(3600))).await;
+    for (status, code) in [
+        (
+            (|request, _| if request == 0 { 503 } else { 204 }) as fn(usize, &str) -> u16,
+            0,
+        ),
+        (|_, _| 503, 1),
+    ] {
+        waiting(&db, "lab.task", &db.ago(secs(60))).await;
+        let ran = once_with(&db, &answering(status).await.0, &["--strict"]).await;
+        assert_eq!(ran.code, code, "{}", ran.shown());
+    }
 }
 
 async fn once_ends_dedup_windows(db: Db) {
