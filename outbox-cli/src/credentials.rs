@@ -147,8 +147,11 @@ async fn output(mut command: Command) -> Result<String, String> {
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .kill_on_drop(true);
+    // On a terminal, the program stays in the foreground group, where it can prompt and receives Ctrl-C.
     #[cfg(unix)]
-    command.process_group(0);
+    if !std::io::IsTerminal::is_terminal(&std::io::stdin()) {
+        command.process_group(0);
+    }
     let started = command
         .spawn()
         .map_err(|error| format!("cannot be started: {error}"))?;
