@@ -14,7 +14,10 @@ use crate::{
     lifecycle::Reclaim,
     relay::{
         Served,
-        scheduler::{availability::Admitted, step_back::Candidate},
+        scheduler::{
+            availability::{Admitted, FIRST_WAIT},
+            step_back::{Candidate, Subject},
+        },
     },
     row::headers::MESSAGE_ID,
     seal,
@@ -50,7 +53,17 @@ impl Leased {
         if !run.peers.step_back(self.route).admits(candidate) {
             run.peers.review_soon();
             run.wake.asked();
-            return Err(self.release());
+            // A release would stop the whole lane until all of its calls have ended, and a retry's key is blocked anyway.
+            let is_ordered_retry = matches!(candidate.subject, Subject::Key(_))
+                && row.attempts > 1
+                && self.crashes == 0;
+            return Err(match is_ordered_retry {
+                true => Verdict::Postpone {
+                    delay: FIRST_WAIT,
+                    why: String::new(),
+                },
+                false => self.release(),
+            });
         }
         self.check_attempts()
             .and_then(|()| self.headers())

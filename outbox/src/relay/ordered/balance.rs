@@ -172,13 +172,22 @@ impl LaneHolder<'_> {
                 share.distance(*lane),
             )
         });
+        let may_be_sound = self
+            .run
+            .peers
+            .step_back(self.run.setup.ordered[topic].first)
+            .has_few_failures();
         let (holding, mut left) = (&mut self.topics[topic], Vec::new());
         for (rank, lane) in held.into_iter().enumerate() {
             holding.lanes[lane] = if !declined[lane] && (rank < holding.share.lanes || !may_release)
             {
                 Lane::Held
             } else if states.in_flight(lane) > 0 {
-                Lane::Leaving
+                // A call may hang in a declined lane. Its other keys then get every second poll, and one success ends the offer.
+                match declined[lane] && may_be_sound && holding.lanes[lane] == Lane::Leaving {
+                    true => Lane::Held,
+                    false => Lane::Leaving,
+                }
             } else {
                 left.push(lane);
                 Lane::Offered(Instant::now())

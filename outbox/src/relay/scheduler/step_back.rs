@@ -308,6 +308,13 @@ impl StepBack {
         trial.is_some_and(|(at, _)| Instant::now() < at) || self.version_of_peer().is_some()
     }
 
+    /// Whether messages are failing, but too few to say anything about the relay.
+    pub(crate) fn has_few_failures(&self) -> bool {
+        self.series
+            .as_ref()
+            .is_some_and(|it| it.subjects.len() < SEVERAL)
+    }
+
     /// The lanes that the relay should not hold.
     pub(crate) fn declined_lanes(&self) -> [bool; LANES] {
         let series = self
@@ -320,11 +327,21 @@ impl StepBack {
                 .iter()
                 .any(|peer| peer.versions.contains(&version))
         };
+        // Each peer that is cut off too keeps the lane for one of its waits. Were the lane wanted again before it has passed them all, it
+        // could circle among them forever.
+        let wait = series
+            .and_then(|it| Some(it.outage_until? - it.last))
+            .unwrap_or_default();
+        let failing = self
+            .peers
+            .iter()
+            .filter(|peer| peer.failing != FailingMessages::None);
+        let declined_for = DECLINED_FOR + failing.map(|_| 2 * wait).sum::<Duration>();
         std::array::from_fn(|lane| {
             is_away
                 || series
                     .and_then(|it| it.offered_lanes[lane])
-                    .is_some_and(is_recent)
+                    .is_some_and(|at| at.elapsed() < declined_for)
                 || self.unread[lane]
                     .is_some_and(|(version, at)| is_recent(at) && has_reader(version))
         })

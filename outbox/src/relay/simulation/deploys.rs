@@ -213,3 +213,27 @@ fn drains(fleet: &mut Fleet) {
     }
     fleet.within(RESCUE, Fleet::is_empty);
 }
+
+#[test]
+fn a_hanging_call_does_not_stop_a_lane_that_is_offered() {
+    RANDOM.set(Some(1));
+    let mut settings = Settings::usual(vec![ORDERED], true);
+    settings.max_attempts = 2;
+    let mut fleet = Fleet::new(settings, 2);
+    fleet.wait(millis(15_000));
+    locked(&fleet.checker).is_hanging = true;
+    let keys = (0..)
+        .map(|n| format!("key-{n}"))
+        .filter(|key| LaneKey::of(Some(key)).lane() == 0);
+    for (key, kind) in keys.zip([Kind::Hangs, Kind::FailsOnce, Kind::Healthy]) {
+        fleet.wait(millis(3_000));
+        fleet.publish(ORDERED, &key, kind, Duration::ZERO);
+    }
+    fleet.within(HANDOVER, |it| locked(&it.table).rows.len() == 1);
+}
+
+#[test]
+fn a_lane_does_not_circle_among_relays_that_are_cut_off() {
+    // This seed draws three such relays of four, and a topic on which the fourth is idle.
+    run(242_115_849);
+}
