@@ -357,8 +357,10 @@ impl LaneHolder<'_> {
         }
         let step = restored.and(self.claim_due(topic).await?);
         let is_idle = matches!(step, Step::Idle(_)) && self.run.ordered_topics[topic].is_empty();
+        // This claim may have ended a reported stall, and may be the last one of the run.
+        let is_degraded = !self.run.setup.health_state.is_well();
         if is_brief
-            && (is_idle || (is_poll && self.polled_at.is_some()))
+            && (is_idle || is_degraded || (is_poll && self.polled_at.is_some()))
             && !self.run.setup.config.is_in_test_kit
         {
             self.topics[topic].stalls.skip_waiting();
