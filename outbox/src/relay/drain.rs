@@ -18,8 +18,8 @@ impl Run {
             && served.availability.is_outage_young()
     }
 
-    /// Whether the drain has released or postponed any row. A step that began with rows in flight then proves no end: they may have been
-    /// released after its probe, or have held the room for a trial.
+    /// Whether the drain has released or postponed any row, or has an outage. It may then end only after a step that began with no row
+    /// in flight, because such a row can be released after the probe, or can occupy the room that a trial needs.
     pub(super) fn has_released(&self) -> bool {
         self.counters.given_back.load(Ordering::Relaxed) > 0 || self.has_outage()
     }

@@ -90,7 +90,7 @@ impl Run {
             None => served.availability.missing(admitted, leased.row.id, asked),
         };
         match self.postponed(served, leased, delay, why) {
-            // A drain does not see a postponed row again, and would have none for its first trial.
+            // A drain does not see a delayed row again, but needs one for its trial. `Leased::settle` releases a row without a delay.
             Verdict::Postpone { why, .. }
                 if delay == FIRST_WAIT && !served.retry.is_ordered && self.awaits_trial(served) =>
             {

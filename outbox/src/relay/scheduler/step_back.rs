@@ -327,8 +327,8 @@ impl StepBack {
                 .iter()
                 .any(|peer| peer.versions.contains(&version))
         };
-        // Each peer that is cut off too keeps the lane for one of its waits. Were the lane wanted again before it has passed them all, it
-        // could circle among them forever.
+        // A peer with the same outage holds the lane until its next trial. The relay declines the lane until it has passed all such peers,
+        // or the lane could circle among them forever.
         let wait = series
             .and_then(|it| Some(it.outage_until? - it.last))
             .unwrap_or_default();
