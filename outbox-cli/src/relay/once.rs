@@ -58,12 +58,6 @@ pub(super) async fn run(
                 let is_ours = plan.forwards.get(topic).is_some_and(|it| topic == route.topic || it.line.serves(subscriber));
                 is_ours && !route.paused
             });
-            for route in &mut routes {
-                // A postponed message counts as delayed too, so only the earlier count tells the two apart.
-                let before = scan.stats.routes.iter().find(|it| (&it.topic, it.version) == (&route.topic, route.version));
-                let delayed = before.map(|it| it.delayed).filter(|count| Some(*count) != scan.stats.limit);
-                route.scheduled -= delayed.unwrap_or(0).min(route.delayed);
-            }
             return report(counts, &routes, is_strict);
         }
         () = stopped()? => {}
@@ -78,7 +72,7 @@ pub(super) async fn run(
 }
 
 fn report(counts: Counts, routes: &[RouteStats], is_strict: bool) -> Result<(), Failure> {
-    // A message that was released during an outage may have been delivered later in the run.
+    // Another relay may have delivered a message that this run left.
     let undelivered = routes
         .iter()
         .map(|it| it.due + it.scheduled + it.processing)
@@ -100,7 +94,7 @@ fn report(counts: Counts, routes: &[RouteStats], is_strict: bool) -> Result<(), 
 
 /// Returns the number of messages to be retried, which is at most `undelivered`.
 fn print_counts(counts: Counts, undelivered: u64) -> Result<u64, Failure> {
-    let postponed = (counts.failed + counts.given_back + counts.lease_lost).min(undelivered);
+    let postponed = (counts.unfinished + counts.lease_lost).min(undelivered);
     print(&format!(
         "{} delivered, {postponed} to be retried, {} dead-lettered, {} expired",
         counts.delivered, counts.dead, counts.expired

@@ -1,6 +1,16 @@
 //! Counters of a relay's work.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::{
+    collections::HashSet,
+    sync::{
+        Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use uuid::Uuid;
+
+use super::deliver::in_flight::locked;
 
 /// Counts of a relay's work since it was started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -31,6 +41,9 @@ pub struct Counts {
     /// Due messages that a [drain](crate::Relay::drain) has left in its topics, apart from paused ones. They are counted only if the drain
     /// met a failure, an outage or a blocked key, and up to the [limit](crate::Stats::limit) of the statistics. The test kit does not count them.
     pub remaining: u64,
+    /// Messages that failed or were released in a [drain](crate::Relay::drain), and that it did not finish later. Each one counts once. The
+    /// test kit does not count them.
+    pub unfinished: u64,
 }
 
 #[cfg(feature = "testing")]
@@ -59,6 +72,7 @@ pub(super) struct Counters {
     pub(super) lease_lost: AtomicU64,
     pub(super) panicked: AtomicU64,
     pub(super) remaining: AtomicU64,
+    pub(super) unfinished: Mutex<HashSet<Uuid>>,
 }
 
 pub(super) fn add(counter: &AtomicU64, n: usize) {
@@ -79,6 +93,7 @@ impl Counters {
             lease_lost: read(&self.lease_lost),
             panicked: read(&self.panicked),
             remaining: read(&self.remaining),
+            unfinished: locked(&self.unfinished).len() as u64,
         }
     }
 }

@@ -2,8 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
+use uuid::Uuid;
+
 use super::{Mode, Run, Served, connection::within, deliver::in_flight::locked};
-use crate::{DatabaseUrl, Error};
+use crate::{DatabaseUrl, Error, store::Verdict};
 
 impl Run {
     /// Makes a drain fail with this error, once it has delivered the other messages.
@@ -29,6 +31,27 @@ impl Run {
             .served
             .iter()
             .any(|it| it.availability.is_unavailable())
+    }
+
+    /// Notes whether a recorded outcome leaves the message for a later run. The statistics cannot tell, because a postponed message looks
+    /// like one that was published with a delay.
+    pub(super) fn track_unfinished(&self, message: Uuid, verdict: &Verdict) {
+        if self.mode != Mode::Drain || self.setup.config.is_in_test_kit {
+            return;
+        }
+        let mut unfinished = locked(&self.counters.unfinished);
+        match verdict {
+            Verdict::Retry { .. }
+            | Verdict::Postpone { .. }
+            | Verdict::Blocked { .. }
+            | Verdict::Behind { .. }
+            | Verdict::Release { .. } => unfinished.insert(message),
+            Verdict::Delivered
+            | Verdict::Kept
+            | Verdict::Remembered
+            | Verdict::Dead { .. }
+            | Verdict::DeadOrdered { .. } => unfinished.remove(&message),
+        };
     }
 
     /// Counts and logs the due messages that a drain leaves. That takes dozens of statements, so it needs a failure as a reason.

@@ -23,7 +23,11 @@ use crate::{
 on_every_database! {
     all: [once_delivers_what_is_due_and_exits, a_destination_that_is_down_affects_neither_once_nor_readiness],
     unpooled: [once_continues_after_a_short_outage, once_reaches_the_messages_behind_refused_ones, once_ends_dedup_windows],
-    sqlite: [once_gives_up_after_a_few_trials_and_reports_what_remains, a_delayed_message_does_not_fail_a_strict_run],
+    sqlite: [
+        once_gives_up_after_a_few_trials_and_reports_what_remains,
+        a_delayed_message_does_not_fail_a_strict_run,
+        a_message_that_becomes_due_and_is_postponed_fails_a_strict_run,
+    ],
 }
 
 async fn once(db: &Db, text: &str) -> Ran {
@@ -56,16 +60,18 @@ async fn answering(status: fn(usize, &str) -> u16) -> (String, Arc<AtomicUsize>)
         StatusCode::from_u16(status(counted.fetch_add(1, Ordering::Relaxed), &body))
             .expect("a status")
     });
+    (forwarding_to(pages).await, requests)
+}
+
+/// Starts a receiver, and returns a file that forwards to it.
+async fn forwarding_to(pages: axum::Router) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
         .await
         .expect("a port");
     let address = listener.local_addr().expect("an address");
     tokio::spawn(async { axum::serve(listener, pages).await });
     let destination = format!("[http.hooks]\nurl = 'http://{address}'\nallow_plain_http = true");
-    (
-        format!("relay.concurrency = 4\nforward.'lab.*' = 'http.hooks'\n{destination}"),
-        requests,
-    )
+    format!("relay.concurrency = 4\nforward.'lab.*' = 'http.hooks'\n{destination}")
 }
 
 async fn once_continues_after_a_short_outage(db: Db) {
@@ -137,6 +143,36 @@ async fn a_delayed_message_does_not_fail_a_strict_run(db: Db) {
         let ran = once_with(&db, &answering(status).await.0, &["--strict"]).await;
         assert_eq!(ran.code, code, "{}", ran.shown());
     }
+}
+
+async fn a_message_that_becomes_due_and_is_postponed_fails_a_strict_run(db: Db) {
+    waiting(&db, "lab.task", &db.ahead(secs(3600))).await;
+    waiting(&db, "lab.task", &db.ago(secs(60))).await;
+    // As if the delay had ended between the command's start and its first claim.
+    let end_delay = format!(
+        "UPDATE outbox SET available_at = {} WHERE state = 'pending'",
+        db.ago(secs(30))
+    );
+    let (table, requests) = (db.clone(), Arc::new(AtomicUsize::new(0)));
+    let pages = axum::Router::new().fallback(async move || {
+        let (status, wait) = match requests.fetch_add(1, Ordering::Relaxed) {
+            0 => {
+                table.execute(&end_delay).await;
+                (StatusCode::SERVICE_UNAVAILABLE, "")
+            }
+            1 => (StatusCode::NO_CONTENT, ""),
+            _ => (StatusCode::SERVICE_UNAVAILABLE, "60"),
+        };
+        (status, [("retry-after", wait)])
+    });
+    let ran = once_with(&db, &forwarding_to(pages).await, &["--strict"]).await;
+    assert_eq!(
+        (ran.code, &*ran.out),
+        (
+            1,
+            "1 delivered, 1 to be retried, 0 dead-lettered, 0 expired\n"
+        )
+    );
 }
 
 async fn once_ends_dedup_windows(db: Db) {

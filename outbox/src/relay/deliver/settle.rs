@@ -354,6 +354,7 @@ impl Settler<'_> {
             has_expired,
             ..
         } = settlement;
+        self.run.track_unfinished(lease.message, verdict);
         let counters = &self.run.counters;
         let attempt = || self.run.attempt(lease.message, topic, number);
         let counter = match verdict {
@@ -421,6 +422,8 @@ impl Settler<'_> {
         }
         if self.run.in_flight.remove(settlement.ticket()).is_some() {
             self.run.delivered(lease.message, topic);
+            self.run
+                .track_unfinished(lease.message, &Verdict::Delivered);
             add(&self.run.counters.delivered, 1);
         }
     }
