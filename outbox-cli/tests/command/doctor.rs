@@ -1,7 +1,11 @@
 //! `outbox doctor`.
 
 use outbox_tests::{
-    Db, Recorder, Server, each, on_every_database, recorder::TASKS, roles::TestRole, try_relay,
+    Db, Recorder, Server, each, on_every_database,
+    recorder::TASKS,
+    roles::TestRole,
+    try_relay,
+    wait::{LONG, eventually},
 };
 use serde_json::Value;
 
@@ -27,6 +31,7 @@ on_every_database! {
     mariadb: [
         missing_and_excess_privileges_are_reported_with_their_fix,
         a_connection_limit_is_reported,
+        sessions_are_counted_whatever_their_statements_contain,
         a_read_only_server_with_an_anonymous_account_is_examined,
         an_engine_that_imitates_mysql_is_refused_by_its_version,
     ],
@@ -245,6 +250,31 @@ async fn a_connection_limit_is_reported(db: Db) {
             .are(&[expected])
             .mention(setting);
     }
+}
+
+async fn sessions_are_counted_whatever_their_statements_contain(db: Db) {
+    let role = granted(&db, "relay").await;
+    db.execute(&format!(
+        "ALTER USER {} WITH MAX_USER_CONNECTIONS 9",
+        role.grantee
+    ))
+    .await;
+    let examined = async {
+        let is_running =
+            || db.scalar("SELECT CAST(IS_USED_LOCK(DATABASE()) IS NOT NULL AS SIGNED)");
+        eventually(LONG, is_running, |answer| *answer == 1).await;
+        examine(&role.db.url(), "").await
+    };
+    let found = tokio::select! {
+        _ = role.db.execute("SELECT '😀' AS emoji, GET_LOCK(DATABASE(), 0), SLEEP(120)") => panic!("the statement ended early"),
+        found = examined => found,
+    };
+    let problem = found.are(&["warning connections"]).0[0]["problem"].to_string();
+    // The test's pool and the doctor's may each have a spare connection.
+    assert!(
+        (1..=3).any(|used| problem.contains(&format!("with {used} in use"))),
+        "{problem}"
+    );
 }
 
 async fn a_pooler_is_an_error_unless_it_is_declared(db: Db) {

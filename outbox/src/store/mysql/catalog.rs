@@ -1,7 +1,9 @@
 //! Reads the server's accounts, privileges and limits.
 
+use std::collections::HashMap;
+
 use async_trait::async_trait;
-use sqlx::{Executor as _, Row as _};
+use sqlx::{Executor as _, Row as _, mysql::MySqlRow};
 
 use super::{
     super::{
@@ -123,6 +125,9 @@ async fn connection_limits(store: &Mysql) -> Result<Vec<ConnectionLimit>, sqlx::
     let status = connection
         .fetch_one(block!("sql/catalog.sql", connected))
         .await?;
+    let sessions = connection
+        .fetch_all(block!("sql/catalog.sql", sessions))
+        .await?;
     connection.back();
     let connected = status.try_get_unchecked::<&str, _>(1)?.parse::<i64>();
     let connected = connected.map_err(|error| sqlx::Error::Decode(error.into()))?;
@@ -135,9 +140,22 @@ async fn connection_limits(store: &Mysql) -> Result<Vec<ConnectionLimit>, sqlx::
         ConnectionLimit {
             setting: "the account's MAX_USER_CONNECTIONS".to_owned(),
             limit: row.try_get(1)?,
-            used: row.try_get(2)?,
+            used: other_sessions_of_user(&sessions, row.try_get_unchecked(2)?)?,
         },
     ];
     limits.retain(|it| it.limit > 0);
     Ok(limits)
+}
+
+/// Counts the other sessions that have the same user as the session `own_id`.
+fn other_sessions_of_user(sessions: &[MySqlRow], own_id: u64) -> Result<i64, sqlx::Error> {
+    let mut users = HashMap::<u64, Option<&[u8]>>::new();
+    for session in sessions {
+        users.insert(session.try_get_unchecked(0)?, session.try_get_unchecked(1)?);
+    }
+    let own_user = users.remove(&own_id);
+    Ok(users
+        .into_values()
+        .map(|user| i64::from(Some(user) == own_user))
+        .sum())
 }

@@ -16,9 +16,11 @@ ORDER BY 1, 2, 3;
 
 -- name: connection_limits
 -- A session's `max_user_connections` is its account's limit if there is one, and otherwise the server's default. Zero means no limit.
-SELECT CAST(@@max_connections AS SIGNED), CAST(@@max_user_connections AS SIGNED), COUNT(*) - 1
-FROM information_schema.processlist
-WHERE user = (SELECT user FROM information_schema.processlist WHERE id = CONNECTION_ID());
+SELECT CAST(@@max_connections AS SIGNED), CAST(@@max_user_connections AS SIGNED), CONNECTION_ID();
+
+-- name: sessions
+-- On MySQL, `information_schema.processlist` fails while another session's statement contains binary data or an emoji.
+SHOW PROCESSLIST;
 
 -- name: connected
 SHOW GLOBAL STATUS LIKE 'Threads_connected';
