@@ -20,7 +20,7 @@ use crate::{
             notify_gate::{self, WakeCounter},
         },
     },
-    store::{Listener, ListenerFactory, Notification},
+    store::{Listener, ListenerFactory, Notification, Pong},
 };
 
 /// The delay before retrying a listener whose address is wrong, which is unlikely to be fixed soon.
@@ -203,7 +203,7 @@ impl ListenerTask<'_> {
         loop {
             // Ping even while notifications keep arriving, because the server ends a session that sends nothing.
             if beat_at <= Instant::now() {
-                if self.ping(listener, true).await? {
+                if self.ping(listener, true).await?.is_leader {
                     chosen.notify_one();
                 }
                 beat_at = Instant::now() + self.heartbeat;
@@ -242,14 +242,14 @@ impl ListenerTask<'_> {
         }
     }
 
-    /// Returns whether this relay is the notify leader.
-    async fn ping(&self, listener: &mut dyn Listener, may_lead: bool) -> Result<bool, Ended> {
+    /// Fails if the server does not answer, or if its queue of notifications is filling.
+    async fn ping(&self, listener: &mut dyn Listener, may_lead: bool) -> Result<Pong, Ended> {
         match self
             .answered("pinging the listener", listener.ping(may_lead))
             .await
         {
             Ok(pong) if pong.is_queue_filling => Err(Ended::QueueFilling),
-            Ok(pong) => Ok(pong.is_leader),
+            Ok(pong) => Ok(pong),
             Err(error) => Err(Ended::Lost(Some(error))),
         }
     }
