@@ -32,11 +32,12 @@ with_jobs() {
 }
 
 # usage: without_version TREE FILE
-# Prints a manifest or a lock file without the workspace's own version, or every release would affect every job.
+# Prints a manifest or a lock file without the workspace's own version, or every release would affect every job. The lock file's
+# entries of the workspace's crates only repeat their manifests, which have their own jobs.
 without_version() {
     git show "$1:$2" 2>/dev/null | case $2 in
     *.toml) sed -E '/^version = /d; /^outbox/ s/"=[^"]+"//' ;;
-    *) awk -v RS= '!/\nsource = / { sub(/\nversion = "[^"]*"/, "") } 1' ;;
+    *) awk -v RS= '/\nsource = /' ;;
     esac || true
 }
 

@@ -98,6 +98,10 @@ fn results_stay_valid_until_their_inputs_change() {
     let release = r#"sed -i -E 's/^version = .*/version = "9.9.9"/; /^outbox/ s/"=[^"]*"/"=9.9.9"/' Cargo.toml
         sed -i '/^name = "outbox"$/ { n; s/".*"/"9.9.9"/ }' Cargo.lock"#;
     assert!(listed(release).is_empty() && resumed().is_empty());
+    // A crate's manifest decides which jobs its own entry affects.
+    assert!(
+        listed(r#"sed -i '/^name = "outbox-kafka"$/,/^$/ { /humantime/d }' Cargo.lock"#).is_empty()
+    );
     assert_eq!(listed("echo text >CHANGELOG.md"), ["packages"]);
     run(&copy, "! scripts/test --full --status packages");
     assert_eq!(resumed(), ["packages"]);
