@@ -55,6 +55,10 @@ impl<C: ClientContext> AnyContext for C {
 
 impl Context {
     pub(crate) fn new(application: impl ClientContext + 'static) -> Self {
+        // Every client has a context, so this comes before librdkafka's own initialization. With that one, OpenSSL frees its state when the
+        // process exits, and crashes the threads of a client that is still closing.
+        #[cfg(feature = "ssl")]
+        openssl_sys::init();
         Self {
             application: Arc::new(application),
             refusal: Arc::default(),

@@ -59,7 +59,7 @@ struct Broker {
 }
 
 fn config(servers: String) -> ClientConfig {
-    let mut config = ClientConfig::new();
+    let mut config = empty_config();
     config.set("bootstrap.servers", servers);
     config.set("message.timeout.ms", "3000");
     config
@@ -132,7 +132,7 @@ impl Broker {
 
     /// Returns all records of a topic, after waiting for `expected` distinct ones.
     fn received(&self, topic: &str, expected: usize) -> Vec<Record> {
-        let mut config = ClientConfig::new();
+        let mut config = empty_config();
         config.set("bootstrap.servers", format!("127.0.0.1:{}", self.port));
         config.set("group.id", "test");
         // `poll` returns `None` for the result of an automatic commit, as it does after a timeout.
@@ -229,7 +229,7 @@ async fn a_record_has_the_key_payload_and_headers_of_the_message() {
 
 #[tokio::test]
 async fn invalid_settings_and_topic_names_are_rejected_at_startup() {
-    let mut config = ClientConfig::new();
+    let mut config = empty_config();
     config.set("bootstrap.servers", "127.0.0.1:1");
     for (name, value, expected) in [
         ("acks", "0", "acks=all"),
@@ -365,7 +365,7 @@ fn distinct(records: &[Record]) -> usize {
 
 /// Returns two mock brokers and a sink for them. Each broker leads one partition of each topic.
 fn mocked() -> (MockCluster<'static, DefaultProducerContext>, Kafka) {
-    let brokers = MockCluster::new(2).expect("two brokers");
+    let brokers = mock_cluster(2);
     for topic in ["lab.task", "lab.errand"] {
         brokers.create_topic(topic, 2, 1).expect("a topic");
         for broker in [1, 2] {
@@ -513,7 +513,7 @@ async fn keys_are_partitioned_by_crc32_unless_murmur2_is_chosen() {
         (None, by_crc32),
         (Some("murmur2_random"), murmur2 % PARTITIONS),
     ] {
-        let (db, brokers) = (Db::sqlite().await, MockCluster::new(1).expect("a broker"));
+        let (db, brokers) = (Db::sqlite().await, mock_cluster(1));
         brokers.create_topic(TASK, PARTITIONS, 1).expect("a topic");
         let mut config = config(brokers.bootstrap_servers());
         let consumer: BaseConsumer = config.create().expect("a consumer");
@@ -606,4 +606,17 @@ async fn bucket(port: u16) {
     };
     let is_made = |answer: &Option<String>| answer.as_ref().is_some_and(|a| a.contains(" 200 "));
     eventually(LONG, made, is_made).await;
+}
+
+/// The first client decides how OpenSSL is initialized, so the tests' own clients do it as the crate does.
+fn empty_config() -> ClientConfig {
+    #[cfg(feature = "ssl")]
+    openssl_sys::init();
+    ClientConfig::new()
+}
+
+fn mock_cluster(brokers: i32) -> MockCluster<'static, DefaultProducerContext> {
+    #[cfg(feature = "ssl")]
+    openssl_sys::init();
+    MockCluster::new(brokers).expect("a cluster")
 }

@@ -24,7 +24,7 @@ pub(crate) struct Topic {
 
 impl Topic {
     pub(crate) fn at(servers: &str, name: &str) -> Self {
-        let mut config = ClientConfig::new();
+        let mut config = crate::empty_config();
         config
             .set("bootstrap.servers", servers)
             .set("group.id", name);
