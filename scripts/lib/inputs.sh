@@ -33,11 +33,11 @@ with_jobs() {
 
 # usage: without_version TREE FILE
 # Prints a manifest or a lock file without the workspace's own version, or every release would affect every job. The lock file's
-# entries of the workspace's crates only repeat their manifests, which have their own jobs.
+# entries of the workspace's crates repeat their manifests, which have their own jobs, except where they choose among locked versions.
 without_version() {
     git show "$1:$2" 2>/dev/null | case $2 in
     *.toml) sed -E '/^version = /d; /^outbox/ s/"=[^"]+"//' ;;
-    *) awk -v RS= '/\nsource = /' ;;
+    *) awk -v RS= -F '\n' '/\nsource = / { print; next } { for (n = 1; n <= NF; n++) if ($n ~ /^ "[^ ]+ /) print $2, $n }' ;;
     esac || true
 }
 

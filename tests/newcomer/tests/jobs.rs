@@ -102,6 +102,10 @@ fn results_stay_valid_until_their_inputs_change() {
     assert!(
         listed(r#"sed -i '/^name = "outbox-kafka"$/,/^$/ { /humantime/d }' Cargo.lock"#).is_empty()
     );
+    let other_version =
+        r#"sed -i -E '/^name = "outbox/,/^$/ s/^( "[^ ]+) .*/\1 9.9.9",/' Cargo.lock"#;
+    assert!(listed(other_version).len() > 30);
+    run(&copy, "git checkout -q Cargo.lock");
     assert_eq!(listed("echo text >CHANGELOG.md"), ["packages"]);
     run(&copy, "! scripts/test --full --status packages");
     assert_eq!(resumed(), ["packages"]);
