@@ -8,4 +8,5 @@ mod handover;
 mod notify_queue;
 mod service;
 mod turns;
+mod unfinished;
 mod versions;
