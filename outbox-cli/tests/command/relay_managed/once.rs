@@ -10,7 +10,7 @@ use outbox_tests::{
     Db, Proxy, accounts, on_every_database,
     process::free_port,
     recorder::{OrderedTask, Task},
-    wait::secs,
+    wait::{millis, secs},
 };
 
 use super::{FORWARD, shows};
@@ -24,6 +24,7 @@ on_every_database! {
     all: [once_delivers_what_is_due_and_exits, a_destination_that_is_down_affects_neither_once_nor_readiness],
     unpooled: [once_continues_after_a_short_outage, once_reaches_the_messages_behind_refused_ones, once_ends_dedup_windows],
     sqlite: [
+        slow_refusals_do_not_cost_once_its_trials,
         once_gives_up_after_a_few_trials_and_reports_what_remains,
         a_delayed_message_does_not_fail_a_strict_run,
         a_message_that_becomes_due_and_is_postponed_fails_a_strict_run,
@@ -112,6 +113,21 @@ async fn once_reaches_the_messages_behind_refused_ones(db: Db) {
     }
     let ran = once(&db, &text).await;
     assert!(ran.ok().starts_with("100 delivered"), "{}", ran.shown());
+}
+
+async fn slow_refusals_do_not_cost_once_its_trials(db: Db) {
+    // Each round of trials then lasts longer than the wait for the next one.
+    let pages = axum::Router::new().fallback(async |body: String| {
+        if !body.contains("refused") {
+            return StatusCode::NO_CONTENT;
+        }
+        tokio::time::sleep(millis(100)).await;
+        StatusCode::NOT_FOUND
+    });
+    db.publish_all(&vec![Task::named("refused"); 170]).await;
+    db.publish_all(&[Task::named("good")]).await;
+    let ran = once(&db, &forwarding_to(pages).await).await;
+    assert!(ran.ok().starts_with("1 delivered"), "{}", ran.shown());
 }
 
 async fn once_gives_up_after_a_few_trials_and_reports_what_remains(db: Db) {

@@ -28,6 +28,9 @@ const LONGEST_ASKED: Duration = Duration::from_secs(60 * 60);
 const DOUBTFUL_IN_A_ROW: usize = 16;
 const LARGEST_ROUND: usize = 256;
 
+/// The wait before the first round of the largest size, which is the last round that a drain waits for.
+const LAST_GROWING_WAIT: Duration = FIRST_WAIT.saturating_mul(16);
+
 /// The availability of one handler or sink. It is shared by all versions of the topic and all runs of the relay.
 #[derive(Debug, Default)]
 pub(crate) struct Availability {
@@ -226,6 +229,13 @@ impl Availability {
             _ => None,
         };
         if let Some(length) = length {
+            // A trial that outlasted the wait belongs to the previous round, so the round after that wait still has all its trials.
+            // Later rounds are skipped instead, or slow refusals could keep a drain running forever.
+            if outage.wait.is_some_and(|wait| {
+                wait.length <= LAST_GROWING_WAIT && !wait.left(admitted.at).is_zero()
+            }) {
+                outage.spare_trials = outage.further_trials;
+            }
             let round = 2 * (outage.further_trials + 1);
             outage.further_trials = round.clamp(DOUBTFUL_IN_A_ROW, LARGEST_ROUND) - 1;
             outage.wait = Some(Wait::local(now, length));
@@ -400,7 +410,11 @@ impl Availability {
     /// Whether there is an outage whose waits are still short. That covers three single trials, or five growing rounds of them.
     pub(crate) fn is_outage_young(&self) -> bool {
         let outage = self.locked();
-        let longest = FIRST_WAIT * if outage.further_trials > 0 { 16 } else { 4 };
+        let longest = if outage.further_trials > 0 {
+            LAST_GROWING_WAIT
+        } else {
+            FIRST_WAIT * 4
+        };
         outage
             .wait
             .is_some_and(|wait| wait.length <= longest && !wait.is_for_all)

@@ -117,3 +117,26 @@ fn rounds_of_trials_grow_while_the_answers_are_ambiguous() {
     waited(&availability);
     assert_eq!(availability.trials(), Some(1), "the answer was clear");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_gets_the_largest_round_however_long_a_refusal_takes() {
+    for millis in [1, 20, 40, 100, 150, 300, 2_000] {
+        let availability = Arc::new(Availability::default());
+        let mut tried = 0;
+        while tried <= 512 {
+            if let Some(trial) = availability.admit(Instant::now()) {
+                tokio::time::advance(Duration::from_millis(millis)).await;
+                availability.ambiguous(&trial, Uuid::new_v4(), true, false);
+                tried += 1;
+            } else if availability.is_outage_young() {
+                tokio::time::advance(availability.waits().expect("a wait")).await;
+            } else {
+                break;
+            }
+        }
+        assert!(
+            (LARGEST_ROUND..=512).contains(&tried),
+            "{tried} trials of {millis} ms"
+        );
+    }
+}
