@@ -7,7 +7,7 @@ use outbox::{Fate, MessageRef};
 use outbox_tests::{
     Db, Recorder, Server,
     accounts::{ACCOUNTS, Judge, change},
-    each, on_every_database,
+    each, eventually, on_every_database,
     recorder::{TASK, TASKS, Task},
     relay, scaled,
     wait::{LONG, secs, within},
@@ -66,7 +66,8 @@ async fn a_burst_after_a_quiet_hour_is_drained(db: Db) {
         let recorder = Recorder::succeeding();
         let relay = relay!(db, TASKS, recorder; window(16), concurrency(16)).spawn();
         let began = Instant::now();
-        within(LONG * 4, recorder.started(1_000)).await;
+        let calls = || std::future::ready(recorder.calls().len());
+        eventually(LONG * 4, calls, |calls| *calls >= 1_000).await;
         let took = began.elapsed();
         relay.shutdown().await.expect("stops");
         took
