@@ -8,5 +8,4 @@ mod handover;
 mod notify_queue;
 mod service;
 mod turns;
-mod unfinished;
 mod versions;

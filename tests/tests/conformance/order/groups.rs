@@ -27,6 +27,7 @@ on_every_database! {
         a_dead_letter_blocks_its_key_in_the_other_topic,
         a_paused_or_unserved_topic_blocks_only_the_keys_that_it_has,
         a_relay_that_disagrees_about_the_group_is_refused,
+        a_drain_counts_a_waiting_message_as_unfinished,
     ],
     direct: [
         a_subscriber_does_not_wait_for_a_topic_that_it_does_not_read,
@@ -238,6 +239,14 @@ async fn a_drain_does_not_claim_a_waiting_key_again(db: Db) {
     each!(db, pool => db.outbox().pause(pool, "lab.placed", None).await).expect("pauses");
     let counts = drained(&relay!(db, BOTH, recorder)).await;
     assert_eq!((counts.claimed, counts.delivered), (2, 1));
+}
+
+async fn a_drain_counts_a_waiting_message_as_unfinished(db: Db) {
+    db.publish_all(&[step("waits", 1), step("waits", 2), step("free", 2)])
+        .await;
+    each!(db, pool => db.outbox().pause(pool, "lab.placed", None).await).expect("pauses");
+    let counts = drained(&relay!(db, BOTH, Recorder::succeeding())).await;
+    assert_eq!((counts.delivered, counts.unfinished), (1, 1));
 }
 
 async fn a_drain_waits_for_a_slow_earlier_message(db: Db) {
