@@ -32,8 +32,8 @@ with_jobs() {
 }
 
 # usage: without_version TREE FILE
-# Prints a manifest or a lock file without the workspace's own version, or every release would affect every job. The lock file's
-# entries of the workspace's crates repeat their manifests, which have their own jobs, except where they choose among locked versions.
+# Prints a manifest or a lock file without the workspace's own version, or every release would affect every job. Of a workspace crate's
+# lock entry, it keeps only the dependencies that name a version. The rest repeats the crate's manifest, which has its own jobs.
 without_version() {
     git show "$1:$2" 2>/dev/null | case $2 in
     *.toml) sed -E '/^version = /d; /^outbox/ s/"=[^"]+"//' ;;

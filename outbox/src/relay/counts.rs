@@ -42,7 +42,7 @@ pub struct Counts {
     /// met a failure, an outage or a blocked key, and up to the [limit](crate::Stats::limit) of the statistics. The test kit does not count them.
     pub remaining: u64,
     /// Messages that failed or were released in a [drain](crate::Relay::drain), and that it did not finish later. That includes a claimed
-    /// message that waits for another topic of its order group. Each one counts once, and also in `remaining` if it is due. The test kit
+    /// message that waits for another topic of its order group. Each one counts once, and may also count in `remaining`. The test kit
     /// does not count them.
     pub unfinished: u64,
 }

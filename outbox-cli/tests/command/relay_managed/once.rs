@@ -24,7 +24,7 @@ on_every_database! {
     all: [once_delivers_what_is_due_and_exits, a_destination_that_is_down_affects_neither_once_nor_readiness],
     unpooled: [once_continues_after_a_short_outage, once_reaches_the_messages_behind_refused_ones, once_ends_dedup_windows],
     sqlite: [
-        slow_refusals_do_not_cost_once_its_trials,
+        once_reaches_a_message_behind_slowly_refused_ones,
         once_gives_up_after_a_few_trials_and_reports_what_remains,
         a_delayed_message_does_not_fail_a_strict_run,
         a_message_that_becomes_due_and_is_postponed_fails_a_strict_run,
@@ -115,7 +115,7 @@ async fn once_reaches_the_messages_behind_refused_ones(db: Db) {
     assert!(ran.ok().starts_with("100 delivered"), "{}", ran.shown());
 }
 
-async fn slow_refusals_do_not_cost_once_its_trials(db: Db) {
+async fn once_reaches_a_message_behind_slowly_refused_ones(db: Db) {
     // Each round of trials then lasts longer than the wait for the next one.
     let pages = axum::Router::new().fallback(async |body: String| {
         if !body.contains("refused") {

@@ -28,8 +28,8 @@ const LONGEST_ASKED: Duration = Duration::from_secs(60 * 60);
 const DOUBTFUL_IN_A_ROW: usize = 16;
 const LARGEST_ROUND: usize = 256;
 
-/// The wait before the first round of the largest size, which is the last round that a drain waits for.
-const LAST_GROWING_WAIT: Duration = FIRST_WAIT.saturating_mul(16);
+/// The longest that a drain waits for a round of several trials. The round after this wait is the first of the largest size.
+const LONGEST_DRAIN_WAIT: Duration = FIRST_WAIT.saturating_mul(16);
 
 /// The availability of one handler or sink. It is shared by all versions of the topic and all runs of the relay.
 #[derive(Debug, Default)]
@@ -229,10 +229,10 @@ impl Availability {
             _ => None,
         };
         if let Some(length) = length {
-            // A trial that outlasted the wait belongs to the previous round, so the round after that wait still has all its trials.
-            // Later rounds are skipped instead, or slow refusals could keep a drain running forever.
+            // If this trial began during the wait, the round that was due after the wait may not have started. Grant its trials now.
+            // Do that only after short waits, or slow refusals could keep a drain running forever.
             if outage.wait.is_some_and(|wait| {
-                wait.length <= LAST_GROWING_WAIT && !wait.left(admitted.at).is_zero()
+                wait.length <= LONGEST_DRAIN_WAIT && !wait.left(admitted.at).is_zero()
             }) {
                 outage.spare_trials = outage.further_trials;
             }
@@ -411,7 +411,7 @@ impl Availability {
     pub(crate) fn is_outage_young(&self) -> bool {
         let outage = self.locked();
         let longest = if outage.further_trials > 0 {
-            LAST_GROWING_WAIT
+            LONGEST_DRAIN_WAIT
         } else {
             FIRST_WAIT * 4
         };
