@@ -53,6 +53,22 @@ impl Page {
         let spans = blocks.flat_map(|text| text.split('`').step_by(2));
         spans.collect::<Vec<_>>().join("`")
     }
+
+    /// The anchors of the headings. Code hosts, mdBook and rustdoc all derive them in this way, unless two headings are alike.
+    fn anchors(&self) -> Vec<String> {
+        let lines = self.text.split("```").step_by(2).flat_map(str::lines);
+        let headings = lines.filter_map(|line| line.strip_prefix('#'));
+        let anchors = headings.map(|heading| {
+            let mut anchor = heading.trim_start_matches('#').trim().to_lowercase();
+            anchor.retain(|c| c.is_alphanumeric() || " -_".contains(c));
+            anchor.replace(' ', "-")
+        });
+        anchors.collect()
+    }
+
+    fn words(&self) -> usize {
+        self.text.split_whitespace().count()
+    }
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
@@ -84,8 +100,8 @@ fn readme() -> Page {
 
 #[test]
 fn the_readme_is_short() {
-    let lines = readme().text.lines().count();
-    assert!(lines <= 130, "the README has {lines} lines");
+    let words = readme().words();
+    assert!(words <= 1_000, "the README has {words} words");
 }
 
 #[test]
@@ -106,8 +122,9 @@ fn every_link_leads_to_a_file_and_is_used() {
     for page in manual().into_iter().chain([readme(), index()]) {
         let folder = page.path.parent().expect("a folder");
         for (name, target) in &page.links {
+            let (file, _) = target.split_once('#').unwrap_or((target, ""));
             assert!(
-                folder.join(target).exists(),
+                folder.join(file).exists(),
                 "{}: `{target}` is not there",
                 page.name()
             );
@@ -135,6 +152,31 @@ fn every_link_leads_to_a_file_and_is_used() {
             );
         }
     }
+}
+
+/// A link to a section is named `page#section`, and leads to the same heading on a code host, on the site and in rustdoc.
+#[test]
+fn every_link_to_a_section_leads_to_one_heading() {
+    let modules = definitions(&read(&root().join("outbox/src/docs/links.md")));
+    let mut sections = 0;
+    for page in manual().into_iter().chain([readme(), index()]) {
+        for (name, target) in &page.links {
+            let link = format!("{}: [{name}]", page.name());
+            let Some((file, anchor)) = target.split_once('#') else {
+                assert!(!name.contains('#'), "{link} leads to no section");
+                continue;
+            };
+            let anchors = Page::read(page.path.with_file_name(file)).anchors();
+            let headings = anchors.iter().filter(|other| *other == anchor).count();
+            assert_eq!(headings, 1, "{link} must match one heading of {file}");
+            let module = name.strip_suffix(&format!("#{anchor}"));
+            let module = module.unwrap_or_else(|| panic!("{link} must end in #{anchor}"));
+            let expected = format!("{}#{anchor}", modules[module]);
+            assert_eq!(modules.get(name), Some(&expected), "{link} in links.md");
+            sections += 1;
+        }
+    }
+    assert!(sections > 200, "only {sections} links lead to a section");
 }
 
 /// In rustdoc a page's links are defined before the page, and the first definition counts.
@@ -193,17 +235,13 @@ fn every_guarantee_has_its_test() {
     assert!(tests > 40, "the page names {tests} tests only");
 }
 
-/// Mechanisms and special cases belong in the reference.
+/// Only the generated reference of the command is exempt, so moving a text to another page does not help.
 #[test]
-fn the_guides_are_short() {
-    let words = |page: &Page| page.text.split_whitespace().count();
-    let mut guides = manual();
-    guides.retain(|page| {
-        let group = page.path.parent().expect("a folder");
-        !group.ends_with("reference") && !group.ends_with("upgrade")
-    });
-    let all: usize = guides.iter().map(words).sum();
-    assert!(all <= 35_000, "the guides have {all} words");
+fn the_manual_is_short() {
+    let mut pages = manual();
+    pages.retain(|page| page.name() != "commands.md");
+    let all = index().words() + pages.iter().map(Page::words).sum::<usize>();
+    assert!(all <= 65_000, "the manual has {all} words");
 
     let path = [
         "getting-started",
@@ -212,7 +250,7 @@ fn the_guides_are_short() {
         "axum",
         "running-relays",
     ];
-    guides.retain(|page| path.contains(&page.name().trim_end_matches(".md")));
-    let path = words(&readme()) + guides.iter().map(words).sum::<usize>();
+    pages.retain(|page| path.contains(&page.name().trim_end_matches(".md")));
+    let path = readme().words() + pages.iter().map(Page::words).sum::<usize>();
     assert!(path <= 5_000, "the path to production has {path} words");
 }

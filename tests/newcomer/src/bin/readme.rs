@@ -1,9 +1,13 @@
 use outbox::{Delivery, Relay};
 use sqlx::SqlitePool;
 
-#[outbox::message(topic = "orders.placed")]
+#[outbox::message(topic = "orders.placed", validate = has_id)]
 struct OrderPlaced {
     id: i64,
+}
+
+fn has_id(order: &OrderPlaced) -> Result<(), &'static str> {
+    (order.id > 0).then_some(()).ok_or("the id is not positive")
 }
 
 #[outbox::handler]
