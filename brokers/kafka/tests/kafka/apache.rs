@@ -16,7 +16,7 @@ use outbox_tests::{
     recorder::{TASK, Task},
     relay,
     sources::{self, gaps, lags, numbers, take},
-    wait::{LONG, within},
+    wait::{LONG, secs, within},
 };
 use rdkafka::{
     Offset, TopicPartitionList,
@@ -78,6 +78,14 @@ fn run_script(arguments: &[&str]) {
     assert!(output.status.success(), "{output:?}");
 }
 
+/// Sends a signal to all three brokers.
+fn signal_brokers(signal: &str) {
+    let ids = [1, 2, 3].map(|node| fs::read_to_string(path(&format!("{node}.pid"))).expect("runs"));
+    let ids = ids.iter().map(|id| id.trim());
+    let sent = Command::new("kill").arg(signal).args(ids).status();
+    assert!(sent.expect("kill runs").success());
+}
+
 #[derive(Clone, outbox::FromRef)]
 struct App {
     source: KafkaSource,
@@ -117,6 +125,7 @@ async fn messages_arrive_once_and_in_order_while_a_killed_leader_stays_down() {
     }
 }
 
+/// Tansu cannot run this test: it can keep a departed member as the leader of a group, whose rebalance then never ends.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_services_keep_the_order_through_killed_members_and_a_killed_leader() {
     if let Some(instance) = crossing::instance() {
@@ -130,6 +139,11 @@ async fn two_services_keep_the_order_through_killed_members_and_a_killed_leader(
             let killed = Killed::leader_of(&topic);
             let is_replaced = |now: &Option<i32>| now.is_some_and(|node| node != killed.0);
             eventually(LONG * 2, async || leader(&topic), is_replaced).await;
+            drop(killed);
+            // Longer than the members' sessions.
+            signal_brokers("-STOP");
+            tokio::time::sleep(secs(7)).await;
+            signal_brokers("-CONT");
         })
         .await;
 }

@@ -9,15 +9,14 @@ use std::{
 use outbox::source::{Options, Reader as _};
 use outbox_kafka::KafkaSource;
 use outbox_tests::{
-    Db, Proxy, Recorder,
-    crossing::{self, Crossing, TOPIC},
+    Db, Recorder,
+    crossing::TOPIC,
     eventually,
     forwarding::ends,
-    process::free_port,
     recorder::{TASK, Task, run_task},
     relay,
     sources::{self, batch, lags, numbers, take},
-    wait::{LONG, millis, secs, within},
+    wait::{LONG, millis, within},
 };
 use rdkafka::{
     message::{Header, OwnedHeaders},
@@ -312,35 +311,6 @@ async fn unsafe_settings_and_unreadable_topics_are_refused() {
         .topic_error(TOPIC, RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED)
         .expect("a topic");
     sources::refuses(&topic.source("kafka"), "cannot read the Kafka topic").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn full_messages_cross_kafka_in_order_through_faults() {
-    if let Some(instance) = crossing::instance() {
-        let mut topic = Topic::at(&instance.broker, TOPIC);
-        // `Broker::config_for_faults` explains this setting.
-        topic.config.set("enable.idempotence", "false");
-        return instance.run(topic.sink(), topic.source("kafka")).await;
-    }
-    let port = free_port();
-    let proxy = Proxy::to("127.0.0.1", port).await;
-    let broker = Broker::with(port, proxy.port(), None).await;
-    let servers = format!("127.0.0.1:{}", proxy.port());
-    Topic::at(&servers, TOPIC).create(4, &[]).await;
-    Crossing::new(
-        "kafka_source::full_messages_cross_kafka_in_order_through_faults",
-        servers,
-    )
-    .run(async {
-        // Longer than the members' sessions.
-        broker.process.freeze();
-        sleep(secs(7)).await;
-        proxy.refuse();
-        broker.process.thaw();
-        sleep(secs(2)).await;
-        proxy.admit();
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
