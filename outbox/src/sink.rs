@@ -258,7 +258,9 @@ impl Outgoing {
     pub fn ambiguous(self, error: impl Into<HandlerError>) {
         self.0
             .answer(match Err::<(), _>(error.into()).into_outcome() {
-                Outcome(Err(failed)) if !failed.is_unavailable => Reply::Ambiguous(failed),
+                Outcome(Err(failed)) if !failed.is_unavailable && failed.postponed_by.is_none() => {
+                    Reply::Ambiguous(failed)
+                }
                 outcome => Reply::Handled(outcome),
             });
     }

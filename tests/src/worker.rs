@@ -153,6 +153,13 @@ impl Workers {
         self.relay_with(&["faketime", "-f", "+1h"], settings)
     }
 
+    /// A process that drains `MIXED` with the default limits, and aborts if it needs more than this much memory.
+    #[must_use]
+    pub fn drain_within(&self, bytes: usize) -> Worker {
+        let log = self.log().display().to_string();
+        self.spawn(&["prlimit", &format!("--data={bytes}")], "defaults", &[log])
+    }
+
     /// A process of any role that the binary knows.
     #[must_use]
     pub fn start(&self, role: &str, arguments: &[String]) -> Worker {

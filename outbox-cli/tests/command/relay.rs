@@ -80,6 +80,22 @@ impl Running {
         }
     }
 
+    /// The most memory that the process has used, in MiB.
+    pub(crate) fn peak_memory(&self) -> u64 {
+        let status = std::fs::read_to_string(format!(
+            "/proc/{}/status",
+            self.process.id().expect("it runs")
+        ))
+        .expect("Linux reports it");
+        let kib = status
+            .split_whitespace()
+            .skip_while(|word| *word != "VmHWM:")
+            .nth(1);
+        kib.and_then(|kib| kib.parse::<u64>().ok())
+            .expect("a number")
+            / 1024
+    }
+
     /// Fetches a page from the relay. Returns an empty string while the relay is not listening.
     pub(crate) async fn page(&self, path: &str) -> String {
         let mut answer = String::new();

@@ -79,6 +79,33 @@ async fn messages_from_python_reach_kafka_and_sqs() {
 }
 
 #[tokio::test]
+async fn large_messages_reach_redis_within_256_mib() {
+    let (db, folder, port) = (
+        Db::postgres().await,
+        tempfile::tempdir().expect("a folder"),
+        free_port(),
+    );
+    let _redis = Process::start(
+        Command::new("redis-server")
+            .args(["--bind", "127.0.0.1", "--port", &port.to_string()])
+            .args(["--save", "", "--dir"])
+            .arg(folder.path()),
+    );
+    db.insert_tasks("to.redis", 600).await;
+    db.execute("UPDATE outbox SET payload = to_json(repeat('x', 1048000))")
+        .await;
+    let text = format!(
+        "[forward]\n'to.redis' = 'redis.cache'\n[redis.cache]\nurl = 'redis://127.0.0.1:{port}'"
+    );
+    let relay = Running::start(&db, &text);
+    eventually(LONG * 6, || db.count("1 = 1"), |left| *left == 0).await;
+    let peak = relay.peak_memory();
+    assert!(peak < 256, "{peak} MiB");
+    relay.stop().await;
+    db.remove().await;
+}
+
+#[tokio::test]
 async fn the_relay_starts_without_its_destinations_and_applies_their_settings() {
     let (db, folder) = (Db::sqlite().await, tempfile::tempdir().expect("a folder"));
     let (redis, nats) = (free_port(), free_port());

@@ -10,6 +10,9 @@ use super::Decision;
 
 pub(super) type BoxError = Box<dyn StdError + Send + Sync>;
 
+/// No attempt limits postponements, so shorter ones could keep the relay and the database busy forever.
+const SHORTEST_POSTPONEMENT: Duration = Duration::from_secs(1);
+
 /// A handler's error, with a decision about the message: retry it or dead-letter it.
 ///
 /// `?` converts any `std::error::Error` into a `HandlerError` that is retried with backoff. To make that conversion possible,
@@ -49,6 +52,8 @@ pub struct HandlerError(Carrier);
 pub(super) struct Carrier {
     pub(super) decision: Decision,
     pub(super) is_unavailable: bool,
+    /// See [`HandlerError::postpone`].
+    pub(super) postponed_by: Option<Duration>,
     /// When the outage ends, if that is known.
     pub(super) until: Option<SystemTime>,
     /// See [`HandlerError::detail`]. Neither `Debug` nor `Display` prints it.
@@ -98,6 +103,29 @@ impl HandlerError {
     /// ```
     pub fn retry_after(delay: Duration, error: impl Into<BoxError>) -> Self {
         Self::new(Decision::RetryAfter(delay), error)
+    }
+
+    /// Postpones the message by `delay`, or by 1 s if that is shorter, without using an attempt. Use it when this message can't be
+    /// handled yet, although nothing has failed.
+    ///
+    /// Other messages continue, apart from the later ones of an ordered key. The message can still expire. Without an expiry, it can be
+    /// postponed forever, which the statistics show. Only the latest reason is stored.
+    ///
+    /// For this error, [`decision`](Self::decision) returns [`Decision::RetryAfter`]. An `on_error` function keeps the postponement by
+    /// returning that decision or [`Decision::Retry`].
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// let error = outbox::HandlerError::postpone(Duration::from_secs(60), "the export is still running");
+    /// assert!(error.is_postponement());
+    /// ```
+    #[doc(alias = "snooze")]
+    pub fn postpone(delay: Duration, reason: impl Into<BoxError>) -> Self {
+        let delay = delay.max(SHORTEST_POSTPONEMENT);
+        let mut postponed = Self::new(Decision::RetryAfter(delay), reason);
+        postponed.0.postponed_by = Some(delay);
+        postponed
     }
 
     /// Dead-letters the message with this reason, without further attempts.
@@ -178,7 +206,7 @@ impl HandlerError {
     /// this relay waits.
     ///
     /// This method has no effect on other kinds of error. If a rate limit applies to only one customer, and messages for other
-    /// customers can continue, return [`retry_after`](Self::retry_after) instead.
+    /// customers can continue, return [`postpone`](Self::postpone) instead.
     ///
     /// ```
     /// use std::time::{Duration, SystemTime};
@@ -225,6 +253,11 @@ impl HandlerError {
         self.0.is_unavailable
     }
 
+    /// Whether this error was created by [`postpone`](Self::postpone).
+    pub fn is_postponement(&self) -> bool {
+        self.0.postponed_by.is_some()
+    }
+
     /// Whether this is a retry caused by a network failure, such as a client's connection error that `?` converted.
     pub(crate) fn is_network_failure(&self) -> bool {
         use io::ErrorKind::{
@@ -255,6 +288,7 @@ impl HandlerError {
         Self(Carrier {
             decision,
             is_unavailable: false,
+            postponed_by: None,
             until: None,
             detail: None,
             error: error.into(),

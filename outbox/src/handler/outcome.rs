@@ -58,6 +58,8 @@ pub(crate) struct Failed {
     pub(crate) decision: Decision,
     /// A dependency of the handler is unavailable, so the call does not count as an attempt.
     pub(crate) is_unavailable: bool,
+    /// The handler has postponed the message, so the call does not count as an attempt either.
+    pub(crate) postponed_by: Option<Duration>,
     /// When the outage ends, if the handler reported that.
     pub(crate) until: Option<SystemTime>,
     pub(crate) text: String,
@@ -73,6 +75,9 @@ impl Outcome {
         // returning `Retry` keeps an unavailable error as it is.
         Self(Err(Failed {
             is_unavailable: failed.is_unavailable && decision == Decision::Retry,
+            postponed_by: failed
+                .postponed_by
+                .filter(|_| [Decision::Retry, failed.decision].contains(&decision)),
             decision,
             ..failed
         }))
@@ -85,6 +90,7 @@ impl Failed {
         Self {
             decision: Decision::Retry,
             is_unavailable: false,
+            postponed_by: None,
             until: None,
             text,
             detail: None,
@@ -158,6 +164,7 @@ impl Failed {
         Self {
             decision: carrier.map_or(Decision::Retry, |carrier| carrier.decision),
             is_unavailable: carrier.is_some_and(|carrier| carrier.is_unavailable),
+            postponed_by: carrier.and_then(|carrier| carrier.postponed_by),
             until: carrier.and_then(|carrier| carrier.until),
             text: describe(error),
             detail: carrier.and_then(|carrier| carrier.detail.clone()),

@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use super::{
     Relay, Setup,
     builder::AnyBuilder,
+    deliver::blocking::Breaks,
     environment::Environment,
     fan_out::subscribed::Subscribed,
     ordered,
@@ -154,6 +155,7 @@ impl AnyBuilder {
             database: pool.handle(),
             store,
             server: ServerTracker::new(&self.config, pool.handle().provider()),
+            breaks: Breaks::new(self.config.lease),
             environment: Arc::new(Environment::of(&outbox)?),
             outbox,
             routes,

@@ -262,7 +262,8 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
         self
     }
 
-    /// Sets the number of attempts before a message is dead-lettered, from 1 to 1,000,000. Default: 10.
+    /// Sets the number of attempts before a message is dead-lettered, from 1 to 1,000,000. Default: 10, which take about four minutes
+    /// with the default [`backoff`](Self::backoff).
     ///
     /// An attempt is counted when the message is claimed, even if no outcome is ever recorded. With a limit of 1, a crash
     /// therefore turns all of the process's in-flight messages into dead letters.
@@ -282,6 +283,8 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
 
     /// Sets the delay before a retry. The delay is `base` after the first failed attempt, and doubles after each further one
     /// until it reaches `cap`. Default: 1 s and 300 s.
+    ///
+    /// With the defaults, the retries end after about four minutes. A `cap` of one hour with `max_attempts(60)` retries for about a day.
     ///
     /// Both values must be between 1 ms and 30 days, and `base` must not be greater than `cap`. A handler can override this with
     /// `#[outbox::handler(backoff = ..)]`.
@@ -333,8 +336,8 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// Sets the maximum number of claimed messages that the relay holds, whether they are running or waiting to start. It must be
     /// at least `concurrency`, and at most 400,000.
     ///
-    /// The default is four times `concurrency`, and at least 256. For a fast handler, the relay raises this default to the number
-    /// of messages that the handler finishes in 200 ms, up to 4,000.
+    /// By default, the relay claims one message or batch for each free slot, and leaves the others to its peers. For a fast handler, it
+    /// also claims as many messages as the handler finishes in 200 ms, up to 4,000.
     ///
     /// A relay with ordered topics can exceed the limit: its two kinds of claims run concurrently, and it keeps a reserve of a quarter
     /// for the topics that a slow one would crowd out.
@@ -347,6 +350,15 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// ```
     pub fn prefetch(mut self, rows: usize) -> Self {
         self.config.prefetch = Some(rows);
+        self
+    }
+
+    /// Sets the budget in bytes for the payloads and headers of claimed messages. Default: 64 MiB. It must be at least 64 KiB.
+    ///
+    /// A topic or subscriber gets half of what the others leave, and can always claim one message, however large. See
+    /// [Capacity](crate::docs::capacity) for the memory that a relay needs.
+    pub fn prefetch_bytes(mut self, bytes: usize) -> Self {
+        self.config.prefetch_bytes = bytes;
         self
     }
 

@@ -17,6 +17,7 @@ pub(super) struct Config {
     pub(super) retry: Retry,
     pub(super) grace: Duration,
     pub(super) prefetch: Option<usize>,
+    pub(super) prefetch_bytes: usize,
     pub(super) keep_delivered: bool,
     pub(super) retention: Retention,
     pub(super) store_timeout: Duration,
@@ -55,6 +56,7 @@ impl Default for Config {
             },
             grace: Duration::from_secs(30),
             prefetch: None,
+            prefetch_bytes: 64 << 20,
             keep_delivered: false,
             retention: Retention::new(),
             store_timeout: Duration::from_secs(10),
@@ -80,6 +82,9 @@ const LONGEST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// Upper limit on concurrency. A higher value is probably meant as "unlimited", which a process cannot afford.
 const MOST_HANDLERS: usize = 100_000;
 const MOST_ATTEMPTS: usize = 1_000_000;
+
+/// A smaller budget is probably given in the wrong unit.
+const FEWEST_BYTES: usize = 64 << 10;
 
 impl Config {
     pub(super) fn prefetch(&self) -> usize {
@@ -168,6 +173,12 @@ impl Config {
                     "the relay's {name} is {number}; use a value between 1 and {most}"
                 )));
             }
+        }
+        if self.prefetch_bytes < FEWEST_BYTES {
+            return Err(Error::config(format!(
+                "the relay's prefetch_bytes is {}; use a number of bytes that is at least {FEWEST_BYTES}",
+                self.prefetch_bytes
+            )));
         }
         if self.prefetch() < self.concurrency {
             return Err(Error::config(format!(

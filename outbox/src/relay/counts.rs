@@ -4,7 +4,7 @@ use std::{
     collections::HashSet,
     sync::{
         Mutex,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -25,13 +25,15 @@ pub struct Counts {
     /// An alias of `failed`, kept for compatibility. It always has the same value.
     #[doc(hidden)]
     pub retried: u64,
+    /// Calls in which a handler [postponed](crate::HandlerError::postpone) its message.
+    pub postponed: u64,
     /// Messages dead-lettered.
     pub dead: u64,
     /// Messages deleted without being handled, because they had [expired](crate::docs::publishing). Expired messages that became
     /// dead letters are counted in `dead` instead.
     pub expired: u64,
-    /// Messages released without counting an attempt, because they had not started at shutdown or because their handler's
-    /// dependency was [unavailable](crate::HandlerError::unavailable).
+    /// Messages released without counting an attempt, because they could not start in time or before a shutdown, or because their
+    /// handler's dependency was [unavailable](crate::HandlerError::unavailable).
     #[doc(alias = "released")]
     pub given_back: u64,
     /// Messages whose outcome was not recorded, because their lease expired or another relay reclaimed them.
@@ -54,6 +56,7 @@ impl Counts {
         self.delivered += other.delivered;
         self.failed += other.failed;
         self.retried += other.retried;
+        self.postponed += other.postponed;
         self.dead += other.dead;
         self.expired += other.expired;
         self.given_back += other.given_back;
@@ -67,6 +70,7 @@ pub(super) struct Counters {
     pub(super) claimed: AtomicU64,
     pub(super) delivered: AtomicU64,
     pub(super) failed: AtomicU64,
+    pub(super) postponed: AtomicU64,
     pub(super) dead: AtomicU64,
     pub(super) expired: AtomicU64,
     pub(super) given_back: AtomicU64,
@@ -88,6 +92,7 @@ impl Counters {
             delivered: read(&self.delivered),
             failed: read(&self.failed),
             retried: read(&self.failed),
+            postponed: read(&self.postponed),
             dead: read(&self.dead),
             expired: read(&self.expired),
             given_back: read(&self.given_back),
@@ -96,5 +101,21 @@ impl Counters {
             remaining: read(&self.remaining),
             unfinished: locked(&self.unfinished).len() as u64,
         }
+    }
+}
+
+/// Adds one to a number until it is dropped.
+pub(super) struct Counted<'a>(&'a AtomicUsize);
+
+impl<'a> Counted<'a> {
+    pub(super) fn new(number: &'a AtomicUsize) -> Self {
+        number.fetch_add(1, Ordering::Relaxed);
+        Self(number)
+    }
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }

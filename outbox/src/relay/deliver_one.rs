@@ -2,10 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{
-    sync::{Semaphore, mpsc},
-    time::Instant,
-};
+use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -76,7 +73,7 @@ impl Relay {
         moved
     }
 
-    /// Claims and delivers a row, and returns whether the relay judged the attempt a success. A failed message gets no backoff.
+    /// Claims and delivers a row, and returns whether the relay judged the attempt a success. A failed or postponed message is due at once.
     ///
     /// With `loses_lease`, the receiver runs as in a relay that has not noticed the loss: it can't settle the message in its own
     /// transaction, and its outcome is not recorded.
@@ -95,17 +92,14 @@ impl Relay {
             served.limiter = Arc::new(Limiter::new(Some(1), None, 1, 1));
         }
         let done = CancellationToken::new();
-        let common = Common {
-            slots: Arc::new(Semaphore::new(1)),
-            counters: Arc::default(),
-            stop: done.clone(),
-        };
+        let common = Common::new(&setup.config, Arc::default(), done.clone());
         let (run, mut outcomes) = Run::new(&setup, Mode::Drain, common);
         let (admin, served) = (setup.store.admin(), &setup.served[receiver.served]);
         let claim = Claim {
             route: served.route,
             relay: run.id,
             limit: 1,
+            bytes: 1,
             token: Uuid::new_v4(),
             lease: LEASE,
             watermark: Watermark::default(),
@@ -135,7 +129,12 @@ impl Relay {
                 outcome = outcomes.recv() => outcome,
                 () = run.emptied() => None,
             };
-            let Some(outcome) = outcome else { return false };
+            let Some(mut outcome) = outcome else {
+                return false;
+            };
+            if let Verdict::PostponedByHandler { delay, .. } = &mut outcome.verdict {
+                *delay = Duration::ZERO;
+            }
             let is_success = matches!(
                 outcome.verdict,
                 Verdict::Delivered | Verdict::Kept | Verdict::Remembered

@@ -43,6 +43,7 @@ impl Run {
         match verdict {
             Verdict::Retry { .. }
             | Verdict::Postpone { .. }
+            | Verdict::PostponedByHandler { .. }
             | Verdict::Blocked { .. }
             | Verdict::Behind { .. }
             | Verdict::Release { .. } => unfinished.insert(message),

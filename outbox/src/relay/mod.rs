@@ -54,6 +54,7 @@ mod variants;
 mod wake;
 
 use std::{
+    collections::HashMap,
     fmt,
     future::Future,
     marker::PhantomData,
@@ -61,7 +62,7 @@ use std::{
 };
 
 use tokio::{
-    sync::{Mutex, RwLockReadGuard, Semaphore, mpsc},
+    sync::{Mutex, RwLockReadGuard, mpsc},
     task::{JoinError, JoinHandle},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -76,7 +77,7 @@ use self::{
     connection::{Connection, SharedSessions},
     counts::Counters,
     dead_letter_hook::OnDeadLetter,
-    deliver::in_flight::InFlight,
+    deliver::{blocking::Breaks, in_flight::InFlight},
     environment::Environment,
     error_text::ErrorTexts,
     fan_out::subscribed::Subscribed,
@@ -86,7 +87,11 @@ use self::{
     ordered::keys::TopicState,
     peers::Peers,
     receive::plan::Plan,
-    scheduler::Scheduler,
+    scheduler::{
+        Scheduler,
+        memory::{Budget, QueueBudget},
+        slots::Slots,
+    },
     served::{Ordered, Part, Served},
     server::ServerTracker,
     traffic::tally::Tallies,
@@ -132,6 +137,7 @@ struct Setup {
     database: Handle,
     store: Arc<dyn Store>,
     server: Arc<ServerTracker>,
+    breaks: Arc<Breaks>,
     outbox: Outbox,
     /// The routes of unordered topics. The last ones are the subscriber routes of unnamed handlers, which are used once their
     /// topics have other subscribers.
@@ -220,8 +226,9 @@ struct Run {
     setup: Arc<Setup>,
     mode: Mode,
     in_flight: InFlight,
-    /// One permit per handler that may run.
-    slots: Arc<Semaphore>,
+    slots: Arc<Slots>,
+    /// The budget of each entry of `Setup::served`. The routes of one queue share theirs.
+    budgets: Vec<Arc<QueueBudget>>,
     activity: Activity,
     outcomes: mpsc::UnboundedSender<Settlement>,
     scheduler: Scheduler,
@@ -264,9 +271,21 @@ enum Mode {
 /// The state that the runs of a relay with many outboxes share.
 #[derive(Clone)]
 struct Common {
-    slots: Arc<Semaphore>,
+    slots: Arc<Slots>,
+    budget: Arc<Budget>,
     counters: Arc<Counters>,
     stop: CancellationToken,
+}
+
+impl Common {
+    fn new(config: &Config, counters: Arc<Counters>, stop: CancellationToken) -> Self {
+        Self {
+            slots: Arc::new(Slots::new(config.concurrency)),
+            budget: Budget::new(config.prefetch_bytes),
+            counters,
+            stop,
+        }
+    }
 }
 
 impl Run {
@@ -290,9 +309,18 @@ impl Run {
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Settlement>) {
         let Common {
             slots,
+            budget,
             counters,
             stop,
         } = common;
+        let mut of_queues = HashMap::new();
+        let budgets = setup.served.iter().map(|served| {
+            Arc::clone(
+                of_queues
+                    .entry(served.name)
+                    .or_insert_with(|| budget.for_queue()),
+            )
+        });
         let (outcomes, settled) = mpsc::unbounded_channel();
         let sessions = setup.shared_sessions();
         let run = Arc::new(Self {
@@ -301,6 +329,7 @@ impl Run {
             mode,
             in_flight: InFlight::new(setup.config.prefetch()),
             slots,
+            budgets: budgets.collect(),
             activity: Activity::default(),
             outcomes,
             scheduler: Scheduler::new(setup, mode),
@@ -469,11 +498,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
         stop: CancellationToken,
         counters: Arc<Counters>,
     ) -> JoinHandle<Result<Counts, Error>> {
-        let common = Common {
-            slots: Arc::new(Semaphore::new(self.setup.config.concurrency)),
-            counters,
-            stop,
-        };
+        let common = Common::new(&self.setup.config, counters, stop);
         spawn(&self.setup, self.many.as_ref(), mode, common)
     }
 }

@@ -291,7 +291,7 @@ impl Served {
         match self.availability.trials() {
             None => self.limiter.allowance(),
             // Rows that are claimed but have not started will use the trials.
-            Some(_) if self.limiter.has_waiting() => 0,
+            Some(_) if self.limiter.waiting() > 0 => 0,
             Some(trials) => trials.min(self.limiter.allowance().max(1)),
         }
     }

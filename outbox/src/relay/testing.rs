@@ -145,6 +145,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
             database: self.setup.database.clone(),
             store,
             server: Arc::clone(&self.setup.server),
+            breaks: Arc::clone(&self.setup.breaks),
             outbox: outbox.clone(),
             routes: routes.clone(),
             subscribed: Arc::clone(subscribed),

@@ -61,6 +61,8 @@ pub(crate) struct Claim {
     pub(crate) relay: Uuid,
     /// At least 1.
     pub(crate) limit: u32,
+    /// The claim ends with the row at which the [sizes](Claimed::bytes) add up to this number. At least 1.
+    pub(crate) bytes: u32,
     /// The fencing token. It is chosen at random for each call, so that no row gets the same token twice.
     pub(crate) token: Uuid,
     pub(crate) lease: Duration,
@@ -76,6 +78,31 @@ pub(crate) struct Claim {
     pub(crate) gives_way: bool,
     /// No probe came before this claim, so it must return nothing if the route is [`Withheld`] or its handlers are unavailable.
     pub(crate) is_unprobed: bool,
+}
+
+impl Claim {
+    /// Whether these rows have reached one of the claim's limits, so that more may be due.
+    pub(crate) fn is_filled_by(&self, rows: &[Claimed]) -> bool {
+        rows.len() >= self.limit as usize || self.is_cut(rows)
+    }
+
+    /// Whether these rows have reached the limit in bytes.
+    pub(crate) fn is_cut(&self, rows: &[Claimed]) -> bool {
+        rows.iter().map(Claimed::bytes).sum::<usize>() >= self.bytes as usize
+    }
+}
+
+/// The unused part of [`Claim::bytes`], while a store goes through the rows in order.
+pub(super) struct BytesLeft(pub(super) u32);
+
+impl BytesLeft {
+    /// Whether the claim takes the next row, which has this size.
+    pub(super) fn takes(&mut self, bytes: usize) -> bool {
+        let left = self
+            .0
+            .saturating_sub(u32::try_from(bytes).unwrap_or(u32::MAX));
+        std::mem::replace(&mut self.0, left) > 0
+    }
 }
 
 /// Where the index scans of a route start. `None` means the start of the index.
@@ -274,6 +301,11 @@ impl Claimed {
         }
         claimed.sort_by_key(Self::place);
         Ok(claimed)
+    }
+
+    /// The size of the payload and the headers. The fragment `bytes` computes it in SQL.
+    pub(crate) fn bytes(&self) -> usize {
+        self.payload.len() + self.headers.as_ref().map_or(0, String::len)
     }
 
     /// The sort key for claim order.

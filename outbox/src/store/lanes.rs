@@ -236,6 +236,8 @@ pub(crate) struct OrderedClaim {
     pub(crate) scans: Vec<Scan>,
     /// Upper limit on the rows from all `scans` together, at least 1. The rows that were published first are taken.
     pub(crate) limit: u32,
+    /// See [`Claim::bytes`](super::Claim::bytes).
+    pub(crate) bytes: u32,
     /// The versions that the relay reads.
     pub(crate) versions: RangeInclusive<i32>,
     /// The fencing token. It is chosen at random for each call, so that no row gets the same token twice.

@@ -14,7 +14,7 @@ pub(crate) trait ListedClaims {
     async fn list(&mut self, claim: &Claim, expired: bool) -> Result<Vec<Uuid>, sqlx::Error>;
 
     /// Claims or reclaims these rows, which must be either all due or all expired. The rows are chosen by `ids` alone, not by the
-    /// route or the limit of `claim`.
+    /// route or the limits of `claim`.
     async fn claim_listed(
         &mut self,
         claim: &Claim,

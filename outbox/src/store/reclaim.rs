@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{Claimed, Reclaimed, row::Columns};
+use super::{Claimed, Reclaimed, claim::BytesLeft, row::Columns};
 use crate::lifecycle::{Reclaim, Retry};
 
 /// A database's statements for expired rows, inside one transaction.
@@ -29,16 +29,20 @@ pub(super) struct Expired {
 }
 
 impl Expired {
-    /// Reads id, attempts and `unsettled`.
-    pub(super) fn read(rows: &[impl Columns]) -> Result<Vec<Self>, sqlx::Error> {
-        let expired = rows.iter().map(|row| {
-            Ok(Self {
+    /// Reads id, attempts, `unsettled` and the size. Leaves out the rows beyond [`Claim::bytes`](super::Claim::bytes).
+    pub(super) fn read(rows: &[impl Columns], bytes: u32) -> Result<Vec<Self>, sqlx::Error> {
+        let (mut left, mut expired) = (BytesLeft(bytes), Vec::new());
+        for row in rows {
+            if !left.takes(row.rows(3)? as usize) {
+                break;
+            }
+            expired.push(Self {
                 id: row.id(0)?,
                 attempts: row.count(1)?,
                 unsettled: row.count(2)?,
-            })
-        });
-        expired.collect()
+            });
+        }
+        Ok(expired)
     }
 }
 

@@ -147,6 +147,13 @@ pub(crate) enum Verdict {
     /// The handler is unavailable. The row is pending again and due after the delay, and the attempt is not counted. The reason is not
     /// stored.
     Postpone { delay: Duration, why: String },
+    /// The handler has postponed the message, which uses no attempt. An ordered message blocks its `key` meanwhile.
+    PostponedByHandler {
+        key: Option<LaneKey>,
+        attempts: u32,
+        delay: Duration,
+        text: FailureText,
+    },
     /// The attempt never started. The row is restored to its state before the claim, and keeps its due time unless there is a `delay`.
     Release {
         attempts: u32,
@@ -194,8 +201,8 @@ pub(super) struct RowChange<'a> {
     pub(super) attempts: Option<u32>,
     /// Replaces `unsettled`. Above 0, the row gets an expired lease, so that it is reclaimed.
     pub(super) unsettled: u32,
-    /// The text to append to `errors`. It is never combined with `attempts` or `is_postponed`, because the entry records the row's
-    /// attempts, and MySQL assigns the columns in no guaranteed order.
+    /// The text to append to `errors`. With `is_postponed`, it replaces a last entry that is a postponement, and needs `attempts`: the
+    /// entry records the row's attempts, and MySQL assigns the columns in no guaranteed order.
     pub(super) error: Option<&'a str>,
     /// Moves `available_at` to this long from now.
     pub(super) due_in: Option<Duration>,
@@ -223,6 +230,21 @@ impl<'a> RowAction<'a> {
             Verdict::Postpone { delay, .. } => {
                 change.is_postponed = true;
                 change.due_in = Some(*delay);
+            }
+            Verdict::PostponedByHandler {
+                key,
+                attempts,
+                delay,
+                text,
+            } => {
+                change.is_postponed = true;
+                change.attempts = Some(*attempts);
+                change.error = Some(text.stored());
+                change.blocked_key = key.map(LaneKey::column);
+                match key {
+                    Some(_) => change.retry_in = Some(*delay),
+                    None => change.due_in = Some(*delay),
+                }
             }
             Verdict::Release {
                 attempts,

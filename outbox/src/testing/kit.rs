@@ -13,7 +13,7 @@ use crate::{
     Counts, Error, Failure, MessageState, Relay,
     error::Context as _,
     lifecycle::LONGEST_DELAY,
-    row::route::Route,
+    row::{postponed::POSTPONED, route::Route},
     store::{MessageRow, Store, Target, testing::Standing},
 };
 
@@ -67,6 +67,26 @@ pub enum Outcome {
     },
     /// No message with this id is waiting. It was delivered or removed, or its transaction did not commit.
     Gone,
+    /// The handler [postponed](crate::HandlerError::postpone) the message. The call does not count as an attempt.
+    Postponed {
+        /// The handler's reason.
+        reason: String,
+        /// How long the message waits, by the database's clock.
+        due_in: Duration,
+    },
+}
+
+impl Outcome {
+    /// The outcome for a waiting message with this last error.
+    fn of_error(error: String, due_in: Duration) -> Self {
+        match error.strip_prefix(POSTPONED) {
+            Some(reason) => Self::Postponed {
+                reason: reason.to_owned(),
+                due_in,
+            },
+            None => Self::Failed { error, due_in },
+        }
+    }
 }
 
 /// The maximum lease length while a lease loss is pending. It is short because the relay notices the loss only at the renewal,
@@ -115,7 +135,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
     /// This covers the messages that are due and those that handlers publish along the way. Failed messages are retried
     /// immediately, without their backoff, until they are handled or dead-lettered.
     ///
-    /// Delayed messages are not delivered until you move the clock with [`advance`](Self::advance). Messages of paused topics,
+    /// Delayed and postponed messages wait until you move the clock with [`advance`](Self::advance). Messages of paused topics,
     /// and of topics that the relay does not serve, are not delivered either.
     ///
     /// ```no_run
@@ -231,11 +251,8 @@ impl<S: Send + Sync + 'static> Kit<S> {
             Outcome::Unavailable {
                 due_in: after.due_in(),
             }
-        } else if counts.failed > 0 {
-            Outcome::Failed {
-                error: after.last_error(),
-                due_in: after.due_in(),
-            }
+        } else if counts.failed + counts.postponed > 0 {
+            Outcome::of_error(after.last_error(), after.due_in())
         } else {
             // Either the message was dead-lettered, or another relay claimed it first.
             after.nothing_to_do().unwrap_or(Outcome::NotDue {
@@ -319,7 +336,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
                 (MessageState::Dead, reason) => Outcome::Dead {
                     reason: reason.unwrap_or_default(),
                 },
-                (_, Some(error)) => Outcome::Failed { error, due_in },
+                (_, Some(error)) => Outcome::of_error(error, due_in),
                 (_, None) => Outcome::NotDue { due_in },
             });
         }

@@ -42,6 +42,12 @@ async fn main() {
                 .await
                 .expect("the relay runs");
         }
+        "defaults" => {
+            let log = PathBuf::from(next());
+            let recorder = Recorder::forgetful(move |call| handle(call, log.clone()));
+            let counts = relay!(db, MIXED, recorder).drain().await.expect("drains");
+            assert_eq!(counts.claimed, counts.delivered);
+        }
         "effects" => {
             let settings: Settings = serde_json::from_str(&next()).expect("settings are JSON");
             let relay = relay!(db, EFFECTS, db; lease(settings.lease), max_attempts(settings.max_attempts),

@@ -21,6 +21,7 @@ use crate::{
 };
 
 const CLAIM: &str = include_str!("../../../../outbox/src/store/postgres/sql/claim.sql");
+const FRAGMENTS: &str = include_str!("../../../../outbox/src/store/postgres/sql/fragments.sql");
 const SETTLE: &str = include_str!("../../../../outbox/src/store/postgres/sql/settle.sql");
 
 #[derive(Default)]
@@ -38,6 +39,13 @@ pub(crate) async fn run(job: &Job) -> Result<Value, Box<dyn Error>> {
     };
     let claim: Arc<str> = [named(CLAIM, "claim")?, named(CLAIM, "claimed")?]
         .join("\n")
+        .replace("{{bytes}}", named(FRAGMENTS, "bytes")?)
+        .replace(
+            "{{rows_that_fit($12, $6)}}",
+            named(FRAGMENTS, "rows_that_fit")?,
+        )
+        .replace("<<1>>", "$12")
+        .replace("<<2>>", "$6")
         .into();
     let delete = named(SETTLE, "delete")?;
     let (mut settles, claimers) = (
@@ -90,7 +98,7 @@ async fn claim_all(
 ) -> Result<(), sqlx::Error> {
     let (version, is_sealed, share, limit) = (1_i32, false, 0_i16, 1_000_i64);
     let (cutoff, relay, lease) = (None::<Time>, Uuid::new_v4(), Duration::from_secs(30));
-    let mut watermark = 0_i64;
+    let (mut watermark, bytes) = (0_i64, 16_i64 << 20);
     loop {
         let (token, mut batch) = (Uuid::new_v4(), Batch::default());
         let mut rows = sqlx::query(AssertSqlSafe(Arc::clone(&claim)))
@@ -105,6 +113,7 @@ async fn claim_all(
             .bind(token)
             .bind(relay)
             .bind(lease)
+            .bind(bytes)
             .fetch(&mut connection);
         while let Some(row) = rows.try_next().await? {
             orders::handle(row.try_get_unchecked(2)?)?;

@@ -21,6 +21,7 @@ pub(crate) struct Settings {
     concurrency: Option<usize>,
     max_attempts: Option<u32>,
     prefetch: Option<usize>,
+    prefetch_bytes: Option<usize>,
     backoff: Option<Backoff>,
     jitter: Option<f64>,
     store_timeout: Option<Time>,
@@ -43,6 +44,9 @@ impl Settings {
     pub(crate) fn apply(&self, mut builder: Builder) -> Builder {
         if let Some(rows) = self.prefetch {
             builder = builder.prefetch(rows);
+        }
+        if let Some(bytes) = self.prefetch_bytes {
+            builder = builder.prefetch_bytes(bytes);
         }
         if let Some(Backoff(base, cap)) = self.backoff {
             builder = builder.backoff(base, cap);

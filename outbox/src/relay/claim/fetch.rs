@@ -20,7 +20,7 @@ use crate::{
             dispatch::{self, Handling},
             workers::Workers,
         },
-        scheduler::{capacity::MIN_SHARE, turns::SECOND_LOOK},
+        scheduler::{capacity::MIN_SHARE, memory::Reservation, turns::SECOND_LOOK},
     },
     store::{Claim, Claimed, Fault, Probe, Reclaimed, Watermark},
 };
@@ -79,7 +79,11 @@ impl Claimer<'_> {
         self.probed_at = Instant::now();
         self.watermarks
             .probed(&probe, self.probed_at - began, cutoff.is_some());
-        self.held_back.clear();
+        for route in self.held_back.drain(..) {
+            if !probe.is_due(route) && !probe.expired().any(|expired| expired == route) {
+                self.run.setup.served[route].limiter.demand.end_wait();
+            }
+        }
         for (route, served) in self.run.setup.served[..routes.len()].iter().enumerate() {
             served.availability.follow(probe.waits_for(route), began);
         }
@@ -152,14 +156,13 @@ impl Claimer<'_> {
         self.watermarks.full_scan_in(poll_interval)
     }
 
-    /// Claims at most `rows` due rows on the task's own connection, and returns how many it claimed.
+    /// Claims due rows on the task's own connection, and returns how many it claimed.
     pub(super) async fn claim(
         &mut self,
         route: usize,
-        rows: usize,
+        (claim, _reserved): (Claim, Reservation),
         filling: usize,
     ) -> Result<usize, Error> {
-        let claim = self.request(route, rows);
         let sent = Instant::now();
         let rows = with_session!(self.connection, "claiming messages", |session| session
             .claim(&claim))?;
@@ -180,7 +183,7 @@ impl Claimer<'_> {
         claim: &Claim,
         sent: Instant,
     ) -> usize {
-        let full = rows.len() >= claim.limit as usize;
+        let full = claim.is_filled_by(&rows);
         self.has_large_backlog = full && rows.len() >= WORTH_SPLITTING / 2;
         self.unprobed.claimed_several_at = (rows.len() > 1).then(|| (route, Instant::now()));
         let is_missing = rows.is_empty() && !self.unprobed.expects_nothing;
@@ -227,7 +230,7 @@ impl Claimer<'_> {
             return Ok(0);
         }
         let (filling, rows) = (room.filling, room.rows.min(self.max_rows));
-        let claim = self.request(route, rows);
+        let (claim, _reserved) = self.request(route, rows, 1);
         let retry = self.run.setup.served[route].retry;
         let sent = Instant::now();
         let reclaimed = with_session!(self.connection, "reclaiming expired messages", |session| {
@@ -236,8 +239,17 @@ impl Claimer<'_> {
         Ok(self.accept(route, reclaimed, filling, &claim, sent))
     }
 
-    pub(super) fn request(&self, route: usize, limit: usize) -> Claim {
-        Claim {
+    /// Prepares one of `claims` claims that begin together, and reserves its bytes.
+    pub(super) fn request(
+        &self,
+        route: usize,
+        limit: usize,
+        claims: usize,
+    ) -> (Claim, Reservation) {
+        let reserved = self.run.budgets[route].reserve(claims);
+        let limit = limit.min(reserved.rows);
+        let claim = Claim {
+            bytes: reserved.bytes,
             route: self.run.setup.routes[route],
             limit: u32::try_from(limit).unwrap_or(u32::MAX).max(1),
             relay: self.run.id,
@@ -249,7 +261,8 @@ impl Claimer<'_> {
                 .backlogs
                 .gives_way(route, limit, self.run.setup.config.lease),
             is_unprobed: self.unprobed.is_current,
-        }
+        };
+        (claim, reserved)
     }
 
     /// Starts delivering the reclaimed rows, and reports the rows that were dead-lettered instead.
@@ -313,6 +326,8 @@ impl Run {
         if claimed > 0 {
             self.activity.claimed(Task::Claiming);
             self.note_claim_size(claimed);
+            self.budgets[route].claimed(rows.iter().map(Claimed::bytes), claim.bytes);
+            self.setup.served[route].limiter.demand.end_wait();
             add(&self.counters.claimed, claimed);
             dispatch::spawn(self, route, handlings, rows, filling, claim.token, sent);
         }

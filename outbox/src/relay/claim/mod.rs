@@ -192,13 +192,7 @@ impl Claimer<'_> {
     }
 
     fn has_room(&self) -> bool {
-        let Run {
-            in_flight,
-            slots,
-            setup,
-            ..
-        } = &**self.run;
-        let is_idle = slots.available_permits() == setup.config.concurrency;
+        let (in_flight, is_idle) = (&self.run.in_flight, self.run.slots.are_idle());
         in_flight
             .capacity()
             .has_room(in_flight.unordered(), is_idle)
@@ -250,6 +244,7 @@ impl Claimer<'_> {
                 self.held_back.push(found.route());
             }
             if !is_unavailable {
+                self.run.slots.wait_for_turn(&served.limiter);
                 self.cooldown.left_behind();
             }
             return Ok(self.turn_ends());

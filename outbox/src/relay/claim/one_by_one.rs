@@ -21,7 +21,7 @@ use crate::{
         log_limit::LogLimiter,
         scheduler::backoff::Backoff,
     },
-    store::{Fault, Probe},
+    store::{Claim, Fault, Probe},
 };
 
 /// The most refused claims in one turn of a route. If the turn reaches this limit without claiming a row, the route is backed off.
@@ -128,7 +128,8 @@ impl Claimer<'_> {
     ) -> Result<usize, Error> {
         let (filling, rows) = (room.filling, room.rows.min(self.max_rows));
         let behind = self.refused.of.get(&found).map_or(0, |of| of.known.len());
-        let claim = self.request(found.route(), rows + behind);
+        let (mut claim, _) = self.request(found.route(), rows, 1);
+        claim.limit = u32::try_from(rows + behind).unwrap_or(u32::MAX);
         let expired = matches!(found, Found::Expired(_));
         let listed = with_session!(self.connection, "claiming messages", |session| session
             .list(&claim, expired))?;
@@ -146,9 +147,19 @@ impl Claimer<'_> {
         while refusals < patience
             && !self.run.scheduler.is_isolating()
             && !self.run.stop.is_cancelled()
+            && self.run.budgets[found.route()].has_room()
             && let Some(mut ids) = lists.pop()
         {
-            let error = match self.take_listed(found, &ids, filling, is_exclusive).await {
+            let (claim, _reserved) = self.request(found.route(), ids.len(), 1);
+            // Reading a row's size may be what fails, so each row counts as one of the largest.
+            let most = (claim.bytes as usize / self.run.setup.outbox.settings().max_payload).max(1);
+            if ids.len() > most {
+                lists.push(ids.split_off(most));
+            }
+            let error = match self
+                .take_listed(found, &claim, &ids, filling, is_exclusive)
+                .await
+            {
                 Ok(taken) => {
                     claimed += taken;
                     if let Some(of) = self.refused.of.get_mut(&found) {
@@ -185,6 +196,7 @@ impl Claimer<'_> {
     async fn take_listed(
         &mut self,
         found: Found,
+        claim: &Claim,
         ids: &[Uuid],
         filling: usize,
         is_exclusive: bool,
@@ -193,13 +205,12 @@ impl Claimer<'_> {
             return Ok(0);
         }
         let route = found.route();
-        let claim = self.request(route, ids.len());
         let retry = self.run.setup.served[route].retry;
         let alone = is_exclusive && self.run.in_flight.is_idle();
         let sent = Instant::now();
         let taken = with_session!(self.connection, "claiming messages", |session| session
-            .claim_listed(&claim, ids, &retry, alone))?;
-        Ok(self.accept(route, taken, filling, &claim, sent))
+            .claim_listed(claim, ids, &retry, alone))?;
+        Ok(self.accept(route, taken, filling, claim, sent))
     }
 
     fn leave_behind(&mut self, found: Found, id: Uuid, error: Error) {

@@ -29,22 +29,27 @@ impl Claimer<'_> {
             && run.sessions.as_ref().is_some_and(|it| it.has_spares())
             && setup.config.concurrency > 1;
         if !splits {
-            return self.claim(route, rows, filling).await;
+            return self
+                .claim(route, self.request(route, rows, 1), filling)
+                .await;
         }
         let mut connection = run.connection(setup.config.store_timeout);
         let half = (free / 2).min(rows);
-        let (claim, handlings) = (
-            self.request(route, half),
-            Arc::clone(&self.handlings[route]),
-        );
+        let [first, (claim, _reserved)] = [(); 2].map(|()| self.request(route, half, 2));
+        let (handlings, mut is_cut) = (Arc::clone(&self.handlings[route]), false);
         // Each claim starts its own rows, so that their leases are renewed even if the other claim hangs.
         let second = async {
             let sent = Instant::now();
             let rows = with_session!(connection, "claiming messages", |session| session
                 .claim(&claim))?;
+            is_cut = claim.is_cut(&rows);
             Ok::<_, Error>(run.start_claimed(route, &handlings, rows, filling, &claim, sent))
         };
-        let (first, second) = tokio::join!(self.claim(route, half, filling), second);
+        let (first, second) = tokio::join!(self.claim(route, first, filling), second);
+        if is_cut {
+            // The first claim may have skipped a row that the second locked but did not take.
+            self.watermarks.reset();
+        }
         // The caller resets the watermarks after any error. The first claim may have skipped rows that the second rolled back.
         Ok(first? + second?)
     }

@@ -30,13 +30,25 @@ impl Claimer<'_> {
             return Ok(false);
         };
         let (token, mut claims, mut fillings) = (Uuid::new_v4(), Vec::new(), Vec::new());
+        let mut reservations = Vec::new();
         for &route in &routes {
-            let allowance = run.allowance(route);
+            let allowance = match run.setup.config.prefetch {
+                // The routes compete for the same free slots.
+                None => run
+                    .allowance(route)
+                    .div_ceil(routes.len())
+                    .max(run.setup.served[route].batch),
+                Some(_) => usize::MAX,
+            }
+            .min(run.allowance(route));
             let room = self.room(Found::Due(route), allowance, self.round.left());
-            claims.push(Claim {
-                token,
-                ..self.request(route, room.rows.min(CLAIM_BATCH / routes.len()))
-            });
+            let (claim, reserved) = self.request(
+                route,
+                room.rows.min(CLAIM_BATCH / routes.len()),
+                routes.len(),
+            );
+            claims.push(Claim { token, ..claim });
+            reservations.push(reserved);
             fillings.push(room.filling);
         }
         let sent = Instant::now();
@@ -75,7 +87,7 @@ impl Claimer<'_> {
         }
         let capacity = self.run.in_flight.capacity();
         let most = capacity.free(capacity.size).min(CLAIM_BATCH) / MIN_SHARE;
-        for route in self.round.next_due().take(most) {
+        for route in self.round.next_due().take(most.min(self.run.slots.free())) {
             let served = &setup.served[route];
             // Routes of one handler would each use its whole allowance.
             let has_same_limits =

@@ -35,7 +35,12 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
 impl Setup {
     /// A connection with a session of its own.
     pub(in crate::relay) fn connection(&self, limits: impl Into<Limits>) -> Connection {
-        Connection::new(Arc::clone(&self.store), Arc::clone(&self.server), limits)
+        Connection::new(
+            Arc::clone(&self.store),
+            Arc::clone(&self.server),
+            Arc::clone(&self.breaks),
+            limits,
+        )
     }
 
     /// The main session and the one for renewals, and those of the listener and the notify leader.

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use self::shared::Slot;
 pub(super) use self::{shared::SharedSessions, stopping::until_stopped};
-use super::server::ServerTracker;
+use super::{deliver::blocking::Breaks, server::ServerTracker};
 use crate::{
     Error,
     error::{Context as _, Kind},
@@ -27,6 +27,7 @@ use crate::{
 pub(super) struct Connection {
     store: Arc<dyn Store>,
     tracker: Arc<ServerTracker>,
+    breaks: Arc<Breaks>,
     session: Kept,
     /// Whether the task has state that is only valid on one server.
     reports_moves: bool,
@@ -94,11 +95,13 @@ impl Connection {
     pub(super) fn new(
         store: Arc<dyn Store>,
         tracker: Arc<ServerTracker>,
+        breaks: Arc<Breaks>,
         limits: impl Into<Limits>,
     ) -> Self {
         Self {
             store,
             tracker,
+            breaks,
             reports_moves: false,
             server: None,
             losses: 0,
@@ -276,6 +279,7 @@ impl Connection {
                 .as_ref()
                 .map_or(self.limits, |shared| shared.limits)
         };
+        let _awaited = self.breaks.operation();
         self.tracker.prepare_login().await?;
         let session = within(
             self.limits.statement,
@@ -327,6 +331,7 @@ impl Connection {
     }
 
     async fn answers(&self, session: &mut dyn Session) -> bool {
+        let _awaited = self.breaks.operation();
         // Replacing a session is cheap, so do not wait long for a slow one.
         let answer = ANSWER.min(self.limits.statement / 4);
         matches!(
@@ -341,6 +346,7 @@ impl Connection {
         name: &'static str,
         operation: impl Future<Output = Result<T, sqlx::Error>>,
     ) -> Result<T, Error> {
+        let _awaited = self.breaks.operation();
         let _sent = stopping::during_statement();
         let operation = async { operation.await.context(name) };
         within(self.limits.statement, name, operation).await

@@ -1,6 +1,8 @@
 //! Calls a sink or a batch handler with messages of one topic. One call produces an outcome for each message.
 
-use std::{any::Any, collections::HashSet, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{
+    any::Any, collections::HashSet, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration,
+};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::{sync::mpsc, time::Instant};
@@ -40,7 +42,10 @@ pub(crate) fn spawn(
     rows: impl IntoIterator<Item = Joining>,
 ) {
     for rows in grouped(served, rows) {
-        tasks.spawn(call(rows, callee));
+        tasks.spawn(async move {
+            let breaks = Arc::clone(&rows[0].leased.run.setup.breaks);
+            breaks.between_polls(pin!(call(rows, callee))).await;
+        });
     }
 }
 
@@ -50,6 +55,7 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     };
     let (run, route, attempt) = (Arc::clone(&first.run), first.route, first.row.attempts);
     let served = &run.setup.served[route];
+    let mut overdue = pin!(first.overdue());
     let mut rows = Rows::new(rows);
     let messages = rows.keep(|row| row.leased.expired().map_or(Ok(()), Err));
     if messages == 0 {
@@ -63,6 +69,7 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
             biased;
             () = run.stop.cancelled() => return rows.settle_all(Leased::release),
             slots = &mut start => break slots,
+            () = &mut overdue => return rows.settle_all(Leased::release),
             () = rows.lease_over() => {
                 if !rows.drop_over() {
                     return;

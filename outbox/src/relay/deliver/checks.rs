@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use tokio::time::Instant;
+
 use super::{
     expiry::{self, Expiring},
     leased::Leased,
@@ -32,6 +34,13 @@ impl Leased {
     pub(super) fn expired(&mut self) -> Option<Verdict> {
         let verdict = self.expiring.as_deref().and_then(Expiring::verdict);
         self.has_expired = verdict.is_some();
+        if self.has_expired {
+            // A backlog of expired messages is claimed like that of a fast handler.
+            self.run.setup.served[self.route]
+                .limiter
+                .demand
+                .finished(1, Instant::now());
+        }
         verdict
     }
 

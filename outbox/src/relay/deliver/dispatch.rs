@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     handler::lease::Lease,
-    relay::Run,
+    relay::{Mode, Run},
     router::{Start, Work},
     store::Claimed,
 };
@@ -46,11 +46,24 @@ pub(crate) fn spawn(
     claimed_at: Instant,
 ) {
     let leases = Lease::of_claim(rows.len(), claimed_at + run.setup.config.lease);
+    let served = &run.setup.served[route];
+    let promised = run
+        .slots
+        .promise(&served.limiter, rows.len().div_ceil(served.batch));
+    let is_ahead = run.mode == Mode::Serve
+        && run.setup.config.prefetch.is_none()
+        && served.limiter.demand.ahead(true) > 0;
     let rows = rows
         .into_iter()
         .zip(leases)
-        .map(|(row, lease)| Leased::new(run, route, row, lease, token, filling, None));
-    match run.setup.served[route].work {
+        .enumerate()
+        .map(|(n, (row, lease))| {
+            let mut leased = Leased::new(run, route, row, lease, token, filling, None);
+            leased.is_promised = n / served.batch < promised && n % served.batch == 0;
+            leased.is_ahead = is_ahead;
+            leased
+        });
+    match served.work {
         Work::One(start) => {
             let rows = rows.map(|row| Handling {
                 row,

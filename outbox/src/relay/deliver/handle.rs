@@ -1,6 +1,6 @@
 //! Runs a handler for a single message.
 
-use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::{task::coop::consume_budget, time::Instant};
@@ -41,6 +41,11 @@ pub(super) async fn handle(mut leased: Box<Leased>, start: Start, claimed_at: In
 /// every message.
 pub(crate) async fn attempt(leased: &mut Leased, start: Start, claimed_at: Instant) -> End {
     let run = Arc::clone(&leased.run);
+    let attempt = pin!(try_once(&run, leased, start, claimed_at));
+    run.setup.breaks.between_polls(attempt).await
+}
+
+async fn try_once(run: &Run, leased: &mut Leased, start: Start, claimed_at: Instant) -> End {
     let served = &run.setup.served[leased.route];
     if let Some(verdict) = leased.expired() {
         return End::Verdict(verdict);
@@ -54,6 +59,7 @@ pub(crate) async fn attempt(leased: &mut Leased, start: Start, claimed_at: Insta
                 biased;
                 slots = served.limiter.start(&run.slots, 1) => Ok(Some(slots)),
                 () = run.stop.cancelled() => Ok(None),
+                () = leased.overdue() => Ok(None),
                 () = leased.lease.over() => Err(End::LeaseLost),
             }
         });
@@ -62,10 +68,10 @@ pub(crate) async fn attempt(leased: &mut Leased, start: Start, claimed_at: Insta
             Err(end) => return end,
         };
     }
-    let Some(_slots) = slots.filter(|_| !run.stop.is_cancelled()) else {
+    let Some(slots) = slots.filter(|_| !run.stop.is_cancelled()) else {
         return End::Verdict(leased.release());
     };
-    let now = Instant::now();
+    let now = slots.began;
     if leased.lease.is_over_at(now) {
         return End::LeaseLost;
     }
@@ -114,7 +120,7 @@ pub(crate) async fn attempt(leased: &mut Leased, start: Start, claimed_at: Insta
             let _call = run
                 .tallies
                 .call(served.display_name, now, leased.delay(now - claimed_at));
-            called(&run, handler, lease, served.timeout, &cancelled)
+            called(run, handler, lease, served.timeout, &cancelled)
                 .instrument(entered)
                 .await
         }

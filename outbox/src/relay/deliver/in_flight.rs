@@ -19,7 +19,7 @@ use crate::{
     handler::lease::Lease,
     relay::{
         ordered::lanes::{LaneSlot, LaneStates},
-        scheduler::{capacity::Capacity, limits::HandlerSlot},
+        scheduler::{capacity::Capacity, limits::HandlerSlot, memory::HeldBytes},
     },
     store::LeaseId,
 };
@@ -77,6 +77,7 @@ struct Held {
     is_isolated: bool,
     /// Counts the row against its handler's limit.
     slot: Option<HandlerSlot>,
+    bytes: Option<HeldBytes>,
     lane: Option<LaneSlot>,
 }
 
@@ -100,7 +101,7 @@ impl InFlight {
         attempt: u32,
         lease: Lease,
         filling: usize,
-        slot: HandlerSlot,
+        (slot, bytes): (HandlerSlot, HeldBytes),
         lane: Option<LaneSlot>,
     ) -> Ticket {
         let weight = self.capacity().weight(filling);
@@ -116,6 +117,7 @@ impl InFlight {
             is_parked: false,
             is_isolated: false,
             slot: Some(slot),
+            bytes: Some(bytes),
             lane,
         });
         Ticket { lease: id, index }
@@ -157,7 +159,7 @@ impl InFlight {
     /// Records that a row's outcome has to wait. An ordered row then frees its capacity, because its lane limits the number of such rows.
     pub(crate) fn park(&self, id: Ticket) {
         if let Some(held) = locked(&self.leases).get(id) {
-            held.is_parked = true;
+            (held.is_parked, held.bytes) = (true, None);
             if held.lane.is_some() {
                 self.used
                     .fetch_sub(std::mem::take(&mut held.weight), Ordering::Relaxed);

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
 use tokio::{sync::oneshot, time::Instant};
 use uuid::Uuid;
 
@@ -16,13 +17,16 @@ use crate::{
     relay::{
         Run,
         counts::add,
-        deliver::{expiry::Expiring, in_flight::Ticket},
+        deliver::{expiry::Expiring, in_flight::Ticket, user_code::out_of_time},
         ordered::lanes::{LaneSlot, Stop},
         scheduler::step_back::Subject,
     },
     row::lane::LaneKey,
     store::{Claimed, CommitReport, LeaseId, Settlement, Verdict},
 };
+
+/// Ten times as long as a row that was claimed ahead is expected to wait.
+const LONGEST_WAIT_AHEAD: Duration = Duration::from_secs(2);
 
 /// A row that this relay has claimed. It is settled at most once. If it is dropped unsettled, its lease counts as lost, so a panic
 /// can't leave a row that is renewed forever.
@@ -41,12 +45,16 @@ pub(crate) struct Leased {
     pub(super) was_sealed: bool,
     ticket: Ticket,
     /// Set only for ordered topics.
-    key: Option<LaneKey>,
+    pub(super) key: Option<LaneKey>,
     pub(super) expiring: Option<Box<Expiring>>,
     /// The message expired and was not attempted.
     pub(super) has_expired: bool,
     /// The message was not attempted, because it waits for another topic of its order group.
     pub(crate) waits_in_group: bool,
+    /// The row has a [promise](crate::relay::scheduler::slots::Slots::promise) of a slot.
+    pub(super) is_promised: bool,
+    /// The row's claim may have exceeded the free slots, because its handler was fast. Another relay could take the row.
+    pub(super) is_ahead: bool,
     /// True until the handler may start.
     is_waiting: bool,
     is_open: bool,
@@ -75,7 +83,7 @@ impl Leased {
             row.attempts,
             lease.clone(),
             filling,
-            limiter.hold(filling),
+            (limiter.hold(filling), run.budgets[route].hold(row.bytes())),
             lane,
         );
         limiter.waits();
@@ -93,6 +101,8 @@ impl Leased {
             was_sealed: false,
             ticket,
             key,
+            is_promised: false,
+            is_ahead: false,
             is_waiting: true,
             is_open: true,
         })
@@ -106,7 +116,16 @@ impl Leased {
     pub(crate) fn starts(&mut self) {
         if std::mem::take(&mut self.is_waiting) {
             self.run.setup.served[self.route].limiter.has_waited();
+            if self.is_promised {
+                self.run.slots.end_promise();
+            }
         }
+    }
+
+    /// Completes when a row that was claimed ahead has waited so long for a slot that it should be released. Its handler no longer counts
+    /// as fast by then, so this relay claims it again only for a free slot.
+    pub(super) fn overdue(&self) -> impl Future<Output = ()> + use<> {
+        out_of_time(self.is_ahead.then_some(LONGEST_WAIT_AHEAD)).map(drop)
     }
 
     /// Sends the outcome to the settling task.
@@ -123,6 +142,8 @@ impl Leased {
     }
 
     fn settle_and(&mut self, verdict: Verdict, commit_report: Option<CommitReport>) {
+        // The claiming task looks at the waiting rows as soon as this one is settled.
+        self.starts();
         self.is_open = false;
         self.lease.settles();
         // The settling task outlives all deliveries. If it is gone, nothing can be recorded anyway.

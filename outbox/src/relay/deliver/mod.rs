@@ -1,6 +1,7 @@
 //! Takes a claimed row to its recorded outcome: runs the handler, renews the lease, and settles the row.
 
 mod ambiguous;
+pub(super) mod blocking;
 pub(super) mod call;
 mod checks;
 pub(super) mod dispatch;

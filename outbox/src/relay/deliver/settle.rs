@@ -26,7 +26,7 @@ use crate::{
         log_limit::LogLimiter,
         scheduler::backoff::Backoff,
     },
-    row::lane::LaneKey,
+    row::{lane::LaneKey, postponed::POSTPONED},
     store::{Fault, Limits, Settlement, Verdict},
 };
 
@@ -384,6 +384,16 @@ impl Settler<'_> {
                 self.run.wake.retry_in(*delay);
                 &counters.given_back
             }
+            Verdict::PostponedByHandler {
+                key, delay, text, ..
+            } => {
+                tracing::debug!(id = %lease.message, topic, ?delay, reason = text.logged(), "message postponed");
+                match key {
+                    Some(_) => self.run.wake.lanes.look(),
+                    None => self.run.wake.retry_in(*delay),
+                }
+                &counters.postponed
+            }
             Verdict::Blocked { delay, text, .. } => {
                 self.run.failed_once(attempt(), *delay, text.logged());
                 // The lanes' task may be idle, and has to learn when the key is due.
@@ -397,6 +407,11 @@ impl Settler<'_> {
             Verdict::Behind { .. } if settlement.waits_in_group => return,
             Verdict::Behind { delay: Some(_), .. } => {
                 self.run.wake.lanes.look();
+                &counters.given_back
+            }
+            Verdict::Release { .. } if settlement.key.is_none() => {
+                // The row is behind the watermark.
+                self.run.wake.claims.look();
                 &counters.given_back
             }
             Verdict::Release { .. } | Verdict::Behind { .. } => &counters.given_back,
@@ -453,6 +468,9 @@ impl Settlement {
                 if text.stored() != UNSTORABLE =>
             {
                 *text = UNSTORABLE.to_owned().into()
+            }
+            Verdict::PostponedByHandler { text, .. } if text.stored() != POSTPONED => {
+                *text = POSTPONED.to_owned().into()
             }
             // If the row can't be deleted, it may still be possible to mark it as delivered.
             Verdict::Delivered => verdict = Verdict::Kept,

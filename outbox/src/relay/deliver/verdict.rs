@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::leased::Leased;
 use crate::{
     handler::{Decision, Failed, Outcome},
-    lifecycle::Retry,
+    lifecycle::{LONGEST_DELAY, Retry},
     relay::{
         Run, Served,
         health::Operation,
@@ -16,6 +16,7 @@ use crate::{
             step_back::Reason,
         },
     },
+    row::postponed::POSTPONED,
     store::Verdict,
 };
 
@@ -126,7 +127,7 @@ impl Run {
         )
     }
 
-    /// The verdict for a failed attempt.
+    /// The verdict for a failed attempt, or for a postponement.
     pub(super) fn failed(
         &self,
         served: &Served,
@@ -138,6 +139,15 @@ impl Run {
         let detail = failed.detail.as_deref().filter(|_| !leased.was_sealed);
         let text = self.setup.error_texts.with_detail(&failed.text, detail);
         let attempt = leased.row.attempts;
+        if let Some(delay) = failed.postponed_by {
+            return Verdict::PostponedByHandler {
+                key: leased.key,
+                // An isolated run can be granted beyond the last attempt.
+                attempts: attempt.min(served.retry.max_attempts).saturating_sub(1),
+                delay: delay.min(LONGEST_DELAY),
+                text: text.after(POSTPONED),
+            };
+        }
         let delay = served.retry.after_failure(attempt, failed.decision, chance);
         leased.counted(match delay {
             Some(delay) => Verdict::Retry { delay, text },

@@ -319,7 +319,7 @@ impl Turns {
                     .setup
                     .served
                     .iter()
-                    .any(|served| served.limiter.has_waiting())
+                    .any(|served| served.limiter.waiting() > 0)
             {
                 return Ended::OthersWait;
             }
@@ -388,6 +388,7 @@ impl Turns {
                 Arc::clone(limiter.or_insert_with(|| Arc::new(of_relay.limiter.sibling())));
         }
         setup.config.outboxes = None;
+        setup.breaks = Arc::clone(&of_relay.breaks);
         setup.health_state = Arc::new(of_relay.health_state.of_outbox());
         setup.checked = AtomicBool::new(self.is_checked);
         setup.one_of_many = Some(OneOfMany {

@@ -102,6 +102,7 @@ impl<'m> Survey<'m> {
             connection: Connection::new(
                 store,
                 ServerTracker::new(config, pool.handle().provider()),
+                Arc::clone(&many.setup.breaks),
                 settle::limits(config.store_timeout),
             ),
             members: BTreeMap::new(),

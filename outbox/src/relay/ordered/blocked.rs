@@ -78,7 +78,9 @@ impl LaneHolder<'_> {
             if claimed.keys.contains(&key) {
                 holding.empty_claims.remove(&key);
                 (holding.lanes_go_first, has_changed) = (true, true);
-            } else if let Entry::Vacant(empty_claims) = holding.empty_claims.entry(key) {
+            } else if !claimed.is_cut
+                && let Entry::Vacant(empty_claims) = holding.empty_claims.entry(key)
+            {
                 // The queue is empty, or its first message was postponed. Listing the blocked keys again shows which. That listing
                 // ignores which versions this relay reads, so a key can also be listed and still have nothing to claim.
                 empty_claims.insert(Instant::now());
@@ -89,7 +91,8 @@ impl LaneHolder<'_> {
     }
 }
 
-/// Divides the room of each lane among its keys. The limits add up to at most `room.rows`, so a key that returns no rows has none.
+/// Divides the room of each lane among its keys. The limits add up to at most `room.rows`, so a key that returns no rows has none,
+/// unless the claim was cut.
 fn scans(keys: &[LaneKey], lanes: &[usize], room: &Room) -> Vec<Scan> {
     let (mut of_lanes, mut left) = ([0; LANES], room.rows);
     for (lane, limit) in lanes.iter().zip(&room.per_lane) {

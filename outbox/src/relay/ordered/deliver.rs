@@ -124,6 +124,16 @@ async fn deliver(topic: usize, key: LaneKey, first: InOrder) {
                 };
                 (verdict, Some(Blocked::Until(Instant::now() + delay)))
             }
+            Verdict::PostponedByHandler { delay, .. } => {
+                if run.mode == Mode::Drain {
+                    state.leave_blocked(key);
+                }
+                let until = Instant::now().checked_add(delay);
+                (
+                    verdict,
+                    Some(until.map_or(Blocked::ByDeadLetter, Blocked::Until)),
+                )
+            }
             Verdict::Release { .. } => {
                 // The message keeps its position, and so do all messages behind it.
                 state.lanes.stop(key.lane(), Stop::Released);

@@ -139,6 +139,7 @@ impl LaneHolder<'_> {
             scans,
             limit: number_of(holding.fan_out_limit),
             // A fan-out does not read the payloads.
+            bytes: u32::MAX,
             versions: 1..=i32::MAX,
             token: Uuid::nil(),
             lease: Duration::ZERO,

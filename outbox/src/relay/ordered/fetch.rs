@@ -18,7 +18,7 @@ use crate::{
         connection::{Connection, with_session},
         counts::add,
         deliver::leased::Leased,
-        scheduler::{availability::FIRST_WAIT, capacity::Room},
+        scheduler::{availability::FIRST_WAIT, capacity::Room, lane_prefetch::LanePrefetch},
     },
     row::lane::{LANES, LaneKey},
     store::{Fault, OrderedClaim, OrderedRow, Scan},
@@ -46,6 +46,8 @@ pub(super) struct Claimed {
     pub(super) lanes: [usize; LANES],
     /// The blocked keys from whose queues it returned rows.
     pub(super) keys: HashSet<LaneKey>,
+    /// The claim has reached its limit in bytes, so any lane or key may have more rows.
+    pub(super) is_cut: bool,
 }
 
 /// The result of a turn of a topic's due lanes.
@@ -181,8 +183,11 @@ impl LaneHolder<'_> {
                 blocked_key: None,
                 limit: number_of(*limit),
             });
-            let Some(Claimed { lanes: claimed, .. }) =
-                self.claim(topic, scans.collect(), &room, source).await?
+            let Some(Claimed {
+                lanes: claimed,
+                is_cut,
+                ..
+            }) = self.claim(topic, scans.collect(), &room, source).await?
             else {
                 last.extend(lanes);
                 round = Step::Again;
@@ -200,7 +205,7 @@ impl LaneHolder<'_> {
                         next.push(*number);
                     }
                     // The lane may have more rows.
-                    rows if rows >= limit || all >= room.rows => last.push(*number),
+                    rows if rows >= limit || all >= room.rows || is_cut => last.push(*number),
                     rows => has_empty_lane |= rows == 0,
                 }
             }
@@ -251,7 +256,7 @@ impl LaneHolder<'_> {
         let error = match claimed {
             Ok(claimed) => {
                 backoffs.retain(|scan| !asked.contains(scan));
-                if !fans_out && source != Source::BusyLanes {
+                if !fans_out && source != Source::BusyLanes && !claimed.is_cut {
                     self.topics[topic].stalls.claimed(&asked, &claimed);
                 }
                 return Ok(Some(claimed));
@@ -260,6 +265,13 @@ impl LaneHolder<'_> {
         };
         let is_repeated = asked.iter().any(|scan| backoffs.has_failed(*scan));
         backoffs.failed(&asked, sent.elapsed(), Instant::now());
+        if error.is_timeout() {
+            // The rows may have become much larger.
+            self.topics[topic].prefetch.fill(LanePrefetch::new(
+                Instant::now(),
+                self.run.setup.store.lanes_at_once(),
+            ));
+        }
         if self.confine(topic, error, is_repeated)? != Fault::Locked && !fans_out {
             // The claim may have committed, and returned a row that can't be read.
             for (lane, _) in asked {
@@ -288,6 +300,7 @@ impl LaneHolder<'_> {
             queue: ordered.queue,
             scans,
             limit: number_of(room.rows),
+            bytes: room.bytes,
             versions: served.route.variant.version..=newest.route.variant.version,
             token: Uuid::new_v4(),
             lease: self.run.setup.config.lease,
@@ -308,7 +321,12 @@ impl LaneHolder<'_> {
                 self.cooldown.left_behind();
             }
         }
-        let mut claimed = Claimed::default();
+        served.limiter.demand.end_wait();
+        let mut claimed = Claimed {
+            is_cut: self.run.budgets[ordered.first]
+                .claimed(rows.iter().map(|it| it.row.bytes()), claim.bytes),
+            ..Claimed::default()
+        };
         let mut last = [None; LANES];
         for row in &rows {
             let key = LaneKey::of(row.row.key.as_deref());

@@ -64,6 +64,8 @@ pub(crate) struct Gate {
     asked: Mutex<Vec<Question>>,
     has_questions: Notify,
     is_stalled: AtomicBool,
+    /// The topic and the lane of the unclaimed message for which the earliest question waits.
+    awaited: Mutex<Option<(String, usize)>>,
     /// Signals that the gate has become stalled.
     pub(super) stalled: Notify,
 }
@@ -78,7 +80,8 @@ struct Question {
     answer: oneshot::Sender<Answer>,
     /// The earlier message that the last check found, and since when it has been waiting.
     waits_for: Option<(Uuid, Instant)>,
-    is_stalled: bool,
+    /// The topic of that message, if this relay has not claimed it.
+    stalled_on: Option<String>,
     pause: Duration,
     check_at: Instant,
 }
@@ -89,7 +92,7 @@ impl Question {
         let Some((id, _)) = self.waits_for.filter(|(id, _)| in_flight.contains(id)) else {
             return false;
         };
-        self.is_stalled = false;
+        self.stalled_on = None;
         self.check_later(id, now, now);
         true
     }
@@ -120,7 +123,7 @@ impl Gate {
             until,
             answer,
             waits_for: None,
-            is_stalled: false,
+            stalled_on: None,
             pause: FIRST_PAUSE,
             check_at: Instant::now(),
         });
@@ -132,6 +135,14 @@ impl Gate {
     /// that the claim needs.
     pub(super) fn is_stalled(&self) -> bool {
         self.is_stalled.load(Ordering::Relaxed)
+    }
+
+    /// Whether the earliest waiting message needs one from this lane, which may then exceed the budget in bytes. One lane is enough for
+    /// progress, and keeps the excess at one message for each topic.
+    pub(super) fn awaits(&self, topic: &str, lane: usize) -> bool {
+        locked(&self.awaited)
+            .as_ref()
+            .is_some_and(|awaited| (&*awaited.0, awaited.1) == (topic, lane))
     }
 }
 
@@ -228,7 +239,10 @@ impl Checker<'_> {
                 let of_topic = of_topic.take(KEYS).collect();
                 open.extend(self.check(topic, of_topic).await);
             }
-            let is_stalled = open.iter().any(|question| question.is_stalled);
+            let earliest = open.iter().min_by_key(|question| question.position);
+            *locked(&gate.awaited) = earliest
+                .and_then(|it| Some((it.stalled_on.clone()?, LaneKey::of(Some(&it.key)).lane())));
+            let is_stalled = open.iter().any(|question| question.stalled_on.is_some());
             gate.is_stalled.store(is_stalled, Ordering::Relaxed);
             if is_stalled {
                 gate.stalled.notify_one();
@@ -310,13 +324,12 @@ impl Checker<'_> {
             return Some(earlier.retry_in.min(LONGEST_BLOCK));
         }
         let (id, now) = (earlier.id(), Instant::now());
-        question.is_stalled = !in_flight.contains(&id);
+        let is_stalled = !in_flight.contains(&id);
+        question.stalled_on = is_stalled.then(|| earlier.queue.topic.clone());
         // A drain would end without a blocked key's messages, so it waits as long as its handlers are working.
-        let concurrency = self.run.setup.config.concurrency;
-        let is_working =
-            self.run.mode == Mode::Drain && self.run.slots.available_permits() < concurrency;
+        let is_working = self.run.mode == Mode::Drain && !self.run.slots.are_idle();
         let since = match question.waits_for {
-            Some((known, since)) if known == id && question.is_stalled && !is_working => since,
+            Some((known, since)) if known == id && is_stalled && !is_working => since,
             _ => now,
         };
         let blocked = self.stuck.get(&id).copied();

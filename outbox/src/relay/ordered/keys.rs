@@ -60,8 +60,8 @@ struct Keys {
     waiting: HashMap<LaneKey, VecDeque<InOrder>, RandomState>,
     /// The blocked keys, each of which has a queue in the table.
     blocked: HashMap<LaneKey, Blocked>,
-    /// The keys that a drain has blocked because of their order group. It does not claim them again: waiting counts no attempt, so
-    /// keys that become due in turn could keep the drain running forever.
+    /// The keys that a drain has blocked because of their order group or a postponement. It does not claim them again: waiting counts no
+    /// attempt, so keys that become due in turn could keep the drain running forever.
     left_blocked: HashSet<LaneKey>,
     /// The blocked keys whose first message needs an isolated run.
     suspects: HashSet<LaneKey>,

@@ -421,6 +421,8 @@ impl LaneHolder<'_> {
                 self.announced = is_enough.then_some((reasons.announced, until));
             }
             () = left => {}
+            // The calls of other outboxes remove no row from this one's in-flight set.
+            () = run.slots.next_end(), if self.is_held_back && run.setup.one_of_many.is_some() => {}
             () = run.permit_available(Claimant::Ordered) => {}
             () = run.gate.stalled.notified() => {}
             () = committed(run, &mut self.connection) => {}

@@ -6,6 +6,7 @@ use super::{LaneHolder, fan_out::Readers, fetch::Source};
 use crate::relay::scheduler::{
     Claimant, Permit, Request,
     capacity::{LaneDemand, Room, SPARE},
+    memory::Reservation,
 };
 
 impl<'r> LaneHolder<'r> {
@@ -16,7 +17,7 @@ impl<'r> LaneHolder<'r> {
         topic: usize,
         lanes: &[usize],
         source: Source,
-    ) -> Option<(Room, Option<Permit<'r>>)> {
+    ) -> Option<(Room, Option<(Permit<'r>, Reservation)>)> {
         let (run, holding) = (self.run, &self.topics[topic]);
         if holding.readers == Readers::Several {
             let (rows, per_lane) = (
@@ -28,6 +29,7 @@ impl<'r> LaneHolder<'r> {
                     rows,
                     per_lane,
                     filling: 0,
+                    bytes: u32::MAX,
                 },
                 None,
             ));
@@ -36,7 +38,7 @@ impl<'r> LaneHolder<'r> {
         let served = &run.setup.served[route];
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
         let is_idle = run.in_flight.is_empty();
-        let (room, request) = match source {
+        let (mut room, request) = match source {
             Source::Suspect => {
                 // Rows in flight may be using the handler's limits, but they will be gone before the isolated run.
                 let rows = usize::from(
@@ -48,6 +50,7 @@ impl<'r> LaneHolder<'r> {
                         rows,
                         per_lane: vec![rows],
                         filling: run.in_flight.capacity().size,
+                        bytes: u32::MAX,
                     },
                     Request::Suspect,
                 )
@@ -57,14 +60,46 @@ impl<'r> LaneHolder<'r> {
                 Request::Due,
             ),
         };
+        let reserved = self.fit_budget(topic, lanes, source, &mut room);
         if room.per_lane.iter().all(|limit| *limit == 0) {
             // Claiming continues when rows are settled or the rate allows another start. A drain waits only briefly for an unavailable
             // handler.
             self.waits |= !is_idle;
+            run.slots.wait_for_turn(&served.limiter);
             self.is_held_back |= !served.availability.is_unavailable() || run.awaits_trial(served);
             return None;
         }
-        Some((room, Some(run.permit(Claimant::Ordered, request)?)))
+        Some((
+            room,
+            Some((run.permit(Claimant::Ordered, request)?, reserved)),
+        ))
+    }
+
+    /// Reserves the claim's bytes, and reduces its rows to those that are expected to fit.
+    fn fit_budget(
+        &self,
+        topic: usize,
+        lanes: &[usize],
+        source: Source,
+        room: &mut Room,
+    ) -> Reservation {
+        let (run, ordered) = (self.run, &self.run.setup.ordered[topic]);
+        let (budget, states) = (
+            &run.budgets[ordered.first],
+            &run.ordered_topics[topic].lanes,
+        );
+        // An isolated run begins only when nothing is held.
+        let has_room = budget.has_room() || source == Source::Suspect;
+        let (has_reserve, reserved) = (budget.has_reserve(), budget.reserve(1));
+        (room.rows, room.bytes) = (room.rows.min(reserved.rows), reserved.bytes);
+        for (&lane, limit) in lanes.iter().zip(&mut room.per_lane) {
+            // The topic's other rows may all be waiting, for one hanging call or for a message in this lane.
+            let may_claim = has_room
+                || (states.in_flight(lane) == 0
+                    && (has_reserve || run.gate.awaits(ordered.queue.topic, lane)));
+            *limit = if may_claim { room.rows.min(*limit) } else { 0 };
+        }
+        reserved
     }
 
     fn shared_room(
@@ -79,7 +114,7 @@ impl<'r> LaneHolder<'r> {
         let route = run.setup.ordered[topic].first;
         let served = &run.setup.served[route];
         // Reading past a stalled call is only useful if another call can start.
-        let most_stalled = if run.slots.available_permits() > 0 {
+        let most_stalled = if run.slots.free() > 0 {
             capacity.quarter()
         } else {
             0

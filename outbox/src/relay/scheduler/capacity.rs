@@ -36,6 +36,8 @@ pub(crate) struct Room {
     /// The limit for each lane of an ordered topic.
     pub(crate) per_lane: Vec<usize>,
     pub(crate) filling: usize,
+    /// The bytes that are reserved for a claim from lanes.
+    pub(crate) bytes: u32,
 }
 
 /// What the lanes of one claim could take.
@@ -83,6 +85,7 @@ impl Capacity {
             rows,
             per_lane: Vec::new(),
             filling,
+            bytes: u32::MAX,
         }
     }
 
@@ -114,6 +117,7 @@ impl Capacity {
             rows,
             per_lane,
             filling,
+            bytes: u32::MAX,
         }
     }
 

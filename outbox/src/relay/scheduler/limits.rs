@@ -16,7 +16,8 @@ use tokio::{
     time::Instant,
 };
 
-use crate::handler::Rate;
+use super::slots::{Demand, Slots};
+use crate::{handler::Rate, relay::counts::Counted};
 
 /// The shortest wait for the rate limit before the next claim. At high rates rows are then claimed in groups, so that each claim is
 /// worth its round trip.
@@ -44,6 +45,9 @@ pub(crate) struct Limiter {
     done: AtomicU64,
     /// The number of in-flight rows that have not started.
     waiting: AtomicUsize,
+    /// The number of calls that wait in [`start`](Self::start).
+    queued: AtomicUsize,
+    pub(crate) demand: Demand,
 }
 
 /// The number of rows in flight per concurrent call, so that the next row is ready when a call ends.
@@ -105,6 +109,8 @@ impl Limiter {
             held: AtomicUsize::new(0),
             done: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),
+            queued: AtomicUsize::new(0),
+            demand: Demand::default(),
         }
     }
 
@@ -195,9 +201,19 @@ impl Limiter {
         }
     }
 
-    /// Whether any row is waiting to start.
-    pub(crate) fn has_waiting(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0
+    /// The number of rows that are waiting to start.
+    pub(crate) fn waiting(&self) -> usize {
+        self.waiting.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn queued(&self) -> usize {
+        self.queued.load(Ordering::Relaxed)
+    }
+
+    /// How many more calls the handler's own concurrency allows.
+    pub(super) fn free_slots(&self) -> usize {
+        self.most
+            .map_or(usize::MAX, |_| self.slots.available_permits())
     }
 
     /// The number of finished rows.
@@ -226,26 +242,28 @@ impl Limiter {
 
     /// Takes a slot without waiting. Succeeds only if the handler has no limits of its own and a slot is free that no other task is
     /// waiting for.
-    pub(crate) fn start_now<'a>(&self, slots: &'a Semaphore) -> Option<Permits<'a>> {
+    pub(crate) fn start_now<'a>(&'a self, slots: &'a Slots) -> Option<Permits<'a>> {
         if self.most.is_some() || self.tokens.is_some() {
             return None;
         }
-        slots.try_acquire().ok().map(|slot| (None, Some(slot)))
+        let slot = slots.permits.try_acquire().ok()?;
+        Some(self.started(slots, [None, Some(slot)], 1))
     }
 
     /// Waits until a handler or sink may start a call with `messages` messages. The call needs a concurrency permit of its handler,
     /// tokens for the rate, and one of the relay's slots. It never holds a slot of the relay while it waits for the other two.
-    pub(crate) async fn start<'a>(&'a self, slots: &'a Semaphore, messages: u32) -> Permits<'a> {
+    pub(crate) async fn start<'a>(&'a self, slots: &'a Slots, messages: u32) -> Permits<'a> {
+        let _queued = Counted::new(&self.queued);
         // Neither semaphore is ever closed.
         let turn = match self.most {
             Some(_) => self.slots.acquire().await.ok(),
             None => None,
         };
         loop {
-            let slot = slots.acquire().await.ok();
+            let slot = slots.permits.acquire().await.ok();
             let refill = self.with_tokens(None, |tokens| tokens.take(messages, Instant::now()));
             match refill {
-                None => return (turn, slot),
+                None => return self.started(slots, [turn, slot], messages),
                 Some(wait) => {
                     drop(slot);
                     tokio::time::sleep(wait).await;
@@ -253,10 +271,40 @@ impl Limiter {
             }
         }
     }
+
+    fn started<'a>(
+        &'a self,
+        slots: &'a Slots,
+        permits: [Option<SemaphorePermit<'a>>; 2],
+        messages: u32,
+    ) -> Permits<'a> {
+        Permits {
+            permits,
+            slots,
+            demand: &self.demand,
+            messages,
+            began: Instant::now(),
+        }
+    }
 }
 
-/// A concurrency permit of the handler, and one of the relay's slots.
-pub(crate) type Permits<'a> = (Option<SemaphorePermit<'a>>, Option<SemaphorePermit<'a>>);
+/// A concurrency permit of the handler, and one of the relay's slots, for the duration of a call.
+pub(crate) struct Permits<'a> {
+    permits: [Option<SemaphorePermit<'a>>; 2],
+    slots: &'a Slots,
+    demand: &'a Demand,
+    messages: u32,
+    pub(crate) began: Instant,
+}
+
+impl Drop for Permits<'_> {
+    fn drop(&mut self) {
+        self.demand.finished(self.messages, self.began);
+        // The task that wakes must find the slot free.
+        self.permits = [None, None];
+        self.slots.call_ended();
+    }
+}
 
 /// A guard that counts a row as in flight for its handler.
 #[derive(Debug)]

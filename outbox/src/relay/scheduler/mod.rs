@@ -15,8 +15,10 @@ mod isolation;
 pub(super) mod lane_prefetch;
 pub(super) mod lane_share;
 pub(super) mod limits;
+pub(super) mod memory;
 pub(super) mod prefetch;
 pub(super) mod round_robin;
+pub(super) mod slots;
 pub(super) mod step_back;
 pub(super) mod turns;
 
@@ -89,10 +91,26 @@ impl Drop for Permit<'_> {
 }
 
 impl Run {
-    /// How many rows a claim from this route may take now.
+    /// How many rows a claim from this route may take now. Lanes check their bytes themselves, because they have a reserve.
     pub(super) fn allowance(&self, route: usize) -> usize {
-        self.setup.served[route]
+        let served = &self.setup.served[route];
+        let is_ordered = served.retry.is_ordered;
+        let startable = match self.setup.config.prefetch {
+            _ if !is_ordered && !self.budgets[route].has_room() => 0,
+            Some(_) => usize::MAX,
+            // One of many outboxes gets at least one call in its turn.
+            None if self.setup.one_of_many.is_some()
+                && self.slots.free() == 0
+                && self.in_flight.is_empty() =>
+            {
+                served.batch
+            }
+            None if is_ordered => self.slots.startable_in_lanes(&served.limiter, served.batch),
+            None => self.slots.startable(&served.limiter, served.batch),
+        };
+        served
             .allowance()
+            .min(startable)
             .min(self.peers.step_back(route).allowance())
     }
 

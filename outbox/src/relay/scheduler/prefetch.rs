@@ -1,15 +1,15 @@
-//! Chooses how many rows a relay prefetches for a handler, unless the application sets the prefetch.
+//! Chooses how many of a handler's rows fill the relay, unless the application sets the prefetch.
 //!
 //! Large claims and settles cost less per row. But prefetched rows are not available to other relays, they take capacity from other
 //! topics, and each of them loses an attempt if the process crashes. A relay therefore prefetches only as many rows as the handler
-//! finishes in a short time: thousands if it takes microseconds, and few if it is slow.
+//! finishes in a short time: thousands if it takes microseconds. For a slow handler, [`slots`](super::slots) sets a lower limit.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 /// How long the prefetched rows should keep a handler or a sink busy. The time has to cover a large claim and its settle.
-const TARGET_BUFFER: Duration = Duration::from_millis(200);
+pub(super) const TARGET_BUFFER: Duration = Duration::from_millis(200);
 
 /// Shorter samples are too noisy.
 const MIN_SAMPLE: Duration = Duration::from_millis(1);

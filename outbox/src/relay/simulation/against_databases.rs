@@ -92,6 +92,9 @@ async fn answers(store: &dyn Store, publish: impl AsyncFn(&str, String, usize)) 
     answers
 }
 
+/// Limits that end a claim after one row, after two, and never.
+const BYTES: [u32; 3] = [1, 40, u32::MAX];
+
 impl Script {
     async fn unordered(&mut self) -> Result<String, sqlx::Error> {
         let (variant, watermark) = (
@@ -103,6 +106,7 @@ impl Script {
             route,
             relay: self.relay,
             limit: 1 + below(3) as u32,
+            bytes: pick(&BYTES),
             token: Uuid::new_v4(),
             lease: length(),
             watermark,
@@ -136,7 +140,7 @@ impl Script {
             }
             2 => {
                 // The databases order leases with the same deadline differently, so take them all.
-                claim.limit = 1_000;
+                (claim.limit, claim.bytes) = (1_000, u32::MAX);
                 let reclaimed = self
                     .session
                     .reclaim(&claim, &Config::default().retry, false)
@@ -255,6 +259,11 @@ impl Script {
             relay: self.relay,
             queue,
             limit,
+            bytes: if queue == ORDERED[2] {
+                u32::MAX
+            } else {
+                pick(&BYTES)
+            },
             versions: 1..=1,
             token: Uuid::new_v4(),
             held_by,
@@ -308,7 +317,7 @@ impl Script {
             LaneKey::of(row.key.as_deref()),
         );
         let (attempts, delay, text) = (row.attempts - 1, length(), "failed".to_owned().into());
-        let verdict = match (below(9), ORDERED.contains(queue)) {
+        let verdict = match (below(10), ORDERED.contains(queue)) {
             (0, _) => {
                 return Ok(format!(
                     "renewed {}",
@@ -342,6 +351,12 @@ impl Script {
                 key,
                 attempts,
                 delay: one_in(2).then_some(delay),
+            },
+            (6, is_ordered) => Verdict::PostponedByHandler {
+                key: is_ordered.then_some(key),
+                attempts,
+                delay,
+                text,
             },
             _ => Verdict::Delivered,
         };

@@ -6,6 +6,7 @@
 //! `OUTBOX_TEST_SEED` sets the first seed, and `OUTBOX_TEST_MINUTES` how long further seeds are tried. A failure names its seed.
 
 mod against_databases;
+mod capacity;
 mod checker;
 mod deploys;
 mod fleet;

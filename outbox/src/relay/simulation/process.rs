@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::{runtime::Runtime, sync::Semaphore, task::JoinHandle, time::Instant};
+use tokio::{runtime::Runtime, task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -31,6 +31,7 @@ pub(super) struct Settings {
     pub(super) topics: Vec<Topic>,
     pub(super) concurrency: usize,
     prefetch: Option<usize>,
+    pub(super) prefetch_bytes: usize,
     pub(super) lease: Duration,
     pub(super) grace: Duration,
     pub(super) is_newer: bool,
@@ -91,6 +92,7 @@ impl Settings {
             topics,
             concurrency: config.concurrency,
             prefetch: None,
+            prefetch_bytes: config.prefetch_bytes,
             lease: config.lease,
             poll_interval: config.poll_interval,
             max_attempts: config.retry.max_attempts,
@@ -116,6 +118,7 @@ impl Settings {
         )
         .state(service)
         .concurrency(self.concurrency)
+        .prefetch_bytes(self.prefetch_bytes)
         .lease(self.lease)
         .poll_interval(self.poll_interval)
         .max_attempts(self.max_attempts)
@@ -135,11 +138,7 @@ impl Settings {
             .expect("valid settings");
         setup.listeners = self.listens.then(|| Arc::clone(&store) as _);
         setup.store = store;
-        let common = Common {
-            slots: Arc::new(Semaphore::new(self.concurrency)),
-            counters: Arc::default(),
-            stop: CancellationToken::new(),
-        };
+        let common = Common::new(&setup.config, Arc::default(), CancellationToken::new());
         (Arc::new(setup), common)
     }
 }

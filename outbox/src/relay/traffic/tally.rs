@@ -118,7 +118,7 @@ impl Tallies {
                 activity.push(RecentWork {
                     topic: queue.topic.to_owned(),
                     subscriber: queue.subscriber.to_owned(),
-                    has_waiting: limiter.has_waiting(),
+                    has_waiting: limiter.waiting() > 0,
                     is_rate_limited,
                     ..work
                 });

@@ -31,7 +31,9 @@ pub(crate) async fn idle(
 async fn freed(run: &Run, held_back: &[usize]) {
     let routes = || held_back.iter().copied();
     let held_back = || routes().all(|route| run.allowance(route) == 0);
-    while held_back() {
+    while let ended = run.slots.next_end()
+        && held_back()
+    {
         let refilled = routes().filter_map(|route| run.refilled(route));
         let refilled = async {
             match refilled.min() {
@@ -42,6 +44,7 @@ async fn freed(run: &Run, held_back: &[usize]) {
         tokio::select! {
             biased;
             () = refilled => {}
+            () = ended => {}
             () = run.in_flight.left(held_back) => {}
         }
     }

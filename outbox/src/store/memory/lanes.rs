@@ -13,7 +13,7 @@ use crate::{
     row::{lane::LANES, route::Queue},
     store::{
         BlockedKey, DbTime, FirstInLane, KeptLane, LaneOverview, LaneProbe, Lanes, Notification,
-        OrderedClaim, OrderedRow, Restored, Restorer, Snapshot, WatchedQueue,
+        OrderedClaim, OrderedRow, Restored, Restorer, Snapshot, WatchedQueue, claim::BytesLeft,
     },
 };
 
@@ -42,6 +42,16 @@ impl Table {
         self.lanes.get(&(queue.owned(), lane)).is_some_and(|row| {
             let is_fenced = self.has_unwritten_rows && token.is_some() && token != row.token;
             row.holder == relay && row.held_until > self.now && !is_fenced
+        })
+    }
+
+    /// The rows that relays have claimed and not settled.
+    pub(crate) fn claimed_rows(&self) -> impl Iterator<Item = &Row> {
+        self.rows.values().filter(|row| {
+            let lane = || self.lanes.get(&(row.queue.clone(), row.lane?));
+            row.unsettled > 0
+                || (row.is_unwritten()
+                    && lane().is_some_and(|lane| lane.in_flight.contains(&row.id)))
         })
     }
 
@@ -116,6 +126,8 @@ impl Table {
         }
         found.sort_by_key(|row| row.position());
         found.truncate(claim.limit as usize);
+        let mut left = BytesLeft(claim.bytes);
+        found.retain(|row| left.takes(row.bytes()));
         found
     }
 

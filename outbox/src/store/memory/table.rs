@@ -19,6 +19,7 @@ use crate::{
     store::{
         Announcement, Claim, Claimed, DbTime, LeaseId, LiveRelay, Notification, Position, Probe,
         Reclaimed, Recorded, Renewed, Settlement, Verdict, Watermark,
+        claim::BytesLeft,
         reclaim::{self, Expired, ExpiredRows},
     },
 };
@@ -28,6 +29,8 @@ pub(crate) struct Table {
     /// Whether claims from lanes only read new rows, as on Postgres.
     pub(crate) has_unwritten_rows: bool,
     pub(crate) lanes_at_once: usize,
+    /// The number of spaces after the payload of each new row.
+    pub(crate) padding: usize,
     /// How far the clocks of two processes can differ. Leases are stored with this margin.
     pub(crate) skew: Duration,
     /// The time and the sender of the current statement.
@@ -57,6 +60,8 @@ pub(crate) struct Row {
     pub(crate) key: String,
     /// With the key, this is the payload.
     pub(crate) number: usize,
+    /// The number of spaces after the payload.
+    padding: usize,
     /// Only claims from lanes look at it.
     pub(crate) version: u32,
     pub(crate) lane: Option<usize>,
@@ -101,7 +106,8 @@ impl Row {
             expiry: None,
             has_dedup_window: false,
             key: Some(self.key.clone()),
-            payload: format!(r#"{{"key":"{}","number":{}}}"#, self.key, self.number),
+            payload: format!(r#"{{"key":"{}","number":{}}}"#, self.key, self.number)
+                + &" ".repeat(self.padding),
             headers: None,
             attempts: self.attempts + u32::from(self.is_unwritten()),
             unsettled_before: 0,
@@ -111,6 +117,10 @@ impl Row {
             claimed_at: now,
             address: None,
         }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.claimed(self.due_at).bytes()
     }
 
     fn fail(&mut self, text: &str, is_dead: bool) {
@@ -133,6 +143,7 @@ impl Table {
             queue: Queue::published(topic).owned(),
             key: key.to_owned(),
             number,
+            padding: self.padding,
             version: 1,
             lane: is_ordered.then(|| LaneKey::of(Some(key)).lane()),
             blocked_key: None,
@@ -236,7 +247,9 @@ impl Table {
     }
 
     pub(super) fn claim(&mut self, claim: &Claim) -> Vec<Claimed> {
-        let due = self.due(claim.route, claim.watermark, claim.limit);
+        let mut due = self.due(claim.route, claim.watermark, claim.limit);
+        let mut left = BytesLeft(claim.bytes);
+        due.retain(|id| left.takes(self.rows[id].bytes()));
         due.into_iter()
             .map(|id| self.claim_row(id, claim, 1))
             .collect()
@@ -307,6 +320,19 @@ impl Table {
                 Verdict::Postpone { delay, .. } => {
                     (row.attempts, row.due_at) = (row.attempts - 1, now.plus(delay))
                 }
+                Verdict::PostponedByHandler {
+                    key,
+                    attempts,
+                    delay,
+                    text,
+                } => {
+                    (row.blocked_key, row.attempts) = (key, attempts);
+                    row.fail(text.stored(), false);
+                    match key {
+                        Some(_) => row.retry_at = now.plus(delay),
+                        None => row.due_at = now.plus(delay),
+                    }
+                }
                 Verdict::Release {
                     attempts,
                     unsettled,
@@ -370,9 +396,11 @@ impl ExpiredRows for Reclaiming<'_> {
     async fn lock(&mut self) -> Result<Vec<Expired>, sqlx::Error> {
         let Self(table, claim) = self;
         let rows = table.leased(claim.route, claim.watermark).into_iter();
+        let mut left = BytesLeft(claim.bytes);
         let rows = rows
             .filter(|row| row.leased_until <= table.now && !row.is_locked)
-            .take(claim.limit as usize);
+            .take(claim.limit as usize)
+            .take_while(|row| left.takes(row.bytes()));
         Ok(rows
             .map(|row| Expired {
                 id: row.id,

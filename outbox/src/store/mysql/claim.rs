@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::TryStreamExt as _;
 use serde_json::{Value, json};
-use sqlx::MySqlConnection;
+use sqlx::{MySqlConnection, Row as _, mysql::MySqlRow};
 use uuid::Uuid;
 
 use super::{
     super::{
-        Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Watermark, micros,
+        Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Watermark,
+        claim::BytesLeft,
+        micros,
         reclaim::{Expired, ExpiredRows, Run, reclaim},
         retry::retry,
         row::{Columns as _, MAX_COUNT, routes_json, stored},
@@ -102,13 +105,23 @@ impl Connected {
 }
 
 /// Claims the rows that the query `due` selects. The query locks them, so they cannot change before the update.
+///
+/// The server reads a payload even to measure it, so the rows beyond the limit in bytes are simply dropped as they arrive.
 pub(super) async fn claim_due(
     tx: &mut MySqlConnection,
     due: Query,
     sql: &Arc<str>,
     claim: &Claim,
 ) -> Result<Vec<Claimed>, sqlx::Error> {
-    let mut rows = Claimed::read(&due.fetch_all(&mut *tx).await?)?;
+    let (mut left, mut rows) = (BytesLeft(claim.bytes), Vec::new());
+    let mut found = due.fetch(&mut *tx);
+    while let Some(row) = found.try_next().await? {
+        if left.takes(bytes_of(&row)) {
+            rows.push(row);
+        }
+    }
+    drop(found);
+    let mut rows = Claimed::read(&rows)?;
     if rows.is_empty() {
         return Ok(rows);
     }
@@ -123,6 +136,12 @@ pub(super) async fn claim_due(
         .execute(tx)
         .await?;
     Ok(rows)
+}
+
+/// The [size](Claimed::bytes) of a row that has the columns of `Claimed`.
+pub(super) fn bytes_of(row: &MySqlRow) -> usize {
+    let length = |column: usize| row.try_get_unchecked(column).map_or(0, <[u8]>::len);
+    length(2) + length(3)
 }
 
 /// Expired rows, found and locked by a query.
@@ -153,7 +172,9 @@ impl<'a> Rows<'a> {
 impl ExpiredRows for Rows<'_> {
     async fn lock(&mut self) -> Result<Vec<Expired>, sqlx::Error> {
         match self.expired.take() {
-            Some(expired) => Expired::read(&expired.fetch_all(&mut *self.tx).await?),
+            Some(expired) => {
+                Expired::read(&expired.fetch_all(&mut *self.tx).await?, self.claim.bytes)
+            }
             None => Ok(Vec::new()),
         }
     }

@@ -6,14 +6,18 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use futures_util::TryStreamExt as _;
 use sqlx::{MySqlConnection, Row as _, mysql::MySqlRow};
 use uuid::Uuid;
 
 use super::{
     super::{
-        DbTime, OrderedClaim, OrderedRow, Prepared, Scan, micros,
+        DbTime, OrderedClaim, OrderedRow, Prepared, Scan,
+        claim::BytesLeft,
+        micros,
         row::{Columns as _, MAX_COUNT},
     },
+    claim::bytes_of,
     session::leave_snapshot,
     values::{BindRange as _, ids_json},
     variants::{for_routes, survey},
@@ -36,7 +40,7 @@ pub(super) async fn claim(
     claim: &OrderedClaim,
 ) -> Result<Vec<OrderedRow>, sqlx::Error> {
     let statements = outbox.mysql();
-    let locked = lock_next(outbox, &mut *tx, claim, &statements.lanes.lock).await?;
+    let locked = lock_next(outbox, &mut *tx, claim, &statements.lanes.lock, bytes_of).await?;
     let mut rows = OrderedRow::read(&locked, |_| Ok(claim.token))?;
     for found in &mut rows {
         found.row.attempts = (found.row.attempts + 1).min(MAX_COUNT.unsigned_abs());
@@ -59,6 +63,7 @@ pub(super) async fn lock_next(
     tx: &mut MySqlConnection,
     claim: &OrderedClaim,
     lock: &Arc<str>,
+    bytes_of: fn(&MySqlRow) -> usize,
 ) -> Result<Vec<MySqlRow>, sqlx::Error> {
     let mut selected = Vec::new();
     for scan in &claim.scans {
@@ -71,26 +76,35 @@ pub(super) async fn lock_next(
         return Ok(Vec::new());
     }
     leave_snapshot(&mut *tx).await?;
-    let mut rows = Vec::new();
+    let (mut rows, mut left) = (Vec::new(), BytesLeft(claim.bytes));
     for (scan, due) in selected {
+        if left.0 == 0 {
+            break;
+        }
         let query = super::query(lock)
             .bind(ids_json(due.iter().map(|(_, _, id)| *id)))
             .bind_lane(claim.queue, Some(scan.number))
             .bind(claim.relay)
             .bind(scan.blocked_key.map_or(0, LaneKey::column));
-        let mut locked = HashMap::new();
-        for row in query.fetch_all(&mut *tx).await? {
-            locked.insert(row.id(0)?, row);
+        let (mut locked, mut to_read) = (HashMap::new(), BytesLeft(left.0));
+        let mut found = query.fetch(&mut *tx);
+        while let Some(row) = found.try_next().await? {
+            // Rows arrive in the order of the list. In any other order, the claim would only end earlier.
+            let id = row.id(0)?;
+            let is_kept = to_read.takes(bytes_of(&row)) || id == due[0].2;
+            locked.insert(id, is_kept.then_some(row));
         }
         for position in due {
             // A row can be cancelled or erased after the snapshot.
             let Some(row) = locked.remove(&position.2) else {
                 continue;
             };
-            if row.flag(row.len() - 1)? {
-                break;
+            match row {
+                Some(row) if !row.flag(row.len() - 1)? && left.takes(bytes_of(&row)) => {
+                    rows.push((position, row))
+                }
+                _ => break,
             }
-            rows.push((position, row));
         }
     }
     rows.sort_by_key(|(position, _)| *position);

@@ -64,7 +64,7 @@ async fn next_in_order(
 ) -> Result<u64, sqlx::Error> {
     let lock = &outbox.mysql().subscribers.lock;
     let mut rows = Vec::new();
-    for row in in_order::lock_next(outbox, &mut *tx, &fan_out.next, lock).await? {
+    for row in in_order::lock_next(outbox, &mut *tx, &fan_out.next, lock, |_| 0).await? {
         rows.push(((row.id(0)?, row.flag(1)?), row.maybe_text(2)?));
     }
     if rows.is_empty() {

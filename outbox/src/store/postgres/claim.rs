@@ -100,7 +100,8 @@ impl Claims for Connected {
             .bind(claim.watermark.due.unwrap_or_default())
             .bind(claim.token)
             .bind(claim.relay)
-            .bind(interval(claim.lease));
+            .bind(interval(claim.lease))
+            .bind(i64::from(claim.bytes));
         if claim.gives_way {
             query = query.bind(Signals::of(&self.outbox.settings().table).claiming(claim.route));
         }
@@ -138,7 +139,8 @@ impl Claims for Connected {
         }))
         .bind(first.token)
         .bind(first.relay)
-        .bind(interval(first.lease));
+        .bind(interval(first.lease))
+        .bind(column(claims, |claim| i64::from(claim.bytes)));
         let mut of_claims = column(claims, |_| Vec::new());
         self.run_for_each(query, |row| {
             of_claims[row.count(Claimed::NOW + 2)? as usize].push(Claimed {
@@ -199,7 +201,9 @@ impl<'a> Rows<'a> {
 impl ExpiredRows for Rows<'_> {
     async fn lock(&mut self) -> Result<Vec<Expired>, sqlx::Error> {
         match self.expired.take() {
-            Some(expired) => Expired::read(&expired.fetch_all(&mut *self.tx).await?),
+            Some(expired) => {
+                Expired::read(&expired.fetch_all(&mut *self.tx).await?, self.claim.bytes)
+            }
             None => Ok(Vec::new()),
         }
     }

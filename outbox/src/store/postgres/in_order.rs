@@ -39,7 +39,13 @@ impl Statements {
         Self {
             probe: render(block!("sql/in_order.sql", probe)),
             unwritten: render(block!("sql/unwritten.sql", claim)),
-            claim: whole(&[scans, merged, in_flight, block!("sql/in_order.sql", claim)]),
+            claim: whole(&[
+                scans,
+                merged,
+                block!("sql/in_order.sql", fitting),
+                in_flight,
+                block!("sql/in_order.sql", claim),
+            ]),
             lock: whole(&[scans, merged, block!("sql/fan_out.sql", next)]),
             unsorted: render(block!("sql/in_order.sql", unsorted)),
             spread: Notifying::returning_ids(render(block!("sql/lanes.sql", spread)), signals),
@@ -89,7 +95,9 @@ impl Connected {
         claim: &OrderedClaim,
     ) -> Result<Vec<OrderedRow>, sqlx::Error> {
         let query = next(&self.outbox, &self.outbox.postgres().in_order.claim, claim);
-        let found = self.run(query.bind(claim.token)).await?;
+        let found = self
+            .run(query.bind(claim.token).bind(i64::from(claim.bytes)))
+            .await?;
         OrderedRow::read(&found, |row| found[row].id(TOKEN))
     }
 
@@ -112,7 +120,9 @@ impl Connected {
             .bind(claim.held_by)
             .bind(*claim.versions.start())
             .bind(*claim.versions.end());
-        let query = in_flight(query, claim).bind(claim.is_unprobed);
+        let query = in_flight(query, claim)
+            .bind(claim.is_unprobed)
+            .bind(i64::from(claim.bytes));
         let mut found = Vec::with_capacity(claim.limit as usize);
         let (mut recorded, mut snapshot) = (Vec::new(), None);
         self.run_for_each(query, |row| {

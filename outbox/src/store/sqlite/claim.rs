@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::{
     super::{
         Claim, Claimed, Claims, DbTime, Prepared, Probe, Reclaimed, Watermark,
+        claim::BytesLeft,
         reclaim::{Expired, ExpiredRows, Run, reclaim},
         row::{Columns as _, routes_json},
         sql::statements,
@@ -20,7 +21,7 @@ use super::{
 };
 use crate::{lifecycle::Retry, row::route::Route};
 
-statements!("sql/claim.sql": now, probe, claim, claimed, claimed_at_once, expired, reclaim, dead_letter);
+statements!("sql/claim.sql": now, probe, sizes, claim, claimed, claimed_at_once, expired, reclaim, dead_letter);
 
 /// The query that reads the database's clock.
 fn now(outbox: &Prepared) -> Query {
@@ -68,9 +69,15 @@ impl Claims for Connected {
                 .bind(now.floor_millis() + millis(claim.lease))
         };
         let due = claim.cutoff.map_or(now, |cutoff| cutoff.min(now));
+        let sizes = of_route(&statements.sizes, &claim.route)
+            .bind(due.floor_millis())
+            .bind(claim.limit);
+        let mut sizes: Vec<usize> = unpacked(sizes.fetch_one(&mut *tx).await?.try_get(0)?)?;
+        let mut left = BytesLeft(claim.bytes);
+        sizes.retain(|bytes| left.takes(*bytes));
         let query = of_claim(&statements.claim)
             .bind(due.floor_millis())
-            .bind(claim.limit)
+            .bind(sizes.len() as u32)
             .bind(claim.relay.to_string());
         let claimed = query.execute(&mut *tx).await?.rows_affected();
         let all = of_claim(&statements.claimed_at_once)
@@ -144,7 +151,9 @@ impl ExpiredRows for Rows<'_> {
     /// Needs no row locks, because the transaction has the file's write lock.
     async fn lock(&mut self) -> Result<Vec<Expired>, sqlx::Error> {
         match self.expired.take() {
-            Some(expired) => Expired::read(&expired.fetch_all(&mut *self.tx).await?),
+            Some(expired) => {
+                Expired::read(&expired.fetch_all(&mut *self.tx).await?, self.claim.bytes)
+            }
             None => Ok(Vec::new()),
         }
     }

@@ -9,7 +9,7 @@ use sqlx::{Row as _, SqliteConnection, sqlite::SqliteRow};
 use uuid::Uuid;
 
 use super::{
-    super::{DbTime, OrderedClaim, OrderedRow, Prepared, row::Columns as _},
+    super::{DbTime, OrderedClaim, OrderedRow, Prepared, claim::BytesLeft, row::Columns as _},
     lanes::read_lanes,
     packed::{Packed, unpacked},
     values::{millis, of_queue},
@@ -36,6 +36,7 @@ struct Next {
     id: Uuid,
     version: i32,
     awaits_retry: u8,
+    bytes: usize,
 }
 
 /// Returns the ids of the next rows across all places of the claim, in order, as a JSON array.
@@ -86,12 +87,14 @@ pub(super) async fn next(
             if !is_ready || unsorted.is_some_and(|first| first < position) {
                 break;
             }
-            rows.push(position);
+            rows.push((position, next.bytes));
         }
     }
     rows.sort_unstable();
     rows.truncate(claim.limit as usize);
-    Ok(json!(Vec::from_iter(rows.iter().map(|Position(.., id)| id))).to_string())
+    let mut left = BytesLeft(claim.bytes);
+    rows.retain(|(_, bytes)| left.takes(*bytes));
+    Ok(json!(Vec::from_iter(rows.iter().map(|(Position(.., id), _)| id))).to_string())
 }
 
 /// Claims the next rows. The caller holds the write lock.

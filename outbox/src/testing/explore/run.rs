@@ -16,7 +16,7 @@ use crate::{
     error::Context as _,
     operator::Paused,
     relay::Receiver,
-    row::route::Queue,
+    row::{postponed::POSTPONED, route::Queue},
     store::{MessageRow, Recorded, pause_of, testing::StoredRow},
 };
 
@@ -233,6 +233,19 @@ impl Runner<'_> {
         Ok(rows)
     }
 
+    /// Whether the row was postponed since the last delivery of any message. It is probably waiting for another one.
+    fn is_postponed(&self, number: usize) -> bool {
+        let mut since = self
+            .steps
+            .iter()
+            .rev()
+            .take_while(|step| step.end != End::Delivered);
+        since.any(|step| {
+            step.number == number
+                && matches!(&step.end, End::Failed(error) if error.starts_with(POSTPONED))
+        })
+    }
+
     /// Chooses the next delivery: a repeat that is due, or the oldest message among those that have failed least often. Its `end` says
     /// whether to lose its lease.
     fn choose<'r>(&self, rows: &'r [StoredRow]) -> Option<(&'r StoredRow, Receiver, Step)> {
@@ -273,6 +286,7 @@ impl Runner<'_> {
             let is_paused = pause_of(&self.pauses, queue.borrowed()).is_some();
             let Some(receiver) = receiver
                 .filter(|_| is_next && is_due(row) && !is_paused && !is_held && lost.is_none())
+                .filter(|_| !self.is_postponed(number))
             else {
                 continue;
             };

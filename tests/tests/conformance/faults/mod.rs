@@ -6,6 +6,7 @@ mod galera;
 mod kills;
 mod load;
 mod lost_sessions;
+mod memory;
 mod outages;
 mod switchovers;
 mod unknown_timeline;

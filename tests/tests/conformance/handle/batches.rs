@@ -307,7 +307,7 @@ async fn a_slow_handler_gets_large_batches(db: Db) {
             tasks.iter().map(|_| Ok(())).collect()
         }
     });
-    let relay = relay!(db, IN_TURN, crew).spawn();
+    let relay = relay!(db, IN_TURN, crew; prefetch(256)).spawn();
     // While the first call runs, the relay claims the next messages one by one.
     for claimed in 1..=11 {
         db.publish(&Task::named("early")).await;
@@ -337,7 +337,7 @@ async fn a_failed_batch_is_retried_together(db: Db) {
 async fn a_lost_lease_does_not_affect_the_rest_of_the_batch(db: Db) {
     let gate = Gate::closed();
     let crew = Crew::gated(&gate);
-    let relay = relay!(db, IN_TURN, crew; lease(secs(6))).spawn();
+    let relay = relay!(db, IN_TURN, crew; lease(secs(6)), prefetch(256)).spawn();
     db.publish_all(&Task::numbered(10)).await;
     eventually(LONG, async || crew.sizes(), |calls| *calls == [10]).await;
     let waiting = db.publish_all(&Task::numbered(10)).await;

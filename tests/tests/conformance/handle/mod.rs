@@ -12,6 +12,7 @@ mod inbox;
 mod inbox_ids;
 mod overlapping_waits;
 mod pool_use;
+mod postponements;
 mod sink_checks;
 mod trials;
 mod unavailable;

@@ -135,15 +135,9 @@ async fn a_relay_whose_handlers_take_long_leaves_rows_to_others(db: Db) {
     all_delivered(&db).await;
     db.insert_tasks(TASK, 1_000).await;
     recorder.started(3_064).await;
-    eventually(
-        LONG,
-        || db.count("state = 'processing'"),
-        |held| *held >= 256,
-    )
-    .await;
     // A few polls.
     tokio::time::sleep(millis(200)).await;
-    assert_eq!(db.count("state = 'processing'").await, 256);
+    assert_eq!(db.count("state = 'processing'").await, 64);
     gate.open();
     all_delivered(&db).await;
     running.shutdown().await.expect("stops");
@@ -170,15 +164,9 @@ async fn an_earlier_run_does_not_enlarge_a_relays_prefetch(db: Db) {
     db.insert_tasks(TASK, 1_000).await;
     let running = relay.spawn();
     recorder.started(quick + 64).await;
-    eventually(
-        LONG,
-        || db.count("state = 'processing'"),
-        |held| *held >= 256,
-    )
-    .await;
-    // A few polls.
+    // A few polls. The handler counts as fast for a moment after the drain.
     tokio::time::sleep(millis(200)).await;
-    assert_eq!(db.count("state = 'processing'").await, 256);
+    assert!(db.count("state = 'processing'").await <= 256);
     gate.open();
     all_delivered(&db).await;
     running.shutdown().await.expect("stops");

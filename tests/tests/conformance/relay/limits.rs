@@ -170,11 +170,10 @@ async fn messages_beyond_the_limit_are_left_for_other_relays(db: Db) {
     db.publish_all(&Task::numbered(20)).await;
     let one = relay!(db, TWO_AT_ONCE, first.recorder()).spawn();
     eventually(LONG, || async { first.running() }, |running| *running == 2).await;
-    eventually(LONG, || db.count("state = 'processing'"), |held| *held >= 4).await;
-    // The relay polls several more times, and claims at most twice the handler's concurrency limit.
+    // The relay polls several more times, and claims no more than the handler's concurrency limit.
     tokio::time::sleep(millis(300)).await;
     let untouched = db.count("state = 'pending' AND attempts = 0").await;
-    assert_eq!(untouched, 16);
+    assert_eq!(untouched, 18);
     let other = relay!(db, TWO_AT_ONCE, second.recorder()).spawn();
     eventually(LONG, || async { second.running() }, |running| *running == 2).await;
     first.gate.open();
@@ -207,10 +206,9 @@ async fn a_reclaimed_message_respects_the_limit(db: Db) {
     )
     .await;
     let held = format!("unsettled > 0 AND NOT ({expired})");
-    eventually(LONG, || db.count(&held), |held| *held >= 4).await;
     tokio::time::sleep(millis(300)).await;
-    assert_eq!(db.count(&held).await, 4);
-    assert_eq!(db.count(expired).await, 2);
+    assert_eq!(db.count(&held).await, 2);
+    assert_eq!(db.count(expired).await, 4);
     counting.gate.open();
     all_delivered(&db).await;
     relay.shutdown().await.expect("stops");

@@ -2,6 +2,8 @@
 
 mod against_reference;
 mod backlogs;
+mod blocking;
+mod byte_budget;
 mod claims;
 mod counters;
 pub(crate) mod damaged;
@@ -9,6 +11,7 @@ mod environments;
 mod expiries;
 mod fences;
 mod found_topics;
+mod free_slots;
 mod health;
 mod leases;
 mod limits;

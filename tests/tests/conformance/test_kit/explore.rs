@@ -15,6 +15,7 @@ on_every_database! {
     no_schedule_breaks_a_declared_order,
     a_retry_hides_no_schedule_and_waits_for_no_rate,
     a_message_never_precedes_its_cause,
+    a_postponed_message_is_tried_again_after_each_other_delivery,
     messages_that_a_relay_would_not_claim_stay_undelivered,
     received_and_forwarded_messages_are_explored,
     a_search_says_that_it_stopped_at_its_limit,
@@ -31,7 +32,8 @@ struct App {
 }
 
 impl App {
-    /// Records the call. The letter `p` publishes `c`, `r` does so at its second call, `x` dies, and `u` stays unavailable.
+    /// Records the call. The letter `p` publishes `c`, `r` does so at its second call, `x` dies, `u` stays unavailable, and `w`
+    /// is postponed until `a` was called.
     async fn handle(&self, letter: char) -> Result<(), HandlerError> {
         self.calls.lock().expect("not poisoned").push(letter);
         match letter {
@@ -40,6 +42,9 @@ impl App {
             }
             'p' | 'r' => _ = self.db.publish(&Plain(1, 'c')).await,
             'x' => return Err(HandlerError::dead_letter("refused")),
+            'w' if !self.calls.lock().expect("not poisoned").contains('a') => {
+                return Err(HandlerError::postpone(secs(60), "too early"));
+            }
             'u' => return Err(HandlerError::unavailable("down")),
             _ => {}
         }
@@ -157,6 +162,24 @@ async fn a_retry_hides_no_schedule_and_waits_for_no_rate(db: Db) {
     assert_eq!(
         schedules(&db, &[Any::Twice(Twice(1, 'r'))]).await.0,
         "rrrcc rrcc rrcrc"
+    );
+}
+
+async fn a_postponed_message_is_tried_again_after_each_other_delivery(db: Db) {
+    let waits = || Any::Left(Left(1, 'w'));
+    assert_eq!(
+        schedules(&db, &[waits(), Any::Plain(Plain(1, 'a'))])
+            .await
+            .1
+            .undelivered,
+        0
+    );
+    assert_eq!(
+        schedules(&db, &[waits(), Any::Plain(Plain(1, 'b'))])
+            .await
+            .1
+            .undelivered,
+        1
     );
 }
 

@@ -46,7 +46,7 @@ SET o.state = 'processing', o.attempts = LEAST(o.attempts + 1, 2000000000), o.un
 WHERE o.state = 'pending' AND o.unsettled = 0;
 
 -- name: expired
-SELECT o.id, o.attempts, o.unsettled
+SELECT o.id, o.attempts, o.unsettled, {{bytes}}
 FROM `outbox` AS o FORCE INDEX (route)
 WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'leased'
     AND o.phase_at <= LEAST(UTC_TIMESTAMP(6),

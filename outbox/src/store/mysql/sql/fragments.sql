@@ -14,6 +14,10 @@ o.state = 'dead'
             CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].text'))) COLLATE utf8mb4_bin,
         ?5) > 0);
 
+-- name: bytes
+-- The size that counts towards a claim's limit in bytes.
+CAST(LENGTH(payload) + IFNULL(LENGTH(headers), 0) AS SIGNED);
+
 -- name: claimed_columns
 -- The stored columns of `Claimed`.
 o.id, o.`key`, o.payload, o.headers, o.attempts, {{micros(o.created_at)}}, {{micros(o.available_at)}},
@@ -38,6 +42,11 @@ JSON_REPLACE(errors, '$[0].at', CAST(GREATEST(JSON_EXTRACT(errors, '$[0].at') - 
     CAST(GREATEST(JSON_EXTRACT(errors, '$[7].at') - ?1 DIV 1000, 0) AS SIGNED), '$[8].at',
     CAST(GREATEST(JSON_EXTRACT(errors, '$[8].at') - ?1 DIV 1000, 0) AS SIGNED), '$[9].at',
     CAST(GREATEST(JSON_EXTRACT(errors, '$[9].at') - ?1 DIV 1000, 0) AS SIGNED));
+
+-- name: ends_with_postponement
+-- Whether the last entry of the errors <<1>> begins with `POSTPONED`.
+((CAST(JSON_UNQUOTE(JSON_EXTRACT(<<1>>, CONCAT('$[', GREATEST(JSON_LENGTH(<<1>>) - 1, 0), '].text'))) AS BINARY)
+    LIKE 'postponed by its handler: %') IS TRUE);
 
 -- name: append_error
 -- The row's errors with a new entry for attempt <<1>>, whose text is <<2>>. Only the last ten are kept.

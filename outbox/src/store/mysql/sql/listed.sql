@@ -22,7 +22,7 @@ WHERE o.state = 'pending' AND o.unsettled = 0 AND o.available_at <= UTC_TIMESTAM
 FOR UPDATE /*!80001 OF o */ SKIP LOCKED;
 
 -- name: reclaim
-SELECT o.id, o.attempts, o.unsettled
+SELECT o.id, o.attempts, o.unsettled, {{bytes}}
 FROM {{rows_by_id(?, listed)}}
 WHERE o.unsettled > 0 AND o.state IN ('pending', 'processing') AND o.leased_until <= UTC_TIMESTAMP(6)
 FOR UPDATE /*!80001 OF o */ SKIP LOCKED;

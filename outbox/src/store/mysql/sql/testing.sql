@@ -17,7 +17,7 @@ WHERE o.id = ? AND o.state = 'pending' AND o.unsettled = 0 AND o.available_at <=
     FOR UPDATE SKIP LOCKED;
 
 -- name: expired
-SELECT id, attempts, unsettled FROM `outbox`
+SELECT id, attempts, unsettled, {{bytes}} FROM `outbox`
 WHERE id = ? AND unsettled > 0 AND state IN ('pending', 'processing') AND leased_until <= UTC_TIMESTAMP(6)
     FOR UPDATE SKIP LOCKED;
 
@@ -50,11 +50,13 @@ SET started_at = GREATEST(started_at - INTERVAL ?1 MICROSECOND, '1970-01-01'),
 
 -- name: end_backoffs
 UPDATE `outbox` SET available_at = UTC_TIMESTAMP(6)
-WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > UTC_TIMESTAMP(6);
+WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > UTC_TIMESTAMP(6)
+    AND NOT {{ends_with_postponement(errors)}};
 
 -- name: end_held_up
 UPDATE `outbox` SET retry_at = UTC_TIMESTAMP(6)
-WHERE state = 'pending' AND unsettled = 0 AND retry_at > UTC_TIMESTAMP(6);
+WHERE state = 'pending' AND unsettled = 0 AND retry_at > UTC_TIMESTAMP(6)
+    AND NOT {{ends_with_postponement(errors)}};
 
 -- name: advance_journal
 UPDATE `outbox_journal` SET at = GREATEST(at - INTERVAL ?1 MICROSECOND, '1970-01-01');

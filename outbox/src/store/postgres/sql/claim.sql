@@ -1,7 +1,7 @@
 -- The indexes of waiting and of leased rows begin with the hash of the queue; migration 7 says why. A statement that reads them
 -- compares the hash, which selects the index, and then the topic and the subscriber themselves.
 --
--- A benchmark runs `claim` and `claimed` straight from this file, so they use no fragments.
+-- A benchmark runs `claim` and `claimed` straight from this file, and knows which fragments they use.
 
 -- name: now
 SELECT statement_timestamp();
@@ -54,15 +54,16 @@ ORDER BY route.n;
 UPDATE "public"."outbox" AS o
 SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $9, claimed_by = $10,
     leased_until = statement_timestamp() + $11
-WHERE o.ctid = ANY(ARRAY(
-        SELECT ctid FROM "public"."outbox"
+WHERE o.ctid = ANY(ARRAY(WITH sized AS MATERIALIZED (
+        SELECT ctid, {{bytes}} AS bytes FROM "public"."outbox"
         WHERE "public"."outbox_queue_hash"(topic, subscriber) = "public"."outbox_queue_hash"($1, $2)
             AND (topic COLLATE "C", subscriber, lane, blocked_key, version, sealed, share) = ($1, $2, 0, 0, $3, $4, $5)
             AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL
             AND available_at <= LEAST(statement_timestamp(), $7) AND available_at >= $8
         ORDER BY available_at, seq, id
         LIMIT $6
-        FOR UPDATE SKIP LOCKED))
+        FOR UPDATE SKIP LOCKED)
+        SELECT ctid FROM sized LIMIT {{rows_that_fit($12, $6)}}))
     AND o.state = 'pending' AND o.unsettled + 0 = 0;
 
 -- name: unless_withheld
@@ -77,9 +78,9 @@ WHERE o.ctid = ANY(ARRAY(
 
 -- name: unless_crowded
 -- Concurrent claims have to scan past each other's locked rows. To limit their number, a claim with `gives_way` must get one of its
--- route's four advisory locks. $12 is the second half of the lock keys, and the first halves spell "outd" to "outg".
-    AND (SELECT pg_try_advisory_xact_lock(1869968484, $12) OR pg_try_advisory_xact_lock(1869968485, $12)
-        OR pg_try_advisory_xact_lock(1869968486, $12) OR pg_try_advisory_xact_lock(1869968487, $12));
+-- route's four advisory locks. $13 is the second half of the lock keys, and the first halves spell "outd" to "outg".
+    AND (SELECT pg_try_advisory_xact_lock(1869968484, $13) OR pg_try_advisory_xact_lock(1869968485, $13)
+        OR pg_try_advisory_xact_lock(1869968486, $13) OR pg_try_advisory_xact_lock(1869968487, $13));
 
 -- name: claimed
 RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
@@ -88,17 +89,18 @@ RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.availab
 -- name: together
 -- `claim` and `unless_withheld` for several routes. The last column is the position of the row's route, counted from 0.
 WITH due AS MATERIALIZED (
-    SELECT route.*, ARRAY(
-        SELECT o.ctid FROM "public"."outbox" AS o
+    SELECT route.*, ARRAY(WITH sized AS MATERIALIZED (
+        SELECT o.ctid, {{bytes}} AS bytes FROM "public"."outbox" AS o
         WHERE {{queue_hash_is(route.topic, route.subscriber)}}
             AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
                 = (route.topic, route.subscriber, 0, 0, route.version, route.sealed, route.share)
             AND {{is_waiting}} AND o.available_at BETWEEN route.watermark AND statement_timestamp()
         ORDER BY o.available_at, o.seq, o.id
         LIMIT route.most
-        FOR UPDATE SKIP LOCKED) AS addresses
-    FROM unnest($1::text[], $2::text[], $3::int[], $4::boolean[], $5::smallint[], $6::bigint[], $7::timestamptz[])
-        WITH ORDINALITY AS route (topic, subscriber, version, sealed, share, most, watermark, n)
+        FOR UPDATE SKIP LOCKED)
+        SELECT ctid FROM sized LIMIT {{rows_that_fit(route.most_bytes, route.most)}}) AS addresses
+    FROM unnest($1::text[], $2::text[], $3::int[], $4::boolean[], $5::smallint[], $6::bigint[], $7::timestamptz[], $11::bigint[])
+        WITH ORDINALITY AS route (topic, subscriber, version, sealed, share, most, watermark, most_bytes, n)
     WHERE ({{is_paused(route.topic, route.subscriber)}}
         OR (SELECT outage.until > statement_timestamp() FROM "public"."outbox_outages" AS outage
             WHERE outage.topic = route.topic
@@ -117,7 +119,7 @@ RETURNING {{claimed_columns}}, o.ctid,
         = (due.topic, due.subscriber, due.version, due.sealed, due.share));
 
 -- name: expired
-SELECT id, attempts, unsettled FROM "public"."outbox"
+SELECT id, attempts, unsettled, {{bytes}} FROM "public"."outbox"
 WHERE {{in_bound_route}} AND unsettled > 0 AND state IN ('pending', 'processing')
     AND leased_until <= LEAST(statement_timestamp(), $7) AND leased_until >= $8
 ORDER BY leased_until, id

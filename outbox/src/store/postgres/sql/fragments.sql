@@ -70,6 +70,19 @@ OR EXISTS (SELECT FROM "public"."outbox_outages" WHERE until > statement_timesta
     AND topic = $1 AND subscriber = CASE $2 WHEN '(unnamed)' THEN '' ELSE $2 END)
 OR $2 = '' AND EXISTS (SELECT FROM "public"."outbox_subscribers" WHERE topic = $1);
 
+-- name: bytes
+-- The size that counts towards a claim's limit in bytes. `pg_column_size` would give the compressed size.
+(octet_length(payload::text)::bigint + coalesce(octet_length(headers::text), 0));
+
+-- name: rows_that_fit
+-- How many rows of the materialized query `sized` a claim of <<1>> bytes and <<2>> rows takes, or NULL for all. Small rows need no running
+-- total. Postgres computes `sized` on demand, so it decompresses and locks only one row beyond the last that fits.
+CASE WHEN EXISTS (SELECT FROM sized WHERE bytes > <<1>>::bigint / <<2>>) THEN (
+    SELECT n FROM (
+        SELECT count(*) OVER so_far AS n, sum(bytes::float8) OVER so_far AS total FROM sized
+        WINDOW so_far AS (ROWS UNBOUNDED PRECEDING)) AS running
+    WHERE total >= <<1>> LIMIT 1) END;
+
 -- name: claimed_columns
 -- The columns of `Claimed`, up to the current time.
 o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
@@ -78,6 +91,10 @@ o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.m
 -- name: last_failed_attempt
 -- The attempt of the last stored error, or 0 if there is none.
 coalesce((o.errors->-1->'attempt')::int, 0);
+
+-- name: ends_with_postponement
+-- Whether the last entry of the errors <<1>> begins with `POSTPONED`.
+((<<1>>->-1->>'text' LIKE 'postponed by its handler: %') IS TRUE);
 
 -- name: append_error
 -- The row's errors with a new entry for attempt <<1>>, whose text is <<2>>. Only the last ten are kept.

@@ -125,6 +125,14 @@ ORDER BY scanned.n;
     LIMIT $12
 );
 
+-- name: fitting
+-- Cuts `taken` at $18 bytes. A materialized query is read in the order in which it was computed.
+, sized AS MATERIALIZED (
+    SELECT taken.*, (SELECT {{bytes}} FROM "public"."outbox" AS o WHERE o.ctid = taken.row) AS bytes FROM taken
+), fitting AS MATERIALIZED (
+    SELECT * FROM sized LIMIT {{rows_that_fit($18, $12)}}
+);
+
 -- name: in_flight
 -- Records the in-flight rows of each lane that the claim takes rows from: the new rows, plus those already in flight, which are the
 -- slice of $13 from $14 to $15. Comparing the topic with an array makes the planner look up each lane separately.
@@ -135,7 +143,7 @@ ORDER BY scanned.n;
             FROM unnest($3::smallint[], $14::int[], $15::int[]) AS place (lane, first, last)
             WHERE place.lane = claimed.lane AND place.first <= place.last),
         leased_until = statement_timestamp() + $16
-    FROM (SELECT $1 AS topic, $2 AS subscriber, lane, array_agg(id) AS ids FROM taken GROUP BY lane) AS claimed
+    FROM (SELECT $1 AS topic, $2 AS subscriber, lane, array_agg(id) AS ids FROM fitting GROUP BY lane) AS claimed
     WHERE l.topic = ANY(ARRAY[claimed.topic]) AND (l.subscriber, l.lane) = (claimed.subscriber, claimed.lane)
 );
 
@@ -146,7 +154,7 @@ ORDER BY scanned.n;
     UPDATE "public"."outbox" AS o
     SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $17, claimed_by = $7,
         leased_until = statement_timestamp() + $16, retry_at = NULL
-    WHERE o.id = ANY(ARRAY(SELECT id FROM taken WHERE is_written))
+    WHERE o.id = ANY(ARRAY(SELECT id FROM fitting WHERE is_written))
         AND o.state || '' = 'pending' AND o.unsettled + 0 = 0
     RETURNING {{claimed_columns}}, o.version, {{last_failed_attempt}}, o.sealed, o.seq, o.fencing_token
 )
@@ -156,7 +164,7 @@ SELECT o.id, o.key, o.payload, o.headers, LEAST(o.attempts + 1, 2000000000), o.c
     o.expires_from, o.expires_after_ms, o.on_expiry, o.dedup_window_ms, statement_timestamp(), o.version,
     {{last_failed_attempt}}, o.sealed, o.seq, o.fencing_token
 FROM "public"."outbox" AS o
-WHERE o.ctid = ANY(ARRAY(SELECT row FROM taken WHERE NOT is_written));
+WHERE o.ctid = ANY(ARRAY(SELECT row FROM fitting WHERE NOT is_written));
 
 -- name: unsorted
 -- Locks the $3 earliest due rows that are in no lane. The outer conditions match no index, which forces a lookup by id.

@@ -23,7 +23,7 @@ WHERE o.id = ANY(ARRAY(SELECT id FROM "public"."outbox" WHERE id = ANY($1::uuid[
 RETURNING {{claimed_columns}};
 
 -- name: reclaim
-SELECT id, attempts, unsettled FROM "public"."outbox"
+SELECT id, attempts, unsettled, {{bytes}} FROM "public"."outbox"
 WHERE id = ANY($1::uuid[]) AND unsettled + 0 > 0 AND state IN ('pending', 'processing')
     AND leased_until <= statement_timestamp()
 ORDER BY leased_until, id

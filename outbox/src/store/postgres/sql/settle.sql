@@ -98,7 +98,7 @@ RETURNING o.id;
 -- An unwritten row loses its token too. Otherwise a release that is sent again could end the claim of the lane's next holder.
 UPDATE "public"."outbox" AS o
 SET state = CASE WHEN c.is_dead THEN 'dead' ELSE 'pending' END, unsettled = c.unsettled, fencing_token = NULL,
-    attempts = CASE WHEN c.is_postponed THEN GREATEST(o.attempts - 1, 0)
+    attempts = CASE WHEN c.is_postponed THEN coalesce(c.attempts, GREATEST(o.attempts - 1, 0))
         ELSE coalesce(c.attempts, LEAST(o.attempts + (o.state = 'pending' AND c.blocked_key IS NOT NULL)::int, 2000000000)) END,
     leased_until = CASE WHEN c.unsettled > 0 THEN statement_timestamp() END,
     settled_at = CASE WHEN c.is_dead OR c.is_postponed THEN statement_timestamp() ELSE o.settled_at END,
@@ -107,9 +107,10 @@ SET state = CASE WHEN c.is_dead THEN 'dead' ELSE 'pending' END, unsettled = c.un
     retry_at = CASE WHEN c.is_dead OR c.blocked_key IS NULL THEN o.retry_at
         ELSE statement_timestamp() + c.retry_in * interval '1 microsecond' END,
     errors = CASE WHEN c.text IS NULL THEN o.errors
-        ELSE (CASE WHEN jsonb_array_length(o.errors) >= 10 THEN o.errors - 0 ELSE o.errors END)
+        ELSE (CASE WHEN c.is_postponed AND {{ends_with_postponement(o.errors)}} THEN o.errors - (-1)
+                WHEN jsonb_array_length(o.errors) >= 10 THEN o.errors - 0 ELSE o.errors END)
             || jsonb_build_array(jsonb_build_object(
-                'attempt', LEAST(o.attempts + (o.state = 'pending' AND c.blocked_key IS NOT NULL)::int, 2000000000),
+                'attempt', coalesce(c.attempts, LEAST(o.attempts + (o.state = 'pending' AND c.blocked_key IS NOT NULL)::int, 2000000000)),
                 'at', (extract(epoch FROM statement_timestamp()) * 1000)::bigint, 'text', c.text)) END
 FROM unnest($1::uuid[], $2::uuid[], $3::boolean[], $4::boolean[], $5::int[], $6::int[], $7::text[], $8::bigint[], $9::bigint[],
     $10::bigint[]) AS c (id, fencing_token, is_dead, is_postponed, attempts, unsettled, text, due_in, blocked_key, retry_in)

@@ -22,7 +22,7 @@ WHERE o.id = ANY(ARRAY(SELECT id FROM "public"."outbox" WHERE id = $1 FOR UPDATE
 RETURNING {{claimed_columns}};
 
 -- name: expired
-SELECT id, attempts, unsettled FROM "public"."outbox"
+SELECT id, attempts, unsettled, {{bytes}} FROM "public"."outbox"
 WHERE id = $1 AND unsettled + 0 > 0 AND state IN ('pending', 'processing')
     AND leased_until <= statement_timestamp()
 FOR UPDATE SKIP LOCKED;
@@ -80,11 +80,13 @@ SET started_at = CASE WHEN started_at IS NOT NULL
 
 -- name: end_backoffs
 UPDATE "public"."outbox" SET available_at = statement_timestamp()
-WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > statement_timestamp();
+WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > statement_timestamp()
+    AND NOT {{ends_with_postponement(errors)}};
 
 -- name: end_held_up
 UPDATE "public"."outbox" SET retry_at = statement_timestamp()
-WHERE state = 'pending' AND unsettled = 0 AND retry_at > statement_timestamp();
+WHERE state = 'pending' AND unsettled = 0 AND retry_at > statement_timestamp()
+    AND NOT {{ends_with_postponement(errors)}};
 
 -- name: advance_journal
 UPDATE "public"."outbox_journal" SET at = GREATEST(at - $1 * interval '1 microsecond', timestamptz 'epoch');

@@ -2,8 +2,8 @@
 
 -- name: claim
 -- At low rates, most of a claim's time goes into initializing its plan. So this statement handles no special case: if a row needs
--- `in_order.sql`, it records nothing. That applies to a written row that is due, to a leased row that is in no lane, and to a version
--- outside $10 to $11.
+-- `in_order.sql`, it records nothing. That applies to a written row that is due, to a leased row that is in no lane, to a version
+-- outside $10 to $11, and to rows that have more than $17 bytes together.
 --
 -- $3 to $5 list the lanes, their limits and their watermarks. $7 lists the in-flight rows at or after the watermarks. $16 is true if no
 -- probe came before the statement, which then makes the probe's checks itself.
@@ -13,7 +13,7 @@
 -- the planner look up each lane separately.
 --
 -- Returns the rows that it found, and a row with a NULL id and the snapshot for each lane that it recorded. **Only the rows of those
--- lanes are claimed.**
+-- lanes are claimed.** If it recorded nothing, one row is enough to show that it found some.
 {{variants}}, scanned AS (
     SELECT unnest(0::smallint || $3::smallint[]) AS lane, 0::bigint AS blocked_key
 ), found AS MATERIALIZED (
@@ -39,13 +39,13 @@
         AND l.holder = $8 AND l.fencing_token = $9 AND l.held_until > statement_timestamp()
         AND l.held_until = (SELECT seen.held_until FROM "public"."outbox_lanes" AS seen
             WHERE (seen.topic, seen.subscriber, seen.lane) = ($1, $2, l.lane))
-        AND NOT EXISTS (SELECT FROM found WHERE version NOT BETWEEN $10 AND $11)
+        AND (SELECT bool_and(version BETWEEN $10 AND $11) AND sum({{bytes}}::float8) <= $17::bigint FROM found)
         AND NOT EXISTS (SELECT FROM variants WHERE available_at <= statement_timestamp())
         AND NOT EXISTS (SELECT FROM "public"."outbox" AS o
             WHERE {{queue_hash_is($1, $2)}} AND o.lane = 0 AND o.unsettled > 0)
     RETURNING l.lane
 )
-SELECT * FROM found
+(SELECT * FROM found LIMIT CASE WHEN NOT EXISTS (SELECT FROM recorded) THEN 1 END)
 UNION ALL
 SELECT NULL, NULL, NULL, NULL, NULL, NULL, statement_timestamp(), NULL, NULL,
     pg_snapshot_xmin(pg_current_snapshot())::text::bigint, NULL, NULL, NULL, NULL, NULL, NULL, pg_current_xact_id()::text::bigint, NULL,

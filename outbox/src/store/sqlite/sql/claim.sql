@@ -24,6 +24,15 @@ FROM json_each(?1) AS route,
     (SELECT {{now}} AS now) AS clock
 ORDER BY route.key;
 
+-- name: sizes
+-- The sizes of the rows that `claim` would take, as a JSON array. `octet_length` does not read a payload.
+SELECT json_group_array(bytes) FROM (
+    SELECT {{bytes}} AS bytes FROM "main"."outbox" INDEXED BY "outbox_waiting"
+    WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
+        AND state = 'pending' AND unsettled = 0 AND available_at <= ?6
+    ORDER BY available_at, id
+    LIMIT +?7);
+
 -- name: claim
 UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET state = 'processing', attempts = min(attempts + 1, 2000000000), unsettled = 1, fencing_token = ?6, leased_until = ?7,
@@ -53,7 +62,7 @@ WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 
     AND length(payload) + ifnull(length(headers), 0) + ifnull(length(key), 0) <= 2000;
 
 -- name: expired
-SELECT id, attempts, unsettled FROM "main"."outbox" INDEXED BY "outbox_leases"
+SELECT id, attempts, unsettled, {{bytes}} FROM "main"."outbox" INDEXED BY "outbox_leases"
 WHERE (topic, subscriber, lane, blocked_key, version, sealed, share) = (?1, ?2, 0, 0, ?3, ?4, ?5)
     AND unsettled > 0 AND state IN ('pending', 'processing') AND leased_until <= min({{now}}, ifnull(?7, 253402300799999))
 ORDER BY leased_until, id

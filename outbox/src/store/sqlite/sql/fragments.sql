@@ -15,6 +15,10 @@ o.id, o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share
     o.redrives, o.errors, o.created_at, o.available_at, o.leased_until, o.settled_at, o.retry_at, o.claimed_by, o.message_id,
     o.erased_at IS NOT NULL, {{now}}, o.source, o.source_id;
 
+-- name: bytes
+-- The size that counts towards a claim's limit in bytes.
+octet_length(payload) + ifnull(octet_length(headers), 0);
+
 -- name: claimed_columns
 -- The stored columns of `Claimed`.
 id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
@@ -28,6 +32,10 @@ json_replace(errors, '$[0].at', max((errors->>'$[0].at') - ?1, 0), '$[1].at',
     max((errors->>'$[5].at') - ?1, 0), '$[6].at', max((errors->>'$[6].at') - ?1, 0), '$[7].at',
     max((errors->>'$[7].at') - ?1, 0), '$[8].at', max((errors->>'$[8].at') - ?1, 0), '$[9].at',
     max((errors->>'$[9].at') - ?1, 0));
+
+-- name: ends_with_postponement
+-- Whether the last entry of the errors <<1>> begins with `POSTPONED`.
+(ifnull(json_extract(<<1>>, '$[#-1].text') LIKE 'postponed by its handler: %', 0));
 
 -- name: append_error
 -- The row's errors with a new entry for attempt <<1>>, whose text is <<2>>. Only the last ten are kept.

@@ -134,9 +134,10 @@ WITH RECURSIVE versions (asked, in_lane, of_key, number) AS (
     FROM versions WHERE number IS NOT NULL
 )
 SELECT asked, (SELECT json_group_array(json_array(available_at, place, id, number, CASE WHEN retry_at IS NULL THEN 0
-        ELSE retry_at > {{now}} END))
+        ELSE retry_at > {{now}} END, bytes))
     FROM (
-        SELECT o.available_at, ifnull(o.seq, o.rowid) AS place, o.id, o.retry_at FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        SELECT o.available_at, ifnull(o.seq, o.rowid) AS place, o.id, o.retry_at, {{bytes}} AS bytes
+        FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
         WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?1, ?2, in_lane, of_key, number, seal, 0)
             AND o.state = 'pending' AND o.unsettled = 0 AND o.available_at <= min({{now}}, ifnull(?4, 253402300799999))
         ORDER BY 1, 2, 3

@@ -23,7 +23,7 @@ WHERE id IN (SELECT value FROM json_each(?1)) AND state = 'pending' AND unsettle
 RETURNING {{claimed_columns}}, {{now}};
 
 -- name: reclaim
-SELECT id, attempts, unsettled FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
+SELECT id, attempts, unsettled, {{bytes}} FROM "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 WHERE id IN (SELECT value FROM json_each(?1)) AND unsettled > 0 AND state IN ('pending', 'processing') AND lane = 0
     AND leased_until <= {{now}}
 ORDER BY leased_until, id;

@@ -45,6 +45,10 @@ UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET fencing_token = NULL, state = iif(?3, 'dead', 'pending'), attempts = ifnull(?5, max(attempts - ?4, 0)), unsettled = ?6,
     leased_until = iif(?6 > 0, {{now}}, NULL), settled_at = iif(?3 OR ?4, {{now}}, settled_at),
     available_at = ifnull({{now}} + ?8, available_at), lane = ifnull(?11, lane), blocked_key = ifnull(?9, blocked_key),
-    retry_at = iif(?3 OR ?9 IS NULL, retry_at, {{now}} + ?10), errors = iif(?7 IS NULL, errors, {{append_error(attempts, ?7)}})
+    retry_at = iif(?3 OR ?9 IS NULL, retry_at, {{now}} + ?10),
+    errors = CASE WHEN ?7 IS NULL THEN errors
+        WHEN NOT ?4 THEN {{append_error(attempts, ?7)}}
+        WHEN NOT {{ends_with_postponement(errors)}} THEN {{append_error(?5, ?7)}}
+        ELSE json_replace(errors, '$[#-1]', json_object('attempt', ?5, 'at', {{now}}, 'text', ?7)) END
 WHERE id IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2 AND state = 'processing'
 RETURNING id;

@@ -19,7 +19,7 @@ WHERE id = ?1 AND state = 'pending' AND unsettled = 0 AND available_at <= {{now}
 RETURNING {{claimed_columns}}, {{now}};
 
 -- name: expired
-SELECT id, attempts, unsettled FROM "main"."outbox"
+SELECT id, attempts, unsettled, {{bytes}} FROM "main"."outbox"
 WHERE id = ?1 AND unsettled > 0 AND state IN ('pending', 'processing') AND leased_until <= {{now}};
 
 -- name: expire
@@ -48,11 +48,13 @@ SET started_at = max(started_at - ?1, 0), seen_at = max(seen_at - ?1, 0);
 
 -- name: end_backoffs
 UPDATE "main"."outbox" SET available_at = {{now}}
-WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > {{now}};
+WHERE state = 'pending' AND unsettled = 0 AND attempts > 0 AND available_at > {{now}}
+    AND NOT {{ends_with_postponement(errors)}};
 
 -- name: end_held_up
 UPDATE "main"."outbox" SET retry_at = {{now}}
-WHERE state = 'pending' AND unsettled = 0 AND retry_at > {{now}};
+WHERE state = 'pending' AND unsettled = 0 AND retry_at > {{now}}
+    AND NOT {{ends_with_postponement(errors)}};
 
 -- name: advance_journal
 UPDATE "main"."outbox_journal" SET at = max(at - ?1, 0);
