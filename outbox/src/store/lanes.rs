@@ -6,6 +6,7 @@
 //! The order within a lane is `available_at`, then `seq`, then `id`, regardless of the rows' versions and seals.
 
 use std::{
+    collections::HashSet,
     ops::{Range, RangeInclusive},
     time::Duration,
 };
@@ -14,19 +15,34 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{Claimed, DbTime, row::Columns};
-use crate::row::{lane::LaneKey, route::Queue};
+use crate::row::{
+    lane::LaneKey,
+    route::{Queue, lane_of_column},
+};
 
 /// The operations of the connection on which a relay claims from lanes. Lanes are identified by their index, from 0 to 15.
 #[async_trait]
-pub(crate) trait Lanes {
-    /// Takes each of these lanes that no other relay holds, for `hold` from now. Returns the lanes that were taken.
+pub(crate) trait Lanes: Send {
+    /// Acquires each of these lanes that no other relay holds, for `hold` from now. Returns their positions in `lanes`.
+    async fn acquire_lanes(
+        &mut self,
+        relay: Uuid,
+        lanes: &[LaneId<'_>],
+        hold: Duration,
+    ) -> Result<Vec<usize>, sqlx::Error>;
+
+    /// [`acquire_lanes`](Self::acquire_lanes) for one queue. Returns the lanes themselves.
     async fn take_lanes(
         &mut self,
         relay: Uuid,
         queue: Queue<&str>,
         lanes: &[usize],
         hold: Duration,
-    ) -> Result<Vec<usize>, sqlx::Error>;
+    ) -> Result<Vec<usize>, sqlx::Error> {
+        let asked = Vec::from_iter(lanes.iter().map(|lane| (queue, *lane)));
+        let taken = self.acquire_lanes(relay, &asked, hold).await?;
+        Ok(taken.into_iter().map(|n| lanes[n]).collect())
+    }
 
     /// Renews these lanes for `hold` from now, and returns the positions in `lanes` of those that were renewed. Any other lane has
     /// expired. A relay that takes it again must start from scratch, because another relay may have held it in between.
@@ -38,12 +54,27 @@ pub(crate) trait Lanes {
     ) -> Result<Vec<usize>, sqlx::Error>;
 
     /// Releases these lanes, so that other relays can take them.
+    async fn release_lanes(&mut self, relay: Uuid, lanes: &[LaneId<'_>])
+    -> Result<(), sqlx::Error>;
+
+    /// [`release_lanes`](Self::release_lanes) for one queue.
     async fn leave_lanes(
         &mut self,
         relay: Uuid,
         queue: Queue<&str>,
         lanes: &[usize],
-    ) -> Result<(), sqlx::Error>;
+    ) -> Result<(), sqlx::Error> {
+        let lanes = Vec::from_iter(lanes.iter().map(|lane| (queue, *lane)));
+        self.release_lanes(relay, &lanes).await
+    }
+
+    /// Restores those of the relay's lanes that certainly have no claimed rows, each with its token, and returns their positions in
+    /// `lanes`. The others need [`restore_lane`](Self::restore_lane).
+    async fn restore_idle_lanes(
+        &mut self,
+        relay: Uuid,
+        lanes: &[KeptLane],
+    ) -> Result<Vec<usize>, sqlx::Error>;
 
     /// Restores a lane: returns the rows that earlier claims left in the lane and in its keys' queues to their positions in the order.
     /// All rows are restored at once, and none is restored while any of their leases is still valid.
@@ -78,6 +109,35 @@ pub(crate) trait Lanes {
     /// Assigns lanes to the earliest due rows that have none, such as those from plain SQL, whatever their variant. First makes such
     /// rows pending again if their lease has expired. Skips locked rows. Returns the number of rows that got a lane.
     async fn spread(&mut self, queue: Queue<&str>, limit: u32) -> Result<u64, sqlx::Error>;
+}
+
+/// A queue, and the index of one of its lanes.
+pub(crate) type LaneId<'q> = (Queue<&'q str>, usize);
+
+/// Encodes lanes as a statement parameter: `[["topic", "subscriber", lane], ...]`.
+#[cfg(any(feature = "mysql", feature = "sqlite"))]
+pub(super) fn listed_lanes(lanes: &[LaneId<'_>]) -> String {
+    let columns = |(queue, lane): &LaneId<'_>| {
+        serde_json::json!([
+            queue.topic,
+            queue.subscriber,
+            crate::row::route::lane_column(Some(*lane))
+        ])
+    };
+    serde_json::Value::from_iter(lanes.iter().map(columns)).to_string()
+}
+
+/// Reads `topic`, `subscriber` and `lane` from each row, and returns the positions of those lanes in `lanes`.
+pub(super) fn positions(
+    lanes: &[LaneId<'_>],
+    rows: &[impl Columns],
+) -> Result<Vec<usize>, sqlx::Error> {
+    let mut found = HashSet::new();
+    for row in rows {
+        found.insert((row.queue(0)?, lane_of_column(row.small(2)?)));
+    }
+    let is_found = |n: &usize| found.contains(&(lanes[*n].0.owned(), Some(lanes[*n].1)));
+    Ok((0..lanes.len()).filter(is_found).collect())
 }
 
 /// The result of probing lanes.
@@ -146,7 +206,7 @@ pub(crate) struct Snapshot {
     pub(crate) own: i64,
 }
 
-/// A lane that a relay wants to renew.
+/// A lane that a relay wants to renew or to restore.
 #[derive(Debug)]
 pub(crate) struct KeptLane {
     pub(crate) queue: Queue,
@@ -157,6 +217,12 @@ pub(crate) struct KeptLane {
         expect(dead_code, reason = "only Postgres claims without writing rows")
     )]
     pub(crate) token: Option<Uuid>,
+}
+
+impl KeptLane {
+    pub(super) fn ids(lanes: &[Self]) -> Vec<LaneId<'static>> {
+        lanes.iter().map(|it| (it.queue, it.lane)).collect()
+    }
 }
 
 /// Identifies the caller that restores a lane.

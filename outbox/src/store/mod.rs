@@ -120,8 +120,8 @@ pub(crate) use self::{
         is_outdated, is_read_only, is_replica, is_retryable, is_stale_statement,
     },
     lanes::{
-        BlockedKey, COUNTED, FirstInLane, FirstInQueue, InFlightRows, KeptLane, LaneProbe, Lanes,
-        OrderedClaim, OrderedRow, Restored, Restorer, Scan, Snapshot,
+        BlockedKey, COUNTED, FirstInLane, FirstInQueue, InFlightRows, KeptLane, LaneId, LaneProbe,
+        Lanes, OrderedClaim, OrderedRow, Restored, Restorer, Scan, Snapshot,
     },
     listed::ListedClaims,
     migrate::{Version, compatible},

@@ -23,7 +23,7 @@ use crate::{
     },
     store::{
         Access, Admin, BlockedKey, Claim, Claimed, Claims, DbTime, Executor, FanOut, FansOut,
-        KeptLane, LaneProbe, Lanes, LeaseId, Limits, ListedClaims, ListenerAddress,
+        KeptLane, LaneId, LaneProbe, Lanes, LeaseId, Limits, ListedClaims, ListenerAddress,
         ListenerFactory, MigrationScript, MissingPrivileges, OrderedClaim, OrderedFanOut,
         OrderedRow, Probe, Reclaimed, Renewed, Restored, Restorer, ServerId, ServerStatus, Session,
         Settlement, Settles, Store, Uses, Version, Watermark,
@@ -249,14 +249,13 @@ impl Claims for RiggedSession {
 
 #[async_trait]
 impl Lanes for RiggedSession {
-    async fn take_lanes(
+    async fn acquire_lanes(
         &mut self,
         relay: Uuid,
-        queue: Queue<&str>,
-        lanes: &[usize],
+        lanes: &[LaneId<'_>],
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
-        self.session.take_lanes(relay, queue, lanes, hold).await
+        self.session.acquire_lanes(relay, lanes, hold).await
     }
 
     async fn keep_lanes(
@@ -268,13 +267,20 @@ impl Lanes for RiggedSession {
         self.session.keep_lanes(relay, lanes, hold).await
     }
 
-    async fn leave_lanes(
+    async fn release_lanes(
         &mut self,
         relay: Uuid,
-        queue: Queue<&str>,
-        lanes: &[usize],
+        lanes: &[LaneId<'_>],
     ) -> Result<(), sqlx::Error> {
-        self.session.leave_lanes(relay, queue, lanes).await
+        self.session.release_lanes(relay, lanes).await
+    }
+
+    async fn restore_idle_lanes(
+        &mut self,
+        relay: Uuid,
+        lanes: &[KeptLane],
+    ) -> Result<Vec<usize>, sqlx::Error> {
+        self.session.restore_idle_lanes(relay, lanes).await
     }
 
     async fn restore_lane(

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// How often the relay counts the other relays. It also keeps surplus lanes this long, so that their previous holder is no longer counted.
-const COUNT_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// After this many polls, a relay acquires a released lane even beyond its share, because no other relay seems to want it.
 const OFFERED_FOR: u32 = 3;
@@ -31,7 +31,7 @@ const OFFERED_FOR: u32 = 3;
 const UNWANTED_AFTER: Duration = Duration::from_secs(2);
 
 impl LaneHolder<'_> {
-    fn declined_lanes(&self, topic: usize) -> [bool; LANES] {
+    pub(super) fn declined_lanes(&self, topic: usize) -> [bool; LANES] {
         match self.topics[topic].readers {
             Readers::One => self
                 .run

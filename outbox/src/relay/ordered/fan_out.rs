@@ -66,15 +66,27 @@ impl LaneHolder<'_> {
         }
     }
 
-    /// Checks whether the topic has gained its first subscribers or lost its last one.
-    pub(super) async fn check_subscribers(&mut self, topic: usize) -> Result<(), Error> {
-        let (run, setup) = (self.run, &self.run.setup);
-        let ordered = &setup.ordered[topic];
+    /// Checks whether these topics have gained their first subscribers or lost their last one.
+    pub(super) async fn check_subscribers(&mut self, topics: &[usize]) -> Result<(), Error> {
+        if topics.is_empty() {
+            return Ok(());
+        }
         let listed = with_session!(self.connection, "listing subscribers", |session| session
             .subscribers())?;
-        let is_shared = listed
-            .iter()
-            .any(|listed| listed.topic == ordered.queue.topic);
+        let shared = HashSet::<String>::from_iter(listed.into_iter().map(|it| it.topic));
+        for &topic in topics {
+            self.update_readers(
+                topic,
+                shared.contains(self.run.setup.ordered[topic].queue.topic),
+            )
+            .await?;
+        }
+        Ok(())
+    }
+
+    async fn update_readers(&mut self, topic: usize, is_shared: bool) -> Result<(), Error> {
+        let (run, setup) = (self.run, &self.run.setup);
+        let ordered = &setup.ordered[topic];
         let has_handler = ordered.part == (Part::Published { has_handler: true });
         let readers = match (is_shared, self.topics[topic].readers) {
             (false, _) => Ok(Readers::One),

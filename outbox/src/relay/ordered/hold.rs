@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::{
     Lane, LaneHolder, Step,
+    bulk::TopicLane,
     keys::{Blocked, TopicState},
     lanes::Stop,
     watermark::LaneWatermark,
@@ -19,7 +20,7 @@ use crate::{
         health::Operation,
     },
     row::lane::{LANES, LaneKey},
-    store::{Fault, KeptLane, Restored, Restorer},
+    store::{Fault, KeptLane, Restorer},
 };
 
 /// If the lanes of this many topics are locked, the whole table probably is, and a renewal tries no further topics.
@@ -146,74 +147,54 @@ impl LaneHolder<'_> {
 
     /// Releases each lane as soon as it has no rows in flight, and keeps renewing the others.
     pub(super) async fn finish(&mut self) {
-        let topics = 0..self.topics.len();
         while !self.run.ordered_topics.iter().all(TopicState::is_empty) {
             let mut has_failed = self.renew_lanes().await.is_err();
-            for topic in topics.clone() {
-                has_failed |= self.leave_idle(topic).await.is_err();
-            }
+            has_failed |= self.release(&self.idle_lanes()).await.is_err();
             let left = self.run.in_flight.next_removal();
-            if has_failed
-                || topics
-                    .clone()
-                    .all(|topic| self.idle_lanes(topic).is_empty())
-            {
+            if has_failed || self.idle_lanes().is_empty() {
                 let _ = tokio::time::timeout(self.hold / 6, left).await;
             }
         }
     }
 
-    fn idle_lanes(&self, topic: usize) -> Vec<usize> {
-        let (lanes, states) = (
-            &self.topics[topic].lanes,
-            &self.run.ordered_topics[topic].lanes,
-        );
-        Vec::from_iter(
-            (0..LANES).filter(|lane| lanes[*lane].is_ours() && states.in_flight(*lane) == 0),
-        )
+    fn is_idle(&self, topic: usize, lane: usize) -> bool {
+        self.topics[topic].lanes[lane].is_ours()
+            && self.run.ordered_topics[topic].lanes.in_flight(lane) == 0
+    }
+
+    fn idle_lanes(&self) -> Vec<TopicLane> {
+        self.lanes_where(|topic, lane| self.is_idle(topic, lane))
     }
 
     /// Releases the lanes of a topic that have no rows in flight.
     pub(super) async fn leave_idle(&mut self, topic: usize) -> Result<(), Error> {
-        self.release(topic, self.idle_lanes(topic)).await
+        let idle = Vec::from_iter(
+            (0..LANES)
+                .filter(|lane| self.is_idle(topic, *lane))
+                .map(|lane| (topic, lane)),
+        );
+        self.release(&idle).await
     }
 
     /// Releases all lanes, so that other relays can acquire them. After a failure, a hold expires on its own.
     pub(super) async fn leave(&mut self) {
-        let mut has_reconnected = false;
-        for topic in 0..self.topics.len() {
-            let ours =
-                Vec::from_iter((0..LANES).filter(|lane| self.topics[topic].lanes[*lane].is_ours()));
-            while let Err(error) = self.release(topic, ours.clone()).await
-                && matches!(
-                    self.connection.fault(&error),
-                    Fault::Connection | Fault::Busy
-                )
-            {
-                if std::mem::replace(&mut has_reconnected, true) {
-                    return;
-                }
-            }
+        let ours = self.lanes_where(|topic, lane| self.topics[topic].lanes[lane].is_ours());
+        if let Err(error) = self.release(&ours).await
+            && matches!(
+                self.connection.fault(&error),
+                Fault::Connection | Fault::Busy
+            )
+        {
+            let _ = self.release(&ours).await;
         }
-    }
-
-    async fn release(&mut self, topic: usize, lanes: Vec<usize>) -> Result<(), Error> {
-        if lanes.is_empty() {
-            return Ok(());
-        }
-        let (id, queue) = (self.run.id, self.run.setup.ordered[topic].queue);
-        with_session!(self.connection, "releasing lanes", |session| session
-            .leave_lanes(id, queue, &lanes))?;
-        // Only now, so that a release which failed or was never sent is repeated.
-        for lane in lanes {
-            self.topics[topic].lanes[lane] = Lane::Free;
-        }
-        Ok(())
     }
 
     /// Restores newly acquired lanes: rows that a previous holder left claimed become pending again, in their original order.
     pub(super) async fn restore(&mut self, topic: usize) -> Result<Step, Error> {
-        let mut round = Step::Idle(None);
+        let mut round = match self.restore_idle(Some(topic)).await? {
+            true => Step::Again,
+            false => Step::Idle(None),
+        };
         for number in 0..LANES {
             // With many topics or a distant database, a round can take longer than a hold lasts.
             self.renew_lanes().await?;
@@ -238,19 +219,7 @@ impl LaneHolder<'_> {
             };
             let restored = with_session!(self.connection, "restoring a lane", |session| session
                 .restore_lane(queue, number, by))?;
-            if let Restored::Rows(_) = restored {
-                self.topics[topic].restored_with[number] = Some(by.token);
-            }
-            // Even if a later statement of this turn fails, the blocked keys are listed before the next claim.
-            self.topics[topic].needs_listing = true;
-            self.topics[topic].overview = None;
-            self.topics[topic].watermarks[number] = LaneWatermark::default();
-            self.topics[topic].lanes[number] = match restored {
-                Restored::Rows(0) => Lane::Held,
-                // A row is skipped if a relay is renewing its lease at that moment, so repeat until no row is left to restore.
-                Restored::Rows(_) => Lane::Taken(Instant::now()),
-                Restored::Wait(wait) => Lane::Taken(Instant::now() + wait),
-            };
+            self.topics[topic].restored(number, restored);
             round = Step::Again;
         }
         if round == Step::Again {

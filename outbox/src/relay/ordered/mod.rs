@@ -6,6 +6,7 @@
 
 mod balance;
 mod blocked;
+mod bulk;
 pub(super) mod deliver;
 mod fan_out;
 mod fetch;
@@ -255,6 +256,9 @@ impl LaneHolder<'_> {
             || (0..self.topics.len()).any(is_retried)
             || self.polled_at.is_none_or(|at| at + self.poll <= began);
         self.read_overview(is_poll).await?;
+        if is_poll {
+            Box::pin(self.take_over()).await?;
+        }
         for topic in (first..self.topics.len()).chain(0..first) {
             let turn_began = Instant::now();
             if self.run.stop.is_cancelled() {
@@ -328,7 +332,7 @@ impl LaneHolder<'_> {
     async fn turn(&mut self, topic: usize, is_poll: bool) -> Result<Step, Error> {
         self.run.ordered_topics[topic].forget_postponed();
         if is_poll && self.may_have_new_readers(topic) {
-            self.check_subscribers(topic).await?;
+            self.check_subscribers(&[topic]).await?;
         }
         // Such a run may end before its next poll.
         let is_brief = self.run.mode == Mode::Drain || self.run.setup.one_of_many.is_some();

@@ -35,7 +35,7 @@ impl LaneHolder<'_> {
             .availability
             .follow(outage.map(|until| until.since(probe.now)), asked_at);
         if probe.has_subscribers && self.topics[topic].readers == Readers::One {
-            self.check_subscribers(topic).await?;
+            self.check_subscribers(&[topic]).await?;
         }
         let holding = &mut self.topics[topic];
         // A fan-out continues while the topic is paused.

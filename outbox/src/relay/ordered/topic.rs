@@ -20,7 +20,7 @@ use crate::{
         },
     },
     row::lane::{LANES, LaneKey},
-    store::LaneOverview,
+    store::{LaneOverview, Restored},
 };
 
 /// The relay's state for one ordered topic.
@@ -114,6 +114,22 @@ impl Topic {
                 None => 0,
             },
         }
+    }
+
+    /// Records the result of restoring a lane with the current token.
+    pub(super) fn restored(&mut self, lane: usize, restored: Restored) {
+        if let Restored::Rows(_) = restored {
+            self.restored_with[lane] = Some(self.token);
+        }
+        // Even if a later statement of this turn fails, the blocked keys are listed before the next claim.
+        (self.needs_listing, self.overview) = (true, None);
+        self.watermarks[lane] = LaneWatermark::default();
+        self.lanes[lane] = match restored {
+            Restored::Rows(0) => Lane::Held,
+            // A row is skipped if a relay is renewing its lease at that moment, so repeat until no row is left to restore.
+            Restored::Rows(_) => Lane::Taken(Instant::now()),
+            Restored::Wait(wait) => Lane::Taken(Instant::now() + wait),
+        };
     }
 
     /// Drops the watermarks at this interval, in case the server's clock was set back. Returns whether it did.

@@ -174,7 +174,18 @@ impl Script {
                     token: Uuid::new_v4(),
                     before: token.filter(|_| one_in(2)),
                 };
-                match session.restore_lane(queue, lane, by).await? {
+                let asked = [KeptLane {
+                    queue,
+                    lane,
+                    token: Some(by.token),
+                }];
+                let restored = match one_in(2)
+                    && session.restore_idle_lanes(self.relay, &asked).await? == [0]
+                {
+                    true => Restored::Rows(0),
+                    false => session.restore_lane(queue, lane, by).await?,
+                };
+                match restored {
                     Restored::Wait(_) => format!("{taken:?} must wait"),
                     Restored::Rows(rows) => {
                         self.tokens.insert(queue, by.token);

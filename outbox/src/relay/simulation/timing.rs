@@ -74,6 +74,20 @@ fn an_idle_relay_sends_at_most_four_operations_a_second() {
     );
 }
 
+#[test]
+fn a_start_and_a_stop_take_no_operations_for_further_ordered_topics() {
+    let operations = |features: &[usize]| {
+        RANDOM.set(Some(first_seed()));
+        let topics = features.iter().flat_map(|n| FEATURES[*n]).copied();
+        let mut fleet = Fleet::new(Settings::usual(topics.collect(), false), 1);
+        fleet.wait(millis(800));
+        fleet.processes[0].run.stop.cancel();
+        fleet.within(millis(2_000), Fleet::has_stopped);
+        locked(&fleet.table).operations
+    };
+    assert_eq!(operations(&[0, 7]), operations(&[0, 4, 5, 7]));
+}
+
 /// Four listening relays that hardly ever poll.
 fn listening_relays() -> Fleet {
     RANDOM.set(Some(first_seed()));

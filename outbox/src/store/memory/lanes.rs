@@ -1,6 +1,9 @@
 //! The statements for ordered topics.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use uuid::Uuid;
@@ -12,8 +15,9 @@ use super::{
 use crate::{
     row::{lane::LANES, route::Queue},
     store::{
-        BlockedKey, DbTime, FirstInLane, KeptLane, LaneOverview, LaneProbe, Lanes, Notification,
-        OrderedClaim, OrderedRow, Restored, Restorer, Snapshot, WatchedQueue, claim::BytesLeft,
+        BlockedKey, DbTime, FirstInLane, KeptLane, LaneId, LaneOverview, LaneProbe, Lanes,
+        Notification, OrderedClaim, OrderedRow, Restored, Restorer, Snapshot, WatchedQueue,
+        claim::BytesLeft,
     },
 };
 
@@ -224,20 +228,19 @@ impl Table {
 
 #[async_trait]
 impl Lanes for Connected {
-    async fn take_lanes(
+    async fn acquire_lanes(
         &mut self,
         relay: Uuid,
-        queue: Queue<&str>,
-        lanes: &[usize],
+        lanes: &[LaneId<'_>],
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
         self.run(|table| {
             let (now, mut taken) = (table.now, Vec::new());
-            for number in lanes {
-                let lane = table.lane(queue, *number);
+            for (n, (queue, number)) in lanes.iter().enumerate() {
+                let lane = table.lane(*queue, *number);
                 if lane.holder == relay || lane.held_until <= now {
                     (lane.holder, lane.held_until) = (relay, now.plus(hold));
-                    taken.push(*number);
+                    taken.push(n);
                 }
             }
             taken
@@ -264,19 +267,42 @@ impl Lanes for Connected {
         .await
     }
 
-    async fn leave_lanes(
+    async fn release_lanes(
         &mut self,
         relay: Uuid,
-        queue: Queue<&str>,
-        lanes: &[usize],
+        lanes: &[LaneId<'_>],
     ) -> Result<(), sqlx::Error> {
         self.run(|table| {
-            for number in lanes {
-                if table.lane(queue, *number).holder == relay {
-                    table.lane(queue, *number).held_until = table.now;
+            for &(queue, number) in lanes {
+                if table.lane(queue, number).holder == relay {
+                    table.lane(queue, number).held_until = table.now;
                 }
             }
             table.notifications.push(Notification::Look);
+        })
+        .await
+    }
+
+    async fn restore_idle_lanes(
+        &mut self,
+        relay: Uuid,
+        lanes: &[KeptLane],
+    ) -> Result<Vec<usize>, sqlx::Error> {
+        self.run(|table| {
+            let busy = BTreeSet::from_iter(
+                table
+                    .claimed_rows()
+                    .map(|row| (row.queue.clone(), row.lane)),
+            );
+            let mut restored = Vec::new();
+            for (n, it) in lanes.iter().enumerate() {
+                let lane = table.lane(it.queue, it.lane);
+                if lane.holder == relay && !busy.contains(&(it.queue.owned(), Some(it.lane))) {
+                    (lane.token, lane.in_flight) = (it.token, Vec::new());
+                    restored.push(n);
+                }
+            }
+            restored
         })
         .await
     }

@@ -2,7 +2,10 @@
 //!
 //! The statements do not scan a range of routes. Each route is found with its own index descent.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
@@ -11,8 +14,12 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        BlockedKey, DbTime, Executor, FirstInLane, KeptLane, LaneProbe, Lanes, On, OrderedClaim,
-        OrderedRow, Prepared, Restored, Restorer, micros, retry::retry, row::Columns as _,
+        BlockedKey, DbTime, Executor, FirstInLane, KeptLane, LaneId, LaneProbe, Lanes, On,
+        OrderedClaim, OrderedRow, Prepared, Restored, Restorer,
+        lanes::{listed_lanes, positions},
+        micros,
+        retry::retry,
+        row::Columns as _,
         sql::statements,
     },
     ended,
@@ -27,33 +34,36 @@ use crate::row::{
 };
 
 statements!("sql/lanes.sql":
-    holders, take, keep, survey, heads, lines, next_key, live, restore, due, lock, unsorted, spread,
+    holders, take, keep, idle, survey, heads, lines, next_key, live, restore, due, lock, unsorted, spread,
 );
+
+/// From this many blocked keys in a lane on, a restore lists all routes instead of looking up each key.
+const MANY_KEYS: usize = 4;
 
 #[async_trait]
 impl Lanes for Connected {
-    async fn take_lanes(
+    async fn acquire_lanes(
         &mut self,
         relay: Uuid,
-        queue: Queue<&str>,
-        lanes: &[usize],
+        lanes: &[LaneId<'_>],
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
-        let listed = |lanes: &[usize]| list(lanes.iter().map(|lane| (queue, *lane)));
+        let listed = listed_lanes(lanes);
         // Read first, because a write to a lane that another relay holds would wait for that relay's claims.
-        let mut holders = self.holders(&listed(lanes)).await?;
+        let mut holders = self.holders(&listed).await?;
         let free = lanes.iter().zip(&holders);
-        let free =
+        let mut free =
             Vec::from_iter(free.filter_map(|(lane, holder)| holder.is_none().then_some(*lane)));
         if !free.is_empty() {
-            let free = listed(&free);
+            // All relays lock lanes in the same order.
+            free.sort_unstable();
+            let free = listed_lanes(&free);
             retry!(self.patience, "claim", self.try_take(relay, &free, hold))?;
-            holders = self.holders(&listed(lanes)).await?;
+            holders = self.holders(&listed).await?;
         }
-        let taken = lanes.iter().zip(holders);
-        Ok(Vec::from_iter(taken.filter_map(|(lane, holder)| {
-            (holder == Some(relay)).then_some(*lane)
-        })))
+        Ok((0..holders.len())
+            .filter(|n| holders[*n] == Some(relay))
+            .collect())
     }
 
     async fn keep_lanes(
@@ -62,7 +72,7 @@ impl Lanes for Connected {
         lanes: &[KeptLane],
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
-        let listed = list(lanes.iter().map(|kept| (kept.queue, kept.lane)));
+        let listed = listed_lanes(&KeptLane::ids(lanes));
         retry!(self.patience, "claim", self.try_keep(relay, &listed, hold))?;
         let holders = self.holders(&listed).await?.into_iter().enumerate();
         Ok(Vec::from_iter(holders.filter_map(|(n, holder)| {
@@ -70,18 +80,29 @@ impl Lanes for Connected {
         })))
     }
 
-    async fn leave_lanes(
+    async fn release_lanes(
         &mut self,
         relay: Uuid,
-        queue: Queue<&str>,
-        lanes: &[usize],
+        lanes: &[LaneId<'_>],
     ) -> Result<(), sqlx::Error> {
-        let listed = list(lanes.iter().map(|lane| (queue, *lane)));
+        let listed = listed_lanes(lanes);
         retry!(
             self.patience,
             "claim",
             self.try_keep(relay, &listed, Duration::ZERO)
         )
+    }
+
+    async fn restore_idle_lanes(
+        &mut self,
+        relay: Uuid,
+        lanes: &[KeptLane],
+    ) -> Result<Vec<usize>, sqlx::Error> {
+        let lanes = KeptLane::ids(lanes);
+        let query = super::query(&self.outbox.mysql().lanes.idle)
+            .bind(listed_lanes(&lanes))
+            .bind(relay);
+        positions(&lanes, &query.fetch_all(self.connection()).await?)
     }
 
     async fn restore_lane(
@@ -208,7 +229,9 @@ impl Connected {
     ) -> Result<Restored, sqlx::Error> {
         let outbox = self.outbox.clone();
         let (mut parts, mut from) = (Vec::new(), Some(i64::MIN));
-        while let Some(lowest) = from {
+        while let Some(lowest) = from
+            && parts.len() < MANY_KEYS
+        {
             let next = super::query(&outbox.mysql().lanes.next_key)
                 .bind_lane(queue, Some(lane))
                 .bind(lowest);
@@ -222,7 +245,18 @@ impl Connected {
         if parts.is_empty() {
             return Ok(Restored::Rows(0));
         }
-        let (_, routes) = survey(&outbox, self.connection(), queue, &parts, None).await?;
+        let all;
+        let routes = if parts.len() < MANY_KEYS {
+            survey(&outbox, self.connection(), queue, &parts, None)
+                .await?
+                .1
+        } else {
+            all = self.routes_of(queue).await?;
+            all.iter()
+                .map(Route::borrowed)
+                .filter(|route| route.lane == Some(lane))
+                .collect()
+        };
         let mut tx = self.begin().await?;
         let restored = restore(&outbox, &mut tx, &routes).await;
         ended(tx, restored).await
@@ -236,31 +270,23 @@ impl Connected {
     }
 }
 
-/// Lists lanes in the form that the statements `holders`, `take` and `keep` bind.
-fn list<'q>(lanes: impl Iterator<Item = (Queue<&'q str>, usize)>) -> String {
-    let lanes =
-        lanes.map(|(queue, lane)| json!([queue.topic, queue.subscriber, lane_column(Some(lane))]));
-    Value::from_iter(lanes).to_string()
-}
-
 async fn restore(
     outbox: &Prepared,
     tx: &mut MySqlConnection,
     routes: &[Route<&str>],
 ) -> Result<Restored, sqlx::Error> {
     let statements = &outbox.mysql().lanes;
-    let mut longest = Duration::ZERO;
-    for route in routes {
-        let live = super::query(&statements.live).bind_route(route);
-        let live = live.fetch_one(&mut *tx).await?;
-        longest = longest.max(live.maybe_age(0)?.unwrap_or_default());
+    let (mut longest, mut leased) = (Duration::ZERO, BTreeSet::new());
+    for row in for_routes(&statements.live, &mut *tx, routes).await? {
+        longest = longest.max(row.maybe_age(0)?.unwrap_or_default());
+        leased.insert(row.rows(1)? as usize);
     }
     if !longest.is_zero() {
         return Ok(Restored::Wait(longest));
     }
     let mut restored = 0;
-    for route in routes {
-        let restore = super::query(&statements.restore).bind_route(route);
+    for route in leased {
+        let restore = super::query(&statements.restore).bind_route(&routes[route]);
         restored += restore.execute(&mut *tx).await?.rows_affected();
     }
     Ok(Restored::Rows(restored))

@@ -68,7 +68,7 @@ pub(super) async fn survey<'q>(
     Ok((probe, routes))
 }
 
-/// Runs a statement that binds a JSON array of routes, and returns one row for each route.
+/// Runs a statement that binds a JSON array of routes.
 pub(super) async fn for_routes(
     sql: &Arc<str>,
     connection: &mut MySqlConnection,

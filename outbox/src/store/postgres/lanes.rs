@@ -7,8 +7,9 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        BlockedKey, DbTime, FirstInLane, KeptLane, LaneProbe, Lanes, OrderedClaim, OrderedRow,
-        Prepared, Restored, Restorer, micros, row::Columns as _, sql::statements,
+        BlockedKey, DbTime, FirstInLane, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
+        OrderedRow, Prepared, Restored, Restorer, lanes::positions, micros, row::Columns as _,
+        sql::statements,
     },
     Query,
     session::Connected,
@@ -17,16 +18,24 @@ use super::{
 };
 use crate::row::{
     lane::LaneKey,
-    route::{Queue, lane_column, lane_of_column},
+    route::{Queue, lane_column},
 };
 
-statements!("sql/lanes.sql": take, keep, leave, restore, lines, free_expired);
+statements!("sql/lanes.sql": take, keep, leave, restore_idle, restore, lines, free_expired);
 
 /// Binds two parameters: `topic` and `subscriber`.
 pub(super) fn of_queue(outbox: &Prepared, sql: &Arc<str>, queue: Queue<&str>) -> Query {
     super::query(outbox, sql)
         .bind(queue.topic)
         .bind(queue.subscriber)
+}
+
+/// Binds three arrays: `topic`, `subscriber` and `lane`.
+fn of_lanes(outbox: &Prepared, sql: &Arc<str>, lanes: &[LaneId<'_>]) -> Query {
+    super::query(outbox, sql)
+        .bind(column(lanes, |(queue, _)| queue.topic))
+        .bind(column(lanes, |(queue, _)| queue.subscriber))
+        .bind(column(lanes, |(_, lane)| stored(*lane)))
 }
 
 /// The value of the `lane` column for the lane with this index.
@@ -36,20 +45,16 @@ pub(super) fn stored(lane: usize) -> i16 {
 
 #[async_trait]
 impl Lanes for Connected {
-    async fn take_lanes(
+    async fn acquire_lanes(
         &mut self,
         relay: Uuid,
-        queue: Queue<&str>,
-        lanes: &[usize],
+        lanes: &[LaneId<'_>],
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
-        let query = of_queue(&self.outbox, &self.outbox.postgres().lanes.take, queue)
-            .bind(column(lanes, |lane| stored(*lane)))
+        let query = of_lanes(&self.outbox, &self.outbox.postgres().lanes.take, lanes)
             .bind(relay)
             .bind(micros(hold));
-        let rows = self.run(query).await?;
-        let taken = rows.iter().map(|row| row.small(0).map(lane_of_column));
-        taken.filter_map(Result::transpose).collect()
+        positions(lanes, &self.run(query).await?)
     }
 
     async fn keep_lanes(
@@ -58,33 +63,47 @@ impl Lanes for Connected {
         lanes: &[KeptLane],
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
-        let query = super::query(&self.outbox, &self.outbox.postgres().lanes.keep)
-            .bind(column(lanes, |kept| kept.queue.topic))
-            .bind(column(lanes, |kept| kept.queue.subscriber))
-            .bind(column(lanes, |kept| stored(kept.lane)))
-            .bind(column(lanes, |kept| kept.token))
-            .bind(relay)
-            .bind(micros(hold));
+        let query = of_lanes(
+            &self.outbox,
+            &self.outbox.postgres().lanes.keep,
+            &KeptLane::ids(lanes),
+        )
+        .bind(column(lanes, |kept| kept.token))
+        .bind(relay)
+        .bind(micros(hold));
         let rows = self.run(query).await?;
         let position = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
         rows.iter().map(|row| row.rows(0).map(position)).collect()
     }
 
-    async fn leave_lanes(
+    async fn release_lanes(
         &mut self,
         relay: Uuid,
-        queue: Queue<&str>,
-        lanes: &[usize],
+        lanes: &[LaneId<'_>],
     ) -> Result<(), sqlx::Error> {
-        let leave = of_queue(&self.outbox, &self.outbox.postgres().lanes.leave, queue)
-            .bind(column(lanes, |lane| stored(*lane)))
-            .bind(relay);
+        let leave = of_lanes(&self.outbox, &self.outbox.postgres().lanes.leave, lanes).bind(relay);
         let mut statements = vec![leave];
         if self.outbox.settings().wake {
             // Notify listening relays, so that they take the lanes immediately.
             statements.push(signals::notify(&self.outbox, signals::LOOK.to_owned()));
         }
         self.run_all(statements).await.map(drop)
+    }
+
+    async fn restore_idle_lanes(
+        &mut self,
+        relay: Uuid,
+        lanes: &[KeptLane],
+    ) -> Result<Vec<usize>, sqlx::Error> {
+        let ids = KeptLane::ids(lanes);
+        let query = of_lanes(
+            &self.outbox,
+            &self.outbox.postgres().lanes.restore_idle,
+            &ids,
+        )
+        .bind(column(lanes, |it| it.token))
+        .bind(relay);
+        positions(&ids, &self.run(query).await?)
     }
 
     async fn restore_lane(

@@ -1,10 +1,6 @@
 //! Lanes of ordered topics.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use serde_json::json;
@@ -13,8 +9,11 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        BlockedKey, DbTime, FirstInLane, KeptLane, LaneProbe, Lanes, OrderedClaim, OrderedRow,
-        Restored, Restorer, row::Columns as _, sql::statements,
+        BlockedKey, DbTime, FirstInLane, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
+        OrderedRow, Restored, Restorer,
+        lanes::{listed_lanes, positions},
+        row::Columns as _,
+        sql::statements,
     },
     Connected, Query,
     claim::data_version,
@@ -27,24 +26,23 @@ use crate::row::{
 };
 
 statements!("sql/lanes.sql":
-    take, keep, leave, live, restore, lines, probe, held, due, claim, claimed, claimed_at_once,
+    take, keep, leave, idle, live, restore, lines, probe, held, due, claim, claimed, claimed_at_once,
     unsorted, spread,
 );
 
 #[async_trait]
 impl Lanes for Connected {
-    async fn take_lanes(
+    async fn acquire_lanes(
         &mut self,
         relay: Uuid,
-        queue: Queue<&str>,
-        lanes: &[usize],
+        lanes: &[LaneId<'_>],
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
-        let query = of_queue(&self.outbox.sqlite().lanes.take, queue)
-            .bind(lanes_json(lanes.iter().copied()))
+        let query = super::query(&self.outbox.sqlite().lanes.take)
+            .bind(listed_lanes(lanes))
             .bind(relay.to_string())
             .bind(millis(hold));
-        read_lanes(&self.write(query).await?)
+        positions(lanes, &self.write(query).await?)
     }
 
     async fn keep_lanes(
@@ -53,32 +51,36 @@ impl Lanes for Connected {
         lanes: &[KeptLane],
         hold: Duration,
     ) -> Result<Vec<usize>, sqlx::Error> {
-        let asked = lanes.iter().map(|KeptLane { queue, lane, .. }| {
-            (queue.topic, queue.subscriber, lane_column(Some(*lane)))
-        });
-        let asked = json!(Vec::from_iter(asked)).to_string();
+        let lanes = KeptLane::ids(lanes);
         let query = super::query(&self.outbox.sqlite().lanes.keep)
-            .bind(asked)
+            .bind(listed_lanes(&lanes))
             .bind(relay.to_string())
             .bind(millis(hold));
-        let mut kept = HashSet::new();
-        for row in self.write(query).await? {
-            kept.insert((row.queue(0)?, lane_of_column(row.small(2)?)));
-        }
-        let is_kept = |n: &usize| kept.contains(&(lanes[*n].queue.owned(), Some(lanes[*n].lane)));
-        Ok((0..lanes.len()).filter(is_kept).collect())
+        positions(&lanes, &self.write(query).await?)
     }
 
-    async fn leave_lanes(
+    async fn release_lanes(
         &mut self,
         relay: Uuid,
-        queue: Queue<&str>,
-        lanes: &[usize],
+        lanes: &[LaneId<'_>],
     ) -> Result<(), sqlx::Error> {
-        let query = of_queue(&self.outbox.sqlite().lanes.leave, queue)
-            .bind(lanes_json(lanes.iter().copied()))
+        let query = super::query(&self.outbox.sqlite().lanes.leave)
+            .bind(listed_lanes(lanes))
             .bind(relay.to_string());
         self.write(query).await.map(drop)
+    }
+
+    async fn restore_idle_lanes(
+        &mut self,
+        relay: Uuid,
+        lanes: &[KeptLane],
+    ) -> Result<Vec<usize>, sqlx::Error> {
+        let lanes = KeptLane::ids(lanes);
+        let query = super::query(&self.outbox.sqlite().lanes.idle)
+            .bind(listed_lanes(&lanes))
+            .bind(relay.to_string());
+        // The write lock waits for a claim that has timed out but is still running.
+        positions(&lanes, &self.write(query).await?)
     }
 
     async fn restore_lane(

@@ -23,6 +23,12 @@ STRAIGHT_JOIN `outbox_lanes` AS l FORCE INDEX (PRIMARY) ON l.topic = asked.topic
 SET l.held_until = UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND
 WHERE l.holder = ? AND l.held_until > UTC_TIMESTAMP(6);
 
+-- name: idle
+-- The listed lanes of the relay that have no unsettled row. A pending row also counts, because a running claim may have locked it.
+SELECT l.topic, l.subscriber, l.lane FROM {{listed_lanes}} AS asked
+STRAIGHT_JOIN `outbox_lanes` AS l FORCE INDEX (PRIMARY) ON l.topic = asked.topic AND l.subscriber = asked.subscriber AND l.lane = asked.lane
+WHERE l.holder = ? AND ({{lane_may_have_work(l, l.lane)}}) IS NOT TRUE;
+
 -- name: survey
 -- Binds the cutoff, and a JSON array of `[topic, subscriber, lane, blocked_key]`. For each, returns the current time, the lowest and
 -- the highest variant that has rows, and the queue's outage, pause and subscribers. See `probe` in `claim.sql` for the ORDER BY.
@@ -80,12 +86,15 @@ WHERE (o.topic, o.subscriber, o.lane) = (?, ?, ?) AND o.blocked_key >= ?
 ORDER BY /*!80001 o.topic, o.subscriber, o.lane, */ o.blocked_key LIMIT 1;
 
 -- name: live
--- Returns the time left on the longest lease. Locks the rows, so that none is renewed or settled while others are restored.
+-- Binds a JSON array of routes. Returns the time left on each lease, and the position of its route.
+-- Locks the rows, so that none is renewed or settled while others are restored.
 -- Does not wait for a row, because a frozen process can keep it locked in a handler's transaction indefinitely.
-SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), MAX(o.leased_until))
-FROM `outbox` AS o FORCE INDEX (route)
-WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?, ?, ?, ?, ?, ?, ?) AND o.phase = 'leased'
-FOR UPDATE NOWAIT;
+SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), o.leased_until), CAST(route.n AS SIGNED) - 1
+FROM {{listed_routes}} AS route
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (route)
+    ON (o.topic, o.subscriber, o.lane, o.blocked_key) = (route.topic, route.subscriber, route.lane, route.blocked_key)
+    AND (o.version, o.sealed, o.share, o.phase) = (route.version, route.sealed, route.share, 'leased')
+FOR UPDATE /*!80001 OF o */ NOWAIT;
 
 -- name: restore
 -- The UPDATEs in this file compare each column separately. With a row value, MariaDB's UPDATE reads the whole table.

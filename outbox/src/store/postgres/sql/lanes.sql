@@ -1,17 +1,17 @@
 -- Holding lanes, and moving rows between them. The claims are in `in_order.sql`, which also explains written and unwritten rows.
--- $1 and $2 are always the topic and the subscriber.
+-- $1 and $2 are always the topic and the subscriber, or arrays of them.
 
 -- name: take
 -- Locks the lanes in order, so that two relays cannot deadlock.
 INSERT INTO "public"."outbox_lanes" AS l (topic, subscriber, lane, holder, held_until)
-SELECT $1, $2, asked.lane, $4, statement_timestamp() + $5 * interval '1 microsecond'
-FROM unnest($3::smallint[]) AS asked (lane)
-WHERE asked.lane <> ALL(ARRAY(SELECT held.lane FROM "public"."outbox_lanes" AS held
-    WHERE (held.topic, held.subscriber) = ($1, $2) AND held.holder <> $4 AND held.held_until > statement_timestamp()))
-ORDER BY asked.lane
+SELECT asked.topic, asked.subscriber, asked.lane, $4, statement_timestamp() + $5 * interval '1 microsecond'
+FROM unnest($1::text[], $2::text[], $3::smallint[]) AS asked (topic, subscriber, lane)
+WHERE (SELECT held.holder <> $4 AND held.held_until > statement_timestamp() FROM "public"."outbox_lanes" AS held
+    WHERE (held.topic, held.subscriber, held.lane) = (asked.topic, asked.subscriber, asked.lane)) IS NOT TRUE
+ORDER BY asked.topic COLLATE "C", asked.subscriber COLLATE "C", asked.lane
 ON CONFLICT (topic, subscriber, lane) DO UPDATE SET holder = excluded.holder, held_until = excluded.held_until
 WHERE l.holder = excluded.holder OR l.held_until <= statement_timestamp()
-RETURNING l.lane;
+RETURNING l.topic, l.subscriber, l.lane;
 
 -- name: keep
 -- $4 holds the tokens of the lanes that this relay has restored. If a token differs, someone else has restored that lane in the
@@ -27,8 +27,23 @@ RETURNING kept.n - 1;
 
 -- name: leave
 UPDATE "public"."outbox_lanes" AS l SET held_until = statement_timestamp()
-WHERE (l.topic, l.subscriber) = ($1, $2) AND l.lane = ANY($3::smallint[]) AND l.holder = $4
-RETURNING l.lane;
+FROM unnest($1::text[], $2::text[], $3::smallint[]) AS asked (topic, subscriber, lane)
+WHERE l.topic = ANY(ARRAY[asked.topic]) AND (l.subscriber, l.lane) = (asked.subscriber, asked.lane) AND l.holder = $4;
+
+-- name: restore_idle
+-- `restore` for the lanes in which it would find no row. A claim whose reply was lost can commit while this statement waits for the lane.
+-- The snapshot may lack its rows, but it changes `leased_until`, which then differs from `seen`.
+UPDATE "public"."outbox_lanes" AS l SET fencing_token = asked.fencing_token, in_flight = NULL, leased_until = NULL
+FROM unnest($1::text[], $2::text[], $3::smallint[], $4::uuid[]) AS asked (topic, subscriber, lane, fencing_token)
+WHERE l.topic = ANY(ARRAY[asked.topic]) AND (l.subscriber, l.lane) = (asked.subscriber, asked.lane) AND l.holder = $5
+    AND l.leased_until IS NOT DISTINCT FROM (SELECT seen.leased_until FROM "public"."outbox_lanes" AS seen
+        WHERE (seen.topic, seen.subscriber, seen.lane) = (asked.topic, asked.subscriber, asked.lane))
+    AND (SELECT true FROM "public"."outbox" AS o
+        WHERE o.id = ANY(l.in_flight) AND o.lane + 0 = asked.lane AND o.fencing_token IS NOT NULL LIMIT 1) IS NULL
+    AND (SELECT true FROM "public"."outbox" AS o
+        WHERE {{queue_hash_is(asked.topic, asked.subscriber)}} AND o.lane = asked.lane AND o.unsettled > 0
+        ORDER BY o.blocked_key LIMIT 1) IS NULL
+RETURNING l.topic, l.subscriber, l.lane;
 
 -- name: restore
 -- Makes the in-flight rows of lane $3 and of its keys' queues wait again. Returns the time left on the longest lease, and the number

@@ -8,13 +8,13 @@
 -- Frequent statements have `LIMIT +?`. With a bare parameter there, SQLite prepares a statement again for each execution.
 
 -- name: take
--- Binds a JSON array of lanes. This cannot wait for another relay, because the transaction already has the file's write lock.
+-- Binds lanes like `keep`. This cannot wait for another relay, because the transaction already has the file's write lock.
 INSERT INTO "main"."outbox_lanes" AS l (topic, subscriber, lane, holder, held_until)
-SELECT ?1, ?2, asked.value, ?4, {{now}} + ?5
-FROM json_each(?3) AS asked WHERE true
+SELECT asked.value->>0, asked.value->>1, asked.value->>2, ?2, {{now}} + ?3
+FROM json_each(?1) AS asked WHERE true
 ON CONFLICT (topic, subscriber, lane) DO UPDATE SET holder = excluded.holder, held_until = excluded.held_until
 WHERE l.holder = excluded.holder OR l.held_until <= {{now}}
-RETURNING lane;
+RETURNING topic, subscriber, lane;
 
 -- name: keep
 -- Binds `[[topic, subscriber, lane], ...]`.
@@ -27,7 +27,13 @@ RETURNING topic, subscriber, lane;
 -- name: leave
 UPDATE "main"."outbox_lanes"
 SET held_until = {{now}}
-WHERE topic = ?1 AND subscriber = ?2 AND lane IN (SELECT value FROM json_each(?3)) AND holder = ?4;
+WHERE (topic, subscriber, lane) IN (SELECT value->>0, value->>1, value->>2 FROM json_each(?1)) AND holder = ?2;
+
+-- name: idle
+SELECT topic, subscriber, lane FROM "main"."outbox_lanes" AS l
+WHERE (topic, subscriber, lane) IN (SELECT value->>0, value->>1, value->>2 FROM json_each(?1)) AND holder = ?2
+    AND NOT EXISTS (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_leases"
+        WHERE o.topic = l.topic AND o.subscriber = l.subscriber AND o.lane = l.lane AND o.unsettled > 0);
 
 -- name: live
 -- Returns the time left on the longest lease in a lane and its keys' queues.
