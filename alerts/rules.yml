@@ -66,6 +66,18 @@ groups:
           summary: "The broker of the source {{ $labels.source }} lost records before they were read"
           next: "Run `outbox stats` to see which records are missing. Have their producer send them again."
 
+      # Refused requests never reach the database, so this rule needs the relays' own metrics. Anyone can send an unsigned request.
+      - alert: OutboxWebhooksRefused
+        expr: >-
+          sum by (job, source) (increase(outbox_webhooks_total{outcome!~"accepted|unsigned"}[15m])) > 0
+          unless sum by (job, source) (increase(outbox_webhooks_total{outcome="accepted"}[15m])) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The source {{ $labels.source }} refuses webhooks, and accepts none"
+          next: "Search the relay's log for `a webhook was refused`. Fix the cause, and have the sender redeliver; GitHub never retries."
+
       - alert: OutboxNoRelay
         expr: max by (job) (outbox_relays) == 0 or absent(outbox_relays)
         for: 2m

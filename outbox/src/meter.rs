@@ -88,6 +88,19 @@ pub(crate) fn received(source: &str, outcome: &'static str, records: usize) {
         .increment(records as u64);
 }
 
+/// Counts the requests to a webhook source that had this outcome. `outbox-http` calls it, so that one feature enables all metrics.
+pub fn count_webhooks(source: &str, outcome: &'static str, requests: u64) {
+    #[cfg(feature = "metrics")]
+    metrics::counter!("outbox_webhooks_total", "source" => source.to_owned(), "outcome" => outcome)
+        .increment(requests);
+}
+
+/// Counts headers that a source did not store, or that a sink did not send.
+pub(crate) fn omitted_headers(topic: &'static str, headers: usize) {
+    #[cfg(feature = "metrics")]
+    metrics::counter!("outbox_omitted_headers_total", "topic" => topic).increment(headers as u64);
+}
+
 pub(crate) fn source_failed(source: &'static str) {
     #[cfg(feature = "metrics")]
     metrics::counter!("outbox_source_errors_total", "source" => source).increment(1);
@@ -189,6 +202,11 @@ pub(crate) fn describe() {
             "reconnections of notification listeners"
         );
         describe_counter!("outbox_received_total", "records read from a source");
+        describe_counter!("outbox_webhooks_total", "requests to a webhook source");
+        describe_counter!(
+            "outbox_omitted_headers_total",
+            "headers that a source or a sink had to leave out"
+        );
         describe_counter!(
             "outbox_source_errors_total",
             "failed attempts to read or store a source's records"

@@ -1,10 +1,13 @@
 //! Forwarding: a sink sends messages to a broker and reports the outcome of each.
 
+mod omissions;
+
 use std::{collections::BTreeMap, fmt, future::Future, time::SystemTime};
 
 use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
+use self::omissions::Omissions;
 use crate::{
     HandlerError,
     decode::is_json,
@@ -112,7 +115,7 @@ pub trait Sink: Clone + Send + Sync + 'static {
 
 /// A message that a [`Sink`] has to send. Report its outcome with `ack`, `fail`, `unavailable`, `ambiguous` or `unanswered`.
 #[must_use = "dropping a message without reporting its outcome counts as a failed attempt"]
-pub struct Outgoing(CallItem, Option<Box<Encoded>>);
+pub struct Outgoing(CallItem, Option<Box<Encoded>>, Omissions);
 
 impl Outgoing {
     /// The message's id. It is the same on every attempt, so a broker or a receiver can use it to detect duplicates.
@@ -172,9 +175,12 @@ impl Outgoing {
         self.1.as_ref().map(|encoded| encoded.content_type)
     }
 
-    /// All headers that the publisher attached, including the trace context.
+    /// All headers that the publisher attached, including the trace context, except those that you have [removed](Self::shrink_headers).
     pub fn headers(&self) -> &BTreeMap<String, String> {
-        self.0.delivery.headers()
+        self.2
+            .kept
+            .as_ref()
+            .unwrap_or_else(|| self.0.delivery.headers())
     }
 
     /// When the message was published, by the database's clock.
@@ -198,6 +204,7 @@ impl Outgoing {
     /// }
     /// ```
     pub fn ack(self) {
+        self.report_omissions();
         self.answer(Ok(()));
     }
 
@@ -339,7 +346,11 @@ impl Exit {
                 .encoder
                 .map(|encoder| encoder.encode(message.version, &message.payload));
             match encoded.transpose() {
-                Ok(encoded) => outgoing.push(Outgoing(message, encoded.map(Box::new))),
+                Ok(encoded) => outgoing.push(Outgoing(
+                    message,
+                    encoded.map(Box::new),
+                    Omissions::default(),
+                )),
                 Err(why) => message.answer(Reply::Undecodable(why)),
             }
         }

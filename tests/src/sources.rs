@@ -122,6 +122,7 @@ static RECEIVES_CHANGES: outbox::Router<Service> =
     outbox::router![follow; receives AccountChanged from AnySource];
 
 /// Checks that a message keeps its id, topic, key, version, headers and trace, and that a binary body arrives unchanged.
+/// A received message must arrive even if its headers are too large.
 pub async fn round_trip(sink: impl Sink, source: impl Source) {
     erased_round_trip(AnySink::new(sink), AnySource::new(source)).await;
 }
@@ -164,8 +165,15 @@ async fn erased_round_trip(sink: AnySink, source: AnySource) {
     let (delivery, unpacked) = next().await;
     assert_eq!((delivery.key(), unpacked), (None, grams));
 
-    ends(&from, sender, 2, 0).await;
-    ends(&to, receiver, 2, 0).await;
+    // These rows are as a source stores them. Each broker, or else the receiving table, refuses at least one header.
+    for bytes in [70_000, 1_100_000] {
+        let headers = serde_json::json!({ "outbox-source-id": "7", "tenant": "north", "large": "x".repeat(bytes) });
+        from.execute(&format!(r#"INSERT INTO outbox (topic, payload, headers) VALUES ('lab.packed', '{{"grams":1}}', '{headers}')"#)).await;
+        assert_eq!(next().await.0.header("tenant"), Some("north"));
+    }
+
+    ends(&from, sender, 4, 0).await;
+    ends(&to, receiver, 4, 0).await;
 }
 
 /// Checks that a source stops at a full backlog, and then continues where it stopped. The topic is `lab.account`.

@@ -123,8 +123,13 @@ pub(crate) fn add_own(
     headers.extend(source.map(|source| (HeaderName::from_static("ce-source"), source.clone())));
 }
 
-/// Adds the publisher's headers, except those that could be mistaken for connection headers or for the sink's own.
-pub(crate) fn add_messages(headers: &mut HeaderMap, of_message: &BTreeMap<String, String>) {
+/// Adds the publisher's headers, except those that could be mistaken for connection headers or for the sink's own. Returns the
+/// number of those.
+pub(crate) fn add_messages(
+    headers: &mut HeaderMap,
+    of_message: &BTreeMap<String, String>,
+) -> usize {
+    let mut skipped = 0;
     for (name, value) in of_message {
         if let Ok(name) = HeaderName::from_bytes(name.as_bytes())
             && !is_reserved(&name)
@@ -133,8 +138,11 @@ pub(crate) fn add_messages(headers: &mut HeaderMap, of_message: &BTreeMap<String
             && let Some(value) = encoded(value, Encoding::Publisher)
         {
             headers.insert(name, value);
+        } else if !(name.starts_with("outbox-") && headers.contains_key(name)) {
+            skipped += 1;
         }
     }
+    skipped
 }
 
 /// Whether the name is one of the sink's headers spelled with an underscore. Servers that follow the CGI convention, as PHP and

@@ -18,7 +18,7 @@ use std::{
 
 use outbox::{HandlerError, Outgoing, Sink, sink::SendsBytes};
 use reqwest::{
-    Client, Response, Url,
+    Client, RequestBuilder, Response, Url,
     header::{CONTENT_TYPE, HeaderMap, HeaderValue},
 };
 
@@ -31,6 +31,9 @@ pub use self::{
     builder::{HttpBuilder, InvalidConfig},
     status::StatusAction,
 };
+
+/// The HTTP client panics at about 24,000 headers, and servers accept far fewer.
+const MOST_HEADERS: usize = 10_000;
 
 /// A sink that sends messages to webhooks. See the [crate documentation](crate). Cheap to clone.
 #[derive(Clone)]
@@ -56,7 +59,50 @@ impl Http {
     }
 
     /// Sends a message, and reports the result to the relay.
-    async fn send(&self, message: Outgoing, url: Url) {
+    async fn send(&self, mut message: Outgoing, url: &Url) {
+        let count = message.headers().len();
+        if count > MOST_HEADERS && !message.drop_large_headers() {
+            return message.invalid(format!("the message has {count} headers, but the limit is {MOST_HEADERS}; move them into the payload"));
+        }
+        let reply = loop {
+            let Some(request) = self.request(&message, url) else {
+                return message
+                    .unavailable("the forward's `content_type` is not a valid HTTP header value");
+            };
+            match request.send().await {
+                Ok(response) if self.shrinks_after(&response, &mut message) => {
+                    self.0.discarder.discard(response)
+                }
+                Ok(response) => break self.reply(response).await,
+                // A server may close the connection before it has read all headers.
+                Err(error)
+                    if !error.is_connect()
+                        && !error.is_timeout()
+                        && message.drop_large_headers() => {}
+                Err(error) => break reply::of_error(&error),
+            }
+        };
+        match reply {
+            Reply::Taken => message.ack(),
+            Reply::Refused(error) => message.fail(error),
+            Reply::Ambiguous(error) => message.ambiguous(error),
+            Reply::None(why) => message.unanswered(why),
+        }
+    }
+
+    /// Removes headers if the response may be about their size, and returns whether to send the message again.
+    fn shrinks_after(&self, response: &Response, message: &mut Outgoing) -> bool {
+        match response.status().as_u16() {
+            status if self.0.statuses.action(status) == StatusAction::Delivered => false,
+            431 => message.shrink_headers(),
+            // Many servers and proxies use these instead.
+            400 | 413 | 494 => message.drop_large_headers(),
+            _ => false,
+        }
+    }
+
+    /// Returns `None` if the content type is invalid.
+    fn request(&self, message: &Outgoing, url: &Url) -> Option<RequestBuilder> {
         let Inner {
             client,
             keys,
@@ -67,31 +113,21 @@ impl Http {
         let id = message.id().to_string();
         let now = SystemTime::now();
         let mut all = HeaderMap::new();
-        headers::add_own(&mut all, &message, &id, now, source.as_ref());
+        headers::add_own(&mut all, message, &id, now, source.as_ref());
         if !keys.is_empty() {
             let signature = signature::header(keys, &id, now, message.body());
             all.insert("webhook-signature", signature);
         }
-        let Ok(content_type) =
-            HeaderValue::from_str(message.content_type().unwrap_or("application/json"))
-        else {
-            return message
-                .unavailable("the forward's `content_type` is not a valid HTTP header value");
-        };
-        all.insert(CONTENT_TYPE, content_type);
+        let content_type = message.content_type().unwrap_or("application/json");
+        all.insert(CONTENT_TYPE, HeaderValue::from_str(content_type).ok()?);
         all.extend(headers.clone());
-        headers::add_messages(&mut all, message.headers());
-        let request = client.post(url).headers(all);
-        let reply = match request.body(message.body().to_owned()).send().await {
-            Ok(response) => self.reply(response).await,
-            Err(error) => reply::of_error(&error),
-        };
-        match reply {
-            Reply::Taken => message.ack(),
-            Reply::Refused(error) => message.fail(error),
-            Reply::Ambiguous(error) => message.ambiguous(error),
-            Reply::None(why) => message.unanswered(why),
-        }
+        message.set_skipped_headers(headers::add_messages(&mut all, message.headers()));
+        Some(
+            client
+                .post(url.clone())
+                .headers(all)
+                .body(message.body().to_owned()),
+        )
     }
 
     /// Waits for the body only if it is to be stored with the message.
@@ -139,7 +175,7 @@ impl Sink for Http {
                 message.unavailable("the topic has no webhook URL");
                 continue;
             };
-            self.send(message, url.clone()).await;
+            self.send(message, url).await;
         }
     }
 }

@@ -193,15 +193,7 @@ impl Sink for Kafka {
         // One invalid record makes the broker reject the whole batch, which can include records from concurrent calls. So resend
         // each rejected record alone.
         for (message, _) in join_all(sends).await.into_iter().flatten() {
-            match self.send(&self.unbatched, message).await {
-                Some((message, error))
-                    if error.rdkafka_error_code() == Some(Code::InvalidDifferentRecord) =>
-                {
-                    message.unavailable(error);
-                }
-                Some((message, error)) => message.fail(HandlerError::dead_letter(error)),
-                None => {}
-            }
+            self.send_alone(message).await;
         }
     }
 }
@@ -245,6 +237,18 @@ impl Kafka {
             Err(error) => Err(HandlerError::unavailable(format!(
                 "Kafka is unreachable: {error}"
             ))),
+        }
+    }
+
+    async fn send_alone(&self, mut message: Outgoing) {
+        while let Some((rejected, error)) = self.send(&self.unbatched, message).await {
+            message = rejected;
+            match error.rdkafka_error_code() {
+                Some(Code::MessageSizeTooLarge | Code::MessageBatchTooLarge)
+                    if message.shrink_headers() => {}
+                Some(Code::InvalidDifferentRecord) => return message.unavailable(error),
+                _ => return message.fail(HandlerError::dead_letter(error)),
+            }
         }
     }
 

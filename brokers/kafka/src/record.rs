@@ -53,6 +53,13 @@ pub(crate) fn headers(message: &Outgoing, source: Option<&str>) -> OwnedHeaders 
     if let Some(key) = message.key().filter(|_| source.is_some()) {
         own.push(("ce_partitionkey", key.to_owned()));
     }
+    let replaced = own.iter().filter(|(name, own)| {
+        message
+            .headers()
+            .get(*name)
+            .is_some_and(|value| value != own)
+    });
+    message.set_skipped_headers(replaced.count());
     let is_own = |name: &str| own.iter().any(|(own, _)| *own == name);
     let of_message = message
         .headers()

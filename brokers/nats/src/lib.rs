@@ -20,6 +20,7 @@ use async_nats::{
             ContextBuilder, GetStreamByNameErrorKind, PublishAckFuture, PublishError,
             PublishErrorKind,
         },
+        publish::PublishAck,
     },
 };
 use futures_util::future::join_all;
@@ -158,7 +159,7 @@ impl Sink for Nats {
         let was_connected = self.is_connected();
         while let Some(message) = messages.next() {
             match self.send(&message).await {
-                Ok(acknowledged) => sent.push(answered(message, acknowledged)),
+                Ok(acknowledged) => sent.push(self.finish(message, Ok(acknowledged))),
                 Err(error) if error.kind() == PublishErrorKind::TimedOut => {
                     // The server has stopped reading, and the client's send buffer is full.
                     let unsent = iter::once(message).chain(messages.by_ref());
@@ -166,7 +167,7 @@ impl Sink for Nats {
                 }
                 // Without a connection the client can only guess the server's size limit.
                 Err(_) if !was_connected => message.unavailable(NOT_CONNECTED),
-                Err(error) => refused(message, error),
+                Err(error) => sent.push(self.finish(message, Err(error))),
             }
         }
         join_all(sent).await;
@@ -193,10 +194,26 @@ impl Nats {
             .publish_with_headers(subject, headers(message), payload)
             .await
     }
+
+    /// Waits for the stream's answer. A message that is too large is sent again, for as long as it can lose headers.
+    async fn finish(
+        &self,
+        mut message: Outgoing,
+        mut sent: Result<PublishAckFuture, PublishError>,
+    ) {
+        loop {
+            match async { sent?.await }.await {
+                Err(error) if is_too_large(&error) && message.shrink_headers() => {
+                    sent = self.send(&message).await
+                }
+                answer => return answered(message, answer),
+            }
+        }
+    }
 }
 
-async fn answered(message: Outgoing, acknowledged: PublishAckFuture) {
-    match acknowledged.await {
+fn answered(message: Outgoing, answer: Result<PublishAck, PublishError>) {
+    match answer {
         // In NATS 2.10.14 to 2.10.29, a replicated stream remembers a message's id even if it fails to store the message, and
         // reports the retry as a duplicate with sequence number 0. Stored messages are numbered from 1.
         Ok(ack) if ack.sequence == 0 => message.unavailable(format!(
@@ -211,7 +228,6 @@ async fn answered(message: Outgoing, acknowledged: PublishAckFuture) {
 
 fn refused(message: Outgoing, error: PublishError) {
     match error.kind() {
-        PublishErrorKind::MaxPayloadExceeded => message.fail(HandlerError::dead_letter(error)),
         // The message may have been stored. If so, the stream recognizes the retry by its id and drops it.
         PublishErrorKind::TimedOut | PublishErrorKind::BrokenPipe => message.unanswered(error),
         _ if is_too_large(&error) => message.fail(HandlerError::dead_letter(error)),
@@ -219,34 +235,38 @@ fn refused(message: Outgoing, error: PublishError) {
     }
 }
 
-/// Whether the message exceeds the stream's size limit, which can be lower than the server's.
+/// Whether the message exceeds the size limit of the server or of the stream.
 fn is_too_large(error: &PublishError) -> bool {
     let refused = error.source();
     let refused = refused.and_then(|source| source.downcast_ref::<jetstream::Error>());
-    refused.is_some_and(|refused| {
-        [
-            ErrorCode::STREAM_MESSAGE_EXCEEDS_MAXIMUM,
-            ErrorCode::STREAM_HEADER_EXCEEDS_MAXIMUM,
-        ]
-        .contains(&refused.error_code())
-    })
+    error.kind() == PublishErrorKind::MaxPayloadExceeded
+        || refused.is_some_and(|refused| {
+            [
+                ErrorCode::STREAM_MESSAGE_EXCEEDS_MAXIMUM,
+                ErrorCode::STREAM_HEADER_EXCEEDS_MAXIMUM,
+            ]
+            .contains(&refused.error_code())
+        })
 }
 
 fn headers(message: &Outgoing) -> HeaderMap {
-    let mut headers = HeaderMap::new();
+    let (mut headers, mut skipped) = (HeaderMap::new(), 0);
     for (name, value) in message.headers() {
         // Some clients look up headers case-insensitively.
         let is_reserved = name.eq_ignore_ascii_case(TOPIC)
             || name.eq_ignore_ascii_case(MESSAGE_ID)
-            || name == "key"
+            || ["", "key", "version"].contains(&name.as_str())
             || is_transport_header(name)
             || message.content_type().is_some() && name.eq_ignore_ascii_case("content-type");
         if let Ok(name) = HeaderName::from_str(name)
             && !is_reserved
         {
             headers.insert(name, one_line(value));
+        } else if name != MESSAGE_ID {
+            skipped += 1;
         }
     }
+    message.set_skipped_headers(skipped);
     headers.insert(NATS_MESSAGE_ID, message.id().to_string());
     headers.insert(MESSAGE_ID, message.message_id().to_string());
     headers.insert(TOPIC, one_line(message.topic()));

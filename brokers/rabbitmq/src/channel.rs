@@ -104,11 +104,14 @@ impl Channel {
         let until = Instant::now() + TO_CONFIRM;
         let mut sent = Vec::with_capacity(messages.len());
         let (mut failed, mut is_well) = (Vec::new(), true);
-        for message in messages {
-            let properties = properties_of(&message);
-            if let Err(why) = self.check_size(&properties) {
-                message.fail(HandlerError::dead_letter(why));
-                continue;
+        'messages: for mut message in messages {
+            let mut properties = properties_of(&message);
+            while let Err(why) = self.check_size(&properties) {
+                if !message.shrink_headers() {
+                    message.fail(HandlerError::dead_letter(why));
+                    continue 'messages;
+                }
+                properties = properties_of(&message);
             }
             let (exchange, key) = (route.exchange.clone(), route.key.clone());
             let payload = message.body();

@@ -204,10 +204,11 @@ fn properties(message: &Outgoing) -> BasicProperties {
     let mut headers = FieldTable::default();
     for (name, value) in message.headers() {
         // RabbitMQ treats `CC` and `BCC` as additional routing keys, and a consumer takes `key` for the message's key.
-        if name.len() <= LONGEST_NAME && !["CC", "BCC", "key"].contains(&name.as_str()) {
+        if name.len() <= LONGEST_NAME && !["CC", "BCC", "key", "version"].contains(&name.as_str()) {
             headers.insert(name.as_str().into(), text(value));
         }
     }
+    message.set_skipped_headers(message.headers().len() - headers.inner().len());
     // The integer is signed because older Go and Node.js clients lose their connection when they receive an unsigned one.
     let version = AMQPValue::LongLongInt(message.version().into());
     headers.insert("version".into(), version);

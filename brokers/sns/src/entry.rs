@@ -66,6 +66,9 @@ impl Entry {
                 .map(|_| STANDARD.encode(message.body())),
             message,
         };
+        while entry.is_enlarged_by_headers(call_bytes) && entry.message.shrink_headers() {
+            entry.attributes = attributes(&entry.message, always_topic);
+        }
         if !always_topic {
             entry.add_if_room(TOPIC, entry.message.topic(), call_bytes);
         }
@@ -81,6 +84,12 @@ impl Entry {
             Some("") => EMPTY_BODY,
             Some(base64) => base64,
         }
+    }
+
+    /// Whether the entry exceeds a size limit that its body meets.
+    fn is_enlarged_by_headers(&self, call_bytes: usize) -> bool {
+        let added = self.body().len()..self.bytes();
+        added.contains(&call_bytes) || added.contains(&LARGEST)
     }
 
     /// Adds an optional attribute. It never displaces a header's attribute, which the filter of a subscription may depend on, and
@@ -192,8 +201,14 @@ fn with_headers(
         }
     }
     if !together.is_empty() {
-        let together = serde_json::Value::from_iter(together);
-        own.insert("headers".to_owned(), together.to_string());
+        let together = serde_json::Value::from_iter(together).to_string();
+        // JSON allows these two characters, but an attribute does not.
+        own.insert(
+            "headers".to_owned(),
+            together
+                .replace('\u{fffe}', r"\ufffe")
+                .replace('\u{ffff}', r"\uffff"),
+        );
     }
     own
 }

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::{destination::Destination, tls};
-use crate::{config::Variables, failure::Failure};
+use crate::{config::Variables, failure::Failure, show::steers};
 
 /// The upper bounds of the histogram buckets, in seconds.
 const BUCKETS: [f64; 10] = [0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0, 60.0, 600.0, 3600.0];
@@ -109,10 +109,22 @@ impl Status {
         let pages = Router::new()
             .route("/health", get(async move || health.health()))
             .route("/ready", get(async move || ready.ready()))
-            .route("/metrics", get(async move || self.metrics.render()));
+            .route("/metrics", get(async move || self.metrics()));
         if let Err(error) = axum::serve(listener, pages).await {
             tracing::error!("the health and metrics server failed: {error}");
         }
+    }
+
+    /// Plain SQL can put any character into a topic. This escapes them as `outbox stats --prometheus` does.
+    fn metrics(&self) -> String {
+        let mut page = String::new();
+        for c in self.metrics.render().chars() {
+            match c != '\n' && steers(c) {
+                true => page += &format!("\\{}", c.escape_unicode()),
+                false => page.push(c),
+            }
+        }
+        page
     }
 
     /// Returns 503 while the database is unusable. `/health` says why.

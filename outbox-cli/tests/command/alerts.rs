@@ -89,7 +89,7 @@ pub(crate) fn promtool(verb: &str, rules: &Value) {
 }
 
 /// Asserts that only the expected alert fired during the scrapes, with these labels and this summary. `None` expects no alert.
-fn assert_fired(scrapes: &[String], expected: Option<(&str, Value, &str)>) {
+pub(crate) fn assert_fired(scrapes: &[String], expected: Option<(&str, Value, &str)>) {
     let end = format!("{}s", INTERVAL * (scrapes.len() as u64 - 1));
     let fired: Vec<_> = expected
         .iter()

@@ -1,10 +1,10 @@
 //! Removes the wrappings around a body: compression, a schema registry's prefix, a byte-order mark, and Kafka Connect's envelope.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::borrow::Cow;
 
 use serde_json::{Value, value::RawValue};
 
-use super::record::Bytes;
+use super::{field::members, record::Bytes};
 
 /// Removes the wrappings that need no setting, because no JSON text starts as they do. Decompression stops after `limit` bytes.
 pub(super) fn unpack(body: &Bytes, limit: usize) -> Result<Cow<'_, Bytes>, String> {
@@ -83,11 +83,6 @@ pub(super) fn from_connect_json(bytes: &Bytes) -> Option<Bytes> {
         Ok(text) => text.map(Bytes::new),
         Err(_) => Some(Bytes::new(json)),
     }
-}
-
-/// Parses the top level of an object, and leaves the values as they were written.
-pub(super) fn members(json: &str) -> Option<BTreeMap<String, &RawValue>> {
-    serde_json::from_str(json).ok()
 }
 
 /// Returns a string or an integer. Other numbers are refused, because rounding could make two ids equal.

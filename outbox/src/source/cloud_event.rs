@@ -7,7 +7,8 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::{
-    body::{members, scalar},
+    body::scalar,
+    field::members,
     headers::{Headers, after},
     record::Bytes,
 };

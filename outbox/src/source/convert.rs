@@ -9,11 +9,11 @@ use super::{
     Options, Record, Tombstones, UNROUTED,
     entry::Typed,
     format::{Body, Parts, parse},
+    headers,
     record::{Bytes, WHOLE_BYTES},
 };
 use crate::{
     Error, Outbox,
-    cause::{CAUSATION_ID, CORRELATION_ID, SOURCE_ID},
     decode::is_record,
     expiry::Expires,
     publish::{LONGEST_KEY, check_json},
@@ -27,9 +27,6 @@ use crate::{
 };
 
 const LONGEST_ID: usize = 512;
-
-/// The limit on the headers that are made from metadata. Many HTTP servers refuse a request with twice as much.
-const METADATA_BYTES: usize = 4_096;
 
 /// During the transition from table format 6, the database would read some higher versions as a seal or a tenant.
 const NEWEST_VERSION: u32 = 2_000_000_000;
@@ -59,6 +56,8 @@ pub(crate) struct Accepted {
 pub(crate) enum Form {
     Message,
     WithoutMetadata,
+    /// Also without the headers that are large or not ASCII.
+    PlainHeaders,
     /// As an unreadable record, which has no deep nesting.
     Refused,
     /// Also in ASCII, which fits every server encoding.
@@ -71,7 +70,8 @@ impl Form {
     pub(crate) fn next(self) -> Option<Self> {
         match self {
             Self::Message => Some(Self::WithoutMetadata),
-            Self::WithoutMetadata => Some(Self::Refused),
+            Self::WithoutMetadata => Some(Self::PlainHeaders),
+            Self::PlainHeaders => Some(Self::Refused),
             Self::Refused => Some(Self::Ascii),
             Self::Ascii => Some(Self::Minimal),
             Self::Minimal => None,
@@ -84,6 +84,8 @@ impl Form {
 pub(crate) struct Converted {
     pub(crate) row: ReceivedRow,
     pub(crate) reason: Option<String>,
+    /// The number of headers for which the row has no room.
+    pub(crate) omitted_headers: usize,
 }
 
 /// The columns that depend on whether the record is readable.
@@ -123,13 +125,11 @@ impl Converter {
             ))),
         };
         let mut source_id = text("id", parts.id.as_ref(), LONGEST_ID).ok().flatten();
-        if form != Form::Message {
-            parts.metadata.clear();
-        }
-        let headers = self.headers(&mut parts, source_id.as_deref());
-        let draft = draft.and_then(|draft| match (form, &headers) {
-            (_, Err(reason)) => Err(Problem::Unreadable(reason.clone())),
-            (Form::Message | Form::WithoutMetadata, Ok(_)) => Ok(draft),
+        let (id, limit) = (id::ascending(), self.outbox.settings().max_headers);
+        let (headers, omitted_headers) =
+            headers::of_row(&mut parts, id, source_id.as_deref(), form, limit);
+        let draft = draft.and_then(|draft| match form {
+            Form::Message | Form::WithoutMetadata | Form::PlainHeaders => Ok(draft),
             _ => Err(Problem::Unreadable(
                 "the database refused it; it may be nested too deeply, or be too large".to_owned(),
             )),
@@ -162,10 +162,7 @@ impl Converter {
             }
         };
 
-        let (id, topic) = (
-            id::ascending(),
-            accepted.map_or(UNROUTED, |accepted| accepted.topic),
-        );
+        let topic = accepted.map_or(UNROUTED, |accepted| accepted.topic);
         let lane = accepted.filter(|accepted| accepted.is_ordered).map(|_| {
             // Rows without a key would block each other, and only the first one would become a dead letter.
             LaneKey::of(Some(key.get_or_insert_with(|| id.to_string()))).lane()
@@ -188,9 +185,7 @@ impl Converter {
                 None => draft.payload,
             },
             key,
-            headers: headers
-                .ok()
-                .filter(|_| accepted.is_some() && form < Form::Ascii),
+            headers: Some(headers).filter(|_| accepted.is_some() && form < Form::Ascii),
             expires_after_ms: expires.map(Expires::millis),
             on_expiry: expires.map(|expires| expires.then().column()),
             source_id,
@@ -200,7 +195,11 @@ impl Converter {
             earlier_id: None,
             earlier_digest: record.digest.clone(),
         };
-        Ok(Some(Converted { row, reason }))
+        Ok(Some(Converted {
+            row,
+            reason,
+            omitted_headers,
+        }))
     }
 
     /// Checks a record of a received topic. If the record has no key, sets `key` to that of its message.
@@ -273,37 +272,6 @@ impl Converter {
             payload,
             tenant,
         })
-    }
-
-    /// Links a row's headers to the published message, and returns them as JSON.
-    fn headers(&self, parts: &mut Parts<'_>, id: Option<&str>) -> Result<String, String> {
-        let (headers, limit) = (&mut parts.headers, self.outbox.settings().max_headers);
-        if let Some(id) = id {
-            headers
-                .entry(CORRELATION_ID.to_owned())
-                .or_insert_with(|| id.to_owned());
-            headers.insert(CAUSATION_ID.to_owned(), id.to_owned());
-        }
-        // Strings always serialize.
-        let mut bytes = serde_json::to_string(headers).unwrap_or_default().len();
-        if bytes > limit {
-            return Err(format!(
-                "its headers have {bytes} bytes, the limit is {limit}"
-            ));
-        }
-        let metadata_limit = limit.min(bytes + METADATA_BYTES);
-        let source_id = id.map(|id| (SOURCE_ID.to_owned(), id.to_owned()));
-        for header in source_id
-            .into_iter()
-            .chain(std::mem::take(&mut parts.metadata))
-        {
-            let with_header = bytes + serde_json::to_string(&header).unwrap_or_default().len();
-            if with_header <= metadata_limit {
-                bytes = with_header;
-                headers.entry(header.0).or_insert(header.1);
-            }
-        }
-        Ok(serde_json::to_string(headers).unwrap_or_default())
     }
 
     /// A hash of everything that decides which records are unrouted. If it changes needlessly, they are only examined once more.

@@ -1,6 +1,6 @@
 //! Finds a message's id, topic, key, version, headers and payload in a record.
 
-use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap};
+use std::{borrow::Cow, collections::BTreeMap};
 
 use serde_json::Value;
 use uuid::Uuid;
@@ -9,6 +9,7 @@ use super::{
     Location, Options, Record, Tombstones,
     body::{from_connect_json, scalar, unpack},
     cloud_event::CloudEvent,
+    field::value_at,
     headers::{Headers, of_metadata},
     record::Bytes,
 };
@@ -87,7 +88,6 @@ pub(super) fn parse<'r>(record: &'r Record, options: &Options, limit: usize) -> 
         headers: &headers,
         event: &event,
         body: &whole,
-        json: OnceCell::new(),
     };
     let (topic, key, version) = (finder.topic(), finder.key(), finder.version());
     let (id, identity) = finder.id(
@@ -97,7 +97,7 @@ pub(super) fn parse<'r>(record: &'r Record, options: &Options, limit: usize) -> 
     let is_topic_hidden = match options.topic {
         _ if options.fixed_topic.is_some() => false,
         Some(Location::Field(_)) => {
-            topic.is_none() && record.body.is_some() && finder.json().is_none()
+            topic.is_none() && record.body.is_some() && finder.field("").is_none()
         }
         // A channel that is ignored by its name is not wanted, whatever its records say.
         None => {
@@ -149,9 +149,7 @@ impl Parts<'_> {
     /// Looks for a missing id or key in the JSON that a `decode` function has made.
     pub(super) fn complete_from(&mut self, json: &str, options: &Options) {
         let field = |location: &Option<Location>| match location {
-            Some(Location::Field(pointer)) => {
-                scalar(serde_json::from_str::<Value>(json).ok()?.pointer(pointer)?)
-            }
+            Some(Location::Field(pointer)) => scalar(&value_at(json.as_bytes(), pointer)?),
             _ => None,
         };
         self.id = self.id.take().or_else(|| canonical(field(&options.id)?));
@@ -169,7 +167,6 @@ struct Finder<'a> {
     headers: &'a Headers<'a>,
     event: &'a CloudEvent,
     body: &'a Body<'a>,
-    json: OnceCell<Option<Value>>,
 }
 
 impl Finder<'_> {
@@ -273,7 +270,7 @@ impl Finder<'_> {
         match self.chosen(&self.options.version) {
             // A number such as 2.0 must not count as missing, which would mean version 1.
             Some(Location::Field(pointer)) => {
-                let value = self.json()?.pointer(pointer)?;
+                let value = &self.field(pointer)?;
                 scalar(value).or_else(|| Some(Bytes::new(value.as_number()?.to_string())))
             }
             Some(location) => self.at(location),
@@ -322,7 +319,7 @@ impl Finder<'_> {
     fn at(&self, location: &Location) -> Option<Bytes> {
         match location {
             Location::Header(name) => self.headers.get(name),
-            Location::Field(pointer) => scalar(self.json()?.pointer(pointer)?),
+            Location::Field(pointer) => scalar(&self.field(pointer)?),
             Location::Key if self.options.connect_json => {
                 from_connect_json(self.record.key.as_ref()?)
             }
@@ -332,10 +329,8 @@ impl Finder<'_> {
         }
     }
 
-    fn json(&self) -> Option<&Value> {
-        self.json
-            .get_or_init(|| serde_json::from_slice(self.body.bytes()?.as_slice()).ok())
-            .as_ref()
+    fn field(&self, pointer: &str) -> Option<Value> {
+        value_at(self.body.bytes()?.as_slice(), pointer)
     }
 }
 

@@ -4,13 +4,22 @@ use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::Value;
+use uuid::Uuid;
 
 use super::{
     Options, Record,
     body::scalar,
+    convert::Form,
+    format::Parts,
     record::{Bytes, LONGEST_PROPERTY, without_nul},
 };
-use crate::{cause::CORRELATION_ID, row::headers::MESSAGE_ID};
+use crate::{
+    cause::{CAUSATION_ID, CORRELATION_ID, SOURCE_ID},
+    row::headers::{MESSAGE_ID, MODEST, trim, weight},
+};
+
+/// The limit on the headers that are made from metadata. Many HTTP servers refuse a request with twice as much.
+const METADATA_BYTES: usize = 4_096;
 
 /// The prefixes of CloudEvents attributes in the bindings for HTTP and NATS, for Kafka, and for AMQP.
 const CLOUD_EVENTS: [&str; 4] = ["ce-", "ce_", "cloudevents_", "cloudevents:"];
@@ -104,6 +113,55 @@ impl<'r> Headers<'r> {
         kept.map(|(name, value)| (name.clone(), as_text(value)))
             .collect()
     }
+}
+
+/// Links a row's headers to the published message. Returns them as JSON of at most `limit` bytes, and how many were left out.
+pub(super) fn of_row(
+    parts: &mut Parts<'_>,
+    row: Uuid,
+    id: Option<&str>,
+    form: Form,
+    limit: usize,
+) -> (String, usize) {
+    let headers = &mut parts.headers;
+    if let Some(id) = id {
+        headers
+            .entry(CORRELATION_ID.to_owned())
+            .or_insert_with(|| id.to_owned());
+        headers.extend([CAUSATION_ID, SOURCE_ID].map(|name| (name.to_owned(), id.to_owned())));
+    } else if total(headers, weight) > MODEST {
+        // A sink leaves out headers only if the published id differs from the row's, which another spelling does.
+        headers.insert(SOURCE_ID.to_owned(), row.simple().to_string());
+    }
+    let (count, limit) = (headers.len(), limit.saturating_sub("{".len()));
+    if form == Form::PlainHeaders {
+        headers.retain(|name, value| name.is_ascii() && value.is_ascii());
+        trim(headers, MODEST, weight);
+    }
+    let mut bytes = total(headers, json_bytes);
+    if bytes > limit {
+        trim(headers, limit, json_bytes);
+        bytes = total(headers, json_bytes);
+    }
+    let (omitted, limit) = (count - headers.len(), limit.min(bytes + METADATA_BYTES));
+    for (name, value) in std::mem::take(&mut parts.metadata) {
+        let with_header = bytes + json_bytes(&name, &value);
+        if form == Form::Message && with_header <= limit {
+            bytes = with_header;
+            headers.entry(name).or_insert(value);
+        }
+    }
+    // Strings always serialize.
+    (serde_json::to_string(headers).unwrap_or_default(), omitted)
+}
+
+fn total(headers: &BTreeMap<String, String>, size: fn(&str, &str) -> usize) -> usize {
+    headers.iter().map(|(name, value)| size(name, value)).sum()
+}
+
+/// The size of `"name":"value",`, which is one byte less than that of `["name","value"]`.
+fn json_bytes(name: &str, value: &str) -> usize {
+    serde_json::to_string(&(name, value)).map_or(0, |json| json.len() - 1)
 }
 
 /// Turns a property or an attribute into a header, unless it is a credential or a destination could refuse it.

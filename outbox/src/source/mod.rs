@@ -7,6 +7,7 @@ mod cloud_event;
 pub(crate) mod convert;
 pub(crate) mod entry;
 pub(crate) mod erased;
+mod field;
 mod format;
 mod headers;
 mod options;
@@ -16,10 +17,13 @@ mod tagged;
 use std::time::SystemTime;
 
 pub use self::{
+    field::text_at,
     options::{Location, Options, Tombstones},
     record::{Record, Refusal},
     tagged::Tagged,
 };
+#[doc(hidden)]
+pub use crate::meter::count_webhooks;
 use crate::{Error, Invalid, Message, error::Kind};
 
 /// The topic under which records are stored if their source does not receive their own topic. No handler gets them.

@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use super::{
     WebhookSource,
     queue::Queues,
+    refusal::Reporter,
     request::{Endpoint, MEMORY, Secret},
     scheme::{Scheme, Standard},
 };
@@ -123,6 +124,7 @@ impl WebhookSourceBuilder {
             .into_iter()
             .map(|(text, topics)| Secret { text, topics });
         Ok(WebhookSource(Arc::new(Endpoint {
+            reporter: Reporter::new(self.options.name()),
             options: self.options,
             secrets: secrets.collect(),
             scheme: self.scheme,

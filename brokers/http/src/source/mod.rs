@@ -3,6 +3,7 @@
 mod builder;
 mod queue;
 mod record;
+mod refusal;
 mod request;
 pub mod scheme;
 
@@ -50,6 +51,7 @@ impl Source for WebhookSource {
     }
 
     async fn open(&self, start: Start) -> Result<WebhookReader, SourceError> {
+        self.0.reporter.register_metrics();
         self.0.received().extend(start.topics);
         Ok(self.0.queues.open())
     }

@@ -23,7 +23,11 @@ use tokio::{
 use super::{
     queue::Queues,
     record,
-    scheme::{Rejection, Scheme},
+    refusal::{
+        INCOMPLETE, Outcome, Refusal, Reporter, STALE, TOO_LARGE, TOO_SLOW, UNAVAILABLE,
+        WRONG_SIGNATURE, WRONG_TOPIC,
+    },
+    scheme::Scheme,
 };
 use crate::signature;
 
@@ -32,28 +36,6 @@ pub(super) const MEMORY: usize = 64 * 1024 * 1024;
 
 /// How long a request waits to be stored. This is less than the default timeout of the sink.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
-
-type Refusal = (StatusCode, &'static str);
-
-const STALE: Refusal = (
-    StatusCode::UNAUTHORIZED,
-    "the signed timestamp is too far from the current time",
-);
-const WRONG_SIGNATURE: Refusal = (StatusCode::UNAUTHORIZED, "the signature is wrong");
-const INCOMPLETE: Refusal = (StatusCode::BAD_REQUEST, "the body is incomplete");
-const WRONG_TOPIC: Refusal = (
-    StatusCode::FORBIDDEN,
-    "the topic is missing, or is not listed for this secret",
-);
-const TOO_SLOW: Refusal = (
-    StatusCode::REQUEST_TIMEOUT,
-    "the body did not arrive in time",
-);
-const TOO_LARGE: Refusal = (StatusCode::PAYLOAD_TOO_LARGE, "the body is too large");
-const UNAVAILABLE: Refusal = (
-    StatusCode::SERVICE_UNAVAILABLE,
-    "the message cannot be stored now; send it again later",
-);
 
 pub(super) struct Endpoint {
     pub(super) options: Options,
@@ -71,6 +53,7 @@ pub(super) struct Endpoint {
     /// One permit for each byte of [`MEMORY`].
     pub(super) memory: Arc<Semaphore>,
     pub(super) queues: Queues,
+    pub(super) reporter: Reporter,
 }
 
 pub(super) struct Secret {
@@ -79,9 +62,24 @@ pub(super) struct Secret {
 }
 
 impl Endpoint {
-    pub(super) async fn receive(&self, request: Request) -> Result<Response, Refusal> {
+    pub(super) async fn receive(&self, request: Request) -> Response {
+        let mut outcome = Outcome {
+            reporter: &self.reporter,
+            refusal: Some(INCOMPLETE),
+        };
+        let result = self.store(request, &mut outcome).await;
+        outcome.refusal = result.as_ref().err().copied();
+        result.unwrap_or_else(|refusal| (refusal.status, refusal.text).into_response())
+    }
+
+    async fn store(
+        &self,
+        request: Request,
+        if_cancelled: &mut Outcome<'_>,
+    ) -> Result<Response, Refusal> {
         let (parts, body) = request.into_parts();
         let headers = &parts.headers;
+        let refusal = |rejection| Refusal::of(rejection, headers);
         let (sent_at, now) = (
             self.scheme.signed_at(headers).map_err(refusal)?,
             signature::seconds(SystemTime::now()),
@@ -117,6 +115,7 @@ impl Endpoint {
             record = Record::ignored();
         }
 
+        if_cancelled.refusal = Some(UNAVAILABLE);
         let by_relay = source::Refusal::default();
         match timeout(
             STORE_TIMEOUT,
@@ -170,12 +169,5 @@ impl Endpoint {
         Arc::clone(&self.memory)
             .try_acquire_many_owned(bytes)
             .map_err(|_| UNAVAILABLE)
-    }
-}
-
-fn refusal(rejection: Rejection) -> Refusal {
-    match rejection {
-        Rejection::Unsigned(text) => (StatusCode::UNAUTHORIZED, text),
-        Rejection::Malformed(text) => (StatusCode::BAD_REQUEST, text),
     }
 }

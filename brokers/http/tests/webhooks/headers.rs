@@ -156,3 +156,27 @@ async fn copies_of_a_message_have_its_published_id_and_their_position() {
     assert_eq!(plain.get("outbox-position"), None);
     db.remove().await;
 }
+
+#[tokio::test]
+async fn a_published_message_with_too_many_headers_is_a_dead_letter() {
+    let db = Db::sqlite().await;
+    let (url, _) = server(|| async { StatusCode::OK.into_response() }).await;
+    let payment = PaymentSettled {
+        account: "a".to_owned(),
+        cents: 1,
+    };
+    db.publish(&(0..40_000).fold(payment.publication(), |all, n| {
+        all.header(format!("h{n}"), "1")
+    }))
+    .await;
+    assert_eq!(
+        drained(&db, &to(&url).build().expect("a sink")).await.dead,
+        1
+    );
+    assert!(
+        db.rows("state = 'dead'").await[0]
+            .last_text()
+            .contains("40000 headers")
+    );
+    db.remove().await;
+}

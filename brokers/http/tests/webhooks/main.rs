@@ -5,6 +5,7 @@ mod destinations;
 mod headers;
 mod senders;
 mod statuses;
+mod stored;
 mod webhook_source;
 
 use std::{

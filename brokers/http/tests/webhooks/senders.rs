@@ -29,7 +29,7 @@ const SVIX: &str = "svix-id: msg_1\nsvix-timestamp: 1700000000\nsvix-signature: 
 
 const ANY_TIME: Duration = Duration::from_secs(1 << 40);
 
-fn source(scheme: impl Scheme, secret: &str, topic: &str) -> WebhookSourceBuilder {
+pub(crate) fn source(scheme: impl Scheme, secret: &str, topic: &str) -> WebhookSourceBuilder {
     let options = Options::new("hooks").rename(topic, TASK).ignore("*");
     WebhookSource::builder(options)
         .scheme(scheme)

@@ -26,17 +26,18 @@ use tokio::{
 
 use crate::to;
 
-const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
+pub(crate) const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 const OTHER_SECRET: &str = "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD";
 const BODY: &[u8] = br#"{ "name": "a",  "number": 1 }"#;
 
 #[derive(Clone, outbox::FromRef)]
-struct App {
-    source: WebhookSource,
-    recorder: Recorder,
+pub(crate) struct App {
+    pub(crate) source: WebhookSource,
+    pub(crate) recorder: Recorder,
 }
 
-static RECEIVES: outbox::Router<App> = outbox::router![run_task; receives Task from WebhookSource];
+pub(crate) static RECEIVES: outbox::Router<App> =
+    outbox::router![run_task; receives Task from WebhookSource];
 
 fn builder(options: impl Into<Options>) -> WebhookSourceBuilder {
     let topics = sources::TOPICS
@@ -70,12 +71,12 @@ fn sink(port: u16, cloud_events: bool) -> Http {
     sink.build().expect("a sink")
 }
 
-fn now() -> u64 {
+pub(crate) fn now() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().expect("a clock").as_secs()
 }
 
 /// Returns the header lines of a signed request for a [`Task`].
-fn signed(secret: &str, id: &str, at: u64, body: &[u8]) -> String {
+pub(crate) fn signed(secret: &str, id: &str, at: u64, body: &[u8]) -> String {
     let key = STANDARD.decode(&secret["whsec_".len()..]).expect("base64");
     let hmac = Hmac::<sha2::Sha256>::new_from_slice(&key).expect("a key");
     let signature = hmac
@@ -107,7 +108,7 @@ async fn send(port: u16, headers: String, bytes: &[u8]) -> u16 {
         .expect("a status")
 }
 
-async fn post(port: u16, headers: String, body: &[u8]) -> u16 {
+pub(crate) async fn post(port: u16, headers: String, body: &[u8]) -> u16 {
     send(
         port,
         format!("{headers}content-length: {}\n", body.len()),

@@ -115,6 +115,10 @@ fn record(
     if has("Nats-Marker-Reason") && body.is_empty() {
         return Record::ignored();
     }
+    // A schedule is stored in the stream too. When it is due, the server publishes its body to the target.
+    if has("Nats-Schedule") && has("Nats-Schedule-Target") {
+        return Record::ignored();
+    }
     let (is_ours, is_cloud_event) = (has(MESSAGE_ID), has("ce-id"));
     let mut record = Record::new(body).channel(subject);
     // The server strips the id from a scheduled message, and gives each repetition the same headers.

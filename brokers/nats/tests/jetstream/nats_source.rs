@@ -338,16 +338,20 @@ async fn markers_scheduled_messages_and_encoded_attributes_are_understood() {
         ("Nats-Marker-Reason", "MaxAge"),
         ("Nats-Scheduler", "lab.schedule"),
         ("ce-partitionkey", "M%C3%BCller%2520"),
+        ("Nats-Schedule", "@at 2100-01-01T00:00:00Z"),
     ] {
         let mut headers = async_nats::HeaderMap::new();
         headers.insert(name, value);
+        if name == "Nats-Schedule" {
+            headers.insert("Nats-Schedule-Target", "lab.task");
+        }
         let sent = context
             .publish_with_headers("lab.account", headers, "".into())
             .await;
         sent.expect("is sent").await.expect("is stored");
     }
-    let records = take(&mut open(&context, &[]).await, 3).await;
-    assert!(records[0]["channel"].is_null());
+    let records = take(&mut open(&context, &[]).await, 4).await;
+    assert!(records[0]["channel"].is_null() && records[3]["channel"].is_null());
     assert_eq!(records[1]["id"], records[1]["position"]);
     assert_eq!(records[2]["headers"]["ce-partitionkey"], "Müller%20");
 }

@@ -212,7 +212,7 @@ impl RabbitMqReader {
 
     fn push(&mut self, next: Option<lapin::Result<Delivery>>) -> Result<(), SourceError> {
         let delivery =
-            next.ok_or("RabbitMQ cancelled the consumer; the queue may have been deleted")??;
+            next.ok_or("RabbitMQ cancelled the consumer; the queue may have been deleted, or its consumer timeout has passed")??;
         if delivery.delivery_tag == 1
             && let Some(deliveries @ MANY_DELIVERIES..) = earlier_deliveries(&delivery)
         {

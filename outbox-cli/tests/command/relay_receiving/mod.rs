@@ -3,6 +3,7 @@
 mod broker_source;
 mod config;
 mod oversized;
+mod refusals;
 mod released;
 
 use outbox_tests::{

@@ -301,7 +301,15 @@ impl<'t> Writer<'t> {
     }
 
     /// Warns about a record that needs attention, and returns its outcome for the metrics.
-    fn report(&mut self, Converted { row, reason }: &Converted, novelty: Novelty) -> &'static str {
+    fn report(
+        &mut self,
+        Converted {
+            row,
+            reason,
+            omitted_headers,
+        }: &Converted,
+        novelty: Novelty,
+    ) -> &'static str {
         let (topic, version) = (row.topic, row.version.unsigned_abs());
         if let Some(loss) = row.loss().filter(|_| novelty != Novelty::Repeat) {
             tracing::error!(source = self.name(), "{loss}");
@@ -323,6 +331,10 @@ impl<'t> Writer<'t> {
             // The relay logs it when it becomes a dead letter.
             (_, Some(_)) => "unreadable",
             (_, None) => {
+                if *omitted_headers > 0 {
+                    meter::omitted_headers(topic, *omitted_headers);
+                    self.warn(format!("headers were left out of a record of `{topic}`, because they exceed `max_headers` or the database refuses them"));
+                }
                 if self
                     .converter
                     .topics

@@ -117,15 +117,12 @@ async fn bad_records_become_dead_letters_with_their_bytes(db: Db) {
             "reserved field",
             "forged",
         ),
-        (
-            task("13").header("h", "h".repeat(1_100_000)),
-            "headers have",
-            "hhh",
-        ),
     ];
     let log = Log::new("log");
     let app = App::new(&log);
-    log.append([task("before")]);
+    log.append([task("before")
+        .header("h", "h".repeat(1_100_000))
+        .header("outbox-correlation-id", "c".repeat(1_100_000))]);
     log.append(
         bad.iter()
             .map(|(record, ..)| record.clone().topic("lab.task")),

@@ -48,6 +48,8 @@ pub trait Scheme: Send + Sync + 'static {
 
     /// Returns the time that the signature covers, in seconds since 1970. The source refuses a request whose time is outside its
     /// tolerance, before it reads the body. Default: `None`, for a scheme that signs no time.
+    ///
+    /// Return [`Rejection::Unsigned`] if the request has no signature, so that a stranger raises no alert.
     fn signed_at(&self, headers: &HeaderMap) -> Result<Option<u64>, Rejection> {
         let _ = headers;
         Ok(None)
@@ -141,8 +143,5 @@ fn header<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
 
 /// Returns the texts at these JSON pointers.
 fn fields<const N: usize>(body: &[u8], pointers: [&str; N]) -> [Option<String>; N] {
-    let json: serde_json::Value =
-        serde_json::from_slice(body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body))
-            .unwrap_or_default();
-    pointers.map(|pointer| Some(json.pointer(pointer)?.as_str()?.to_owned()))
+    pointers.map(|pointer| outbox::source::text_at(body, pointer))
 }

@@ -26,6 +26,12 @@ pub struct Slack;
 pub struct Stripe;
 
 impl Scheme for GitHub {
+    fn signed_at(&self, headers: &HeaderMap) -> Result<Option<u64>, Rejection> {
+        header(headers, "x-hub-signature-256")
+            .map(|_| None)
+            .ok_or(Rejection::Unsigned("`x-hub-signature-256` is missing"))
+    }
+
     fn verify(&self, secret: &str, headers: &HeaderMap, body: &[u8]) -> bool {
         let signature = header(headers, "x-hub-signature-256")
             .and_then(|value| hex::decode(value.strip_prefix("sha256=")?).ok());
@@ -59,17 +65,30 @@ impl Scheme for GitHub {
     }
 }
 
+impl Shopify {
+    /// The headers of Shopify's Events lack the `x-`.
+    fn header<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
+        header(headers, name).or_else(|| header(headers, name.strip_prefix("x-")?))
+    }
+}
+
 impl Scheme for Shopify {
+    fn signed_at(&self, headers: &HeaderMap) -> Result<Option<u64>, Rejection> {
+        Self::header(headers, "x-shopify-hmac-sha256")
+            .map(|_| None)
+            .ok_or(Rejection::Unsigned("`x-shopify-hmac-sha256` is missing"))
+    }
+
     fn verify(&self, secret: &str, headers: &HeaderMap, body: &[u8]) -> bool {
-        let signature =
-            header(headers, "x-shopify-hmac-sha256").and_then(|value| STANDARD.decode(value).ok());
+        let signature = Self::header(headers, "x-shopify-hmac-sha256")
+            .and_then(|value| STANDARD.decode(value).ok());
         has_signed(secret, "", body, signature)
     }
 
     fn event(&self, headers: &HeaderMap, _: &[u8]) -> Result<Event, Rejection> {
-        let id = header(headers, "x-shopify-event-id")
-            .or_else(|| header(headers, "x-shopify-webhook-id"));
-        match (header(headers, "x-shopify-topic"), id) {
+        let id = Self::header(headers, "x-shopify-event-id")
+            .or_else(|| Self::header(headers, "x-shopify-webhook-id"));
+        match (Self::header(headers, "x-shopify-topic"), id) {
             // One event can cause webhooks of several topics.
             (Some(topic), Some(id)) => Ok(Event::new()
                 .topic(topic)
@@ -154,8 +173,9 @@ impl Scheme for Stripe {
                 Ok(Event::handshake(""))
             }
             [Some(topic), Some(id)] => Ok(Event::new().topic(topic).signed_id(id)),
+            [Some(topic), None] => Ok(Event::new().topic(topic)),
             _ => Err(Rejection::Malformed(
-                "the body is not an event with `id` and `type`",
+                "the body is not an event with a `type`",
             )),
         }
     }
