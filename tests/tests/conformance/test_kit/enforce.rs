@@ -14,6 +14,7 @@ on_every_database! {
         other_changes_and_fixtures_need_no_message,
         each_changed_column_needs_a_message_that_announces_it,
         a_wrong_declaration_installs_nothing,
+        a_generated_column_is_refused_unless_it_is_stored,
         odd_names_composite_keys_and_partitions_work_in_another_outbox,
         parallel_tests_can_share_a_database,
     ],
@@ -332,6 +333,29 @@ async fn a_wrong_declaration_installs_nothing(db: Db) {
     db.execute("DROP SCHEMA public CASCADE").await;
     let error = enforce::<Changed>(&db).await.expect_err("has no outbox");
     assert!(error.is_schema_mismatch(), "{error}");
+}
+
+async fn a_generated_column_is_refused_unless_it_is_stored(db: Db) {
+    messages! {
+        Column(topic = "a", announces(table = "sums", columns = ["total"]));
+        Key(topic = "a", announces(table = "sums", key = "total"));
+    }
+    let has_virtual = db
+        .scalar("SELECT current_setting('server_version_num')::bigint")
+        .await
+        >= 180_000;
+    for kind in ["STORED"]
+        .into_iter()
+        .chain(has_virtual.then_some("VIRTUAL"))
+    {
+        db.execute(&format!("DROP TABLE IF EXISTS sums; CREATE TABLE sums (n int PRIMARY KEY, total int GENERATED ALWAYS AS (n * 2) {kind})")).await;
+        for result in [enforce::<Column>(&db).await, enforce::<Key>(&db).await] {
+            let refusal = result
+                .err()
+                .map(|error| error.to_string().contains("\"total\" is virtual"));
+            assert_eq!(refusal, (kind == "VIRTUAL").then_some(true));
+        }
+    }
 }
 
 async fn odd_names_composite_keys_and_partitions_work_in_another_outbox(db: Db) {

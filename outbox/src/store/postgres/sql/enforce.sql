@@ -119,6 +119,7 @@ DECLARE
     existing jsonb;
     used jsonb;
     missing jsonb;
+    unseen jsonb;
 BEGIN
     SELECT c.oid INTO relation FROM pg_class AS c JOIN pg_namespace AS s ON s.oid = c.relnamespace
     WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition
@@ -142,6 +143,11 @@ BEGIN
     SELECT name INTO missing FROM jsonb_array_elements(used) AS name WHERE NOT existing @> name;
     IF FOUND THEN
         RAISE EXCEPTION '%, which has no column %; name one of %', subject, missing, existing;
+    END IF;
+    SELECT to_jsonb(attname) INTO unseen FROM pg_attribute WHERE attrelid = relation AND attgenerated = 'v' AND used ? attname;
+    IF FOUND THEN
+        RAISE EXCEPTION '%, whose column % is virtual, so no trigger sees its value; make it STORED, or name the columns that it is '
+            'computed from', subject, unseen;
     END IF;
     IF rule -> 'columns' <> '[]' THEN
         rule := jsonb_set(rule, '{columns}', used);
