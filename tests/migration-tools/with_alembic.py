@@ -15,3 +15,9 @@ config.set_main_option("sqlalchemy.url", driver + rest)
 with open(command.revision(config, "outbox").path, "a") as revision:
     revision.write(sys.stdin.read())
 command.upgrade(config, "head")
+try:
+    command.downgrade(config, "-1")
+except NotImplementedError:
+    pass
+else:
+    sys.exit("the downgrade succeeded, although it left the tables as they were")

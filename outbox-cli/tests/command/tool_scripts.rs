@@ -3,7 +3,7 @@
 use outbox_tests::{
     Db, each, on_every_database,
     tables::{Owned, assert_same_tables},
-    wait::{LONG, within},
+    wait::{LONG, eventually, within},
 };
 
 use crate::{Ran, outbox, program, run_with};
@@ -15,6 +15,8 @@ on_every_database! {
         the_scripts_fit_psql,
         psql_stops_at_a_lock_timeout_and_leaves_no_gap,
         a_later_failure_rolls_the_install_back,
+        later_statements_keep_their_lock_timeout,
+        an_index_build_outlasts_the_timeouts_of_the_role,
         the_owner_of_a_schema_needs_no_privilege_on_the_database,
         the_released_form_of_an_upgrade_ends_with_the_protection,
     ],
@@ -139,6 +141,42 @@ async fn a_later_failure_rolls_the_install_back(db: Db) {
     );
     psql(&new.db, &options, &sql).await.ok();
     new.remove().await;
+}
+
+async fn later_statements_keep_their_lock_timeout(db: Db) {
+    let old = Owned::of_format(&db, 11).await;
+    let sql = printed(&db, "plain", &["--from", "11"]).await;
+    let sql = format!("BEGIN; SET LOCAL lock_timeout = '77s';\n{sql}SHOW lock_timeout;");
+    let ran = psql(&old.db, &[], &sql).await;
+    assert!(ran.ok().contains("77s"), "{}", ran.shown());
+    old.remove().await;
+}
+
+async fn an_index_build_outlasts_the_timeouts_of_the_role(db: Db) {
+    let old = Owned::of_format(&db, 7).await;
+    old.db.execute("INSERT INTO outbox (topic, payload) SELECT 'a', to_json(repeat('x', 1500)) FROM generate_series(1, 1000)").await;
+    // Postgres 17 added this setting.
+    let timeout = match db
+        .scalar("SELECT count(*) FROM pg_settings WHERE name = 'transaction_timeout'")
+        .await
+    {
+        0 => "statement_timeout",
+        _ => "transaction_timeout",
+    };
+    db.execute(&format!("ALTER ROLE {} SET {timeout} = '3s'", old.role))
+        .await;
+    let mut writer = old.admin.begin().await;
+    writer.execute("LOCK outbox IN ROW EXCLUSIVE MODE").await;
+    let (ran, ()) = tokio::join!(outbox(&old.db, &["migrate"]), async {
+        let sql = format!(
+            "SELECT count(*) FROM pg_stat_activity WHERE usename = '{}' AND wait_event_type = 'Lock' AND xact_start < now() - interval '4s'",
+            old.role
+        );
+        eventually(LONG, || db.scalar(&sql), |builds| *builds > 0).await;
+        writer.rollback().await;
+    });
+    ran.ok();
+    old.remove().await;
 }
 
 async fn the_owner_of_a_schema_needs_no_privilege_on_the_database(db: Db) {

@@ -8,6 +8,13 @@ use crate::{
     failure::Failure,
 };
 
+/// Replaces the empty function of Alembic's template, which would record a downgrade that did not happen.
+const ALEMBIC_DOWNGRADE: &str = r#"
+
+def downgrade():
+    raise NotImplementedError("this revision of the outbox's tables is irreversible, because they may hold messages")
+"#;
+
 /// Returns the scripts that the arguments ask for, in the form that the tool reads.
 pub(super) fn text(database: &Database, args: &Migrate, tool: Tool) -> Result<String, Failure> {
     if tool == Tool::Psql && matches!(database.pool, Pool::Mysql(_) | Pool::Sqlite(_)) {
@@ -27,7 +34,7 @@ pub(super) fn text(database: &Database, args: &Migrate, tool: Tool) -> Result<St
             scripts.join("COMMIT;\n\nBEGIN;\n")
         ),
         Tool::Alembic => format!(
-            "{}\n\ndef upgrade():\n    for statement in OUTBOX_SQL:\n        op.execute(statement)\n",
+            "{}\n\ndef upgrade():\n    for statement in OUTBOX_SQL:\n        op.execute(statement)\n{ALEMBIC_DOWNGRADE}",
             python_list(&sql)
         ),
         Tool::Django => format!(

@@ -94,8 +94,8 @@ fn index_name(statement: &str) -> Option<&str> {
 /// the other's snapshot. For the same reason, a migrator polls for the lock instead of blocking in a statement, and the transaction
 /// that holds the lock does nothing else.
 async fn turn(store: &Postgres) -> Result<Transaction<'_, sqlx::Postgres>, Error> {
-    const BEGIN: &str =
-        "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = 0";
+    const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = 0; \
+        SELECT set_config(name, '0', true) FROM pg_settings WHERE name = 'transaction_timeout'";
     const TRY: &str = r#"SELECT pg_try_advisory_xact_lock(hashtext('outbox indexes'), hashtext('"public"."outbox"'))"#;
     loop {
         let mut tx = store.servers.begin(BEGIN).await.context(MAKING)?;
@@ -120,8 +120,9 @@ impl Work {
         let options = store.servers.choose().await.context(MAKING)?.options();
         let mut worker = options.connect().await.context(MAKING)?;
         if !store.outbox.settings().transaction_pooling {
-            // The role's timeouts are meant for ordinary statements, not for index builds.
-            let unlimited = "SET statement_timeout = 0; SET lock_timeout = 0";
+            // The role's timeouts are meant for ordinary statements, not for index builds. The last one exists since Postgres 17.
+            let unlimited = "SET statement_timeout = 0; SET lock_timeout = 0; \
+                SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'transaction_timeout'";
             worker.execute(unlimited).await.context(MAKING)?;
         }
         let mut foreman = options.connect().await.context(MAKING)?;

@@ -21,6 +21,14 @@ const LOCK_TIMEOUT: &str = "\
 SET LOCAL lock_timeout = '2s';
 ";
 
+/// A tool may run the user's later migrations in the same transaction.
+const SAVE_TIMEOUT: &str = "\
+DO $$ BEGIN PERFORM set_config('outbox.lock_timeout', current_setting('lock_timeout'), true); END $$;
+";
+const RESTORE_TIMEOUT: &str = "\
+DO $$ BEGIN PERFORM set_config('lock_timeout', nullif(current_setting('outbox.lock_timeout', true), ''), true); END $$;
+";
+
 const GUARD: &str = r#"-- This fails outside a transaction, and keeps other migrators out.
 LOCK TABLE "public"."outbox_history" IN EXCLUSIVE MODE;
 
@@ -49,17 +57,20 @@ pub(super) fn script(table: &Table, change: TableChange<'_>) -> Result<String, E
             }
         }
         TableChange::Protect { from } => {
-            match protection(table, from.saturating_add(1)..=LATEST.unsigned_abs()) {
-                Some(protection) => protection,
-                None => return Ok(String::new()),
-            }
+            // This step is printed with the numbered migrations, whose text never changes.
+            let sql = protection(table, from.saturating_add(1)..=LATEST.unsigned_abs());
+            return Ok(sql
+                .map(|sql| format!("{LOCK_TIMEOUT}\n{sql}"))
+                .unwrap_or_default());
         }
         TableChange::EndTransition => MIGRATIONS.transition_end(table),
         TableChange::Down => MIGRATIONS.down(table),
         TableChange::Inbox => inbox_script(table),
         TableChange::TakeOver { table: old } => take_over(table, old)?,
     };
-    Ok(format!("{LOCK_TIMEOUT}\n{sql}"))
+    Ok(format!(
+        "{SAVE_TIMEOUT}{LOCK_TIMEOUT}\n{sql}\n{RESTORE_TIMEOUT}"
+    ))
 }
 
 /// Returns the step that protects the tables of these migrations, unless its list has none of them.
