@@ -6,7 +6,12 @@ use std::fmt::Write as _;
 
 use outbox::operator::TableChange;
 
-use crate::{args::Migrate, database::Database, failure::Failure, show::print};
+use crate::{
+    args::Migrate,
+    database::{Database, Pool},
+    failure::Failure,
+    show::{print, safe, tell},
+};
 
 pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), Failure> {
     let outbox = &database.outbox;
@@ -28,6 +33,8 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
     }
     if args.check {
         database.check().await?;
+        outbox.check_tables(&database.handle).await?;
+        warn_about_setup(database).await;
         let latest = latest(database)?;
         print(&format!(
             "the tables are compatible with this command: table format {latest}, or a later compatible format"
@@ -39,6 +46,7 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
         }
     } else {
         outbox.migrate(&database.handle).await?;
+        outbox.check_tables(&database.handle).await?;
         print("the tables are up to date")?;
     }
     // These are only notes, and a role that can check the format may not be able to read the other tables.
@@ -55,6 +63,27 @@ pub(crate) async fn migrate(database: &Database, args: &Migrate) -> Result<(), F
     match outbox.check_capture(&database.handle).await {
         Err(error) if error.is_config() => print(&error.to_string()),
         _ => Ok(()),
+    }
+}
+
+/// The exit code is only about the tables, because a deploy may check them on a replica.
+async fn warn_about_setup(database: &Database) {
+    // On SQLite, the doctor would wait for the write lock.
+    if let Pool::Sqlite(_) = database.pool {
+        return;
+    }
+    for finding in database
+        .outbox
+        .doctor(&database.handle, &[])
+        .await
+        .unwrap_or_default()
+    {
+        if finding.is_error && ["read_only", "open_tables"].contains(&finding.check) {
+            tell(&format!(
+                "warning: {}; run `outbox doctor`",
+                safe(&finding.problem)
+            ));
+        }
     }
 }
 

@@ -16,12 +16,14 @@ use crate::{
 };
 
 on_every_database! {
-    unpooled: [missing_and_outdated_tables_are_errors],
+    unpooled: [missing_and_outdated_tables_are_errors, dropped_tables_are_named],
     // The pooler connects with a single role.
     direct: [
         missing_and_excess_privileges_are_reported_with_their_fix,
         a_closed_schema_and_missing_policies_are_reported_with_their_fix,
         default_grants_to_public_roles_are_errors,
+        memberships_of_public_roles_are_errors,
+        the_privilege_to_truncate_is_reported,
         tables_that_an_upgrade_left_open_are_reported,
         a_connection_limit_is_reported,
         a_pooler_is_an_error_unless_it_is_declared,
@@ -33,6 +35,7 @@ on_every_database! {
         a_connection_limit_is_reported,
         sessions_are_counted_whatever_their_statements_contain,
         a_read_only_server_with_an_anonymous_account_is_examined,
+        a_read_only_mysql_database_is_an_error,
         an_engine_that_imitates_mysql_is_refused_by_its_version,
     ],
     sqlite: [a_read_only_file_is_an_error],
@@ -103,6 +106,66 @@ async fn missing_and_outdated_tables_are_errors(db: Db) {
     db.execute("DELETE FROM outbox_history WHERE version > 11")
         .await;
     examine(&db.url(), "").await.mention("format 11");
+}
+
+async fn dropped_tables_are_named(db: Db) {
+    db.execute("DROP TABLE outbox_topics; DROP TABLE outbox_schedules")
+        .await;
+    let prefix = db.pick("public.", "", "");
+    let names = format!("{prefix}outbox_schedules, {prefix}outbox_topics;");
+    for line in ["migrate --check", "migrate"] {
+        let ran = run(&db, line).await;
+        assert!(ran.fails(1).contains(&names), "{}", ran.shown());
+    }
+    let found = examine(&db.url(), "").await;
+    assert_eq!(found.mention("outbox_topics").0[0]["check"], "tables");
+}
+
+async fn memberships_of_public_roles_are_errors(_: Db) {
+    // Roles belong to the whole server.
+    let server = Server::started();
+    let db = Db::on(&server).await;
+    let url = granted(&db, "auditor").await.db.url();
+    db.execute(r#"CREATE ROLE anon; CREATE ROLE "Staff"; CREATE ROLE keeper; ALTER TABLE outbox OWNER TO keeper"#).await;
+    for sql in [
+        "GRANT pg_read_all_data TO anon",
+        r#"GRANT pg_write_all_data TO "Staff"; GRANT "Staff" TO anon"#,
+        "GRANT keeper TO anon",
+    ] {
+        db.execute(sql).await;
+        let found = examine(&url, "auditor").await;
+        found.are(&["error open_tables"]).mention("anon");
+        assert!(run(&db, "migrate --check").await.err.contains("anon"));
+        found.fix(&db).await;
+        examine(&url, "auditor").await.are(&[]);
+    }
+}
+
+async fn the_privilege_to_truncate_is_reported(db: Db) {
+    let role = granted(&db, "relay").await;
+    db.execute(&format!(
+        "GRANT TRUNCATE ON outbox_journal TO {}",
+        role.grantee
+    ))
+    .await;
+    examine(&role.db.url(), "")
+        .await
+        .are(&["warning excess_privileges"])
+        .fix(&db)
+        .await;
+    examine(&role.db.url(), "").await.are(&[]);
+}
+
+async fn a_read_only_mysql_database_is_an_error(db: Db) {
+    let relay = granted(&db, "relay").await.db;
+    // Only MySQL 8.0.22 and later have this option.
+    let has_option = db.scalar("SELECT 0 /*!80022 + 1 */").await == 1;
+    db.execute("/*!80022 ALTER DATABASE READ ONLY = 1 */").await;
+    let found = examine(&relay.url(), "").await;
+    let checked = run(&relay, "migrate --check").await;
+    db.execute("/*!80022 ALTER DATABASE READ ONLY = 0 */").await;
+    found.are(has_option.then_some("error read_only").as_slice());
+    assert_eq!(checked.err.contains("read-only"), has_option);
 }
 
 async fn missing_and_excess_privileges_are_reported_with_their_fix(db: Db) {

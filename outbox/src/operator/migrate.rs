@@ -327,7 +327,7 @@ impl Outbox {
         Ok(store::reach(self.prepared(), pool)?.plain_sql())
     }
 
-    /// Checks that this outbox's tables exist and that this build can use them. On Postgres, it also checks that row-level security
+    /// Checks that this outbox's tables are installed, in a format that this build can use. On Postgres, it also checks that row-level security
     /// does not hide their rows from the pool's role.
     ///
     /// ```no_run
@@ -349,4 +349,41 @@ impl Outbox {
         store.check_access(Uses::default()).await?;
         store::compatible(&store.versions().await?)
     }
+
+    /// Checks that no table has been dropped since its migration, for example by an ORM. [`check`](Self::check) and
+    /// [`migrate`](Self::migrate) read only the migration history.
+    ///
+    /// ```no_run
+    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
+    /// outbox::Outbox::default().check_tables(pool).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_schema_mismatch`] if this build can't use the table format, or if a table is missing. MySQL and MariaDB reveal
+    /// that only to an account that may read the table.
+    pub async fn check_tables(&self, pool: &impl DatabasePool) -> Result<(), Error> {
+        let store = store::reach(self.prepared(), pool)?;
+        store::compatible(&store.versions().await?)?;
+        none_missing(&store.tables().await?)
+    }
+}
+
+pub(super) fn none_missing(tables: &[(String, bool)]) -> Result<(), Error> {
+    let missing = Vec::from_iter(
+        tables
+            .iter()
+            .filter_map(|(name, is_missing)| is_missing.then_some(name.as_str())),
+    );
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(Error::schema(format!(
+        "tables of the outbox were dropped after their migration: {}; restore them from a backup, or run their statements from \
+         `outbox migrate --print --for plain`, and make any ORM exclude the inbox and {}",
+        missing.join(", "),
+        serde_json::Value::from_iter(tables.iter().map(|(name, _)| name.as_str()))
+    )))
 }

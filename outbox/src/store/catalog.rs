@@ -29,6 +29,25 @@ pub(crate) trait Catalog: Send + Sync {
         Ok(())
     }
 
+    /// See [`Store::tables`](super::Store::tables).
+    async fn tables(&self) -> Result<Vec<(String, bool)>, Error> {
+        let asked = Privilege::on_each_table();
+        let role = self.current_role(&asked).await?;
+        let tables = asked.iter().map(|it| {
+            let is_missing = !role.held.contains(it) && !role.lacking.contains(it);
+            (
+                self.table_name(it.table).replace(['"', '`'], ""),
+                is_missing,
+            )
+        });
+        Ok(tables.collect())
+    }
+
+    /// If the outbox's database is read-only in a way that opening a session does not reveal, returns the statement that ends that.
+    async fn read_only_fix(&self) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+
     /// Reads the history table.
     async fn applied_migrations(&self) -> Result<Vec<Version>, Error>;
 
@@ -125,6 +144,8 @@ pub(crate) struct Exposure {
     pub(crate) is_public: bool,
     /// Whether row-level security or a closed schema limits the effect of the grants.
     pub(crate) is_guarded: bool,
+    /// Whether the access comes from the membership in a role that needs no grant.
+    pub(crate) is_membership: bool,
     /// The quoted names of the tables, separated by commas.
     pub(crate) tables: String,
     pub(crate) revocation: String,

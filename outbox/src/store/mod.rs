@@ -216,6 +216,14 @@ pub(crate) trait Store: Send + Sync {
     /// Lists the applied migrations, oldest first. The list is empty if the history table does not exist.
     async fn versions(&self) -> Result<Vec<Version>, Error>;
 
+    /// Lists the unquoted name of each table that the migrations create, and whether it is known to be missing.
+    async fn tables(&self) -> Result<Vec<(String, bool)>, Error> {
+        match self.catalog() {
+            Some(catalog) => catalog.tables().await,
+            None => Ok(Vec::new()),
+        }
+    }
+
     /// Returns the privileges that a relay needs and its role lacks, with the statements that grant them.
     async fn missing_privileges(&self, uses: Uses) -> Result<Option<MissingPrivileges>, Error>;
 

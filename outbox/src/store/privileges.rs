@@ -307,6 +307,20 @@ impl Privilege {
         distinct(checked.flat_map(|purpose| purpose.tables).copied())
     }
 
+    /// SELECT on each table that the migrations create, in the order of their names.
+    pub(crate) fn on_each_table() -> Vec<Self> {
+        let mut all = Self::all();
+        all.retain(|it| it.action == "SELECT" && !it.is_on_inbox());
+        all.sort_by_key(|it| it.table);
+        all
+    }
+
+    /// TRUNCATE on each table, which no role needs. Only Postgres has this privilege.
+    pub(crate) fn truncations() -> Vec<Self> {
+        let deletes = Self::all().into_iter().filter(|it| it.action == "DELETE");
+        distinct(deletes.map(|it| (it.table, "TRUNCATE")))
+    }
+
     /// Every way to read or write the rows of any table.
     pub(crate) fn all() -> Vec<Self> {
         let tables = PURPOSES.iter().flat_map(|purpose| purpose.tables);

@@ -14,7 +14,8 @@ use crate::{
     Error, Outbox,
     error::{Context as _, Kind},
     store::{
-        self, Catalog, ConnectionLimit, DatabasePool, Privilege, Purpose, Role, Store, Version,
+        self, Catalog, ConnectionLimit, DatabasePool, Dialect, Privilege, Purpose, Role, Store,
+        Version,
     },
 };
 
@@ -106,9 +107,24 @@ async fn examine_server(
                 return Ok(findings);
             }
         }
+        (None, Err(error)) if error.to_string().contains("startup parameter") => {
+            return Ok(vec![Finding::error(
+                "pooler",
+                "the address leads to a pooler that refuses a startup parameter of the driver",
+                "add `extra_float_digits` to PgBouncer's `ignore_startup_parameters`",
+            )]);
+        }
         (Some(error), _) | (None, Err(error)) => return Err(error),
         (None, Ok(())) => {}
     }
+    findings.extend(catalog.read_only_fix().await?.map(|sql| {
+        Finding::error(
+            "read_only",
+            "the database is read-only",
+            "have an administrator run",
+        )
+        .with_sql(vec![sql])
+    }));
     findings.extend(examine_tables(catalog, roles).await?);
     let exposures = catalog.exposures().await?;
     findings.extend(exposures.into_iter().map(privileges::exposed));
@@ -129,7 +145,11 @@ async fn examine_tables(catalog: &dyn Catalog, roles: &[Role]) -> Result<Vec<Fin
         purposes: Purpose::of(roles, catalog.dialect()),
     };
     let mut findings = review.missing();
-    findings.extend(review.excess());
+    let truncations = match catalog.dialect() {
+        Dialect::Postgres => catalog.current_role(&Privilege::truncations()).await?.held,
+        _ => Vec::new(),
+    };
+    findings.extend(review.excess(&truncations));
     if role.lacks_schema {
         return Ok(findings);
     }
@@ -145,7 +165,7 @@ async fn examine_tables(catalog: &dyn Catalog, roles: &[Role]) -> Result<Vec<Fin
             true => catalog.applied_migrations().await?,
             false => Vec::new(),
         };
-        findings.extend(incompatible(&versions));
+        findings.extend(incompatible(&versions, &catalog.tables().await?));
     }
     match catalog.check_structure().await {
         Err(error) if is_verdict(&error) => {
@@ -157,7 +177,7 @@ async fn examine_tables(catalog: &dyn Catalog, roles: &[Role]) -> Result<Vec<Fin
 }
 
 async fn examine_file(store: &dyn Store) -> Result<Vec<Finding>, Error> {
-    if let Some(finding) = incompatible(&store.versions().await?) {
+    if let Some(finding) = incompatible(&store.versions().await?, &store.tables().await?) {
         return Ok(vec![finding]);
     }
     // SQLite reports a read-only file only to a write. This one matches no row.
@@ -184,8 +204,10 @@ fn is_verdict(error: &Error) -> bool {
     matches!(error.kind(), Kind::Config(_))
 }
 
-fn incompatible(versions: &[Version]) -> Option<Finding> {
-    let error = store::compatible(versions).err()?;
+fn incompatible(versions: &[Version], tables: &[(String, bool)]) -> Option<Finding> {
+    let error = store::compatible(versions)
+        .and_then(|()| super::migrate::none_missing(tables))
+        .err()?;
     Some(Finding::of("tables", &error, "migrate the tables"))
 }
 

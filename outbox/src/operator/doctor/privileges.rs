@@ -38,10 +38,10 @@ impl Review<'_> {
         findings
     }
 
-    pub(super) fn excess(&self) -> Option<Finding> {
+    pub(super) fn excess(&self, truncations: &[Privilege]) -> Option<Finding> {
         const CHECK: &str = "excess_privileges";
         let grantee = &self.role.grantee;
-        let mut excess = self.role.held.clone();
+        let mut excess = [&self.role.held, truncations].concat();
         excess.retain(|privilege| self.needing(*privilege).next().is_none());
         if excess.is_empty() {
             return None;
@@ -107,12 +107,16 @@ pub(super) fn exposed(exposure: Exposure) -> Finding {
     let Exposure {
         grantee, tables, ..
     } = &exposure;
-    let unless_intended = format!("unless you intend that, {RUN}");
+    let run = match exposure.is_membership {
+        true => "have an administrator run",
+        false => RUN,
+    };
+    let unless_intended = format!("unless you intend that, {run}");
     let finding = match (exposure.is_public, exposure.is_guarded) {
         (true, false) => Finding::error(
             CHECK,
             format!("anyone who can act as {grantee} has access to {tables}"),
-            RUN,
+            run,
         ),
         (true, true) => Finding::warning(
             CHECK,

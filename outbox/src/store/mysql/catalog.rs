@@ -48,6 +48,24 @@ impl Catalog for Mysql {
         Ok(())
     }
 
+    async fn read_only_fix(&self) -> Result<Option<String>, Error> {
+        const OPERATION: &str = "reading the database's options";
+        let mut connection = self.lend().await.context(OPERATION)?;
+        let name: Option<String> =
+            sqlx::query_scalar(block!("sql/catalog.sql", read_only_database))
+                .bind(self.outbox.settings().table.schema())
+                .fetch_optional(&mut *connection)
+                .await
+                .context(OPERATION)?;
+        connection.back();
+        Ok(name.map(|name| {
+            format!(
+                "ALTER DATABASE `{}` READ ONLY = 0;",
+                name.replace('`', "``")
+            )
+        }))
+    }
+
     async fn applied_migrations(&self) -> Result<Vec<Version>, Error> {
         self.versions().await
     }
@@ -111,6 +129,7 @@ async fn exposures(store: &Mysql) -> Result<Vec<Exposure>, sqlx::Error> {
             grantee,
             is_public: true,
             is_guarded: false,
+            is_membership: false,
             tables,
         }
     });

@@ -141,10 +141,34 @@ impl Catalog for Postgres {
                 grantee,
                 is_public: row.try_get(1)?,
                 is_guarded: row.try_get(2)?,
+                is_membership: false,
                 tables,
             })
         });
-        exposures.await.context("reading the grants on the tables")
+        let mut exposures = exposures
+            .await
+            .context("reading the grants on the tables")?;
+        let query = sqlx::query(block!("sql/catalog.sql", memberships))
+            .bind(self.schema_name().to_owned())
+            .bind(names(&Privilege::all()))
+            .bind(PUBLIC_ROLES.to_vec());
+        let memberships = self.read_as(query, |row| {
+            let (grantee, parent) = (quoted(row.try_get(0)?), quoted(row.try_get(1)?));
+            Ok(Exposure {
+                revocation: format!("REVOKE {parent} FROM {grantee};"),
+                grantee,
+                is_public: true,
+                is_guarded: row.try_get(2)?,
+                is_membership: true,
+                tables: row.try_get(3)?,
+            })
+        });
+        exposures.extend(
+            memberships
+                .await
+                .context("reading the roles' memberships")?,
+        );
+        Ok(exposures)
     }
 
     async fn connection_limits(&self) -> Result<Vec<ConnectionLimit>, Error> {

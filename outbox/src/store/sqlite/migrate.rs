@@ -229,6 +229,23 @@ pub(super) async fn versions(store: &Sqlite) -> Result<Vec<Version>, Error> {
     history(store, &mut tx).await.context(OPERATION)
 }
 
+pub(super) async fn tables(store: &Sqlite) -> Result<Vec<(String, bool)>, Error> {
+    let existing = sqlx::query_scalar("SELECT name FROM main.sqlite_schema").fetch_all(&store.pool);
+    let existing: Vec<String> = existing.await.context("checking the outbox's tables")?;
+    let tables = crate::store::Privilege::on_each_table()
+        .into_iter()
+        .map(|it| {
+            let name = it
+                .table
+                .replacen("outbox", store.outbox.settings().table.name(), 1);
+            let is_missing = !existing
+                .iter()
+                .any(|other| other.eq_ignore_ascii_case(&name));
+            (name, is_missing)
+        });
+    Ok(tables.collect())
+}
+
 async fn history(store: &Sqlite, tx: &mut SqliteConnection) -> Result<Vec<Version>, sqlx::Error> {
     let table = &store.outbox.settings().table;
     let name = table.render(r#""outbox_history""#, DEFAULT_SCHEMA);

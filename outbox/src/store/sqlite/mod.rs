@@ -197,6 +197,10 @@ impl Store for Sqlite {
         publish::plain_sql(&self.outbox)
     }
 
+    async fn tables(&self) -> Result<Vec<(String, bool)>, Error> {
+        migrate::tables(self).await
+    }
+
     async fn versions(&self) -> Result<Vec<Version>, Error> {
         migrate::versions(self).await
     }

@@ -14,6 +14,12 @@ WHERE (grantee LIKE '''''@%' OR grantee = '''PUBLIC''@''''')
     AND privilege_type IN ('SELECT', 'INSERT', 'UPDATE', 'DELETE', 'ALTER', 'DROP', 'TRIGGER')
 ORDER BY 1, 2, 3;
 
+-- name: read_only_database
+-- Binds the outbox's schema. MariaDB and earlier versions of MySQL lack the option, and skip the comment.
+SELECT name FROM (SELECT CAST(IFNULL(?, DATABASE()) AS CHAR) AS name) AS own
+WHERE FALSE /*!80022 OR CAST(name AS BINARY) IN (
+    SELECT CAST(schema_name AS BINARY) FROM information_schema.schemata_extensions WHERE options LIKE '%READ ONLY=1%') */;
+
 -- name: connection_limits
 -- A session's `max_user_connections` is its account's limit if there is one, and otherwise the server's default. Zero means no limit.
 SELECT CAST(@@max_connections AS SIGNED), CAST(@@max_user_connections AS SIGNED), CONNECTION_ID();

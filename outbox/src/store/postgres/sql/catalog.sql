@@ -60,6 +60,30 @@ WHERE is_public OR (is_locked_out AND NOT is_guarded AND name = ANY($4::text[]))
 GROUP BY 1, 2, 3
 ORDER BY 1, 2, 3;
 
+-- name: memberships
+-- Binds the schema, all tables and the public roles. The owner and the predefined roles need no entry in a table's ACL. Returns each
+-- direct membership through which a public role inherits from one of them.
+SELECT public_role.rolname::text, parent.rolname::text,
+    bool_and(NOT pg_has_role(parent.oid, c.relowner, 'USAGE') AND CASE c.relkind
+        WHEN 'v' THEN coalesce(c.reloptions && '{security_invoker=true,security_invoker=on}', false)
+        ELSE c.relrowsecurity AND NOT public_role.rolbypassrls AND NOT EXISTS (
+            SELECT FROM pg_catalog.pg_policy, unnest(polroles) AS id
+            WHERE polrelid = c.oid AND polpermissive AND (id = 0 OR pg_has_role(public_role.oid, id, 'USAGE'))
+                AND coalesce(pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid)) = 'true')
+    END) AS is_guarded,
+    string_agg(listed.name, ', ' ORDER BY listed.name COLLATE "C")
+FROM unnest($2::text[]) AS listed (name)
+JOIN pg_catalog.pg_class AS c ON c.relname = (parse_ident(listed.name))[2]::name
+    AND c.relnamespace = (SELECT oid FROM pg_catalog.pg_namespace WHERE nspname = $1)
+JOIN pg_catalog.pg_roles AS public_role ON public_role.rolname = ANY($3::text[])
+JOIN pg_catalog.pg_roles AS parent ON parent.oid IN (SELECT roleid FROM pg_catalog.pg_auth_members WHERE member = public_role.oid)
+WHERE EXISTS (
+    SELECT FROM pg_catalog.pg_roles AS wide
+    WHERE (wide.oid = c.relowner OR wide.rolname IN ('pg_read_all_data', 'pg_write_all_data'))
+        AND pg_has_role(public_role.oid, wide.oid, 'USAGE') AND pg_has_role(parent.oid, wide.oid, 'USAGE'))
+GROUP BY 1, 2
+ORDER BY 1, 2;
+
 -- name: connection_limits
 -- Every role can see the database and the role of other sessions, but not their type. A limit of -1 means none.
 WITH others AS (
