@@ -11,7 +11,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-use crate::{args, failure::Failure, url};
+use crate::{args, failure::Failure, file, url};
 
 /// Leaves a relay time to connect, within its default timeouts.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,12 +44,8 @@ impl PasswordSource {
     pub(crate) fn new(args: &args::Database, url: &str) -> Result<Self, Failure> {
         let origin = match (&args.password_file, &args.password_command) {
             (Some(path), _) => Origin::File(path.clone()),
-            (_, Some(line)) => match shlex::split(line).as_deref() {
-                // Other errors name the program, and the variable may be a secret.
-Some([program, ..]) if program.contains('=') => return Err(Failure::Usage("--password-command runs without a shell; to set a variable, begin it with `env`".to_owned())),
-Some([program, arguments @ ..]) => Origin::Program(program.clone(), arguments.to_vec()),
-                _ => return Err(Failure::Usage("--password-command is empty or has an unclosed quote; give a program and its arguments".to_owned())),
-            },
+            (_, Some(line)) => Origin::program(line)
+                .map_err(|why| Failure::Usage(format!("--password-command {why}")))?,
             _ if url.starts_with("postgres") && !url::holds_password(url) => Origin::Libpq,
             _ => Origin::Url,
         };
@@ -127,6 +123,39 @@ Some([program, arguments @ ..]) => Origin::Program(program.clone(), arguments.to
     }
 }
 
+impl Origin {
+    fn program(line: &str) -> Result<Self, &'static str> {
+        match shlex::split(&with_literal_paths(line)).as_deref() {
+            // Other errors name the program, and the variable may be a secret.
+            Some([program, ..]) if program.contains('=') => {
+                Err("runs without a shell; to set a variable, begin it with `env`")
+            }
+            Some([program, arguments @ ..]) => {
+                Ok(Self::Program(program.clone(), arguments.to_vec()))
+            }
+            _ => Err("is empty or has an unclosed quote; give a program and its arguments"),
+        }
+    }
+}
+
+/// Doubles each backslash that has nothing to escape, such as those of a Windows path. A shell's rules would drop it.
+fn with_literal_paths(line: &str) -> String {
+    let (mut escaped, mut quote, mut is_escaped) = (String::new(), None, false);
+    for c in line.chars() {
+        match c {
+            _ if std::mem::take(&mut is_escaped) => {
+                escaped.extend((c.is_alphanumeric() || "._".contains(c)).then_some('\\'))
+            }
+            '\\' => is_escaped = quote != Some('\''),
+            '\'' | '"' if quote.is_none() => quote = Some(c),
+            _ if quote == Some(c) => quote = None,
+            _ => {}
+        }
+        escaped.push(c);
+    }
+    escaped
+}
+
 /// If the program is abandoned before it has exited, ends the processes that it has started too.
 struct Program(Child);
 
@@ -170,24 +199,28 @@ async fn output(mut command: Command) -> Result<String, String> {
 }
 
 async fn read_text(from: impl AsyncRead + Unpin) -> Result<String, String> {
-    let (mut from, mut text) = (from.take(MAX_BYTES + 1), String::new());
-    from.read_to_string(&mut text)
+    let (mut from, mut bytes) = (from.take(MAX_BYTES + 1), Vec::new());
+    from.read_to_end(&mut bytes)
         .await
         .map_err(|error| format!("cannot be read: {error}"))?;
     match from.limit() {
         0 => Err(format!(
             "gave more than {MAX_BYTES} bytes; expected a password"
         )),
-        _ => Ok(text),
+        _ => file::text(bytes).map_err(|error| format!("cannot be read: {error}")),
     }
 }
 
 fn parse(text: &str) -> Result<Secret, String> {
-    let text = text
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches(['\r', '\n']);
+    // Blank lines are ignored, but a space in the password's own line may belong to it.
+    let lines = text.lines().filter(|line| !line.trim().is_empty());
+    let text = Vec::from_iter(lines).join("\n");
+    let text = text.trim_end_matches('\r');
     let secret = match serde_json::from_str(text) {
         Ok(object @ serde_json::Value::Object(_)) => Secret::deserialize(object).ok(),
+        _ if looks_like_json(text) => {
+            return Err("gave text that looks like JSON, but is no valid object; write it as {\"password\": \"...\"}".to_owned());
+        }
         _ => Some(Secret {
             username: None,
             password: text.to_owned(),
@@ -197,6 +230,15 @@ fn parse(text: &str) -> Result<Secret, String> {
     secret
         .filter(|secret| is_valid(&secret.password) && secret.username.as_deref().is_none_or(is_valid))
         .ok_or_else(|| "gave no password; expected one line, or a JSON object with `password` and optionally `username`".to_owned())
+}
+
+/// A generated password can begin with a brace too, so that alone is not enough.
+fn looks_like_json(text: &str) -> bool {
+    let start = text.trim_start_matches([' ', '\t', '[', '\'', '"']);
+    text.contains("\"password\"")
+        || start.strip_prefix('{').is_some_and(|members| {
+            members.trim_start().starts_with(['"', '\'', '“']) || members.contains("password")
+        })
 }
 
 /// sqlx looks the password up when it parses a URL, and reveals it only in another URL.

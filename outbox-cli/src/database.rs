@@ -146,7 +146,7 @@ impl Database {
 
     /// Opens one connection directly to get the real error, because a pool would only report a timeout.
     pub(crate) async fn reach(&self) -> Result<(), Failure> {
-        self.pool.set_password(&self.password).await?;
+        let is_padded = self.pool.set_password(&self.password).await?;
         let connected = async {
             match &self.pool {
                 Pool::Mysql(pool) => pool.connect_options().connect().await?.close().await,
@@ -161,8 +161,15 @@ impl Database {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => match (&self.pool, error.as_database_error()) {
                 (Pool::Mysql(_) | Pool::Postgres(_), Some(refusal)) => {
+                    let hint = if refusal.message().contains("extra_float_digits") {
+                        "; add --pooler or, for PgBouncer in session mode, list the parameter in `ignore_startup_parameters`"
+                    } else if is_padded {
+                        "; the password begins or ends with white space, which counts as a part of it"
+                    } else {
+                        ""
+                    };
                     return Err(Failure::Failed(format!(
-                        "the server refused the connection: {}; {}",
+                        "the server refused the connection: {}; {}{hint}",
                         refusal.message(),
                         self.read
                     )));
@@ -276,7 +283,9 @@ impl Pool {
         }
     }
 
-    async fn set_password(&self, source: &PasswordSource) -> Result<(), Failure> {
+    /// Returns whether the password begins or ends with white space.
+    async fn set_password(&self, source: &PasswordSource) -> Result<bool, Failure> {
+        let mut is_padded = false;
         macro_rules! set {
             ($pool:expr, $options:expr, $verified:pat, $parameter:literal) => {{
                 let mut options = $options;
@@ -294,6 +303,7 @@ impl Pool {
                     options.get_username(),
                 );
                 if let Some(secret) = secret.await.map_err(Failure::Failed)? {
+                    is_padded = secret.password.trim() != secret.password;
                     options = options.password(&secret.password);
                     if let Some(name) = &secret.username {
                         options = options.username(name);
@@ -322,7 +332,7 @@ impl Pool {
             ),
             Self::Replicated(..) | Self::Sqlite(_) => {}
         }
-        Ok(())
+        Ok(is_padded)
     }
 
     /// Describes the connection parameters in the URL, without the password.

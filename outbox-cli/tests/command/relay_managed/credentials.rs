@@ -21,7 +21,8 @@ use crate::{
 
 on_every_database! {
     // These tests use dedicated servers.
-    direct: [a_password_file_is_read_again, a_program_is_run_again, the_pgpass_file_is_read_again, a_token_is_only_sent_over_verified_tls],
+    direct: [a_password_file_is_read_again, a_program_is_run_again, the_pgpass_file_is_read_again, a_token_is_only_sent_over_verified_tls,
+        a_password_file_is_read_as_editors_save_it],
     mariadb: [a_password_file_is_read_again],
 }
 
@@ -105,6 +106,38 @@ async fn a_password_file_is_read_again(db: Db) {
         command.args(["--password-file", file]);
     })
     .await;
+}
+
+async fn a_password_file_is_read_as_editors_save_it(db: Db) {
+    let ((_server, db), file) = (server_with_login(&db).await, config(""));
+    db.execute("ALTER USER courier PASSWORD '{hunter2'").await;
+    let (url, path) = (
+        url_as(&db.url(), "courier"),
+        file.path().to_str().expect("a path"),
+    );
+    let utf_16 = Vec::from_iter(
+        "\u{feff}{hunter2\r\n"
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes),
+    );
+    let mut wrong = Vec::new();
+    for (contents, expected) in [
+        (&utf_16[..], "exit code 0"),
+        (b"{hunter2\r\n  \r\n\t", "exit code 0"),
+        (b"{hunter2 \n", "white space"),
+        (
+            br#"{"username": "a", "password": "hunter2",}"#,
+            "looks like JSON",
+        ),
+        (b"{password: hunter2}", "looks like JSON"),
+        (br#"'{"password": "hunter2"}'"#, "looks like JSON"),
+        (br#"[{"password": "hunter2"}]"#, "looks like JSON"),
+    ] {
+        fs::write(path, contents).expect("writes");
+        let shown = stats(&url, &["--password-file", path]).await.shown();
+        wrong.extend((!shown.contains(expected) || shown.contains("hunter")).then_some(shown));
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 async fn a_program_is_run_again(db: Db) {
@@ -260,6 +293,8 @@ async fn a_program_without_a_password_is_reported_without_its_output() {
         ("TOKEN=hunter2 vault read", 2, "`env`"),
         ("true", 1, "gave no password"),
         ("./missing hunter2", 1, "cannot be started"),
+        (r"C:\tools\pw.exe hunter2", 1, r"`C:\tools\pw.exe`"),
+        (r#"'a\b'"\c'"\ \\d"#, 1, r"`a\b\c' \d`"),
         ("echo 'hunter2", 2, "unclosed quote"),
     ] {
         let ran = stats(&url, &["--password-command", program]).await;

@@ -25,6 +25,7 @@ on_every_database! {
         a_relay_waits_while_its_server_is_read_only,
         a_read_only_default_of_the_role_is_overridden,
         a_pooler_in_session_mode_needs_no_flag,
+        a_refused_startup_parameter_is_explained,
         a_pooler_in_transaction_mode_is_refused_by_the_name_of_the_flag,
         a_clock_that_steps_back_is_logged,
     ],
@@ -194,6 +195,19 @@ async fn a_pooler_in_session_mode_needs_no_flag(db: Db) {
         listens(&db).await;
         shows(&relay, "/health", "\"live\"").await;
         relay.stop().await;
+    }
+}
+
+async fn a_refused_startup_parameter_is_explained(db: Db) {
+    let pooler = Pooler::start(&db, &["pool_mode=session"]);
+    for (command, code) in [("stats", 1), ("doctor", 4)] {
+        let args = [command, "--database", &pooler.url];
+        let ran = crate::run_with(crate::bare(&args), &args, "").await;
+        let shown = ran.shown();
+        assert!(
+            ran.code == code && shown.contains("ignore_startup_parameters"),
+            "{shown}"
+        );
     }
 }
 
