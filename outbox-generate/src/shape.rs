@@ -79,6 +79,8 @@ pub(crate) struct Object {
     pub(crate) patterns: Vec<(Arc<Pattern>, Shape)>,
     /// The values of all remaining members, as in a map.
     pub(crate) rest: Option<Box<Shape>>,
+    /// Whether `rest` only keeps the entries of a map that match none of its patterns.
+    pub(crate) is_rest_implied: bool,
     /// Whether readers refuse unknown members. Publishers always do.
     pub(crate) closed: bool,
     pub(crate) size: Size,
@@ -93,6 +95,16 @@ impl Object {
             .iter()
             .map(|(_, shape)| shape)
             .chain(self.rest.as_deref())
+    }
+
+    /// The shapes that make up the generated type of a map's values. An implied rest would widen every such type to any JSON.
+    pub(crate) fn value_types(&self) -> Vec<&Shape> {
+        let rest = self.rest.as_deref().filter(|_| !self.is_rest_implied);
+        self.patterns
+            .iter()
+            .map(|(_, shape)| shape)
+            .chain(rest)
+            .collect()
     }
 
     pub(crate) fn others_mut(&mut self) -> impl Iterator<Item = &mut Shape> {

@@ -6,8 +6,10 @@ import pg from "pg";
 import { OrderPlaced } from "./models.js";
 import { ordersPlaced } from "./outbox.js";
 
-const placed = OrderPlaced.parse({ order: randomUUID(), quantity: 2, placedAt: new Date().toISOString(), note: null });
+const placed = OrderPlaced.parse({ order: randomUUID(), quantity: 2, note: null });
 assert.throws(() => ordersPlaced.prepare({ ...placed, quantity: 0 }), /`quantity` must be at least 1/);
+// The export must not turn the default, which is a function, into a constant.
+assert.equal(ordersPlaced.parse(JSON.stringify({ ...placed, placedAt: undefined })).placedAt, undefined);
 
 const client = new pg.Client(process.env.DATABASE_URL);
 await client.connect();

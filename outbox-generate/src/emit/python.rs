@@ -132,7 +132,7 @@ impl Types<'_> {
             ),
             Shape::Object(object) if is_map(object) => format!(
                 "dict[str, {}]",
-                self.any_of(shape.children(), &format!("{name}Value"))
+                self.any_of(object.value_types(), &format!("{name}Value"))
             ),
             Shape::Object(object) => {
                 let wanted = format!(

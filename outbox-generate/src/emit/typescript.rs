@@ -101,7 +101,10 @@ fn type_of(shape: &Shape, scope: &Scope, is_in_field: bool) -> String {
         Shape::Object(object)
             if object.fields.is_empty() && (is_in_field || !has_reference(shape)) =>
         {
-            format!("Record<string, {}>", any_of(shape.children(), scope, true))
+            format!(
+                "Record<string, {}>",
+                any_of(object.value_types(), scope, true)
+            )
         }
         Shape::Object(object) => format!("{{\n{}}}", indent(&members(object, scope))),
         Shape::Reference(name) => scope[name].clone(),
@@ -142,7 +145,7 @@ fn members(object: &Object, scope: &Scope) -> String {
     });
     // An index signature also covers the named fields.
     let rest = match (object.others().next(), object.fields.is_empty()) {
-        (Some(_), true) => Some(any_of(object.others().collect(), scope, true)),
+        (Some(_), true) => Some(any_of(object.value_types(), scope, true)),
         (Some(_), false) => Some("unknown".to_owned()),
         (None, _) => None,
     };

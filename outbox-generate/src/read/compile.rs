@@ -35,6 +35,7 @@ const LONGEST_CHAIN: usize = 16;
 pub(super) struct Compiled {
     pub(super) definitions: Definitions,
     pub(super) unchecked: BTreeSet<String>,
+    pub(super) warnings: BTreeSet<String>,
     /// The places whose length is in graphemes.
     pub(super) graphemes: BTreeSet<String>,
 }

@@ -5,6 +5,7 @@ mod array;
 mod compile;
 mod key;
 mod literals;
+mod models;
 mod numbers;
 mod object;
 mod text;
@@ -134,6 +135,20 @@ impl Message {
         custom
             .chain(graphemes)
             .chain(self.reads.unchecked.iter().cloned())
+            .collect()
+    }
+
+    /// The signs that generated code will not do what the schema's author expects, each with its fix.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let limit = self.schema.verify().err();
+        let limit =
+            limit.map(|why| format!("`outbox describe` and `outbox check` will refuse {why}"));
+        self.reads
+            .warnings
+            .iter()
+            .map(|warning| format!("{self}: {warning}"))
+            .chain(limit)
             .collect()
     }
 

@@ -84,8 +84,7 @@ impl<'r> Unnamed<'_, 'r> {
 impl<'r> Compiler<'r> {
     pub(super) fn object(&mut self, parts: &Parts<'r>, path: &str) -> Satisfiable {
         let (declared, unnamed) = (self.declared(parts, path), self.unnamed(parts, path));
-        let is_map =
-            unnamed.patterns.is_empty() && declared.values().all(|field| field.schemas.is_empty());
+        let is_map = declared.values().all(|field| field.schemas.is_empty());
         let others = &format!("{path}.*");
         // With a second schema, references are expanded, so the shape can be used at once.
         let names = Vec::from_iter([&*STRING].into_iter().chain(parts.all("propertyNames")));
@@ -93,6 +92,7 @@ impl<'r> Compiler<'r> {
             names: (names.len() > 1).then(|| Box::new(self.expanded(&names, others))),
             ..Object::default()
         };
+        self.review_names(parts, &object, path);
         for (name, mut field) in declared {
             if !self.spend(1 + unnamed.cost(), path) {
                 break;
@@ -151,6 +151,9 @@ impl<'r> Compiler<'r> {
                 ),
                 others,
             );
+            object.is_rest_implied = !object.patterns.is_empty()
+                && !unnamed.is_incomplete
+                && unnamed.remainders.is_empty();
             object.closed = rest.is_never();
             object.rest = (!object.closed).then(|| Box::new(rest));
         }
@@ -192,6 +195,9 @@ impl<'r> Compiler<'r> {
             .iter()
             .find_map(|schema| schema.get("default"))
             .filter(|_| !is_required && !shape.is_never());
+        if let Some(default) = default {
+            self.review_default(default, &schemas, &format!("{path}.{name}"));
+        }
         self.spend_on(&format!("{name}{description}{default:?}{requires:?}"), path);
         Field {
             name: name.to_owned(),

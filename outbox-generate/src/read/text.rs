@@ -57,6 +57,9 @@ impl Compiler<'_> {
                 .iter()
                 .filter_map(|source| self.pattern(source, path)),
         );
+        for format in &formats {
+            self.review_format(format, &patterns, path);
+        }
         Ok(Shape::Text {
             size,
             unit,

@@ -353,3 +353,59 @@ fn damaged_schemas_are_generated_or_refused_without_a_panic() {
     }
     assert!(generated > 0);
 }
+
+#[tokio::test]
+async fn fields_that_differ_from_their_model_get_a_warning() {
+    let project = Project::new(Language::Python);
+    let lists = (0..63).fold(
+        json!({ "type": "string" }),
+        |items, _| json!({ "type": "array", "items": items }),
+    );
+    let mut wrong = Vec::new();
+    for (field, expected) in [
+        (
+            json!({ "format": "uuid", "default": "7d27dc4a-a793-4aeb-9526-22c8fbf6dd9a" }),
+            "the default of `name`",
+        ),
+        (
+            json!({ "default": { "at": ["2026-03-04T05:06:07.089Z"] } }),
+            "the default of `name`",
+        ),
+        (
+            json!({ "type": "number", "default": 1_772_600_767_089_u64 }),
+            "the default of `name`",
+        ),
+        (
+            json!({ "format": "nanoid", "default": "a" }),
+            "the default of `name`",
+        ),
+        (json!({ "format": "time" }), "`partial-time`"),
+        (json!({ "format": "date-time" }), "`partial-date-time`"),
+        (json!({ "format": "email" }), "`idn-email`"),
+        (
+            json!({ "propertyNames": { "type": "integer", "enum": [1, 2] } }),
+            "`name` refuses every entry",
+        ),
+        (
+            json!({ "format": "ipv6", "pattern": "^[0-9a-f:]+$" }),
+            "::ffff:1.2.3.4",
+        ),
+        (lists, "`outbox check`"),
+        (
+            json!({ "default": ["00000000-0000-0000-0000-000000000000", "1970-01-01", "EUR", 2_000_000_000, i32::MAX] }),
+            "",
+        ),
+        (json!({ "format": "ipv6" }), ""),
+    ] {
+        project.write(
+            FILE,
+            schema(&json!({ "title": "Model", "properties": { "name": field } })),
+        );
+        let ran = project.generate(&[]).await;
+        if ran.code != 0 || !ran.err.contains(expected) || ran.err.is_empty() != expected.is_empty()
+        {
+            wrong.push(format!("{expected}: {}", ran.shown()));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
