@@ -21,7 +21,7 @@ pub use self::{
     report::{Finding, Kind, Report, Verdict},
     stored::{Live, Relay, Route, Stored},
 };
-use crate::{build::Build, service::Service};
+use crate::{build::Build, schema::SharedBudget, service::Service};
 
 /// What the user knows beyond the files.
 #[derive(Debug, Clone, Default)]
@@ -60,6 +60,7 @@ pub fn check_builds(
     live: Option<&Live>,
     options: &Options,
 ) -> Report {
+    let _budget = SharedBudget::begin();
     let files = deployed
         .iter()
         .enumerate()

@@ -40,6 +40,7 @@ pub use self::{
 };
 pub(crate) use self::{
     changes::is_within,
+    compare::SharedBudget,
     fields::Fields,
     rules::has_rules,
     terms::{key_name, same_key},

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use outbox_contracts::schema::Incompatibility;
 
-use super::{Contract, Schema};
-use crate::Message;
+use super::{Contract, Schema, lockfile::is_accepting, round_trip};
+use crate::{Message, message::MessageInfo};
 
 /// How a program uses a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +41,9 @@ fn agree<M: Message>(folder: &Path, file: &str, role: Role) -> Result<(), String
             "{file} is the schema of {theirs}, and `{}` is {ours}",
             M::PATH
         ));
+    }
+    if role != Role::Reader {
+        round_trip::check_unchanged(&ours, &MessageInfo::of::<M>(), is_accepting())?;
     }
     let (ours, theirs) = ours.comparable(&theirs);
     let mut told = String::new();

@@ -8,7 +8,7 @@ use std::{
 
 use outbox_contracts::{pretty, schema::advice};
 
-use super::{Change, Contract, Schema, file};
+use super::{Change, Contract, Schema, file, round_trip};
 use crate::{Message, decode::decode, message::MessageInfo};
 
 /// The environment variable that makes the test write its files.
@@ -102,26 +102,12 @@ impl Lockfile {
         ))
     }
 
-    /// Checks a new or changed type for values that serde writes, but can't read in their place.
-    fn read_buffered(schema: &Schema, message: &MessageInfo) -> Result<(), String> {
-        let paths = schema.short.unreadable(message);
-        if paths.is_empty() {
-            return Ok(());
-        }
-        Err(format!(
-            "message `{}` ({schema}) can't read what it writes at `{}`: within a tagged or flattened type, serde reads neither 128-bit \
-             integers nor numbers as the keys of a map; use a string or a smaller integer",
-            schema.short.title(),
-            Vec::from_iter(paths).join("`, `")
-        ))
-    }
-
     /// Compares the type with its schema file.
     fn hold(&self, schema: &Schema, message: &MessageInfo) -> Result<(), String> {
         let file = format!("v{}.json", schema.version());
         let title = schema.short.title();
         let Some(text) = self.read(&file)? else {
-            Self::read_buffered(schema, message)?;
+            round_trip::check(schema, message)?;
             if self.accept {
                 return self.write(&file, &schema.to_json());
             }
@@ -141,13 +127,14 @@ impl Lockfile {
         }
         let (older, newer) = older.comparable(schema);
         if older == newer {
+            round_trip::check_unchanged(schema, message, self.accept)?;
             // A file of an earlier release passes until the user accepts the current form.
             return match self.accept && older != schema.full() {
                 true => self.write(&file, &schema.to_json()),
                 false => Ok(()),
             };
         }
-        Self::read_buffered(schema, message)?;
+        round_trip::check(schema, message)?;
         let mut changes = older.changes(&newer);
         if changes.is_empty() {
             changes.push(Change::of_structure());

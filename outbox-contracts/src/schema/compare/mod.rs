@@ -7,6 +7,7 @@
 mod arrays;
 mod automaton;
 mod branch;
+mod budget;
 mod conditions;
 mod examples;
 mod members;
@@ -20,12 +21,13 @@ mod validate;
 
 use std::{
     cell::{Cell, RefCell},
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     rc::Rc,
 };
 
 use serde_json::Value;
 
+pub(crate) use self::budget::SharedBudget;
 use self::{
     automaton::Automaton,
     branch::{Branch, Identity, Node},
@@ -94,6 +96,13 @@ pub(super) fn example(schema: &Value, root: &Value) -> Option<Value> {
         .ok()
 }
 
+/// Whether `schema`, whose references point into `root`, is known to refuse a value.
+pub(super) fn refuses(schema: &Value, root: &Value, value: &Value) -> bool {
+    let valid =
+        Comparison::default().validate(&[Node { schema, root }], value, validate::Role::Standard);
+    valid == validate::Valid::No
+}
+
 fn compare(reader: &Value, writer: &Value, sides: Sides) -> Vec<Mismatch> {
     if reader == writer {
         return Vec::new();
@@ -112,19 +121,33 @@ fn compare(reader: &Value, writer: &Value, sides: Sides) -> Vec<Mismatch> {
             return undecided(format!("a schema is not valid: {error}"));
         }
     };
-    let comparison = Comparison {
-        sides,
-        ..Comparison::default()
-    };
-    let problems = comparison.schemas(&[Node::root(&reader)], &[Node::root(&writer)], "");
-    if !comparison.spend(0) {
-        return undecided("the schemas are too complex to compare".to_owned());
-    }
-    problems.into_iter().map(Mismatch::from).collect()
+    budget::once(&reader, &writer, sides, |most| {
+        let withheld = MOST_STEPS - most;
+        let comparison = Comparison {
+            sides,
+            steps: Cell::new(withheld),
+            ..Comparison::default()
+        };
+        let problems = comparison.schemas(&[Node::root(&reader)], &[Node::root(&writer)], "");
+        let found = match (comparison.spend(0), withheld) {
+            (true, _) => problems
+                .into_iter()
+                .map(|problem| problem.into_mismatch(comparison.has_cut_search.get()))
+                .collect(),
+            (false, 0) => undecided(
+                "the schemas are too complex to compare within the limit of work".to_owned(),
+            ),
+            (false, _) => undecided(
+                "the check reached its limit of work before it had compared these schemas"
+                    .to_owned(),
+            ),
+        };
+        (found, comparison.steps.get() - withheld)
+    })
 }
 
 /// Facts about the writer and the reader that their JSON Schemas do not show.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 struct Sides {
     /// Whether probing failed to find units of the writer's lengths. The reader's units are then assumed, and the check reports the
     /// unprobed type instead.
@@ -145,6 +168,10 @@ struct Comparison<'s> {
     building: RefCell<Vec<Vec<Identity>>>,
     depth: Cell<usize>,
     steps: Cell<usize>,
+    /// The results of the searches for texts, which fields with equal rules share.
+    searches: RefCell<BTreeMap<search::Query, Option<Example<String>>>>,
+    /// Whether a search ended at its own limit.
+    has_cut_search: Cell<bool>,
 }
 
 impl Comparison<'_> {
@@ -212,19 +239,19 @@ impl Problem {
     fn is_certain(&self) -> bool {
         self.example != Err(Missing::NotFound)
     }
-}
 
-impl From<Problem> for Mismatch {
-    fn from(problem: Problem) -> Self {
-        let is_certain = problem.is_certain();
-        Self {
-            path: problem.path,
-            why: match is_certain {
-                true => problem.why,
-                false => format!("{} (neither proved nor ruled out)", problem.why),
-            },
+    fn into_mismatch(self, has_cut_search: bool) -> Mismatch {
+        let is_certain = self.is_certain();
+        let doubt = match (is_certain, has_cut_search) {
+            (true, _) => "",
+            (false, false) => " (neither proved nor ruled out)",
+            (false, true) => " (neither proved nor ruled out; a search reached its limit of work)",
+        };
+        Mismatch {
+            path: self.path,
+            why: self.why + doubt,
             is_certain,
-            payload: problem.example.ok(),
+            payload: self.example.ok(),
         }
     }
 }

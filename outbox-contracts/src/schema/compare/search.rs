@@ -18,6 +18,8 @@ const MOST_STEPS: usize = 300_000;
 
 /// A limit on the length of a text.
 pub(super) type Length = (u64, Unit);
+/// The arguments of a search.
+pub(super) type Query = (Vec<(String, bool)>, Length, Length);
 /// An automaton, and whether the text must match it or avoid it.
 type Pattern = (Rc<Automaton>, bool);
 
@@ -28,8 +30,27 @@ struct Prefix {
 }
 
 impl Comparison<'_> {
-    /// Returns `None` if no such text exists.
+    /// Returns `None` if no such text exists. Unsupported patterns are ignored.
     pub(super) fn search(
+        &self,
+        patterns: &[(String, bool)],
+        least: Length,
+        most: Length,
+    ) -> Option<Example<String>> {
+        let explore = || {
+            let automata = patterns
+                .iter()
+                .filter_map(|(pattern, wanted)| Some((self.automaton(pattern)?, *wanted)));
+            self.explore(&Vec::from_iter(automata), least, most)
+        };
+        self.searches
+            .borrow_mut()
+            .entry((patterns.to_vec(), least, most))
+            .or_insert_with(explore)
+            .clone()
+    }
+
+    fn explore(
         &self,
         patterns: &[Pattern],
         least: Length,
@@ -79,6 +100,7 @@ impl Comparison<'_> {
                 .entry(Rc::clone(&states))
                 .or_insert_with(|| self.transitions(patterns, &states, &alphabet));
             if !self.spend(next.len()) || self.steps.get() > end {
+                self.has_cut_search.set(true);
                 return Some(Err(Missing::NotFound));
             }
             for (character, states) in &*next {

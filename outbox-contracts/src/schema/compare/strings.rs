@@ -19,6 +19,10 @@ use crate::{
 /// Publishers write a UUID in this form, although readers accept others.
 const WRITTEN_UUID: &str = "^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$";
 
+/// Matches every e-mail address, with far fewer states than the format's own patterns. It proves most of what they do.
+const EMAIL_OUTLINE: &str =
+    r"^[a-zA-Z0-9.!#$%&'*+/=?^_`{|}~-]+@([a-zA-Z0-9]+((\.|-+)[a-zA-Z0-9]+)*|\[[0-9a-fA-F:.]+\])$";
+
 impl<'s> Comparison<'s> {
     pub(super) fn strings(
         &self,
@@ -147,13 +151,7 @@ impl<'s> Comparison<'s> {
             return Some(Ok(padded.into()));
         }
         let search = |patterns: &[(String, bool)]| {
-            let automata = patterns
-                .iter()
-                .filter_map(|(pattern, wanted)| Some((self.automaton(pattern)?, *wanted)));
-            Some(
-                self.search(&Vec::from_iter(automata), least, most)?
-                    .map(Value::from),
-            )
+            Some(self.search(patterns, least, most)?.map(Value::from))
         };
         let mut patterns = writer.patterns.clone();
         if patterns
@@ -161,6 +159,9 @@ impl<'s> Comparison<'s> {
             .any(|(pattern, wanted)| patterns.contains(&(pattern.clone(), !wanted)))
         {
             return None;
+        }
+        if writer.formats().any(|format| format == "email") {
+            search(&[&patterns[..], &[(EMAIL_OUTLINE.to_owned(), true)]].concat()).map(drop)?;
         }
         patterns.extend(
             writer
@@ -173,7 +174,16 @@ impl<'s> Comparison<'s> {
         {
             return Some(Ok(text));
         }
-        search(&patterns)
+        let found = search(&patterns)?;
+        // The states of all patterns multiply, although one of them may be enough for a proof.
+        let (wanted, avoided): (Vec<_>, Vec<_>) =
+            patterns.into_iter().partition(|(_, wanted)| *wanted);
+        let is_ruled_out = found.is_err()
+            && wanted.len() > 1
+            && wanted
+                .chunks(1)
+                .any(|one| search(&[one, &avoided].concat()).is_none());
+        (!is_ruled_out).then_some(found)
     }
 
     pub(super) fn fits_string(&self, branch: &Branch<'s>, text: &str, role: Role) -> Valid {
@@ -229,7 +239,7 @@ impl<'s> Comparison<'s> {
         automaton.accepts(&states, text.is_empty()).into()
     }
 
-    fn automaton(&self, pattern: &str) -> Option<Rc<Automaton>> {
+    pub(super) fn automaton(&self, pattern: &str) -> Option<Rc<Automaton>> {
         let compile = || {
             let automaton = self.spend(pattern.len()).then(|| Automaton::new(pattern))?;
             self.spend(

@@ -18,29 +18,6 @@ use crate::schema::{
 const PROBED: &str = "x-outbox-probed";
 
 impl Schema {
-    /// Lists the paths of the values that the type writes but can't read. serde's buffer has no 128-bit integers, and does not convert
-    /// the keys of a map to numbers.
-    #[must_use]
-    pub fn unreadable(&self, subject: &dyn Subject) -> BTreeSet<String> {
-        let is_unreadable = |place: &Place| {
-            let format = place.schema.get("format").and_then(Value::as_str);
-            let symptom = match format {
-                Some("int128" | "uint128") => "128 is not supported",
-                _ if place.path.ends_with('*') => "invalid type: string \"1\", expected",
-                _ => return false,
-            };
-            subject
-                .decode(&place.payload)
-                .is_err_and(|error| error.contains(symptom))
-        };
-        let places = places::all(&self.writes, &|payload| subject.decode(payload).is_ok());
-        places
-            .into_iter()
-            .filter(is_unreadable)
-            .map(|place| place.path)
-            .collect()
-    }
-
     /// Lets the fallback variants of tagged enums write only their own tags, unless `newer` has lost a fallback.
     pub(crate) fn close_fallbacks_of(&mut self, newer: &Self) {
         let close = |schema: &Value| {

@@ -7,6 +7,7 @@
 pub(super) mod buffered;
 mod output;
 pub(super) mod places;
+mod round_trip;
 pub(super) mod samples;
 mod values;
 

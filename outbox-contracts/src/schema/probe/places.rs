@@ -37,6 +37,21 @@ impl Place {
         })
     }
 
+    /// Returns the payload with only this value, the objects and lists around it, and their tags.
+    pub(super) fn alone(&self) -> Value {
+        let (mut payload, mut pointer) = (self.payload.clone(), self.pointer.as_str());
+        while let Some((parent, step)) = pointer.rsplit_once('/') {
+            let step = step.replace("~1", "/").replace("~0", "~");
+            if let Some(Value::Object(fields)) = payload.pointer_mut(parent) {
+                fields.retain(|name, value| {
+                    *name == step || self.variants.values().any(|tag| value == tag)
+                });
+            }
+            pointer = parent;
+        }
+        payload
+    }
+
     fn edited(&self, edit: impl FnOnce(&mut Value)) -> Value {
         let mut payload = self.payload.clone();
         if let Some(value) = payload.pointer_mut(&self.pointer) {

@@ -100,3 +100,50 @@ fn an_empty_rust_struct_can_get_an_optional_field() {
     let [old, new] = [old, new].map(|schema| schema.to_json().parse().expect("JSON"));
     assert_eq!(check(&old, &new).verdict, Verdict::Safe);
 }
+
+#[test]
+fn formats_are_compared_with_simple_patterns() {
+    let mut wrong = Vec::new();
+    for (format, pattern, expected) in [
+        ("email", "^.+@.+$", Verdict::Safe),
+        ("email", r"^[^@\s]+@[^@\s]+$", Verdict::Safe),
+        ("email", r"^\S+$", Verdict::Safe),
+        ("email", "^[^@]{1,64}@.{1,255}$", Verdict::Safe),
+        ("email", r"^[^@\s]+@[^@\s]+\.[^@\s]+$", Verdict::Breaks),
+        ("email", r"^[\w.+-]+@[\w.-]+$", Verdict::Breaks),
+        ("ipv6", "^[0-9a-fA-F:.]+$", Verdict::Safe),
+        ("date-time", r"^\d{4}-\d\d-\d\d.+$", Verdict::Safe),
+        ("uuid", "^[0-9a-f-]{36}$", Verdict::Safe),
+    ] {
+        let report = check(
+            &json!({ "type": "string", "format": format }),
+            &json!({ "pattern": pattern }),
+        );
+        wrong.extend((report.verdict != expected).then(|| report.lines()));
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn a_check_compares_equal_pairs_once_and_names_the_limit_that_it_reaches() {
+    // An automaton for these patterns has to remember 20 characters.
+    let report = |readers: Vec<usize>| {
+        let readers = Vec::from_iter(
+            readers
+                .iter()
+                .map(|n| json!({ "pattern": format!("a[ab]{{20}}$|{n}") })),
+        );
+        let report = crate::check_all(
+            &json!({ "type": "string", "pattern": "^[ab]*a[ab]{20}$" }),
+            &readers,
+        );
+        assert_eq!(report.verdict, Verdict::Unknown);
+        report.lines().join("\n")
+    };
+    let equal = report(vec![0; 40]);
+    assert!(
+        equal.contains("a search reached its limit") && !equal.contains("the check reached"),
+        "{equal}"
+    );
+    assert!(report((0..40).collect()).contains("the check reached its limit"));
+}

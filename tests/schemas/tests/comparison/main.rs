@@ -15,24 +15,32 @@ use serde_json::{Value, json};
 
 /// Checks a new publisher against a deployed reader that shares its table.
 fn check(writer: &Value, reader: &Value) -> Report {
-    let [writer, reader] = [writer, reader].map(|schema| {
+    check_all(writer, std::slice::from_ref(reader))
+}
+
+/// Like [`check`], with a service for each reader.
+fn check_all(writer: &Value, readers: &[Value]) -> Report {
+    let file = |schema: &Value| {
         let mut file = schema.clone();
         file["x-outbox-topic"] = json!("t");
         file["x-outbox-version"] = json!(1);
         file["x-outbox-contract"] = json!({});
         file
-    });
-    let reader = json!({ "topic": "t", "handlers": [{ "name": "bill" }], "versions": [reader] });
-    let [orders, billing] = [
-        json!({ "x-outbox-service": 1, "name": "orders", "publishes": [writer], "reads": [] }),
-        json!({ "x-outbox-service": 1, "name": "billing", "publishes": [], "reads": [reader] }),
-    ]
-    .map(|file| Service::from_json(&file.to_string()).expect("a valid service file"));
+    };
+    let service =
+        |file: Value| Service::from_json(&file.to_string()).expect("a valid service file");
+    let orders = service(
+        json!({ "x-outbox-service": 1, "name": "orders", "publishes": [file(writer)], "reads": [] }),
+    );
+    let readers = Vec::from_iter(readers.iter().enumerate().map(|(n, reader)| {
+        let reader = json!({ "topic": "t", "handlers": [{ "name": "bill" }], "versions": [file(reader)] });
+        service(json!({ "x-outbox-service": 1, "name": format!("billing-{n}"), "publishes": [], "reads": [reader] }))
+    }));
     let options = Options {
         is_first_deploy: true,
         ..Options::default()
     };
-    check::check(&orders, &[billing], None, &options)
+    check::check(&orders, &readers, None, &options)
 }
 
 /// The payloads of all breaking findings, each of which must have one.

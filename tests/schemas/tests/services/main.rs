@@ -19,6 +19,7 @@ mod random;
 mod routes;
 mod shop;
 mod types;
+mod written;
 
 use outbox::{Message, schema::Service};
 use outbox_contracts::{

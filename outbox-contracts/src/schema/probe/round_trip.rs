@@ -1,0 +1,119 @@
+//! Finds the places at which a type does not write what its schema says, or can't read what it writes.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::{
+    output,
+    places::{self, Place},
+};
+use crate::schema::{
+    Schema, Subject,
+    compare::refuses,
+    inventory::{depth, encloses},
+    normalize::type_of,
+};
+
+impl Schema {
+    /// Lists the paths of the values that the type writes, or that its schema says it writes, but that it can't read.
+    #[must_use]
+    pub fn unreadable(&self, subject: &dyn Subject) -> BTreeSet<String> {
+        let decodes = |payload: &Value| subject.decode(payload).is_ok();
+        let places = places::all(&self.writes, &decodes);
+        let mut paths = of_unreadable_kinds(&places, subject);
+        for place in places.iter().filter(|place| place.is_decoded) {
+            let written = subject
+                .rewrite(&place.payload)
+                .filter(|written| !decodes(written));
+            let value = written
+                .as_ref()
+                .and_then(|written| written.pointer(&place.pointer));
+            if value.is_some_and(|value| !decodes(&place.with(value.clone()))) {
+                paths.insert(place.path.clone());
+            }
+        }
+        innermost(&paths)
+    }
+
+    /// Lists the paths at which the type writes a value that its schema refuses.
+    #[must_use]
+    pub fn miswritten(&self, subject: &dyn Subject) -> BTreeSet<String> {
+        let (root, mut paths) = (&self.writes, BTreeSet::new());
+        let places = places::all(root, &|payload| subject.decode(payload).is_ok());
+        for place in places.iter().filter(|place| place.is_decoded) {
+            let Some(written) = subject.rewrite(&place.payload) else {
+                continue;
+            };
+            paths.extend(output::mismatch(&written, root, root, ""));
+            let is_refused = |value| {
+                let mut alternatives = places.iter().filter(|other| other.path == place.path);
+                alternatives.all(|other| refuses(&json!(other.schema), root, value))
+            };
+            // A generated value may itself violate a pattern, and a default that the type adds may violate any rule.
+            if let [Some(given), Some(value)] =
+                [&place.payload, &written].map(|payload| payload.pointer(&place.pointer))
+                && is_scalar(place)
+                && given != value
+                && is_refused(value)
+                && !is_refused(given)
+            {
+                paths.insert(place.path.clone());
+            }
+        }
+        innermost(&paths)
+    }
+}
+
+/// Finds the places at which the type refuses a whole JSON type. The schema is then wrong, or the value passes through serde's buffer,
+/// which has no 128-bit integers and does not convert the keys of a map to numbers.
+fn of_unreadable_kinds(places: &[Place], subject: &dyn Subject) -> BTreeSet<String> {
+    let has_symptom = |place: &Place, payload: &Value| {
+        let symptoms: &[&str] = match type_of(&place.schema) {
+            Some("integer") => &["128 is not supported", "invalid type: integer"],
+            Some("string") => &["invalid type: string"],
+            Some("boolean") => &["invalid type: boolean"],
+            Some("array") => &["invalid type: sequence"],
+            _ => &[],
+        };
+        subject.decode(payload).is_err_and(|error| {
+            symptoms.iter().any(|symptom| error.contains(symptom))
+                || place.path.ends_with('*')
+                    && error.contains("invalid type: string \"1\", expected")
+        })
+    };
+    // A schema may list more JSON types than its type uses.
+    let has_alternative = |place: &Place| {
+        places.iter().any(|other| {
+            other.is_decoded
+                && other.path == place.path
+                && other.variants == place.variants
+                && type_of(&other.schema) != Some("null")
+        })
+    };
+    let suspects = places.iter().filter(|place| {
+        !place.is_decoded && has_symptom(place, &place.payload) && !has_alternative(place)
+    });
+    // A required field makes the payloads of its neighbours fail too. serde reports a missing field only after it has read the others.
+    let (certain, others): (Vec<_>, Vec<_>) =
+        suspects.partition(|place| has_symptom(place, &place.alone()));
+    let named = if certain.is_empty() { others } else { certain };
+    named.iter().map(|place| place.path.clone()).collect()
+}
+
+fn is_scalar(place: &Place) -> bool {
+    matches!(
+        type_of(&place.schema),
+        Some("string" | "integer" | "number" | "boolean")
+    )
+}
+
+/// Leaves out the objects and lists that contain another of the paths.
+fn innermost(paths: &BTreeSet<String>) -> BTreeSet<String> {
+    let is_innermost = |path: &&String| {
+        paths
+            .iter()
+            .all(|other| depth(other) == depth(path) || !encloses(path, other))
+    };
+    paths.iter().filter(is_innermost).cloned().collect()
+}

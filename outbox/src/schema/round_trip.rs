@@ -1,0 +1,56 @@
+//! The part of the schema test that compares a type's real output with its schema, and decodes that output again.
+
+use std::io::{self, Write as _};
+
+use super::Schema;
+use crate::message::MessageInfo;
+
+const UNREADABLE: &str = "serde must read and write a field in the one form that its schema names. Within a tagged or flattened type, it \
+    reads neither 128-bit integers nor numbers as the keys of a map; use a string or a smaller integer, such as `milliseconds_i64` for \
+    a timestamp of the crate `time`";
+
+const MISWRITTEN: &str = "name the written type with `#[schemars(with = \"…\")]`, or choose a form with `#[serde(with = \"…\")]`. Any \
+    crate in the build can change the form by enabling a feature, such as rust_decimal's `serde-float`";
+
+pub(super) fn check(schema: &Schema, message: &MessageInfo) -> Result<(), String> {
+    let faults = [
+        (
+            "can't read what it writes",
+            schema.short.unreadable(message),
+            UNREADABLE,
+        ),
+        (
+            "writes values that its schema refuses",
+            schema.short.miswritten(message),
+            MISWRITTEN,
+        ),
+    ];
+    let Some((fault, paths, advice)) = faults.into_iter().find(|(_, paths, _)| !paths.is_empty())
+    else {
+        return Ok(());
+    };
+    let place = match Vec::from_iter(paths).join("`, `").as_str() {
+        "" => String::new(),
+        paths => format!(" at `{paths}`"),
+    };
+    Err(format!(
+        "message `{}` ({schema}) {fault}{place}: {advice}",
+        schema.short.title()
+    ))
+}
+
+/// A type that an earlier release has accepted passes with a warning, until the user accepts it again.
+pub(super) fn check_unchanged(
+    schema: &Schema,
+    message: &MessageInfo,
+    accept: bool,
+) -> Result<(), String> {
+    match check(schema, message) {
+        Err(fault) if !accept => {
+            // The test harness would hide the output of `eprintln!`.
+            let _ = writeln!(io::stderr(), "warning: {fault}");
+            Ok(())
+        }
+        checked => checked,
+    }
+}
