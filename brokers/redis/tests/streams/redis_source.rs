@@ -57,6 +57,10 @@ async fn a_relay_starts_while_redis_is_down_and_receives_what_the_sink_sends() {
     server.process.kill();
     let source = source("tasks", server.port);
     sources::starts_while_down(server.sink(), source.clone(), server.restart()).await;
+    // With the default limit, a large header reaches the receiving table.
+    server
+        .says::<()>("CONFIG SET proto-max-bulk-len 512mb")
+        .await;
     sources::round_trip(server.sink(), source).await;
 }
 
