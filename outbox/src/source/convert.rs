@@ -125,9 +125,12 @@ impl Converter {
             ))),
         };
         let mut source_id = text("id", parts.id.as_ref(), LONGEST_ID).ok().flatten();
+        let event_id = text("id", parts.event_id.as_ref(), LONGEST_ID)
+            .ok()
+            .flatten();
+        let cause = event_id.as_deref().or(source_id.as_deref());
         let (id, limit) = (id::ascending(), self.outbox.settings().max_headers);
-        let (headers, omitted_headers) =
-            headers::of_row(&mut parts, id, source_id.as_deref(), form, limit);
+        let (headers, omitted_headers) = headers::of_row(&mut parts, id, cause, form, limit);
         let draft = draft.and_then(|draft| match form {
             Form::Message | Form::WithoutMetadata | Form::PlainHeaders => Ok(draft),
             _ => Err(Problem::Unreadable(
@@ -189,6 +192,7 @@ impl Converter {
             expires_after_ms: expires.map(Expires::millis),
             on_expiry: expires.map(|expires| expires.then().column()),
             source_id,
+            event_id: event_id.filter(|id| form < Form::Ascii || id.is_ascii()),
             identity: parts.identity,
             is_unrouted: accepted.is_none(),
             truncation,

@@ -21,6 +21,7 @@ use crate::{
 /// The parts of a record. Their contents are not checked yet.
 pub(super) struct Parts<'r> {
     pub(super) id: Option<Bytes>,
+    pub(super) event_id: Option<Bytes>,
     pub(super) identity: Identity,
     pub(super) topic: Option<String>,
     /// Whether the topic may be in a body that could not be parsed.
@@ -131,6 +132,11 @@ pub(super) fn parse<'r>(record: &'r Record, options: &Options, limit: usize) -> 
     };
     Parts {
         id: id.and_then(canonical),
+        event_id: record
+            .event_id
+            .clone()
+            .filter(|_| options.id.is_none())
+            .and_then(canonical),
         identity,
         topic,
         is_topic_hidden,

@@ -46,6 +46,8 @@ pub struct Record {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_id_guessed: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) event_id: Option<Bytes>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) written_at_ms: Option<i64>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) properties: BTreeMap<String, Bytes>,
@@ -102,6 +104,13 @@ impl Record {
     /// same topic, key and body.
     pub fn guessed_id(mut self, id: impl Into<Vec<u8>>) -> Self {
         (self.id, self.is_id_guessed) = (Some(Bytes::new(id)), true);
+        self
+    }
+
+    /// Sets the id of an event that the producer delivers several times on purpose, each time with another id. It becomes the message's
+    /// cause. The record also counts as a repeat of an equal one that had the event's id as its own.
+    pub fn event_id(mut self, id: impl Into<Vec<u8>>) -> Self {
+        self.event_id = Some(Bytes::new(id));
         self
     }
 

@@ -52,6 +52,9 @@ pub(super) fn of(event: Event, headers: &HeaderMap, body: Vec<u8>, endpoint: &En
         Some(id) => record.guessed_id(id),
         None => record,
     };
+    if let Some(id) = event.shared_id {
+        record = record.event_id(id);
+    }
     if let Some(topic) = event.topic {
         record = record.topic(topic);
     }

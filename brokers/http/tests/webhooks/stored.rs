@@ -93,3 +93,36 @@ async fn shopifys_headers_need_no_prefix() {
     let source = source(scheme::Shopify, SECRET, "Product");
     assert_eq!(outcome(source, &[(headers, BODY)]).await, (1, 0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_subscription_gets_an_event_once_even_across_an_upgrade() {
+    let request = |event: u8, subscription: Option<u8>, body: &'static [u8]| {
+        let (github, shopify) = (hex::encode(hmac("", body)), STANDARD.encode(hmac("", body)));
+        let event = format!("0198C0DE-0000-7000-8000-00000000000{event}");
+        let mut headers = format!(
+            "x-github-event: a\nx-github-delivery: {event}\nx-hub-signature-256: sha256={github}\n\
+             x-shopify-topic: a\nx-shopify-event-id: {event}\nx-shopify-hmac-sha256: {shopify}\n"
+        );
+        headers.extend(
+            subscription
+                .map(|n| format!("x-github-hook-id: {n}\nx-shopify-webhook-id: {event}-{n}\n")),
+        );
+        (headers, body)
+    };
+    let other = br#"{"name":"b","number":1}"#;
+    let requests = [
+        request(1, Some(1), BODY),
+        request(1, Some(2), other),
+        request(1, Some(2), other),
+        // Without a subscription, the request gets the id that releases up to 0.1.2 gave it.
+        request(2, None, BODY),
+        request(2, Some(1), BODY),
+        request(2, Some(2), other),
+    ];
+    for source in [
+        source(scheme::GitHub, SECRET, "a"),
+        source(scheme::Shopify, SECRET, "a"),
+    ] {
+        assert_eq!(outcome(source, &requests).await, (4, 0));
+    }
+}

@@ -40,6 +40,9 @@ pub(crate) struct ReceivedRow {
     pub(crate) on_expiry: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source_id: Option<String>,
+    /// Another id under which the record may be remembered. Releases up to 0.1.2 used it for GitHub and Shopify.
+    #[serde(skip)]
+    pub(crate) event_id: Option<String>,
     #[serde(skip)]
     pub(crate) identity: Identity,
     #[serde(skip)]

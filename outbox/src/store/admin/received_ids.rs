@@ -236,7 +236,7 @@ impl Executor<'_> {
     ) -> Result<Vec<Novelty>, sqlx::Error> {
         let ids = BTreeSet::from_iter(
             rows.iter()
-                .flat_map(|row| [&row.source_id, &row.earlier_id])
+                .flat_map(|row| [&row.source_id, &row.earlier_id, &row.event_id])
                 .filter_map(Option::as_deref),
         );
         let ids = Vec::from_iter(ids);
@@ -260,7 +260,15 @@ impl Executor<'_> {
             }
             novelties.push(match row.source_id.as_deref() {
                 Some(id) if row.earlier_id != row.source_id => {
-                    judge(id, row, by_id.entry(id).or_default(), seal)
+                    let of_event = row.event_id.as_deref().and_then(|id| by_id.get_mut(id));
+                    match of_event
+                        .into_iter()
+                        .flatten()
+                        .any(|known| known.compare(row, seal) == Novelty::Repeat)
+                    {
+                        true => Novelty::Repeat,
+                        false => judge(id, row, by_id.entry(id).or_default(), seal),
+                    }
                 }
                 _ => Novelty::New,
             });

@@ -44,7 +44,15 @@ impl Scheme for GitHub {
             header(headers, "x-github-delivery"),
         ) {
             (Some("ping"), _) => return Ok(Event::handshake("")),
-            (Some(topic), Some(id)) => Event::new().topic(topic).unsigned_id(id),
+            (Some(topic), Some(id)) => {
+                // All hooks get an event with the same `x-github-delivery`.
+                let own_id = header(headers, "x-github-hook-id")
+                    .map_or_else(|| id.to_owned(), |hook| format!("{hook} {id}"));
+                Event {
+                    shared_id: Some(id.to_owned()),
+                    ..Event::new().topic(topic).unsigned_id(own_id)
+                }
+            }
             _ => {
                 return Err(Rejection::Malformed(
                     "`x-github-event` or `x-github-delivery` is missing",
@@ -86,15 +94,18 @@ impl Scheme for Shopify {
     }
 
     fn event(&self, headers: &HeaderMap, _: &[u8]) -> Result<Event, Rejection> {
-        let id = Self::header(headers, "x-shopify-event-id")
-            .or_else(|| Self::header(headers, "x-shopify-webhook-id"));
+        let event_id = Self::header(headers, "x-shopify-event-id");
+        let id = Self::header(headers, "x-shopify-webhook-id").or(event_id);
         match (Self::header(headers, "x-shopify-topic"), id) {
             // One event can cause webhooks of several topics.
-            (Some(topic), Some(id)) => Ok(Event::new()
-                .topic(topic)
-                .unsigned_id(format!("{topic} {id}"))),
+            (Some(topic), Some(id)) => Ok(Event {
+                shared_id: event_id.map(|id| format!("{topic} {id}")),
+                ..Event::new()
+                    .topic(topic)
+                    .unsigned_id(format!("{topic} {id}"))
+            }),
             _ => Err(Rejection::Malformed(
-                "`x-shopify-topic` or `x-shopify-event-id` is missing",
+                "`x-shopify-topic` or `x-shopify-webhook-id` is missing",
             )),
         }
     }
