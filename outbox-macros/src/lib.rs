@@ -23,15 +23,23 @@ mod span;
 mod suggest;
 #[cfg(test)]
 mod tests;
+mod tools;
 mod topic;
 mod topic_arg;
 
 use proc_macro::TokenStream;
 
+// rust-analyzer does not read included documentation, so the comment above each included page is the macro's tooltip.
+
+/// Turns a struct or an enum into a message that you can publish and handle.
+///
+/// Arguments: `topic`, `version`, `from`, `ordered`, `key`, `subscribers`, `sealed`, `expires`, `then`, `announces`, `validate`,
+/// `validator`, `schema`, `role`, `serde`, `methods` and `crate`.
+///
 #[cfg_attr(not(doctest), doc = include_str!("../docs/message.md"))]
 #[proc_macro_attribute]
 pub fn message(args: TokenStream, item: TokenStream) -> TokenStream {
-    message::attribute(args.into(), item.into()).into()
+    tools::message_attribute(args.into(), item.into()).into()
 }
 
 /// The derive that `#[outbox::message]` adds. Unlike the attribute, it sees the fields after `#[cfg]` and `#[cfg_attr]` are
@@ -44,10 +52,15 @@ pub fn derive_message(item: TokenStream) -> TokenStream {
     message::derive(item.into()).into()
 }
 
+/// Turns each variant of an enum into a message with its own topic, version and schema.
+///
+/// Arguments: `prefix`, `ordered`, `key`, `validate`, `methods`, `subscribers`, `sealed`, `expires`, `then`, `announces`,
+/// `validator`, `schema`, `role` and `crate`.
+///
 #[cfg_attr(not(doctest), doc = include_str!("../docs/event_enum.md"))]
 #[proc_macro_attribute]
 pub fn event(args: TokenStream, item: TokenStream) -> TokenStream {
-    event_enum::attribute(args.into(), item.into()).into()
+    tools::event_enum_attribute(args.into(), item.into()).into()
 }
 
 /// The derive that `#[outbox::event]` adds. Its helper attributes are those that it copies to the messages.
@@ -57,27 +70,45 @@ pub fn event(args: TokenStream, item: TokenStream) -> TokenStream {
     attributes(outbox, garde, schemars, serde, validate)
 )]
 pub fn derive_event_enum(item: TokenStream) -> TokenStream {
-    event_enum::derive(item.into()).into()
+    tools::derive_event_enum(item.into()).into()
 }
 
+/// Lets you publish an enum whose variants each wrap a message. Publishing the enum publishes the wrapped message.
+///
+/// Arguments: `methods`, `shared_topics` and `crate`.
+///
 #[cfg_attr(not(doctest), doc = include_str!("../docs/event.md"))]
 #[proc_macro_derive(Event, attributes(outbox))]
 pub fn derive_event(item: TokenStream) -> TokenStream {
-    event::derive(item.into()).into()
+    tools::derive_event(item.into()).into()
 }
 
+/// Turns an `async fn` into a message handler. List the handler in a router, and the relay calls it for each message of its topic.
+///
+/// Arguments: `topic`, `timeout`, `max_attempts`, `backoff`, `concurrency`, `rate`, `subscriber`, `version`, `batch`,
+/// `batch_bytes`, `linger`, `max_unavailable`, `on_error`, `name` and `crate`.
+///
 #[cfg_attr(not(doctest), doc = include_str!("../docs/handler.md"))]
 #[proc_macro_attribute]
 pub fn handler(args: TokenStream, item: TokenStream) -> TokenStream {
-    handler::attribute(args.into(), item.into()).into()
+    tools::handler_attribute(args.into(), item.into()).into()
 }
 
+/// Builds a router: the list of handlers that a relay serves, checked at compile time.
+///
+/// Syntax: `router![handler, Message => Sink, ..module::ROUTES; receives Message from Source; requires Message]`.
+///
 #[cfg_attr(not(doctest), doc = include_str!("../docs/router.md"))]
 #[proc_macro]
 pub fn router(input: TokenStream) -> TokenStream {
-    router::router(input.into()).into()
+    tools::router(input.into()).into()
 }
 
+/// Defines recurring messages, each with a cron pattern and a time zone. Pass the result to `RelayBuilder::schedule`. Requires the
+/// `schedule` feature.
+///
+/// Syntax: `schedule![Message at "0 6 * * *" in "UTC", "topic" at "0 6 * * *" in "UTC" catch_up = "all"]`.
+///
 #[cfg_attr(not(doctest), doc = include_str!("../docs/schedule.md"))]
 #[cfg(feature = "schedule")]
 #[proc_macro]
@@ -85,16 +116,25 @@ pub fn schedule(input: TokenStream) -> TokenStream {
     schedule::schedule(input.into()).into()
 }
 
+/// Lets handlers extract individual fields of the relay's state, such as `State<Mailer>` from an `App`. A field can also be the
+/// state of an included router.
+///
+/// Arguments: `skip` and `crate`.
+///
 #[cfg_attr(not(doctest), doc = include_str!("../docs/from_ref.md"))]
 #[proc_macro_derive(FromRef, attributes(from_ref))]
 pub fn from_ref(item: TokenStream) -> TokenStream {
-    from_ref::derive(item.into()).into()
+    tools::derive_from_ref(item.into()).into()
 }
 
+/// Declares a type that is used within messages.
+///
+/// Arguments: `serde` and `crate`.
+///
 #[cfg_attr(not(doctest), doc = include_str!("../docs/payload.md"))]
 #[proc_macro_attribute]
 pub fn payload(args: TokenStream, item: TokenStream) -> TokenStream {
-    message::payload::attribute(args.into(), item.into()).into()
+    tools::payload_attribute(args.into(), item.into()).into()
 }
 
 /// The derive that describes a type to the schema test. It declares `schemars` as a helper attribute, so that the type also compiles

@@ -6,6 +6,7 @@ use quote::{ToTokens, quote_spanned};
 use crate::{
     krate::Krate,
     span::{emitted, ends},
+    tools,
 };
 
 /// Generates an item that warns at `tokens` if the constant expression `code` names a warning.
@@ -14,7 +15,9 @@ use crate::{
 pub(crate) fn warn(tokens: &impl ToTokens, krate: &Krate, code: &TokenStream) -> TokenStream {
     let (first, last) = ends(tokens);
     let (private, warning) = (krate.private(first), Ident::new("WARNING", last));
-    quote_spanned!(emitted(first)=> const _: () = #private::Lint::<{ #code }>::#warning;)
+    tools::warning(
+        quote_spanned!(emitted(first)=> const _: () = #private::Lint::<{ #code }>::#warning;),
+    )
 }
 
 /// The code of the warning with this name.

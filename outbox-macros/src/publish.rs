@@ -7,6 +7,7 @@ use syn::{Generics, Lifetime, Visibility};
 use crate::{
     krate::Krate,
     span::{self, emitted, ours},
+    tools,
 };
 
 /// A type that can be published.
@@ -83,6 +84,10 @@ impl Publish<'_> {
         let refusal = self
             .sealed
             .then(|| quote_spanned!(span=> + #private::WithoutSeal<Self>));
+        let [publish, publication, publish_all] = ["publish", "publication", "publish_all"]
+            .map(|name| Ident::new(name, tools::definition(ident.span(), span)));
+        let prelude = tools::in_signature(&private, quote_spanned!(span=> ::std::prelude::v1));
+        let library = tools::in_signature(&private, krate.clone());
         quote_spanned! {span=>
             #allow
             impl #impl_generics #ident #type_generics #bounds {
@@ -91,15 +96,15 @@ impl Publish<'_> {
                 /// # Errors
                 ///
                 /// See `outbox::Outbox::publish`.
-                #vis fn publish<#of_outbox, #via, #of_tx: #krate::Enlist<#via> + ?#private::Sized #refusal>(
+                #vis fn #publish<#of_outbox, #via, #of_tx: #krate::Enlist<#via> + ?#prelude::Sized #refusal>(
                     &self,
                     #tx: &#of_outbox mut #of_tx,
-                ) -> #private::Publishing<#of_outbox, #krate::Published> {
+                ) -> #library::Publishing<#of_outbox, #krate::Published> {
                     <Self as #krate::Publish>::publish(self, #tx)
                 }
 
                 /// Prepares a publish with options, such as a delay, a dedup key, headers, an id or another outbox.
-                #vis fn publication(&self) -> #krate::Publication<'_> {
+                #vis fn #publication(&self) -> #krate::Publication<'_> {
                     <Self as #krate::Publish>::publication(self)
                 }
 
@@ -109,16 +114,16 @@ impl Publish<'_> {
                 /// # Errors
                 ///
                 /// See `outbox::Outbox::publish`. If any message is invalid, nothing is sent to the database.
-                #vis fn publish_all<
+                #vis fn #publish_all<
                     #of_outbox,
                     #of_message,
                     #via,
-                    #of_messages: #private::IntoIterator<Item = &#of_message Self>,
-                    #of_tx: #krate::Enlist<#via> + ?#private::Sized #refusal,
+                    #of_messages: #prelude::IntoIterator<Item = &#of_message Self>,
+                    #of_tx: #krate::Enlist<#via> + ?#prelude::Sized #refusal,
                 >(
                     #messages: #of_messages,
                     #tx: &#of_outbox mut #of_tx,
-                ) -> #private::Publishing<#of_outbox, #private::Vec<#krate::Published>> #outlives {
+                ) -> #library::Publishing<#of_outbox, #prelude::Vec<#krate::Published>> #outlives {
                     <Self as #krate::Publish>::publish_all(#messages, #tx)
                 }
             }

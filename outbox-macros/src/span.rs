@@ -11,9 +11,11 @@ use proc_macro2::{Delimiter, Group, Ident, Span, TokenStream, TokenTree};
 use quote::{ToTokens, quote_spanned};
 use syn::{Path, Visibility, spanned::Spanned as _};
 
+use crate::tools::location;
+
 /// The location of `span` in the context of our expansion.
 pub(crate) fn emitted(span: Span) -> Span {
-    span.resolved_at(Span::mixed_site())
+    location(span).resolved_at(Span::mixed_site())
 }
 
 /// The location of the user's tokens in the context of our expansion.
@@ -114,7 +116,7 @@ pub(crate) fn all<T: ToTokens>(items: &[T]) -> TokenStream {
     items.iter().map(ToTokens::to_token_stream).collect()
 }
 
-/// The spans of the first and the last token.
+/// The spans of the first and the last token, for generated tokens that keep the user's context.
 pub(crate) fn ends(tokens: &impl ToTokens) -> (Span, Span) {
     let mut spans = tokens
         .to_token_stream()
@@ -122,7 +124,7 @@ pub(crate) fn ends(tokens: &impl ToTokens) -> (Span, Span) {
         .map(|token| token.span());
     let first = spans.next().unwrap_or_else(Span::call_site);
     let last = spans.last().unwrap_or(first);
-    (first, last)
+    (location(first), location(last))
 }
 
 /// Replaces `Self`, for tokens that are copied out of their item.

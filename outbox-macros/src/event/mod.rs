@@ -8,7 +8,7 @@ mod parse;
 use proc_macro2::TokenStream;
 use quote::ToTokens as _;
 
-pub(crate) use self::{expand::unboxed, messages::Messages};
+pub(crate) use self::{expand::unboxed, messages::Messages, parse::ARGUMENTS};
 use crate::errors::Errors;
 
 pub(crate) fn derive(item: TokenStream) -> TokenStream {

@@ -5,6 +5,8 @@ use syn::{Attribute, Data, DeriveInput, Generics, Variant, Visibility};
 
 use crate::{args::Args, errors::Errors, krate::Krate, message::is_message};
 
+pub(crate) const ARGUMENTS: &[&str] = &["methods", "shared_topics", crate::krate::CRATE];
+
 /// An event, as written.
 pub(super) struct Parsed {
     pub(super) krate: Krate,
@@ -85,12 +87,11 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
 }
 
 fn args(attrs: &[Attribute], errors: &mut Errors) -> Args {
-    const VALID: &[&str] = &["methods", "shared_topics", crate::krate::CRATE];
     Args::of_attributes(
         attrs,
         "outbox",
         "`#[outbox(..)]` on an event",
-        VALID,
+        ARGUMENTS,
         errors,
     )
 }

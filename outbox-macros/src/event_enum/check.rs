@@ -12,7 +12,7 @@ use crate::{
     krate::{CRATE, Krate},
     message::Order,
     span::{is_keyword, text, unraw},
-    topic_arg,
+    tools, topic_arg,
 };
 
 /// A checked event enum. Invalid arguments have been reported and are left out.
@@ -26,10 +26,14 @@ pub(super) struct Event {
 }
 
 /// The struct that is generated for a variant.
-pub(super) struct Message {
-    pub(super) ident: Ident,
+pub(crate) struct Message {
+    pub(crate) ident: Ident,
+    /// Whether the variant has the argument `name`.
+    pub(crate) has_own_name: bool,
+    /// Whether the variant has the argument `topic`.
+    pub(crate) has_own_topic: bool,
     /// The arguments of its `#[outbox::message]`, each followed by a comma.
-    pub(super) args: TokenStream,
+    pub(crate) args: TokenStream,
     /// The value of the argument `validator`.
     pub(super) validator: Option<bool>,
 }
@@ -93,7 +97,8 @@ pub(super) fn check(
     for (index, (variant, mut own)) in item.variants.iter().zip(variants).enumerate() {
         let (name, mut all) = (&variant.ident, common.clone());
         refuse_serde(variant, errors);
-        if own.get("topic").is_none() {
+        let [has_own_name, has_own_topic] = ["name", "topic"].map(|arg| own.get(arg).is_some());
+        if !has_own_topic {
             if prefix.is_none() && is_sound {
                 errors.at(name, format!("variant `{name}` has no topic; write `#[outbox(topic = \"...\")]` on it, or `prefix = \"...\"` on the enum"));
             }
@@ -136,6 +141,8 @@ pub(super) fn check(
         all.extend(inherited.chain(own.iter()).map(|arg| quote!(#arg,)));
         messages.push(Message {
             ident,
+            has_own_name,
+            has_own_topic,
             args: all,
             validator,
         });
@@ -206,7 +213,8 @@ fn message_name(event: &Ident, variant: &Variant, own: &mut Args, errors: &mut E
             );
             name.push_str("Message");
         }
-        Ident::new(&name, variant.ident.span().resolved_at(Span::call_site()))
+        let span = variant.ident.span();
+        Ident::new(&name, tools::definition(span, span.resolved_at(Span::call_site())))
     })
 }
 

@@ -11,6 +11,10 @@ use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens as _, quote, quote_spanned};
 use syn::spanned::Spanned as _;
 
+pub(crate) use self::{
+    check::Message,
+    parse::{enum_arguments, variant_arguments},
+};
 use crate::{
     args::Args,
     errors::Errors,
@@ -47,6 +51,12 @@ pub(crate) fn is_event(attrs: &[syn::Attribute]) -> bool {
     attrs
         .iter()
         .any(|attr| message::carried_by(attr, CARRIER).is_some())
+}
+
+/// The message of each variant in the attribute's output. The derive reports any errors.
+pub(crate) fn messages(item: TokenStream) -> Option<Vec<Message>> {
+    let mut errors = Errors::default();
+    Some(check::check(parse::parse(item, &mut errors)?, &mut errors)?.messages)
 }
 
 pub(crate) fn derive(item: TokenStream) -> TokenStream {

@@ -40,19 +40,8 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
     {
         errors.at(attr, "`#[outbox(..)]` goes on a variant or a field; write the enum's own arguments in `#[outbox::event(..)]`");
     }
-    let is_shared = |name: &&str| {
-        !OF_THE_ENUM.contains(name)
-            && !OF_A_VARIANT.contains(name)
-            && !["serde", message::VARIANT_OF].contains(name)
-    };
-    let shared = Vec::from_iter(message::ARGUMENTS.iter().copied().filter(is_shared));
-    let args = Args::parse(
-        tokens,
-        "`#[outbox::event]`",
-        &[OF_THE_ENUM, &shared].concat(),
-        errors,
-    );
-    let valid = [OF_A_VARIANT, &shared].concat();
+    let args = Args::parse(tokens, "`#[outbox::event]`", &enum_arguments(), errors);
+    let valid = variant_arguments();
     let variants = item
         .variants
         .iter()
@@ -62,4 +51,22 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         variants: variants.collect(),
         item,
     })
+}
+
+pub(crate) fn enum_arguments() -> Vec<&'static str> {
+    with_shared(OF_THE_ENUM)
+}
+
+pub(crate) fn variant_arguments() -> Vec<&'static str> {
+    with_shared(OF_A_VARIANT)
+}
+
+fn with_shared(own: &[&'static str]) -> Vec<&'static str> {
+    let is_shared = |name: &&str| {
+        !OF_THE_ENUM.contains(name)
+            && !OF_A_VARIANT.contains(name)
+            && !["serde", message::VARIANT_OF].contains(name)
+    };
+    let shared = Vec::from_iter(message::ARGUMENTS.iter().copied().filter(is_shared));
+    [own, &shared].concat()
 }

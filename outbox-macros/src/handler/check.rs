@@ -17,16 +17,18 @@ use crate::{
 };
 
 /// A checked handler. Invalid parts have been reported and are left out.
-pub(super) struct Handler {
+pub(crate) struct Handler {
     pub(super) krate: Krate,
-    pub(super) attrs: Vec<Attribute>,
-    pub(super) vis: Visibility,
+    pub(crate) attrs: Vec<Attribute>,
+    pub(crate) vis: Visibility,
     /// The function's name.
-    pub(super) function: Ident,
+    pub(crate) function: Ident,
     /// The marker type's name.
     pub(super) marker: Ident,
+    /// The argument `name`, as written.
+    pub(crate) name: Option<Ident>,
     /// Empty after an error.
-    pub(super) arguments: Vec<Argument>,
+    pub(crate) arguments: Vec<Argument>,
     pub(super) output: Output,
     pub(super) topic: Option<Topic>,
     pub(super) policy: Policy,
@@ -34,8 +36,8 @@ pub(super) struct Handler {
 }
 
 /// One argument of the function: the message or an extractor.
-pub(super) struct Argument {
-    pub(super) ty: Type,
+pub(crate) struct Argument {
+    pub(crate) ty: Type,
 }
 
 pub(super) enum Output {
@@ -90,6 +92,7 @@ format!(
         vis,
         function,
         marker,
+        name,
         arguments,
         output,
         topic,

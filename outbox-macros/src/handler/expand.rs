@@ -21,17 +21,27 @@ pub(super) fn expand(handler: &Handler, sound: bool) -> TokenStream {
     } = handler;
     let span = emitted(function.span());
     let name = unraw(function);
-    let docs = format!("The type that represents the handler `{name}` in a router.");
+    // Readers need the marker only if they must list it under another name than the function's.
+    let (docs, hidden) = match handler.name {
+        None => (quote_spanned!(span=> #[doc(hidden)]), None),
+        Some(_) => {
+            let docs = format!("The type that represents the handler `{name}` in a router.");
+            (
+                quote_spanned!(span=> #[doc = #docs]),
+                Some(quote_spanned!(span=> #[doc(hidden)])),
+            )
+        }
+    };
     let payload = ours("OutboxPayloadOfTheHandler");
     let private = krate.private(span);
     let vis = span::visibility(vis);
     let items = if sound {
-        impls(handler, &payload, &private)
+        impls(handler, &payload, &private, hidden.as_ref())
     } else {
         stubs(handler, &payload, &private)
     };
     quote_spanned! {span=>
-        #[doc = #docs]
+        #docs
         #[non_exhaustive]
         #vis enum #marker {}
 
@@ -44,7 +54,12 @@ pub(super) fn expand(handler: &Handler, sound: bool) -> TokenStream {
     }
 }
 
-fn impls(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStream {
+fn impls(
+    handler: &Handler,
+    payload: &Ident,
+    private: &TokenStream,
+    hidden: Option<&TokenStream>,
+) -> TokenStream {
     let Handler {
         krate,
         attrs,
@@ -104,12 +119,14 @@ fn impls(handler: &Handler, payload: &Ident, private: &TokenStream) -> TokenStre
             #assigned
         }
 
+        #hidden
         impl #private::Handler for #marker {
             type This = Self;
             const INFO: #private::EntryInfo = #info;
             const POLICY: #private::Policy = #policy;
         }
 
+        #hidden
         #allows
         impl<#state> #private::Handle<#state> for #marker
         where

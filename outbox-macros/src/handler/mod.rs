@@ -8,14 +8,12 @@ mod parse;
 use proc_macro2::TokenStream;
 use quote::{ToTokens as _, quote};
 
+pub(crate) use self::{check::Handler, parse::ARGUMENTS};
 use crate::errors::Errors;
 
 pub(crate) fn attribute(args: TokenStream, item: TokenStream) -> TokenStream {
     let mut errors = Errors::default();
-    let Some(parsed) = parse::parse(args, item.clone(), &mut errors) else {
-        return quote!(#item #errors);
-    };
-    let Some(handler) = check::check(parsed, &mut errors) else {
+    let Some(handler) = checked(args, item.clone(), &mut errors) else {
         return quote!(#item #errors);
     };
     // The function comes first and unchanged, because editors and other tools look for it there.
@@ -23,4 +21,12 @@ pub(crate) fn attribute(args: TokenStream, item: TokenStream) -> TokenStream {
     tokens.extend(expand::expand(&handler, errors.is_empty()));
     errors.to_tokens(&mut tokens);
     tokens
+}
+
+pub(crate) fn checked(
+    args: TokenStream,
+    item: TokenStream,
+    errors: &mut Errors,
+) -> Option<Handler> {
+    check::check(parse::parse(args, item, errors)?, errors)
 }

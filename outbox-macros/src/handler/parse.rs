@@ -17,7 +17,7 @@ use crate::{
     topic_arg::Topic,
 };
 
-const ARGUMENTS: &[&str] = &[
+pub(crate) const ARGUMENTS: &[&str] = &[
     "topic",
     "timeout",
     "max_attempts",

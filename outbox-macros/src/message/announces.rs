@@ -12,7 +12,7 @@ use crate::{
     suggest::repair,
 };
 
-const OPTIONS: &[&str] = &["table", "columns", "key", "on"];
+pub(crate) const OPTIONS: &[&str] = &["table", "columns", "key", "on"];
 const OPERATIONS: &[&str] = &["insert", "update", "delete"];
 const FORM: &str = "write `announces(table = \"orders\")`, and add `columns = [\"status\"]` if only some columns count";
 

@@ -183,7 +183,9 @@ fn topic(message: &Message) -> TokenStream {
     let Message { topic, ident, .. } = message;
     let name = unraw(ident);
     match topic {
-        Some(topic) => quote!(#topic),
+        // For a literal in the user's context, rustdoc prints the source text at its location, which may be a variant's name.
+        Some(Topic::Literal(topic)) => span::all_emitted(quote!(#topic)),
+        Some(Topic::Constant(topic)) => quote!(#topic),
         None => quote_spanned!(over(ident)=> ::core::concat!(::core::module_path!(), "::", #name)),
     }
 }

@@ -33,6 +33,7 @@ use quote::ToTokens as _;
 
 pub(crate) use self::schema::declaration;
 pub(crate) use self::{
+    announces::OPTIONS as ANNOUNCES_OPTIONS,
     attribute::{derives, split},
     order::Order,
     parse::carried_by,
@@ -60,6 +61,9 @@ pub(crate) const ARGUMENTS: &[&str] = &[
     "crate",
     VARIANT_OF,
 ];
+
+/// The arguments of `#[outbox(..)]` on a field.
+pub(crate) const FIELD_ARGUMENTS: &[&str] = &["key", "tenant"];
 
 /// The argument by which `#[outbox::event]` names the enum of a message that it generates.
 pub(crate) const VARIANT_OF: &str = "__variant_of";

@@ -6,7 +6,7 @@ use syn::{
 };
 
 use super::{
-    ARGUMENTS, CARRIER, VARIANT_OF,
+    ARGUMENTS, CARRIER, FIELD_ARGUMENTS, VARIANT_OF,
     announces::Announces,
     attribute::derives,
     expires::Expires,
@@ -328,7 +328,6 @@ fn fields(fields: Fields, errors: &mut Errors) -> Vec<Field> {
 }
 
 fn keys(attr: &Attribute, errors: &mut Errors) -> Vec<Key> {
-    const NAMES: &[&str] = &["key", "tenant"];
     if !attr.path().is_ident("outbox") {
         return Vec::new();
     }
@@ -341,10 +340,10 @@ fn keys(attr: &Attribute, errors: &mut Errors) -> Vec<Key> {
     let mut args = Args::parse(
         list.tokens.clone(),
         "`#[outbox(..)]` on a field",
-        NAMES,
+        FIELD_ARGUMENTS,
         errors,
     );
-    let keys = NAMES.iter().filter_map(|name| {
+    let keys = FIELD_ARGUMENTS.iter().filter_map(|name| {
         let arg = args.take(name)?;
         let with = match &arg.value {
             Some(_) => Some(errors.ok(arg.path(&format!("{name} = path::to_fn")).cloned())?),

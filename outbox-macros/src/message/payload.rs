@@ -15,6 +15,8 @@ use crate::{
     span::{emitted, invocation},
 };
 
+pub(crate) const PAYLOAD_ARGUMENTS: &[&str] = &["serde", "crate"];
+
 pub(crate) fn attribute(args: TokenStream, mut item: TokenStream) -> TokenStream {
     let mut errors = Errors::default();
     let input = syn::parse2::<DeriveInput>(item.clone()).ok();
@@ -28,7 +30,7 @@ pub(crate) fn attribute(args: TokenStream, mut item: TokenStream) -> TokenStream
     let mut parsed = Args::parse(
         args.clone(),
         "`#[outbox::payload]`",
-        &["serde", "crate"],
+        PAYLOAD_ARGUMENTS,
         &mut errors,
     );
     let krate = Krate::from_args(&mut parsed, &mut errors);

@@ -14,9 +14,15 @@ use crate::{
     topic_arg,
 };
 
+pub(crate) const SOURCE_ARGUMENTS: &[&str] = &["decode", "forward_back"];
+
+pub(crate) fn forward_arguments() -> Vec<&'static str> {
+    [&policy::ARGUMENTS[..], &["encode", "content_type"]].concat()
+}
+
 /// A checked router: no path is listed twice.
-pub(super) struct Router {
-    pub(super) krate: Krate,
+pub(crate) struct Router {
+    pub(crate) krate: Krate,
     pub(super) entries: Vec<Entry>,
     /// The settings of each entry that forwards.
     pub(super) settings: Vec<Settings>,
@@ -73,7 +79,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Router {
 fn settings(entry: &Entry, errors: &mut Errors) -> Settings {
     const CONTENT_TYPE: &str = "content_type = \"application/x-protobuf\"";
     let args = entry.sink.as_ref().map(|sink| sink.args.clone());
-    let valid = [&policy::ARGUMENTS[..], &["encode", "content_type"]].concat();
+    let valid = forward_arguments();
     let mut args = Args::parse(args.unwrap_or_default(), "a forward", &valid, errors);
     let encode = args.take("encode");
     let mut content_type = "application/octet-stream".to_owned();
@@ -126,7 +132,7 @@ fn receptions(received: Vec<Received>, errors: &mut Errors) -> Vec<Reception> {
         let mut args = Args::parse(
             entry.source.args.clone(),
             "a source",
-            &["decode", "forward_back"],
+            SOURCE_ARGUMENTS,
             errors,
         );
         let decode = args

@@ -10,6 +10,7 @@ use super::{
 use crate::{
     krate::Krate,
     span::{all, emitted, over},
+    tools::location,
 };
 
 /// Generates the expression. The `errors` go inside it, because a macro in expression position must expand to one
@@ -35,8 +36,7 @@ fn recurring(entry: &Entry, krate: &Krate) -> TokenStream {
         catch_up,
     } = entry;
     let (cfg, catch_up) = (all(attrs), catch_up.is_some());
-    let at =
-        quote_spanned!(pattern.span()=> ::core::concat!(::core::file!(), ":", ::core::line!()));
+    let at = quote_spanned!(location(pattern.span())=> ::core::concat!(::core::file!(), ":", ::core::line!()));
     match what {
         Subject::Topic(topic) => {
             let private = krate.private(over(topic));
