@@ -8,6 +8,7 @@ list_full() {
   build           the test programs
   frameworks      the manual's code for Prisma, Drizzle, Kysely, Knex, zod and pydantic
   simulation      real relays on a store in memory, with new seeds
+  editor          the macros in rust-analyzer and in rustdoc: completion, tooltips, navigation and renames
   galera          a cluster of three MariaDB nodes
   debezium        Debezium on Postgres with the manual's settings, through Apache Kafka into the source
   semver          the public API and the features, compared with the last release
@@ -162,6 +163,11 @@ job_build() {
 job_simulation() {
     prepare
     OUTBOX_TEST_MINUTES=1 run_tests "$simulation_tests" --lib
+}
+
+job_editor() {
+    provide OUTBOX_TEST_RUST_ANALYZER scripts/fetch rust-analyzer
+    cargo run --quiet -p outbox-editor-tests -- "$OUTBOX_TEST_RUST_ANALYZER" "${CARGO_TARGET_DIR:-target}/editor" "${filters[@]}"
 }
 
 job_galera() {
