@@ -248,6 +248,10 @@ pub(crate) fn describe() {
         describe_gauge!("outbox_failing_messages", failing);
         let failing = "how long the oldest failing message has been failing";
         describe_gauge!("outbox_oldest_failing_seconds", Unit::Seconds, failing);
+        let postponed = "messages that their handler has postponed, at the last `Outbox::stats`";
+        describe_gauge!("outbox_postponed_messages", postponed);
+        let postponed = "time since the oldest postponed message was published";
+        describe_gauge!("outbox_oldest_postponed_seconds", Unit::Seconds, postponed);
         let outage =
             "how long the handler or sink has been unavailable, at the last `Outbox::stats`";
         describe_gauge!("outbox_outage_seconds", Unit::Seconds, outage);
@@ -285,6 +289,8 @@ mod backlog {
         oldest_due: f64,
         failing: u64,
         failing_for: f64,
+        postponed: u64,
+        oldest_postponed: f64,
         unavailable_for: f64,
         held_up: u64,
         is_unrouted: bool,
@@ -331,6 +337,8 @@ mod backlog {
                 oldest_due: route.oldest_due.unwrap_or_default().as_secs_f64(),
                 failing: route.failing,
                 failing_for: failing_for.unwrap_or_default().as_secs_f64(),
+                postponed: route.postponed,
+                oldest_postponed: route.oldest_postponed.unwrap_or_default().as_secs_f64(),
                 held_up: route.held_up,
                 is_unrouted: route.unrouted,
                 rows: [
@@ -350,6 +358,8 @@ mod backlog {
             gauge!("outbox_oldest_due_seconds", &labels).set(self.oldest_due);
             gauge!("outbox_failing_messages", &labels).set(float(self.failing));
             gauge!("outbox_oldest_failing_seconds", &labels).set(self.failing_for);
+            gauge!("outbox_postponed_messages", &labels).set(float(self.postponed));
+            gauge!("outbox_oldest_postponed_seconds", &labels).set(self.oldest_postponed);
             gauge!("outbox_outage_seconds", &labels).set(self.unavailable_for);
             gauge!("outbox_held_up_keys", &labels).set(float(self.held_up));
             gauge!("outbox_unrouted", &labels).set(float(self.is_unrouted.into()));

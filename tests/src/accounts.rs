@@ -278,3 +278,24 @@ pub async fn change(db: &Db, accounts: &[&str], numbers: std::ops::RangeInclusiv
         .collect();
     db.publish_all(&changes).await;
 }
+
+/// Blocks the keys `1` to `keys` of `lab.account` by SQL, each with two messages behind its first one. The first message of an even
+/// key is a dead letter, and that of an odd key is in backoff. A key's number takes the place of its hash.
+pub async fn block_keys(db: &Db, keys: usize) {
+    let hour = Duration::from_secs(3_600);
+    let failed = format!(
+        r#"CASE number % 2 WHEN 0 THEN 'dead' ELSE 'pending' END, 1, '[{{"attempt":1,"at":1700000000000,"text":"refused"}}]', {}, {}"#,
+        db.ago(hour),
+        db.ahead(hour)
+    );
+    let behind = format!("'pending', 0, '[]', {}, NULL", db.ago(hour / 2));
+    for values in [&behind, &failed, &behind] {
+        db.execute(&format!(
+            "INSERT INTO outbox (topic, \"key\", payload, lane, blocked_key, state, attempts, errors, available_at, retry_at) \
+             SELECT 'lab.account', {}, '{{}}', number % 16 + 1, number, {values} FROM {}",
+            db.as_text("number"),
+            db.numbers(keys)
+        ))
+        .await;
+    }
+}

@@ -34,6 +34,7 @@ struct State {
     faults: watch::Sender<Faults>,
     accepted: AtomicUsize,
     open: AtomicUsize,
+    requests: AtomicUsize,
     /// The server's port.
     port: AtomicU16,
 }
@@ -77,6 +78,7 @@ impl Proxy {
             faults: watch::channel(Faults::default()).0,
             accepted: AtomicUsize::new(0),
             open: AtomicUsize::new(0),
+            requests: AtomicUsize::new(0),
             port: AtomicU16::new(port),
         });
         let accepting = tokio::spawn(accept(listener, server.into(), Arc::clone(&state)));
@@ -97,6 +99,12 @@ impl Proxy {
     #[must_use]
     pub fn accepted(&self) -> usize {
         self.state.accepted.load(Ordering::SeqCst)
+    }
+
+    /// How many times the clients have sent data. A statement takes at least one request, and one for each 16 KiB.
+    #[must_use]
+    pub fn requests(&self) -> usize {
+        self.state.requests.load(Ordering::SeqCst)
     }
 
     /// How many connections are open now.
@@ -203,7 +211,7 @@ async fn accept(listener: TcpListener, host: String, state: Arc<State>) {
         tokio::spawn(async move {
             state.open.fetch_add(1, Ordering::SeqCst);
             // Either side may end the connection. The other side then sees its own connection close.
-            let _ = connection(client, server, faults, number).await;
+            let _ = connection(client, server, faults, number, &state.requests).await;
             state.open.fetch_sub(1, Ordering::SeqCst);
         });
     }
@@ -214,17 +222,26 @@ async fn connection(
     server: (String, u16),
     mut faults: watch::Receiver<Faults>,
     number: usize,
+    requests: &AtomicUsize,
 ) -> io::Result<()> {
     let mut server = TcpStream::connect(server).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
-    let up = pump(from_client, to_server, faults.clone(), |faults: &Faults| {
-        faults.swallowed < number
-    });
-    let down = pump(from_server, to_client, faults.clone(), |faults: &Faults| {
-        faults.swallowed.max(faults.muted) < number
-    });
+    let up = pump(
+        from_client,
+        to_server,
+        faults.clone(),
+        Some(requests),
+        |faults: &Faults| faults.swallowed < number,
+    );
+    let down = pump(
+        from_server,
+        to_client,
+        faults.clone(),
+        None,
+        |faults: &Faults| faults.swallowed.max(faults.muted) < number,
+    );
     tokio::select! {
         done = up => return done,
         done = down => return done,
@@ -242,6 +259,7 @@ async fn pump(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
     mut faults: watch::Receiver<Faults>,
+    reads: Option<&AtomicUsize>,
     passing: impl Fn(&Faults) -> bool,
 ) -> io::Result<()> {
     let mut buffer = vec![0; 16 * 1024];
@@ -252,6 +270,9 @@ async fn pump(
         };
         if read == 0 {
             return Ok(());
+        }
+        if let Some(reads) = reads {
+            reads.fetch_add(1, Ordering::SeqCst);
         }
         let delay = faults.borrow().delay;
         if !delay.is_zero() {

@@ -37,6 +37,8 @@ pub enum BlockerState {
     Retrying,
     /// The message has not failed, and is waiting for its turn or is in flight.
     Waiting,
+    /// The message's handler has postponed it.
+    Postponed,
 }
 
 impl Blocker {
@@ -46,6 +48,7 @@ impl Blocker {
             (_, Standing::Paused { .. }) => BlockerState::Paused,
             (_, Standing::Unrouted) => BlockerState::Unrouted,
             (_, Standing::Unavailable { .. }) => BlockerState::Unavailable,
+            _ if row.postponement().is_some() => BlockerState::Postponed,
             _ if row.errors.is_empty() => BlockerState::Waiting,
             _ => BlockerState::Retrying,
         };
@@ -67,6 +70,7 @@ impl fmt::Display for BlockerState {
             Self::Unavailable => "unavailable",
             Self::Retrying => "retrying",
             Self::Waiting => "waiting",
+            Self::Postponed => "postponed",
         })
     }
 }

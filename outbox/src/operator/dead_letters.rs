@@ -15,8 +15,8 @@ use crate::{
     error::Context as _,
     seal::Sealer,
     store::{
-        self, Action, Cursor, DatabasePool, Entry, Filter, Handle, MessageRow, Page, Signature,
-        Store, Target,
+        self, Action, Admin, Cursor, DatabasePool, Entry, Filter, Handle, MessageRow, Page,
+        Signature, Store, Target,
     },
 };
 
@@ -119,8 +119,16 @@ impl DeadLetters {
     ///
     /// See [`list`](Self::list).
     pub async fn find(self, id: Uuid) -> Result<Option<DeadLetter>, Error> {
-        let row = self.store?.admin().message(&Target::Id(id)).await;
-        Ok(row.context(READING)?.and_then(MessageRow::into_letter))
+        let store = self.store?;
+        match store
+            .admin()
+            .message(&Target::Id(id))
+            .await
+            .context(READING)?
+        {
+            Some(row) => letter_of(store.admin(), row).await,
+            None => Ok(None),
+        }
     }
 
     /// Counts the selected dead letters by topic and last error, most frequent first. Only the newest 10,000 are counted, unless
@@ -171,7 +179,7 @@ impl DeadLetters {
             return Ok(None);
         };
         let contents = open(store.admin(), &self.signature, &row).await?;
-        let inspected = row.into_letter().zip(contents);
+        let inspected = letter_of(store.admin(), row).await?.zip(contents);
         Ok(inspected.map(|(letter, contents)| Inspected {
             letter,
             payload: contents.payload,
@@ -335,6 +343,14 @@ impl DeadLetters {
         });
         Bulk::new(sweep, limit)
     }
+}
+
+/// Describes a row as a dead letter, if it is one.
+async fn letter_of(admin: &Admin, row: MessageRow) -> Result<Option<DeadLetter>, Error> {
+    let queue = row.key_queue();
+    let letters = Vec::from_iter(row.into_letter().map(|letter| (letter, queue)));
+    let counted = admin.with_waiting_behind(letters).await;
+    Ok(counted.context(READING)?.pop())
 }
 
 impl fmt::Debug for DeadLetters {

@@ -4,15 +4,15 @@ use std::time::{Duration, SystemTime};
 
 use uuid::Uuid;
 
-use super::{Blocker, story::Around};
+use super::Blocker;
 use crate::{
-    Error, Failure, Outbox, Standing,
+    Error, Outbox,
     error::Context as _,
     row::{
         lane::{LANES, LaneKey},
         route::Queue,
     },
-    store::{self, DatabasePool, Entry, Restored, Restorer, Session, Target},
+    store::{self, DatabasePool, Entry, Restored, Restorer, Session},
 };
 
 /// Maximum time to wait for one response from the database.
@@ -46,85 +46,6 @@ pub struct HeldUpKey {
 }
 
 impl Outbox {
-    /// Lists the keys of an ordered topic that are blocked by a failed message, for the topic's handler or any of its
-    /// subscribers.
-    ///
-    /// ```no_run
-    /// # async fn example(pool: &impl outbox::DatabasePool) -> Result<(), outbox::Error> {
-    /// let outbox = outbox::Outbox::default();
-    /// for held_up in outbox.held_up(pool, "accounts.changed").await? {
-    ///     println!("{:?}: {} waiting, {}", held_up.key, held_up.waiting, held_up.error);
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`Error::is_config`] if the topic name is invalid, [`Error::is_connection`] if the database is unreachable, and
-    /// [`Error::is_schema_mismatch`] if the table is missing.
-    #[doc(alias = "blocked_keys")]
-    pub async fn held_up(
-        &self,
-        pool: &impl DatabasePool,
-        topic: &str,
-    ) -> Result<Vec<HeldUpKey>, Error> {
-        const DOING: &str = "listing blocked keys";
-        let mut session = self.session(pool, topic).await?;
-        let store = store::reach(self.prepared(), pool)?;
-        let admin = store.admin();
-        let recorded = admin
-            .topics()
-            .await
-            .context(DOING)?
-            .remove(Queue::parse(topic).topic);
-        let is_grouped = recorded.is_some_and(|row| row.group.is_some());
-        let around = Around::of(&*store).await?;
-        let mut keys = Vec::new();
-        for queue in self.queues(pool, topic).await? {
-            for blocked in session
-                .blocked_keys(queue.borrowed())
-                .await
-                .context(DOING)?
-            {
-                let first = session.first_in_queue(queue.borrowed(), blocked.key).await;
-                // The key may have been unblocked since it was listed.
-                let Some(first) = first.context(DOING)? else {
-                    continue;
-                };
-                let last = Failure::read_all(&first.errors).pop();
-                let failed_at = last.as_ref().map(|failure| failure.at);
-                let mut error = last.map(|failure| failure.text);
-                let Some(mut row) = admin.message(&Target::Id(first.id)).await.context(DOING)?
-                else {
-                    continue;
-                };
-                if is_grouped
-                    && !first.is_dead
-                    && let Some(earlier) = session.predecessor_of(&row).await.context(DOING)?
-                {
-                    let (by, topic) = (earlier.id(), earlier.queue.to_string());
-                    error = Some(Standing::WaitingInGroup { by, topic }.to_string());
-                    let earlier = admin.message(&Target::Id(by)).await.context(DOING)?;
-                    row = earlier.unwrap_or(row);
-                }
-                keys.push(HeldUpKey {
-                    topic: queue.to_string(),
-                    key: first.key,
-                    id: first.id,
-                    is_dead: first.is_dead,
-                    failed_at,
-                    error: error.unwrap_or_default(),
-                    waiting: first.waiting,
-                    blocker: Blocker::of(&row, &around),
-                });
-            }
-        }
-        session.close().await;
-        keys.sort_by_key(|key| key.failed_at);
-        Ok(keys)
-    }
-
     /// Skips the dead letter that blocks a key, so that the messages behind it are delivered. The skipped message remains a dead
     /// letter. Returns `false` if no dead letter was blocking the key.
     ///

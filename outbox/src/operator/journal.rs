@@ -141,6 +141,12 @@ impl Journal {
         self
     }
 
+    /// Leaves [`JournalEntry::replaced`] empty. Otherwise, each correction in the list holds a whole payload.
+    pub fn without_payloads(mut self) -> Self {
+        self.page.omits_payloads = true;
+        self
+    }
+
     /// Lists the selected entries, newest first.
     ///
     /// ```no_run

@@ -7,6 +7,7 @@
 mod activity;
 mod adopt;
 pub(crate) mod amend;
+mod blocked_keys;
 mod blocker;
 pub(crate) mod bulk;
 mod chosen;
@@ -37,6 +38,7 @@ mod traffic;
 pub use self::{
     activity::{Activity, Bottleneck},
     amend::{Cancellation, MessageRef, Rescheduling},
+    blocked_keys::{HeldUpCursor, HeldUpPage},
     blocker::{Blocker, BlockerState},
     bulk::Bulk,
     correct::Correction,

@@ -117,12 +117,17 @@ impl<'a> Search<'a> {
         let key = self.key.map(|key| LaneKey::of(Some(key)));
         let in_lanes = key.map_or(InLanes::Newest(FEW), |key| InLanes::Whole(key.lane()));
         let listed = self.store.routes_of(&self.queue.topic, in_lanes).await;
+        let mut blocked = 0;
         for route in listed.context(LOOKING)? {
             if !self.queue.includes(&route.queue) {
                 continue;
             }
             let Some(key) = key else {
-                self.routes.insert(route);
+                // Each blocked key is a route, and a sample needs only a few of them.
+                blocked += u32::from(route.blocked_key.is_some());
+                if route.blocked_key.is_none() || blocked <= FEW {
+                    self.routes.insert(route);
+                }
                 continue;
             };
             let in_lane = |blocked_key| Route {

@@ -63,7 +63,7 @@ pub struct RouteStats {
     /// The due messages, grouped by how long they have been due: under a minute, under ten minutes, under an hour, and longer. If
     /// a count reaches the [limit](Stats::limit), the messages are attributed to the oldest group.
     pub due_by_age: [u64; 4],
-    /// The number of messages that are delayed or in backoff.
+    /// The number of messages that are delayed, postponed or in backoff.
     pub scheduled: u64,
     /// The number of scheduled messages that were published with a delay. Equal to `scheduled` if that count reached the limit.
     pub delayed: u64,
@@ -85,8 +85,8 @@ pub struct RouteStats {
     /// The current outage, if the topic's handler or sink reports that its dependency is unavailable. It has the latest reason
     /// and, if one was given, the time until which the relays wait.
     pub unavailable: Option<Unavailable>,
-    /// The number of keys that are blocked by a failed message. Only ordered topics have blocked keys. Each key is counted once,
-    /// under the version of the message that blocks it.
+    /// The number of keys that are blocked by a failed or postponed message. Only ordered topics have blocked keys. Each key is
+    /// counted once, under the version of the message that blocks it.
     pub held_up: u64,
     /// Whether the topic is ordered by key, or has messages that were published as ordered; see [Order](crate::docs::order).
     pub ordered: bool,
@@ -102,6 +102,13 @@ pub struct RouteStats {
     pub last_error: Option<String>,
     /// The id of the message that `last_error` belongs to.
     pub last_failed: Option<Uuid>,
+    /// The number of messages that their handler has postponed, and whose delay has not ended. Like the failing messages, they are
+    /// included in `due` or `scheduled`, and are counted among the next messages to become due, up to the [limit](Stats::limit).
+    pub postponed: u64,
+    /// The time since the oldest postponed message was published.
+    pub oldest_postponed: Option<Duration>,
+    /// The id of the message that was postponed most recently.
+    pub last_postponed: Option<Uuid>,
 }
 
 /// Default limit on the rows counted for each route and state.
@@ -218,7 +225,7 @@ impl StatsQuery {
         let may_fail = counts
             .iter()
             .filter(|count| count.scheduled > 0 || blocks_key(count));
-        let may_fail: Vec<_> = may_fail.map(|count| count.route.clone()).collect();
+        let may_fail: BTreeSet<_> = may_fail.map(|count| count.route.clone()).collect();
         let failing = match may_fail.is_empty() {
             true => Ok(Vec::new()),
             false => store.failing(may_fail, topic, self.limit).await,
@@ -274,7 +281,8 @@ impl StatsQuery {
 struct Sum {
     count: RouteCount,
     failing: Option<FailingCount>,
-    /// How many of the failing rows are counted as scheduled. A row that blocks its key keeps its due time.
+    postponed: Option<FailingCount>,
+    /// How many of the failing and postponed rows are counted as scheduled. A row that blocks its key keeps its due time.
     in_backoff: u64,
     oldest_ready: Option<Duration>,
     held_up: u64,
@@ -296,6 +304,7 @@ fn add_up(
             Entry::Vacant(entry) => entry.insert(Sum {
                 count: count.clone(),
                 failing: None,
+                postponed: None,
                 in_backoff: 0,
                 oldest_ready: None,
                 held_up: 0,
@@ -327,9 +336,13 @@ fn add_up(
         if failing.route.blocked_key.is_none() {
             sum.in_backoff += failing.count;
         }
-        match &mut sum.failing {
-            Some(sum) => sum.add(failing),
-            None => sum.failing = Some(failing),
+        let total = match failing.is_postponed {
+            true => &mut sum.postponed,
+            false => &mut sum.failing,
+        };
+        match total {
+            Some(total) => total.add(failing),
+            None => *total = Some(failing),
         }
     }
     sums
@@ -407,6 +420,9 @@ impl RouteStats {
                 .and_then(|failing| Some(failing.since?.into())),
             last_failed: failing.as_ref().and_then(|failing| failing.id),
             last_error: failing.and_then(|failing| failing.error),
+            postponed: sum.postponed.as_ref().map_or(0, |it| it.count),
+            oldest_postponed: sum.postponed.as_ref().and_then(|it| it.oldest),
+            last_postponed: sum.postponed.and_then(|it| it.id),
         }
     }
 

@@ -166,34 +166,6 @@ pub(crate) struct FirstInLane {
     pub(crate) unwritten: Option<DbTime>,
 }
 
-/// The message that blocks a key.
-#[derive(Debug)]
-pub(crate) struct FirstInQueue {
-    pub(crate) id: Uuid,
-    pub(crate) key: Option<String>,
-    pub(crate) is_dead: bool,
-    /// Its failures, as JSON.
-    pub(crate) errors: String,
-    /// The number of messages that wait in the key's queue, including this one. Counting stops at [`COUNTED`].
-    pub(crate) waiting: u64,
-}
-
-/// Upper limit on the messages that are counted in a key's queue.
-pub(crate) const COUNTED: u32 = 10_000;
-
-impl FirstInQueue {
-    /// Reads the id, the key, whether the message is dead, its errors, and the number of waiting messages.
-    pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
-        Ok(Self {
-            id: row.id(0)?,
-            key: row.maybe_text(1)?,
-            is_dead: row.int(2)? > 0,
-            errors: row.text(3)?,
-            waiting: row.rows(4)?,
-        })
-    }
-}
-
 /// Describes which transactions' rows a statement could see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Snapshot {

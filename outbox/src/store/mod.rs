@@ -80,9 +80,12 @@ pub use self::driver::Sqlx08Connection;
 pub(crate) use self::{
     admin::{
         Access, Admin, Executor,
+        blocked::{FirstInQueue, KeyQueue},
+        cancel::Cancelling,
         dead_letters::{Action, Chunk, Corrected, Cursor, Filter, Page},
         flow::RecentWork,
         groups::{Earlier, Position},
+        joining::Subscription,
         journal::{Entry, JournalPage, Signature},
         matching::Criteria,
         overview::{LaneOverview, WatchedQueue},
@@ -120,8 +123,8 @@ pub(crate) use self::{
         is_outdated, is_read_only, is_replica, is_retryable, is_stale_statement,
     },
     lanes::{
-        BlockedKey, COUNTED, FirstInLane, FirstInQueue, InFlightRows, KeptLane, LaneId, LaneProbe,
-        Lanes, OrderedClaim, OrderedRow, Restored, Restorer, Scan, Snapshot,
+        BlockedKey, FirstInLane, InFlightRows, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
+        OrderedRow, Restored, Restorer, Scan, Snapshot,
     },
     listed::ListedClaims,
     migrate::{Version, compatible},

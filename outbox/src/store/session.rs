@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::{
     Access, Claims, DbTime, Earlier, Entry, Executor, FansOut, LaneOverview, Lanes, LeaseId,
     ListedClaims, LiveRelay, Recorded, Registration, ServedTopic, ServerId, ServerStatus, Settles,
-    Subscribed, Unavailable, WatchedQueue, retry::retry,
+    Subscribed, Subscription, Unavailable, WatchedQueue, retry::retry,
 };
 use crate::row::{lane::LaneKey, route::Queue};
 
@@ -100,8 +100,10 @@ pub(crate) trait Session:
     }
 
     async fn record_topics(&mut self, topics: &[ServedTopic<'_>]) -> Result<(), sqlx::Error> {
-        let db = self.executor(Access::Write).await?;
-        db.record_topics(topics).await
+        retry!(self.patience(), "register", async {
+            let db = self.executor(Access::Write).await?;
+            db.record_topics(topics).await
+        })
     }
 
     async fn subscribers(&mut self) -> Result<Vec<Subscribed>, sqlx::Error> {
@@ -109,16 +111,16 @@ pub(crate) trait Session:
         db.subscribers().await
     }
 
-    /// Like [`Subscribing::Join`](super::Subscribing::Join). Returns the number of new subscribers.
+    /// Adds those of these subscribers that are missing, and returns their queues. Named handlers must come first.
     async fn subscribe(
         &mut self,
-        topic: &str,
-        name: &str,
-        all_have_names: bool,
-    ) -> Result<u64, sqlx::Error> {
-        let mut db = self.executor(Access::Transaction).await?;
-        let result = db.join(topic, name, all_have_names).await;
-        db.end(result).await
+        wanted: &[Subscription<'_>],
+    ) -> Result<Vec<Queue<String>>, sqlx::Error> {
+        retry!(self.patience(), "register", async {
+            let mut db = self.executor(Access::Transaction).await?;
+            let result = db.join(wanted).await;
+            db.end(result).await
+        })
     }
 
     async fn environment(&mut self) -> Result<Option<String>, sqlx::Error> {
@@ -128,8 +130,10 @@ pub(crate) trait Session:
 
     /// Assigns the tables to an environment, unless they have one.
     async fn adopt(&mut self, name: &str, entry: &Entry) -> Result<bool, sqlx::Error> {
-        let db = self.executor(Access::Transaction).await?;
-        db.adopt(name, true, entry).await
+        retry!(self.patience(), "register", async {
+            let db = self.executor(Access::Transaction).await?;
+            db.adopt(name, true, entry).await
+        })
     }
 
     async fn inbox_retention(&mut self) -> Result<Option<Duration>, sqlx::Error> {
@@ -138,8 +142,10 @@ pub(crate) trait Session:
     }
 
     async fn set_inbox_retention(&mut self, age: Duration) -> Result<(), sqlx::Error> {
-        let db = self.executor(Access::Write).await?;
-        db.set_inbox_retention(age).await
+        retry!(self.patience(), "register", async {
+            let db = self.executor(Access::Write).await?;
+            db.set_inbox_retention(age).await
+        })
     }
 
     async fn report_outage(

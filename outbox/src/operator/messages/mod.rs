@@ -1,5 +1,6 @@
-//! Reading and changing stored messages by their own ids. The submodules list and find them.
+//! Reading and changing stored messages by their own ids. The submodules list, find and cancel them in bulk.
 
+mod cancel;
 mod scan;
 mod waiting;
 

@@ -66,6 +66,8 @@ pub struct Story {
     pub copies: Vec<Story>,
     /// Whether the message is stored as [ordered](crate::docs::order). A row from plain SQL is not, until a relay has reached it.
     pub is_ordered: bool,
+    /// For a dead letter that blocks its key, the number of messages behind it; see [`DeadLetter::waiting_behind`].
+    pub waiting_behind: Option<u64>,
     is_erased: bool,
     timing_obstacle: Option<Obstacle>,
 }
@@ -170,7 +172,10 @@ pub(super) async fn open(
 pub(super) async fn stories(store: &dyn Store, ids: &[Uuid]) -> Result<Vec<Story>, Error> {
     let mut around = Around::of(store).await?;
     let mut stories = Vec::new();
-    for row in store.admin().messages(ids).await.context(READING)? {
+    let rows = store.admin().messages(ids).await.context(READING)?;
+    let queues = rows.iter().filter_map(MessageRow::key_queue).collect();
+    around.load(queues).await?;
+    for row in rows {
         stories.push(Story::of_row(row, &mut around).await?);
     }
     around.close().await;
@@ -241,6 +246,7 @@ impl Story {
             created_at: row.created_at.into(),
             due_at: row.next_attempt_at().into(),
             is_ordered: row.route.lane.is_some(),
+            waiting_behind: around.waiting_behind(&row).await?,
             is_erased: row.is_erased,
             timing_obstacle: actions::timing_obstacle(&row),
             key: row.key,
@@ -283,6 +289,7 @@ impl Story {
             created_at,
             due_at: created_at,
             is_ordered: false,
+            waiting_behind: None,
             is_erased: false,
             timing_obstacle: None,
             attempts,
@@ -303,6 +310,7 @@ impl Story {
             Standing::Discarded { .. } => 5,
             Standing::Delivered { .. } | Standing::Remembered { .. } => 6,
             Standing::Failing { .. } => 1,
+            Standing::Postponed { .. } => 3,
             // The message has failed, and its retry is due, running or stopped.
             _ if self.attempts > 0 && !self.errors.is_empty() => 1,
             Standing::Abandoned { .. }

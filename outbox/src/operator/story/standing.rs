@@ -8,8 +8,8 @@ use super::{PATIENCE, READING};
 use crate::{
     Error, LiveRelay, MessageState, Paused, Unavailable,
     error::Context as _,
-    row::{lane::LaneKey, route::Queue},
-    store::{ALIVE, FirstInQueue, MessageRow, Session, Store, pause_of},
+    row::{lane::LaneKey, postponed::POSTPONED, route::Queue},
+    store::{ALIVE, Earlier, FirstInQueue, KeyQueue, MessageRow, Session, Store, pause_of},
 };
 
 /// A message's current status and the reason for it. `Display` prints a one-line description that omits the times.
@@ -50,7 +50,7 @@ pub enum Standing {
     /// No live relay serves the message's topic and version. A message that was published as ordered needs a relay whose message type
     /// is `ordered` too.
     Unrouted,
-    /// The topic is ordered, and the message is blocked by an earlier message of its key that failed.
+    /// The topic is ordered, and the message is blocked by an earlier message of its key that failed or is postponed.
     HeldUp {
         /// The id of the message that failed.
         by: Uuid,
@@ -100,6 +100,13 @@ pub enum Standing {
         /// The reason that the operator gave.
         reason: String,
     },
+    /// The message's handler has postponed it, which used no attempt.
+    Postponed {
+        /// When the handler is called again.
+        until: SystemTime,
+        /// The reason that the handler gave.
+        reason: String,
+    },
 }
 
 impl fmt::Display for Standing {
@@ -114,6 +121,7 @@ impl fmt::Display for Standing {
             }
             Self::Scheduled { .. } => f.write_str("scheduled: waiting for its delay to end"),
             Self::Failing { .. } => f.write_str("failing: waiting for its next attempt"),
+            Self::Postponed { reason, .. } => write!(f, "{POSTPONED}{reason}"),
             Self::Paused { reason: None } => f.write_str("its topic is paused"),
             Self::Paused {
                 reason: Some(reason),
@@ -122,7 +130,7 @@ impl fmt::Display for Standing {
             Self::HeldUp { by, is_dead: false } => {
                 write!(
                     f,
-                    "blocked by message {by}, which has the same key and is failing"
+                    "blocked by message {by}, which has the same key and will be retried"
                 )
             }
             Self::HeldUp { by, is_dead: true } => {
@@ -158,8 +166,8 @@ pub(in crate::operator) struct Around<'s> {
     paused: Vec<Paused>,
     outages: Vec<Unavailable>,
     /// Caches the first message of each blocked key's queue, because many results may have the same key.
-    first: HashMap<(Queue<String>, LaneKey), Option<FirstInQueue>>,
-    /// The connection that reads those queues, opened on first use.
+    first: HashMap<KeyQueue, Option<FirstInQueue>>,
+    /// The connection that reads order groups, opened on first use.
     session: Option<Box<dyn Session>>,
 }
 
@@ -217,21 +225,9 @@ impl<'s> Around<'s> {
 
     /// The status of a message whose key may be blocked. Every message of a blocked key waits for the first one in the key's queue.
     async fn held_up(&mut self, row: &MessageRow, key: LaneKey) -> Result<Option<Standing>, Error> {
-        let line = (row.route.queue.clone(), key);
-        if !self.first.contains_key(&line) {
-            let session = match &mut self.session {
-                Some(session) => session,
-                None => self.session.insert(self.store.open(PATIENCE.into()).await?),
-            };
-            let first = session
-                .first_in_queue(row.route.queue.borrowed(), key)
-                .await;
-            self.first.insert(line.clone(), first.context(READING)?);
-        }
-        let first = self.first.get(&line).and_then(Option::as_ref);
-        if let Some(session) = &mut self.session
-            && first.is_some_and(|first| !first.is_dead)
-            && let Some(earlier) = session.predecessor_of(row).await.context(READING)?
+        let first = self.first_in((row.route.queue.clone(), key)).await?;
+        if first.is_some_and(|first| !first.is_dead)
+            && let Some(earlier) = self.predecessor_of(row).await?
             && (first.is_some_and(|first| first.id == row.id)
                 || earlier.is_dead
                 || earlier.is_paused)
@@ -246,6 +242,44 @@ impl<'s> Around<'s> {
             by: first.id,
             is_dead: first.is_dead,
         }))
+    }
+
+    /// If the row is a dead letter that blocks its key, counts the messages behind it.
+    pub(super) async fn waiting_behind(&mut self, row: &MessageRow) -> Result<Option<u64>, Error> {
+        match row.key_queue().filter(|_| row.state == MessageState::Dead) {
+            Some(queue) => Ok(self.first_in(queue).await?.map(|first| first.waiting)),
+            None => Ok(None),
+        }
+    }
+
+    /// Reads the first messages of these queues into the cache.
+    pub(super) async fn load(&mut self, queues: Vec<KeyQueue>) -> Result<(), Error> {
+        let found = self
+            .store
+            .admin()
+            .first_in_queues(&queues)
+            .await
+            .context(READING)?;
+        for queue in queues {
+            let first = found.get(&queue).copied();
+            self.first.insert(queue, first);
+        }
+        Ok(())
+    }
+
+    async fn first_in(&mut self, queue: KeyQueue) -> Result<Option<FirstInQueue>, Error> {
+        if !self.first.contains_key(&queue) {
+            self.load(vec![queue.clone()]).await?;
+        }
+        Ok(self.first.get(&queue).copied().flatten())
+    }
+
+    async fn predecessor_of(&mut self, row: &MessageRow) -> Result<Option<Earlier>, Error> {
+        let session = match &mut self.session {
+            Some(session) => session,
+            None => self.session.insert(self.store.open(PATIENCE.into()).await?),
+        };
+        session.predecessor_of(row).await.context(READING)
     }
 
     /// The status of a pending message, regardless of the other messages of its key.
@@ -267,6 +301,11 @@ impl<'s> Around<'s> {
             }
         } else if due_at <= row.now {
             Standing::Due { since: until }
+        } else if let Some(reason) = row.postponement() {
+            Standing::Postponed {
+                until,
+                reason: reason.to_owned(),
+            }
         } else if row.attempts > 0 {
             Standing::Failing { until }
         } else {

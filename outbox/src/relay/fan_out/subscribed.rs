@@ -22,7 +22,7 @@ use crate::{
         lane::Order,
         route::{Queue, Route},
     },
-    store::{LiveRelay, Recorded, ServedTopic},
+    store::{LiveRelay, Recorded, ServedTopic, Subscription},
 };
 
 /// The subscriptions of a relay's handlers.
@@ -195,10 +195,8 @@ impl Subscribed {
 
     async fn subscribe(&self, connection: &mut Connection) -> Result<(), Error> {
         if self.has_names() {
-            for handler in &self.handlers {
-                handler.join(connection).await?;
-            }
-            return Ok(());
+            let wanted = Vec::from_iter(self.handlers.iter().map(Handler::subscription));
+            return subscribe_all(connection, &wanted).await;
         }
         let listed = with_session!(*connection, "listing subscribers", |session| session
             .subscribers())?;
@@ -292,12 +290,9 @@ impl Subscribed {
         connection: &mut Connection,
         topics: &[&str],
     ) -> Result<(), Error> {
-        for handler in &self.handlers {
-            if handler.name.is_empty() && topics.contains(&handler.topic) {
-                handler.join(connection).await?;
-            }
-        }
-        Ok(())
+        let mut wanted = Vec::from_iter(self.handlers.iter().map(Handler::subscription));
+        wanted.retain(|it| it.name.is_empty() && topics.contains(&it.topic));
+        subscribe_all(connection, &wanted).await
     }
 }
 
@@ -314,20 +309,34 @@ fn members(recorded: &BTreeMap<String, Recorded>, group: Option<&str>) -> usize 
 }
 
 impl Handler {
-    async fn join(&self, connection: &mut Connection) -> Result<(), Error> {
-        let mut tries = 1;
-        let joined = loop {
-            match with_session!(*connection, "subscribing to a topic", |session| session
-                .subscribe(self.topic, self.name, self.all_have_names))
-            {
-                // The change can conflict with a concurrent unsubscribe.
-                Err(error) if error.is_retryable() && tries < TRIES => tries += 1,
-                joined => break joined?,
-            }
-        };
-        if joined > 0 {
-            tracing::info!(topic = self.topic, subscriber = self.name, "subscribed");
+    fn subscription(&self) -> Subscription<'static> {
+        Subscription {
+            topic: self.topic,
+            name: self.name,
+            all_have_names: self.all_have_names,
         }
-        Ok(())
     }
+}
+
+async fn subscribe_all(
+    connection: &mut Connection,
+    wanted: &[Subscription<'_>],
+) -> Result<(), Error> {
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    let mut tries = 1;
+    let joined = loop {
+        match with_session!(*connection, "subscribing to a topic", |session| session
+            .subscribe(wanted))
+        {
+            // The change can conflict with a concurrent unsubscribe.
+            Err(error) if error.is_retryable() && tries < TRIES => tries += 1,
+            joined => break joined?,
+        }
+    };
+    for queue in joined {
+        tracing::info!(topic = queue.topic, subscriber = queue.name(), "subscribed");
+    }
+    Ok(())
 }

@@ -10,7 +10,7 @@ use crate::{
         Setup,
         connection::{Connection, with_session},
     },
-    store::{self, Table},
+    store::{self, Subscription, Table},
 };
 
 /// How many poll intervals a subscriber waits before it fans out in an outbox that appeared while it was running. Other relays list
@@ -53,17 +53,26 @@ impl Arrival {
                 |it: &(String, String)| common.as_ref().is_none_or(|all| all.contains(it));
             common = Some(listed.filter(is_common).collect());
         }
-        let mut connection = setup.connection(setup.config.store_timeout);
+        let mut wanted = Vec::new();
         // The unnamed handler sorts first, but can only join a topic that has named subscribers.
         for (topic, name) in common.iter().flatten().rev() {
             if setup.served.iter().any(|served| served.topic == topic) {
-                with_session!(
-                    connection,
-                    "registering the subscribers of the other outboxes",
-                    |session| session.subscribe(topic, name, true)
-                )?;
+                wanted.push(Subscription {
+                    topic,
+                    name,
+                    all_have_names: true,
+                });
             }
         }
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let mut connection = setup.connection(setup.config.store_timeout);
+        with_session!(
+            connection,
+            "registering the subscribers of the other outboxes",
+            |session| session.subscribe(&wanted)
+        )?;
         connection.close().await;
         Ok(())
     }

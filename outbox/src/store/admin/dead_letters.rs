@@ -12,7 +12,10 @@ use super::{
     statement::{File, Statement, Value, sql_file},
 };
 use crate::{
-    row::route::{Queue, Route},
+    row::{
+        lane::LaneKey,
+        route::{Queue, Route},
+    },
     store::{
         DbTime, DeadLetter, DeadReason, Dialect, Discarded, Entry, retry::retry, row::Columns,
     },
@@ -39,15 +42,17 @@ impl Admin {
             for row in &rows {
                 cursor = Some(Cursor::of_listed(row)?);
                 if page.filter.accepts(row)? {
-                    letters.push(DeadLetter {
+                    let letter = DeadLetter {
                         is_erased: row.flag(10)?,
                         ..DeadLetter::read(row)?
-                    });
+                    };
+                    let key = row.maybe_big(11)?.and_then(LaneKey::of_column);
+                    letters.push((letter, Some(row.queue(1)?).zip(key)));
                 }
             }
             if rows.len() < batch as usize || letters.len() >= page.limit as usize {
                 letters.truncate(page.limit as usize);
-                return Ok(letters);
+                return self.with_waiting_behind(letters).await;
             }
         }
     }

@@ -155,7 +155,7 @@ impl Executor<'_> {
 
     /// On MySQL, lists `[version, sealed]` from the lowest to the highest that has rows in any of these places. A row keeps both when
     /// it moves.
-    async fn variants_in(&mut self, places: &str) -> Result<Json, sqlx::Error> {
+    pub(super) async fn variants_in(&mut self, places: &str) -> Result<Json, sqlx::Error> {
         let row = super::one(self.rows(SQL.statement("variants").bind(places)).await?)?;
         let (lowest, highest) = row.maybe_big(0)?.zip(row.maybe_big(1)?).unwrap_or_default();
         let middle = highest.min(lowest + VARIANTS);

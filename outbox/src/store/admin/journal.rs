@@ -32,7 +32,8 @@ impl Admin {
         let list = of_topic(SQL.statement("list"), page.topic.as_deref())
             .bind(page.message)
             .bind(page.before)
-            .bind(page.limit);
+            .bind(page.limit)
+            .bind(page.omits_payloads);
         self.read(list)
             .await?
             .iter()
@@ -171,6 +172,7 @@ pub(crate) struct JournalPage {
     /// The last entry of the previous page.
     pub(crate) before: Option<Uuid>,
     pub(crate) limit: u32,
+    pub(crate) omits_payloads: bool,
 }
 
 /// The record of one operator action. Returned by [`Journal::list`](crate::Journal::list).

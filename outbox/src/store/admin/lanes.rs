@@ -1,5 +1,4 @@
-//! The rare operations on lanes: inspecting a blocked key, skipping its dead letters, marking an isolated run, and moving rows out
-//! of the lanes.
+//! The rare operations on lanes: skipping a blocked key's dead letters, marking an isolated run, and moving rows out of the lanes.
 //!
 //! MySQL cannot scan a range of routes efficiently, so there each statement runs once for each route. The futures are boxed, because
 //! deeply nested futures exceed the compiler's recursion limit in an application's release build.
@@ -13,23 +12,12 @@ use crate::{
         lane::LaneKey,
         route::{Queue, lane_column},
     },
-    store::{COUNTED, Dialect, Entry, FirstInQueue, LeaseId, Session, row::Columns as _},
+    store::{Dialect, Entry, LeaseId, Session},
 };
 
 const SQL: &File = sql_file!("lanes");
 
 impl dyn Session + '_ {
-    /// Returns the first message in a key's queue: its dead letter if it has one, otherwise the first pending message in the order.
-    pub(crate) async fn first_in_queue(
-        &mut self,
-        queue: Queue<&str>,
-        key: LaneKey,
-    ) -> Result<Option<FirstInQueue>, sqlx::Error> {
-        let mut db = self.executor(Access::Read).await?;
-        let first = Box::pin(first_in_queue(&mut db, queue, key)).await;
-        db.end(first).await
-    }
-
     /// Moves the dead letters in a key's queue to its lane, where they block nothing. Returns the number of rows.
     pub(crate) async fn pass_over(
         &mut self,
@@ -67,26 +55,6 @@ impl dyn Session + '_ {
         .await;
         tx.end(moved).await
     }
-}
-
-async fn first_in_queue(
-    db: &mut Executor<'_>,
-    queue: Queue<&str>,
-    key: LaneKey,
-) -> Result<Option<FirstInQueue>, sqlx::Error> {
-    let (mut candidates, mut waiting) = (Vec::new(), 0_u64);
-    for statement in of_key(db, SQL.statement("first"), queue, key).await? {
-        let limit = u64::from(COUNTED) - waiting;
-        for row in db.rows(statement.bind(limit)).await? {
-            let first = FirstInQueue::read(&row)?;
-            waiting += first.waiting;
-            // The last two columns are `available_at` and `seq`.
-            let order = (!first.is_dead, row.time(5)?, row.maybe_big(6)?, first.id);
-            candidates.push((order, first));
-        }
-    }
-    let first = candidates.into_iter().min_by_key(|(order, _)| *order);
-    Ok(first.map(|(_, first)| FirstInQueue { waiting, ..first }))
 }
 
 /// Binds `topic`, `subscriber`, `lane` and `blocked_key`. On MySQL, returns a statement for each route of the key's queue.

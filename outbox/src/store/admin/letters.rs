@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use crate::store::row::Columns;
+use crate::{row::postponed::POSTPONED, store::row::Columns};
 
 /// A dead letter: a message that is not retried any further unless you redrive it.
 #[derive(Debug, Clone)]
@@ -38,6 +38,9 @@ pub struct DeadLetter {
     /// Whether the message was [erased](crate::Outbox::erase), so that it can only be discarded. Always `false` in the record of a
     /// discarded message.
     pub is_erased: bool,
+    /// If the dead letter [blocks its key](crate::docs::order), the number of messages that wait behind it. A message counts once a
+    /// relay has reached it, and counting stops at 10,000. `None` if the dead letter blocks no key.
+    pub waiting_behind: Option<u64>,
 }
 
 impl DeadLetter {
@@ -54,6 +57,7 @@ impl DeadLetter {
             created_at: row.time(8)?.into(),
             died_at: row.time(9)?.into(),
             is_erased: false,
+            waiting_behind: None,
         })
     }
 }
@@ -107,6 +111,12 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// The handler's reason, if this entry records that the handler postponed the message. Such an entry used no attempt.
+    #[must_use]
+    pub fn postponement(&self) -> Option<&str> {
+        self.text.strip_prefix(POSTPONED)
+    }
+
     /// Parses the `errors` column. Entries in any other format were written by another program, and are skipped.
     pub(crate) fn read_all(json: &str) -> Vec<Self> {
         #[derive(Deserialize)]

@@ -23,6 +23,9 @@ const SQL: &File = sql_file!("matching");
 const WINDOW_ROWS: u64 = 5_000;
 const CANDIDATES: u32 = 500;
 
+/// Larger headers are read one row at a time, which limits those of all candidates to 4 MiB.
+const HEADER_BYTES: u32 = 8 << 10;
+
 /// Selects the rows that have the key or the correlation id.
 #[derive(Debug, Clone)]
 pub(crate) struct Criteria {
@@ -75,10 +78,11 @@ impl Admin {
             .bind(criteria.key.as_deref().filter(|key| !key.contains('\0')))
             .bind(correlation_id.map(|id| serde_json::Value::from(id).to_string()))
             .bind(correlation_id.and_then(|id| id.parse::<Uuid>().ok()))
-            .bind(CANDIDATES);
+            .bind(CANDIDATES)
+            .bind(HEADER_BYTES);
         let mut last = start;
         for (number, row) in (1..).zip(self.read(candidates).await?) {
-            if criteria.matches(&row)? {
+            if criteria.matches(&row, self).await? {
                 ids.push(row.id(0)?);
             }
             if ids.len() == limit || number == CANDIDATES {
@@ -95,7 +99,7 @@ impl Admin {
 }
 
 impl Criteria {
-    fn matches(&self, candidate: &Row) -> Result<bool, sqlx::Error> {
+    async fn matches(&self, candidate: &Row, admin: &Admin) -> Result<bool, sqlx::Error> {
         if let Some(queue) = &self.queue
             && !queue.includes(&candidate.queue(1)?)
         {
@@ -104,7 +108,10 @@ impl Criteria {
         if self.key.is_some() && self.key == candidate.maybe_text(3)? {
             return Ok(true);
         }
-        let (mut headers, _) = read_headers(candidate.maybe_text(4)?.as_deref());
+        let mut headers = match candidate.maybe_text(4)? {
+            None if candidate.flag(6)? => admin.headers(candidate.id(0)?).await?,
+            json => read_headers(json.as_deref()).0,
+        };
         // The first message of a chain has no header. Its published id is the chain's correlation id.
         let published = candidate.maybe_id(5)?.unwrap_or(candidate.id(0)?);
         let id = headers

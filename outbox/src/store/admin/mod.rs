@@ -6,12 +6,15 @@
 //! Operators' calls are methods of [`Admin`], and use the application's pool. A relay's upkeep (heartbeats, purges, surveys and
 //! schedules) runs on one of the relay's own connections, so those operations are methods of `dyn Session`.
 
+pub(super) mod blocked;
+pub(super) mod cancel;
 pub(super) mod dead_letters;
 mod erase;
 mod executor;
 mod fan_out;
 pub(super) mod flow;
 pub(super) mod groups;
+pub(super) mod joining;
 pub(super) mod journal;
 mod lanes;
 pub(super) mod letters;
@@ -30,6 +33,7 @@ pub(super) mod scan;
 pub(super) mod schedules;
 mod settings;
 pub(super) mod sources;
+mod spans;
 pub(super) mod statement;
 pub(super) mod stats;
 pub(super) mod story;

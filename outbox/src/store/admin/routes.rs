@@ -5,6 +5,7 @@
 
 use super::{
     Access, Admin, Executor,
+    spans::Span,
     statement::{File, Sql, Value, sql_file},
 };
 use crate::{
@@ -18,7 +19,7 @@ use crate::{
     },
 };
 
-const SQL: &File = sql_file!("routes");
+pub(super) const SQL: &File = sql_file!("routes");
 
 /// Upper limit on the index entries that MySQL reads in one step.
 const WALK_AHEAD: u32 = 500;
@@ -27,7 +28,7 @@ const WALK_AHEAD: u32 = 500;
 const SMALL_ROUTE: usize = 16;
 
 /// Versions start at 1, so this variant sorts before all others.
-const BEFORE_ALL: Variant = Variant {
+pub(super) const BEFORE_ALL: Variant = Variant {
     version: 0,
     sealed: false,
     share: 0,
@@ -53,7 +54,8 @@ impl Admin {
         let mut db = self.executor(Access::Read).await?;
         let routes = async {
             if db.dialect == Dialect::Mysql {
-                return db.routes_of_topic(topic).await;
+                let spans = db.spans(Some(topic)).await?;
+                return Ok(spans.iter().flat_map(Span::routes).cloned().collect());
             }
             let (lane, rows) = match in_lanes {
                 InLanes::Whole(lane) => (Some(lane), None),

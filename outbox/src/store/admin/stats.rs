@@ -1,15 +1,18 @@
 //! Statistics: the number of rows of each route in each state.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use uuid::Uuid;
 
 use super::{
     Access, Admin, Executor, one,
-    statement::{File, sql_file},
+    statement::{File, Value, sql_file},
 };
 use crate::{
-    row::route::Route,
+    row::{postponed::POSTPONED, route::Route},
     store::{
         DbTime, Dialect, LiveRelay, Paused, Recorded, Unavailable,
         row::{Columns, Row},
@@ -66,24 +69,28 @@ impl Admin {
         self.route_counts(topic, limit, limit).await
     }
 
-    /// Describes the messages that wait for a retry, for each route that has any. Reads at most `limit` rows of each route.
-    /// MySQL examines only the `candidates`.
+    /// Describes the messages that wait for a retry, and separately the postponed ones, for each route that has any. Counts at most
+    /// `limit` rows of each route. MySQL skips the spans without `candidates`.
     pub(crate) async fn failing(
         &self,
-        candidates: Vec<Route<String>>,
+        candidates: BTreeSet<Route<String>>,
         topic: Option<&str>,
         limit: Option<u64>,
     ) -> Result<Vec<FailingCount>, sqlx::Error> {
         let mut db = self.executor(Access::Read).await?;
-        let rows = by_route(&mut db, "failing", Some(candidates), topic, limit, limit).await;
+        let values = vec![limit.into(), limit.into(), POSTPONED.into()];
+        let names = ["failing", "failing_in_span"];
+        let rows = by_route(&mut db, names, Some(candidates), topic, values).await;
         let mut failing = Vec::new();
         for (route, row, first) in db.end(rows).await? {
-            failing.push(FailingCount::read(&row, first, route)?);
+            let mut summary = FailingCount::read(&row, first, route)?;
+            summary.count = summary.count.min(limit.unwrap_or(u64::MAX));
+            failing.push(summary);
         }
-        failing.retain(|failing| failing.count > 0);
         Ok(failing)
     }
 
+    /// `in_lanes` limits the unwritten rows that Postgres reads in each lane.
     async fn route_counts(
         &self,
         topic: Option<&str>,
@@ -91,7 +98,8 @@ impl Admin {
         in_lanes: Option<u64>,
     ) -> Result<Vec<RouteCount>, sqlx::Error> {
         let mut db = self.executor(Access::Read).await?;
-        let rows = by_route(&mut db, "stats", None, topic, limit, in_lanes).await;
+        let values = vec![limit.into(), in_lanes.into()];
+        let rows = by_route(&mut db, ["stats", "stats_in_span"], None, topic, values).await;
         let mut counts = BTreeMap::new();
         for (route, row, first) in db.end(rows).await? {
             let count = RouteCount::read(&row, first, route.clone())?;
@@ -105,37 +113,28 @@ impl Admin {
     }
 }
 
-/// Returns the result rows, each with its route and the index of its first column of results. MySQL needs one statement for each
-/// route, and first lists the routes unless they are given. `in_lanes` limits the unwritten rows that Postgres reads in each lane.
+/// Returns the result rows, each with its route and the index of its first column of results. Only MySQL has the second statement.
 async fn by_route(
     db: &mut Executor<'_>,
-    name: &'static str,
-    routes: Option<Vec<Route<String>>>,
+    names: [&'static str; 2],
+    candidates: Option<BTreeSet<Route<String>>>,
     topic: Option<&str>,
-    limit: Option<u64>,
-    in_lanes: Option<u64>,
+    values: Vec<Value>,
 ) -> Result<Vec<(Route<String>, Row, usize)>, sqlx::Error> {
-    let mut found = Vec::new();
     if db.dialect == Dialect::Mysql {
-        let routes = match (routes, topic) {
-            (Some(routes), _) => routes,
-            (None, Some(topic)) => db.routes_of_topic(topic).await?,
-            (None, None) => db.routes(None).await?,
-        };
-        for route in routes {
-            let statement = SQL.statement(name).bind_route(&route).bind(limit);
-            found.push((route, one(db.rows(statement).await?)?, 0));
+        let mut spans = db.spans(topic).await?;
+        if let Some(candidates) = candidates {
+            spans.retain(|span| span.routes().iter().any(|route| candidates.contains(route)));
         }
-    } else {
-        let values = vec![limit.into(), in_lanes.into()];
-        for row in db.over_routes(SQL, name, topic, values).await? {
-            found.push((row.route(0)?, row, 7));
-        }
+        return db.over_spans(&spans, SQL, names, &values).await;
     }
-    Ok(found)
+    let rows = db.over_routes(SQL, names[0], topic, values).await?;
+    rows.into_iter()
+        .map(|row| Ok((row.route(0)?, row, 7)))
+        .collect()
 }
 
-/// Summarizes the rows of one route that have failed and will be retried.
+/// Summarizes the rows of one route that will be retried: either those that have failed, or those that their handler has postponed.
 #[derive(Debug, Clone)]
 pub(crate) struct FailingCount {
     pub(crate) route: Route<String>,
@@ -147,10 +146,13 @@ pub(crate) struct FailingCount {
     pub(crate) error: Option<String>,
     /// The id of the message with the latest failure.
     pub(crate) id: Option<Uuid>,
+    pub(crate) is_postponed: bool,
+    /// The time since the oldest of these rows was published.
+    pub(crate) oldest: Option<Duration>,
 }
 
 impl FailingCount {
-    /// Reads these columns, starting at `first`: count, both times in milliseconds, error, id.
+    /// Reads the columns in the order of the fields, with `count` at `first`. Both times are in milliseconds.
     fn read(row: &impl Columns, first: usize, route: Route<String>) -> Result<Self, sqlx::Error> {
         let time = |column| {
             let millis = row.maybe_big(column)?;
@@ -163,12 +165,15 @@ impl FailingCount {
             last: time(first + 2)?,
             error: row.maybe_text(first + 3)?,
             id: row.maybe_id(first + 4)?,
+            is_postponed: row.flag(first + 5)?,
+            oldest: row.maybe_age(first + 6)?,
         })
     }
 
     /// Adds the rows of another route.
     pub(crate) fn add(&mut self, other: Self) {
         self.count += other.count;
+        self.oldest = self.oldest.max(other.oldest);
         self.since = match (self.since, other.since) {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),

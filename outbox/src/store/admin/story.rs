@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use uuid::Uuid;
 
 use super::{
-    Access, Admin,
+    Admin,
     dead_letters::after,
     letters::read_headers,
     statement::{File, Value, sql_file},
@@ -14,7 +14,7 @@ use crate::{
     Failure, MessageState,
     row::route::{Queue, Route},
     seal,
-    store::{Cursor, DbTime, DeadLetter, Dialect, Discarded, Target, row::Columns},
+    store::{Cursor, DbTime, DeadLetter, Dialect, Discarded, KeyQueue, Target, row::Columns},
 };
 
 const SQL: &File = sql_file!("story");
@@ -34,18 +34,16 @@ impl Admin {
         rows.first().map(MessageRow::read).transpose()
     }
 
-    /// Reads the rows with these ids, on one connection. Ids without a row are left out.
+    /// Reads the rows with these ids, in the same order. Ids without a row are left out.
     pub(crate) async fn messages(&self, ids: &[Uuid]) -> Result<Vec<MessageRow>, sqlx::Error> {
-        let mut db = self.executor(Access::Read).await?;
-        let messages = async {
-            let mut rows = Vec::new();
-            for &id in ids {
-                rows.extend(db.rows(SQL.statement("by_id").bind(id)).await?);
-            }
-            rows.iter().map(MessageRow::read).collect()
+        let mut rows = BTreeMap::new();
+        for row in self.read(SQL.statement("by_ids").bind(ids)).await? {
+            rows.insert(row.id(0)?, row);
         }
-        .await;
-        db.end(messages).await
+        ids.iter()
+            .filter_map(|id| rows.get(id))
+            .map(MessageRow::read)
+            .collect()
     }
 
     /// Reads the subscribers' copies of a published message, in no particular order.
@@ -184,7 +182,18 @@ impl MessageRow {
         self.retry_at.unwrap_or(self.due_at).max(self.due_at)
     }
 
-    /// Converts the row to a dead letter, if it is one.
+    /// The handler's reason, if its last call postponed the message.
+    pub(crate) fn postponement(&self) -> Option<&str> {
+        self.errors.last()?.postponement()
+    }
+
+    /// The blocked key's queue that the row is in, if any.
+    pub(crate) fn key_queue(&self) -> Option<KeyQueue> {
+        let key = self.route.blocked_key?;
+        Some((self.route.queue.clone(), key))
+    }
+
+    /// Converts the row to a dead letter, if it is one. Does not count the messages behind it.
     pub(crate) fn into_letter(self) -> Option<DeadLetter> {
         let died_at = self.settled_at.unwrap_or(self.created_at);
         (self.state == MessageState::Dead).then(|| DeadLetter {
@@ -198,6 +207,7 @@ impl MessageRow {
             created_at: self.created_at.into(),
             died_at: died_at.into(),
             is_erased: self.is_erased,
+            waiting_behind: None,
         })
     }
 }

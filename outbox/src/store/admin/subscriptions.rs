@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::{
     Access, Admin, Executor,
+    joining::Subscription,
     statement::{File, sql_file},
 };
 use crate::{
@@ -13,7 +14,7 @@ use crate::{
     store::{DbTime, Entry, row::Columns},
 };
 
-const SQL: &File = sql_file!("subscribers");
+pub(super) const SQL: &File = sql_file!("subscribers");
 
 /// An entry in the list of subscribers.
 #[derive(Debug)]
@@ -175,7 +176,14 @@ impl Executor<'_> {
                 topic,
                 name,
                 all_have_names,
-            } => self.join(topic, name, all_have_names).await,
+            } => {
+                let wanted = [Subscription {
+                    topic,
+                    name,
+                    all_have_names,
+                }];
+                Ok(self.join(&wanted).await?.len() as u64)
+            }
             Subscribing::Leave {
                 topic,
                 name,
@@ -197,49 +205,13 @@ impl Executor<'_> {
         }
     }
 
-    pub(in crate::store) async fn join(
-        &mut self,
-        topic: &str,
-        name: &str,
-        all_have_names: bool,
-    ) -> Result<u64, sqlx::Error> {
-        // If the unnamed handler is the only one, it needs no subscription.
-        let is_needless = |listed: &[Subscribed]| {
-            listed.iter().any(|listed| listed.name == name)
-                || (name.is_empty() && listed.is_empty())
-        };
-        if is_needless(&self.subscribers_of(topic).await?) {
-            return Ok(0);
-        }
-        self.lock_topic(topic).await?;
-        // The lock is held, so any subscriber that joined or left concurrently has committed and is visible.
-        let listed = self.subscribers_of(topic).await?;
-        if is_needless(&listed) {
-            return Ok(0);
-        }
-        let mut new = vec![name];
-        if listed.is_empty() && !all_have_names && self.had_unnamed_handler(topic).await? {
-            // The unnamed handler sorts first, so it is inserted first. On MySQL, a fan-out that waits for the other row would not
-            // go back for it.
-            new.insert(0, "");
-        }
-        let newest = listed.iter().map(|listed| listed.since).max();
-        for name in &new {
-            let queue = Queue::of_subscriber(topic, name);
-            let subscribe = SQL.statement("subscribe").bind_queue(&queue);
-            self.change(subscribe.bind(newest.unwrap_or_default()))
-                .await?;
-        }
-        Ok(new.len() as u64)
-    }
-
     async fn leave(
         &mut self,
         topic: &str,
         name: Option<&str>,
         in_order: bool,
     ) -> Result<u64, sqlx::Error> {
-        self.lock_topic(topic).await?;
+        self.lock_topics(&[topic]).await?;
         let listed = self.subscribers_of(topic).await?.into_iter();
         let (mut gone, mut left): (Vec<_>, Vec<_>) =
             listed.partition(|listed| name.is_none_or(|name| listed.name == name));

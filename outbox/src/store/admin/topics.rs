@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::{Value as Json, json};
+
 use super::{
     Access, Admin, Executor,
-    settings::UNNAMED_HANDLERS,
     statement::{File, sql_file},
 };
 use crate::store::{Entry, row::Columns as _};
@@ -19,9 +20,6 @@ pub(crate) struct ServedTopic<'a> {
     pub(crate) has_unnamed_handler: bool,
     pub(crate) group: Option<&'a str>,
 }
-
-/// The columns `ordered` and `has_unnamed_handler`.
-type Flags = (bool, bool);
 
 /// The row of a topic.
 #[derive(Debug, Clone, Default)]
@@ -82,22 +80,21 @@ impl Executor<'_> {
     /// Records these topics. Never clears a flag or changes a group. They must be sorted, so that relays that start together lock the
     /// rows in the same order and cannot deadlock.
     pub(in crate::store) async fn record_topics(
-        mut self,
+        self,
         topics: &[ServedTopic<'_>],
     ) -> Result<(), sqlx::Error> {
-        let done = async {
-            for served in topics {
-                let flags = (served.is_ordered, served.has_unnamed_handler);
-                self.record_topic(served.topic, flags).await?;
-                if let Some(group) = served.group {
-                    let join = SQL.statement("join_group").bind(served.topic);
-                    self.change(join.bind(group)).await?;
-                }
-            }
-            Ok(())
-        }
-        .await;
-        self.end(done).await
+        let rows = topics.iter().map(|served| {
+            json!([
+                served.topic,
+                u8::from(served.is_ordered),
+                u8::from(served.has_unnamed_handler),
+                served.group.unwrap_or_default()
+            ])
+        });
+        let rows = Json::from_iter(rows).to_string();
+        self.only(SQL.statement("record").bind(&*rows))
+            .await
+            .map(drop)
     }
 
     /// Reads the rows of all topics.
@@ -115,22 +112,14 @@ impl Executor<'_> {
         topics.collect()
     }
 
-    /// Locks the topic's row until the transaction ends, and creates the row if it is missing.
-    pub(super) async fn lock_topic(&mut self, topic: &str) -> Result<(), sqlx::Error> {
-        self.record_topic(topic, (false, false)).await
-    }
-
-    /// Whether an unnamed handler has served the topic, or may have done so before relays recorded that.
-    pub(super) async fn had_unnamed_handler(&mut self, topic: &str) -> Result<bool, sqlx::Error> {
-        let unnamed = SQL.statement("unnamed").bind(topic);
-        let is_recorded = !self.rows(unnamed).await?.is_empty();
-        Ok(is_recorded || self.setting(UNNAMED_HANDLERS).await?.is_some())
-    }
-
-    async fn record_topic(&mut self, topic: &str, flags: Flags) -> Result<(), sqlx::Error> {
-        let record = SQL.statement("record").bind(topic);
-        self.change(record.bind(flags.0).bind(flags.1))
-            .await
-            .map(drop)
+    /// Locks the rows of these sorted topics until the transaction ends, and creates those that are missing.
+    pub(super) async fn lock_topics(&mut self, topics: &[&str]) -> Result<(), sqlx::Error> {
+        let unchanged = Vec::from_iter(topics.iter().map(|&topic| ServedTopic {
+            topic,
+            is_ordered: false,
+            has_unnamed_handler: false,
+            group: None,
+        }));
+        self.part().record_topics(&unchanged).await
     }
 }

@@ -158,9 +158,9 @@ impl Executor<'_> {
         };
         let mut found = Vec::new();
         if self.dialect == Dialect::Mysql {
-            for route in self.routes(None).await? {
-                let count = SQL.statement("backlog").bind_route(&route).bind(limit);
-                found.push((route.queue, read(&one(self.rows(count).await?)?, 0)?));
+            let (spans, names) = (self.spans(None).await?, ["backlog", "backlog_in_span"]);
+            for (route, row, first) in self.over_spans(&spans, SQL, names, &[limit.into()]).await? {
+                found.push((route.queue, read(&row, first)?));
             }
         } else {
             for row in self

@@ -9,7 +9,7 @@ use super::{
     statement::{File, sql_file},
 };
 use crate::{
-    row::route::{Queue, Route},
+    row::route::Queue,
     store::{
         DbTime, Dialect, Entry,
         retry::retry,
@@ -18,9 +18,6 @@ use crate::{
 };
 
 const SQL: &File = sql_file!("waiting");
-
-/// MySQL needs a statement for each route. If the blocked keys of a lane have more routes than this, one statement sorts their rows.
-const BLOCKED_ROUTES: usize = 32;
 
 /// The position of a waiting row among the rows of its topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -131,22 +128,24 @@ impl Admin {
 }
 
 impl Executor<'_> {
-    /// On MySQL, merges the next waiting rows of each route.
+    /// On MySQL, merges the next waiting rows of each span.
     async fn merge_routes(
         &mut self,
         queue: Queue<&str>,
         after: WaitingPosition,
         limit: u32,
     ) -> Result<Vec<WaitingPosition>, sqlx::Error> {
-        let mut routes = self.routes_of_topic(queue.topic).await?;
-        routes.retain(|route| queue.includes(&route.queue));
+        let mut spans = self.spans(Some(queue.topic)).await?;
+        spans.retain(|span| {
+            span.routes()
+                .iter()
+                .any(|route| queue.includes(&route.queue))
+        });
         let mut page = Vec::new();
-        for (name, route) in page_statements(&routes) {
-            let next = SQL.statement(name).bind_route(route).bind(after.due_at);
-            for row in self
-                .rows(next.bind(after.seq).bind(after.id).bind(limit))
-                .await?
-            {
+        for span in spans {
+            let next = span.statement(SQL, ["page", "page_in_span"]);
+            let next = next.bind(after.due_at).bind(after.seq).bind(after.id);
+            for row in self.rows(next.bind(limit).bind(queue.subscriber)).await? {
                 page.push(WaitingPosition::read(&row)?);
             }
             page.sort_unstable();
@@ -156,19 +155,4 @@ impl Executor<'_> {
         }
         Ok(page)
     }
-}
-
-/// Chooses the statements that cover these routes, which are in the order of the index.
-fn page_statements(routes: &[Route<String>]) -> Vec<(&'static str, &Route<String>)> {
-    let mut statements = Vec::new();
-    for lane in routes.chunk_by(|a, b| (&a.queue, a.lane) == (&b.queue, b.lane)) {
-        let (mut single, blocked): (Vec<_>, Vec<_>) =
-            lane.iter().partition(|route| route.blocked_key.is_none());
-        match blocked.len() > BLOCKED_ROUTES {
-            true => statements.push(("blocked_page", blocked[0])),
-            false => single.extend(blocked),
-        }
-        statements.extend(single.into_iter().map(|route| ("page", route)));
-    }
-    statements
 }

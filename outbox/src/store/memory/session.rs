@@ -19,7 +19,7 @@ use crate::{
         ALIVE, Access, Claim, Claimed, Claims, DbTime, Earlier, Executor, FanOut, FansOut,
         LaneOverview, LeaseId, ListedClaims, LiveRelay, Notification, OrderedFanOut, Probe,
         Reclaimed, Recorded, Registration, Renewed, ServedTopic, ServerStatus, Session, Settlement,
-        Settles, Subscribed, WatchedQueue, Watermark,
+        Settles, Subscribed, Subscription, WatchedQueue, Watermark,
     },
 };
 
@@ -235,14 +235,16 @@ impl Session for Connected {
     }
 
     /// An unnamed handler must be the only one of its topic.
-    async fn subscribe(&mut self, topic: &str, name: &str, _: bool) -> Result<u64, sqlx::Error> {
+    async fn subscribe(
+        &mut self,
+        wanted: &[Subscription<'_>],
+    ) -> Result<Vec<Queue<String>>, sqlx::Error> {
         self.run(|table| {
-            u64::from(
-                !name.is_empty()
-                    && table
-                        .subscribers
-                        .insert(Queue::of_subscriber(topic, name).owned()),
-            )
+            let named = wanted.iter().filter(|it| !it.name.is_empty());
+            let queues = named.map(|it| Queue::of_subscriber(it.topic, it.name).owned());
+            queues
+                .filter(|queue| table.subscribers.insert(queue.clone()))
+                .collect()
         })
         .await
     }

@@ -49,6 +49,8 @@ async fn no_plan_depends_on_statistics() {
     settle::Statements::new(render);
     subscribers::Statements::new(render);
     for file in [
+        include_str!("sql/blocked.sql"),
+        include_str!("sql/cancel.sql"),
         include_str!("sql/dead_letters.sql"),
         include_str!("sql/lanes.sql"),
         include_str!("sql/purge.sql"),

@@ -26,6 +26,7 @@ on_every_database! {
         the_failures_match_the_dead_letters_of_a_relay,
         unread_messages_make_the_report_incomplete,
         chunks_and_the_report_are_bounded,
+        large_payloads_after_thousands_of_small_ones_get_small_chunks,
         messages_published_during_a_rehearsal_are_skipped,
     ],
     sqlite: [
@@ -290,6 +291,29 @@ async fn chunks_and_the_report_are_bounded(db: Db) {
         (1, 1_000)
     );
     assert!(report.is_truncated);
+}
+
+async fn large_payloads_after_thousands_of_small_ones_get_small_chunks(db: Db) {
+    db.insert_tasks("lab.small", 3_000).await;
+    let text = db.pick(
+        "to_json(repeat('x', 1048000))",
+        "JSON_QUOTE(REPEAT('x', 1048000))",
+        "json_quote(hex(zeroblob(524000)))",
+    );
+    for n in 0..12 {
+        let id = db.uuid(Uuid::from_u128(u128::MAX - n));
+        db.execute(&format!(
+            "INSERT INTO outbox (id, topic, payload) VALUES ({id}, 'lab.large', {text})"
+        ))
+        .await;
+    }
+    let (sender, progress) = mpsc::channel();
+    let record = move |messages| sender.send(messages).expect("is received");
+    run(rehearsal(&db, &PARCELS).on_progress(record)).await;
+    assert_eq!(
+        Vec::from_iter(progress.try_iter()),
+        [1_000, 2_000, 3_000, 3_004, 3_008, 3_012]
+    );
 }
 
 async fn messages_published_during_a_rehearsal_are_skipped(db: Db) {

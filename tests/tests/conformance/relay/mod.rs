@@ -19,6 +19,7 @@ mod listener;
 mod many_outboxes;
 mod outcomes;
 mod parallel_claims;
+mod registration;
 mod relay_life;
 mod retries;
 pub(crate) mod scheduling;

@@ -1,7 +1,7 @@
 -- name: list
 -- The separate bound on the time alone looks redundant, but it is the condition that the index scan uses.
 SELECT o.id, o.topic, o.subscriber, o.version, o.`key`, o.attempts, o.redrives, o.errors, {{micros(o.created_at)}},
-    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', COALESCE(o.settled_at, o.created_at)), o.erased_at IS NOT NULL
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', COALESCE(o.settled_at, o.created_at)), o.erased_at IS NOT NULL, o.blocked_key
 FROM `outbox` AS o FORCE INDEX (died)
 WHERE {{dead_letter_filter}} AND o.died_at <= IFNULL((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?9 MICROSECOND), '9999-12-31')
     AND (?9 IS NULL OR (o.died_at, o.id) < ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?9 MICROSECOND), ?10))

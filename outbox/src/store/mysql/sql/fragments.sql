@@ -100,6 +100,55 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(<<2>>.id);
 -- The row is in the route that ?1 to ?7 give.
 o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.version = ?5 AND o.sealed = ?6 AND o.share = ?7;
 
+-- name: route_of
+-- The route columns of <<1>>.
+<<1>>.topic, <<1>>.subscriber, <<1>>.lane, <<1>>.blocked_key, <<1>>.version, <<1>>.sealed, <<1>>.share;
+
+-- name: route_is
+-- Compares the row's route with <<2>> to <<8>>, where <<1>> is `<` or `>`. MySQL does not use an index for such a comparison of row
+-- values, so it is spelled out. It becomes seven ranges, which are read in the order of the index.
+(o.topic <<1>> {{ascii(<<2>>)}} OR o.topic = {{ascii(<<2>>)}} AND (
+    o.subscriber <<1>> {{ascii(<<3>>)}} OR o.subscriber = {{ascii(<<3>>)}} AND (
+        o.lane <<1>> <<4>> OR o.lane = <<4>> AND (
+            o.blocked_key <<1>> <<5>> OR o.blocked_key = <<5>> AND (
+                o.version <<1>> <<6>> OR o.version = <<6>> AND (
+                    o.sealed <<1>> <<7>> OR o.sealed = <<7>> AND o.share <<1>> <<8>>))))));
+
+-- name: rows_in_span
+-- The rows between the route that ?1 to ?7 give, and the route that ?8 to ?14 give. See `admin/spans.rs`.
+`outbox` AS o FORCE INDEX (route)
+WHERE {{route_is(>, ?1, ?2, ?3, ?4, ?5, ?6, ?7)}} AND {{route_is(<, ?8, ?9, ?10, ?11, ?12, ?13, ?14)}};
+
+-- name: count_in_span
+-- Counts the rows that meet the condition <<1>>, up to ?15. Without the inner cast, MySQL 8.0.21 compares the numbers as text.
+CAST(LEAST(COUNT(IF(<<1>>, 1, NULL)), CAST(?15 AS UNSIGNED)) AS SIGNED);
+
+-- name: if_leased
+-- The value <<1>> of a row in the phase `leased`, as `l`. The subquery lets the statement read all other rows from the index alone.
+IF(o.phase = 'leased', (SELECT <<1>> FROM `outbox` AS l WHERE l.id = o.id), NULL);
+
+-- name: last_error
+-- The field <<1>> of the row's last error.
+JSON_UNQUOTE(JSON_EXTRACT(o.errors, CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].<<1>>')));
+
+-- name: retry_columns
+-- The columns that `retry_summary` needs. The last error of a postponed message begins with <<1>>.
+o.id, o.attempts, o.created_at, CAST({{last_error(at)}} AS SIGNED) AS at, {{last_error(text)}} AS text,
+    CAST(JSON_UNQUOTE(JSON_EXTRACT(o.errors, CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - o.attempts, 0), '].at'))) AS SIGNED) AS since,
+    LOCATE(CAST(<<1>> AS BINARY), CAST({{last_error(text)}} AS BINARY)) <=> 1 AS is_postponed;
+
+-- name: retry_summary
+-- The columns of `FailingCount`, over the rows `f`. Each error is prefixed with its time, so that MAX finds the latest.
+COUNT(*), MIN(f.since), MAX(f.at), SUBSTRING(MAX(CONCAT(LPAD(f.at, 20, '0'), f.text)), 21),
+    UNHEX(SUBSTRING(MAX(CONCAT(LPAD(IFNULL(f.at, 0), 20, '0'), HEX(f.id))), 21)),
+    f.is_postponed, TIMESTAMPDIFF(MICROSECOND, MIN(f.created_at), UTC_TIMESTAMP(6));
+
+-- name: rows_of_variant
+-- The rows in the phase <<1>> of `variant`, in the key's queue `place`.
+`outbox` AS o FORCE INDEX (route)
+WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (place.topic, place.subscriber, place.lane, place.blocked_key)
+    AND (o.version, o.sealed, o.share, o.phase) = (variant.version, variant.sealed, 0, <<1>>);
+
 -- name: index_order
 -- The order of the index `route` within one route and phase. See `probe` in `claim.sql` for the columns in the comment.
 /*!80001 o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share, o.phase, */ o.phase_at, o.seq, o.id;
@@ -114,6 +163,14 @@ o.topic = ?1 AND o.subscriber = ?2 AND o.lane = ?3 AND o.blocked_key = ?4 AND o.
     FROM `outbox` AS o FORCE INDEX (route) WHERE (o.topic, o.subscriber, o.lane) = (<<1>>.topic, <<1>>.subscriber, <<2>>)
     ORDER BY /*!80001 o.topic DESC, o.subscriber DESC, o.lane DESC, */ o.blocked_key DESC, o.version DESC, o.sealed DESC, o.share DESC
     LIMIT 1);
+
+-- name: is_cancellable
+-- The row is pending, and was not published since the time ?2. Unless ?3 is true, it must have been due by then, or have been
+-- attempted. `settled_at` is the sign of an attempt that was not counted.
+o.state = 'pending'
+    AND (o.created_at <= TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND OR o.created_at > UTC_TIMESTAMP(6))
+    AND (?3 OR o.available_at <= TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?2 MICROSECOND
+        OR o.attempts > 0 OR o.settled_at IS NOT NULL);
 
 -- name: is_paused
 -- Whether the queue with topic <<1>> and subscriber <<2>> is paused.

@@ -7,7 +7,7 @@ VALUES (?1, ?2, ?3, CURRENT_USER(), ?4, CONVERT(CONVERT(?5 USING utf8mb4) USING 
 -- A change that took several transactions is stored in parts, and listed as one entry.
 SELECT j.id, {{micros(j.at)}}, j.operator, j.role, j.action, j.topic, j.subscriber, j.message, j.`key`,
     j.filter, CAST((SELECT SUM(part.count) FROM `outbox_journal` AS part WHERE part.id = j.id) AS SIGNED), j.reason,
-    j.replaced
+    CASE WHEN NOT ?7 THEN j.replaced END
 FROM `outbox_journal` AS j
 WHERE j.part = 0
     AND (?1 IS NULL OR j.topic = {{ascii(?1)}}

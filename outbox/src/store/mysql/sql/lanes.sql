@@ -148,19 +148,6 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(moved.id)
 SET o.lane = moved.lane, o.share = 0
 WHERE o.lane = 0 AND o.state = 'pending' AND o.unsettled = 0;
 
--- name: first
--- Returns a route's first dead letter and its first pending row. The pending row comes with the number of such rows, up to ?8.
-(SELECT o.id, o.`key`, 1, o.errors, 0, {{micros(o.available_at)}}, o.seq
-FROM `outbox` AS o FORCE INDEX (route) WHERE {{in_bound_route}} AND o.phase = 'dead'
-ORDER BY {{index_order}} LIMIT 1)
-UNION ALL
-(SELECT o.id, o.`key`, 0, o.errors,
-    (SELECT COUNT(*) FROM (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
-        WHERE {{in_bound_route}} AND o.phase = 'pending' LIMIT ?8) AS few),
-    {{micros(o.available_at)}}, o.seq
-FROM `outbox` AS o FORCE INDEX (route) WHERE {{in_bound_route}} AND o.phase = 'pending'
-ORDER BY {{index_order}} LIMIT 1);
-
 -- name: pass_over
 UPDATE `outbox` AS o FORCE INDEX (route) SET o.blocked_key = 0, o.retry_at = NULL
 WHERE {{in_bound_route}} AND o.phase = 'dead';

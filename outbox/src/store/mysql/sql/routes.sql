@@ -1,16 +1,19 @@
 -- name: next
--- Returns the routes of the next ?8 rows after the given route. MySQL does not use an index for `>` on row values, so the comparison
--- is spelled out. It becomes seven ranges, which are read in the order of the index.
-SELECT o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share FROM `outbox` AS o FORCE INDEX (route)
-WHERE o.topic > {{ascii(?1)}}
-    OR o.topic = {{ascii(?1)}} AND (
-        o.subscriber > {{ascii(?2)}}
-        OR o.subscriber = {{ascii(?2)}} AND (
-            o.lane > ?3 OR o.lane = ?3 AND (
-                o.blocked_key > ?4 OR o.blocked_key = ?4 AND (
-                    o.version > ?5 OR o.version = ?5 AND (o.sealed > ?6 OR o.sealed = ?6 AND o.share > ?7)))))
-ORDER BY o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share
+-- Returns the routes of the next ?8 rows after the given route.
+SELECT {{route_of(o)}} FROM `outbox` AS o FORCE INDEX (route)
+WHERE {{route_is(>, ?1, ?2, ?3, ?4, ?5, ?6, ?7)}}
+ORDER BY {{route_of(o)}}
 LIMIT ?8;
+
+-- name: span_ends
+-- Returns the routes of the first row, and of the row after the first ?15. The last column tells them apart.
+(SELECT {{route_of(o)}}, FALSE FROM {{rows_in_span}} ORDER BY {{route_of(o)}} LIMIT 1)
+UNION ALL
+(SELECT {{route_of(o)}}, TRUE FROM {{rows_in_span}} ORDER BY {{route_of(o)}} LIMIT 1 OFFSET ?15);
+
+-- name: list_in_span
+-- The count keeps the server from choosing a loose index scan, which is slower for small routes.
+SELECT {{route_of(o)}}, COUNT(*) FROM {{rows_in_span}} GROUP BY {{route_of(o)}};
 
 -- name: waits
 -- Returns a row if the route has a pending or processing row.

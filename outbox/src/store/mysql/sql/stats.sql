@@ -30,29 +30,53 @@ FROM (
         WHERE {{in_bound_route}} AND o.phase = 'dead' LIMIT ?8)
 ) AS counted;
 
+-- name: stats_in_span
+-- Like `stats`, for each route of a span.
+SELECT {{route_of(o)}},
+    {{count_in_span(o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6))}},
+    CAST(LEAST(COUNT(IF({{if_leased(l.state = 'pending')}}, 1, NULL)), CAST(?15 AS UNSIGNED)) AS SIGNED),
+    {{count_in_span(o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6))}},
+    CAST(LEAST(COUNT(IF({{if_leased(l.state = 'processing')}}, 1, NULL)), CAST(?15 AS UNSIGNED)) AS SIGNED),
+    CAST(LEAST(COUNT(IF({{if_leased(l.state = 'processing' AND l.phase_at <= UTC_TIMESTAMP(6))}}, 1, NULL)),
+        CAST(?15 AS UNSIGNED)) AS SIGNED),
+    {{count_in_span(o.phase = 'delivered')}}, {{count_in_span(o.phase = 'dead')}},
+    TIMESTAMPDIFF(MICROSECOND, MIN(IF(o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6), o.phase_at, NULL)), UTC_TIMESTAMP(6)),
+    TIMESTAMPDIFF(MICROSECOND, MIN({{if_leased(CASE WHEN l.state = 'pending' THEN l.available_at END)}}), UTC_TIMESTAMP(6)),
+    {{count_in_span(o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 MINUTE)}},
+    {{count_in_span(o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 10 MINUTE)}},
+    {{count_in_span(o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6) - INTERVAL 1 HOUR)}}
+FROM {{rows_in_span}}
+GROUP BY {{route_of(o)}};
+
 -- name: failing
--- Summarizes the messages of one route that wait for a retry: their number, the earliest failure, and the latest error. Each error
--- is prefixed with its time, so that MAX finds the latest. Backoffs are short, so these messages are among the next rows to become
--- due. The first message of a blocked key has its retry time in `retry_at` instead.
-SELECT COUNT(*),
-    MIN(CAST(JSON_UNQUOTE(JSON_EXTRACT(f.errors, CONCAT('$[', GREATEST(JSON_LENGTH(f.errors) - f.attempts, 0), '].at'))) AS SIGNED)),
-    MAX(f.at), SUBSTRING(MAX(CONCAT(LPAD(f.at, 20, '0'), f.text)), 21),
-    UNHEX(SUBSTRING(MAX(CONCAT(LPAD(IFNULL(f.at, 0), 20, '0'), HEX(f.id))), 21))
+-- Summarizes the messages of one route that wait for a retry, and separately those that are postponed. Backoffs are short, so these
+-- messages are among the next rows to become due. The first message of a blocked key has its retry time in `retry_at` instead.
+SELECT {{retry_summary}}
 FROM (
-    SELECT n.id, n.attempts, n.errors,
-        CAST(JSON_UNQUOTE(JSON_EXTRACT(n.errors, CONCAT('$[', GREATEST(JSON_LENGTH(n.errors) - 1, 0), '].at'))) AS SIGNED)
-            AS at,
-        JSON_UNQUOTE(JSON_EXTRACT(n.errors, CONCAT('$[', GREATEST(JSON_LENGTH(n.errors) - 1, 0), '].text'))) AS text
+    SELECT {{retry_columns(?10)}}
     FROM (
-        (SELECT o.id, o.attempts, o.errors FROM `outbox` AS o FORCE INDEX (route)
-        WHERE {{in_bound_route}} AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6)
-        ORDER BY o.phase_at
-        LIMIT ?8)
-        UNION ALL
-        SELECT first.id, first.attempts, first.errors
-        FROM (SELECT o.id, o.attempts, o.errors, o.retry_at FROM `outbox` AS o FORCE INDEX (route)
-            WHERE {{in_bound_route}} AND o.phase = 'pending' AND ?4 <> 0
-            ORDER BY o.phase_at, o.seq, o.id
-            LIMIT 1) AS first
-        WHERE first.retry_at > UTC_TIMESTAMP(6)) AS n
-    WHERE n.attempts > 0) AS f;
+        (SELECT o.id FROM `outbox` AS o FORCE INDEX (route)
+            WHERE {{in_bound_route}} AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6) ORDER BY o.phase_at LIMIT ?8)
+        UNION
+        (SELECT o.id FROM `outbox` AS o FORCE INDEX (route)
+            WHERE {{in_bound_route}} AND o.phase = 'pending' AND ?4 <> 0 ORDER BY o.phase_at, o.seq, o.id LIMIT 1)) AS next
+    STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = next.id
+    WHERE o.available_at > UTC_TIMESTAMP(6) OR o.retry_at > UTC_TIMESTAMP(6)) AS f
+WHERE f.attempts > 0 OR f.is_postponed
+GROUP BY f.is_postponed;
+
+-- name: failing_in_span
+-- Like `failing`, for each route of a span. MIN finds a key's first row, as a text that ends with the row's id.
+SELECT {{route_of(f)}}, {{retry_summary}}
+FROM (
+    SELECT {{route_of(o)}}, {{retry_columns(?17)}}
+    FROM (
+        SELECT o.id FROM {{rows_in_span}} AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6)
+        UNION
+        SELECT UNHEX(RIGHT(MIN(IF(o.phase = 'pending' AND o.blocked_key <> 0,
+            CONCAT(o.phase_at, LPAD(o.seq, 20, '0'), HEX(o.id)), NULL)), 32))
+        FROM {{rows_in_span}} GROUP BY {{route_of(o)}}) AS next
+    STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = next.id
+    WHERE o.available_at > UTC_TIMESTAMP(6) OR o.retry_at > UTC_TIMESTAMP(6)) AS f
+WHERE f.attempts > 0 OR f.is_postponed
+GROUP BY {{route_of(f)}}, f.is_postponed;

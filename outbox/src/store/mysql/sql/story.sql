@@ -3,6 +3,10 @@ SELECT {{message_row_columns}}
 FROM `outbox` AS o
 WHERE o.id = ?1;
 
+-- name: by_ids
+SELECT {{message_row_columns}}
+FROM {{rows_by_id(?1, asked)}};
+
 -- name: by_dedup_key
 -- Without a subscriber, finds the published message, or else one of its copies.
 SELECT {{message_row_columns}}

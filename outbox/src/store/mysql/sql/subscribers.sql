@@ -5,9 +5,15 @@ SELECT topic, subscriber, {{micros(since)}} FROM `outbox_subscribers` ORDER BY t
 SELECT topic, subscriber, {{micros(since)}} FROM `outbox_subscribers` WHERE topic = ?1;
 
 -- name: subscribe
--- `since` is later than that of the topic's newest subscriber, whatever the clock says. The column `subscribers_as_of` relies on that.
+-- Binds `[[topic, subscriber, newest], ...]`, where `newest` is the `since` of the topic's newest subscriber, in microseconds. The new
+-- `since` is later, whatever the clock says. The column `subscribers_as_of` relies on that.
+--
+-- A topic's lock does not reach the other nodes of a Galera cluster, so one of them may have just added the same subscriber.
 INSERT INTO `outbox_subscribers` (topic, subscriber, since)
-VALUES (?1, ?2, GREATEST(UTC_TIMESTAMP(6), TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?3 MICROSECOND + INTERVAL 1 MICROSECOND));
+SELECT e_topic, e_subscriber, GREATEST(UTC_TIMESTAMP(6), TIMESTAMP'1970-01-01 00:00:00' + INTERVAL (e_newest + 1) MICROSECOND)
+FROM JSON_TABLE(?1, '$[*]' COLUMNS (
+    e_topic VARCHAR(255) PATH '$[0]', e_subscriber VARCHAR(255) PATH '$[1]', e_newest BIGINT PATH '$[2]')) AS e
+ON DUPLICATE KEY UPDATE since = since;
 
 -- name: unsubscribe
 DELETE FROM `outbox_subscribers` WHERE topic = ?1 AND subscriber = ?2;

@@ -1,19 +1,18 @@
 -- name: list
 SELECT topic, ordered, has_unnamed_handler, order_group, received FROM `outbox_topics`;
 
--- name: unnamed
-SELECT 1 FROM `outbox_topics` WHERE topic = ?1 AND has_unnamed_handler;
-
 -- name: record
--- Locks the row even if no flag changes.
-INSERT INTO `outbox_topics` (topic, ordered, has_unnamed_handler) VALUES (?1, ?2, ?3)
-ON DUPLICATE KEY UPDATE ordered = (ordered OR ?2), has_unnamed_handler = (has_unnamed_handler OR ?3);
+-- Binds `[[topic, ordered, has_unnamed_handler, order_group], ...]`, with 0 or 1 for a flag and '' for no group. Locks the rows in that
+-- order, even if nothing changes.
+INSERT INTO `outbox_topics` (topic, ordered, has_unnamed_handler, order_group)
+SELECT e_topic, e_ordered, e_unnamed, IF(LENGTH(e_group) > 0, e_group, NULL)
+FROM JSON_TABLE(?1, '$[*]' COLUMNS (
+    e_topic VARCHAR(255) PATH '$[0]', e_ordered INT PATH '$[1]', e_unnamed INT PATH '$[2]', e_group VARCHAR(255) PATH '$[3]')) AS e
+ON DUPLICATE KEY UPDATE ordered = (ordered OR VALUES(ordered)),
+    has_unnamed_handler = (has_unnamed_handler OR VALUES(has_unnamed_handler)), order_group = IFNULL(order_group, VALUES(order_group));
 
 -- name: forget_order
 UPDATE `outbox_topics` SET ordered = false, order_group = NULL WHERE topic = ?1 AND ordered;
-
--- name: join_group
-UPDATE `outbox_topics` SET order_group = ?2 WHERE topic = ?1 AND order_group IS NULL;
 
 -- name: leave_group
 UPDATE `outbox_topics` SET order_group = NULL WHERE topic = ?1 AND order_group IS NOT NULL;

@@ -36,3 +36,11 @@ SELECT
     TIMESTAMPDIFF(MICROSECOND, '1970-01-01', (SELECT o.phase_at FROM `outbox` AS o FORCE INDEX (route)
         WHERE {{in_bound_route}} AND o.phase = 'pending'
         ORDER BY o.phase_at LIMIT 1));
+
+-- name: backlog_in_span
+-- Like `backlog`, for each route of a span.
+SELECT {{route_of(o)}},
+    {{count_in_span(o.phase = 'pending' AND o.phase_at <= UTC_TIMESTAMP(6))}} + {{count_in_span(o.phase = 'leased')}},
+    TIMESTAMPDIFF(MICROSECOND, '1970-01-01', MIN(IF(o.phase = 'pending', o.phase_at, NULL)))
+FROM {{rows_in_span}}
+GROUP BY {{route_of(o)}};

@@ -9,13 +9,13 @@ WHERE o.topic = {{ascii(?1)}} AND o.subscriber = {{ascii(?2)}}
 ORDER BY {{index_order}}
 LIMIT ?11;
 
--- name: blocked_page
--- Like `page`, for all blocked keys of the route's lane. It reads all their index entries.
-SELECT {{micros(o.phase_at)}}, o.seq, o.id FROM `outbox` AS o FORCE INDEX (route)
-WHERE o.topic = {{ascii(?1)}} AND o.subscriber = {{ascii(?2)}} AND o.lane = ?3 AND o.blocked_key <> 0 AND o.phase = 'pending'
-    AND (o.phase_at, o.seq, o.id) > ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?8 MICROSECOND), ?9, ?10)
+-- name: page_in_span
+-- Like `page`, for all routes of a span together. ?19 is a subscriber, or empty for the whole topic.
+SELECT {{micros(o.phase_at)}}, o.seq, o.id FROM {{rows_in_span}}
+    AND o.phase = 'pending' AND {{ascii(?19)}} IN ('', CONCAT(o.subscriber))
+    AND (o.phase_at, o.seq, o.id) > ((TIMESTAMP'1970-01-01 00:00:00' + INTERVAL ?15 MICROSECOND), ?16, ?17)
 ORDER BY o.phase_at, o.seq, o.id
-LIMIT ?11;
+LIMIT ?18;
 
 -- name: lock
 SELECT topic, subscriber, lane FROM `outbox` WHERE id = ?1 AND state = 'pending' FOR UPDATE;

@@ -1,7 +1,7 @@
 -- name: list
 -- The separate bound on the time alone looks redundant, but it is the condition that the index scan uses.
 SELECT o.id, o.topic, o.subscriber, o.version, o.key, o.attempts, o.redrives, o.errors::text,
-    o.created_at, coalesce(o.settled_at, o.created_at), o.erased_at IS NOT NULL
+    o.created_at, coalesce(o.settled_at, o.created_at), o.erased_at IS NOT NULL, o.blocked_key
 FROM "public"."outbox" AS o
 WHERE {{dead_letter_filter}} AND coalesce(o.settled_at, o.created_at)
         <= coalesce(timestamptz 'epoch' + $9 * interval '1 microsecond', 'infinity')

@@ -59,6 +59,14 @@ coalesce(
 -- The condition of the index `outbox_waiting`.
 o.state = 'pending' AND o.unsettled = 0 AND o.fencing_token IS NULL;
 
+-- name: is_cancellable
+-- The row is pending, and was not published since the time $2. Unless $3 is true, it must have been due by then, or have been
+-- attempted. `settled_at` is the sign of an attempt that was not counted.
+o.state || '' = 'pending'
+    AND (o.created_at <= timestamptz 'epoch' + $2 * interval '1 microsecond' OR o.created_at > statement_timestamp())
+    AND ($3 OR o.available_at <= timestamptz 'epoch' + $2 * interval '1 microsecond'
+        OR o.attempts > 0 OR o.settled_at IS NOT NULL);
+
 -- name: is_paused
 -- Whether the queue with topic <<1>> and subscriber <<2>> is paused.
 EXISTS (SELECT FROM "public"."outbox_pauses" AS pause WHERE pause.topic IN (<<1>>, '*') AND pause.subscriber IN ('', <<2>>));

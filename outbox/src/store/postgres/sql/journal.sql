@@ -6,7 +6,8 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12);
 -- name: list
 -- A change that took several transactions is stored in parts, and listed as one entry.
 SELECT j.id, j.at, j.operator, j.role, j.action, j.topic, j.subscriber, j.message, j.key, j.filter,
-    (SELECT sum(part.count)::bigint FROM "public"."outbox_journal" AS part WHERE part.id = j.id), j.reason, j.replaced
+    (SELECT sum(part.count)::bigint FROM "public"."outbox_journal" AS part WHERE part.id = j.id), j.reason,
+    CASE WHEN NOT $7 THEN j.replaced END
 FROM "public"."outbox_journal" AS j
 WHERE j.part = 0
     AND ($1::text IS NULL OR j.topic = $1 COLLATE "C" OR (j.topic COLLATE "C", j.subscriber) = ($2, $3))

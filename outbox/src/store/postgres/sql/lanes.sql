@@ -149,25 +149,6 @@ WHERE o.id = ANY(ARRAY[moved.id]) AND o.state || '' = 'pending' AND o.unsettled 
     AND (o.topic || '', o.subscriber || '', o.lane + 0) = ($1, $2, 0)
 RETURNING o.id;
 
--- name: first
--- Returns the first message in the queue of key $4, in lane $3, and counts up to $5 of the queue's pending rows.
-{{variants}}, scanned AS (
-    SELECT $3::smallint AS lane, $4::bigint AS blocked_key
-)
-SELECT o.id, o.key, (o.state = 'dead')::int, o.errors::text,
-    (SELECT count(*) FROM (SELECT FROM "public"."outbox" AS w
-        WHERE "public"."outbox_queue_hash"(w.topic, w.subscriber) = "public"."outbox_queue_hash"($1, $2)
-            AND (w.topic COLLATE "C", w.subscriber, w.lane, w.blocked_key) = ($1, $2, $3, $4)
-            AND w.state = 'pending' AND w.unsettled = 0 AND w.fencing_token IS NULL
-        LIMIT $5) AS few),
-    o.available_at, o.seq
-FROM "public"."outbox" AS o
-WHERE o.id = coalesce(
-    (SELECT id FROM "public"."outbox"
-        WHERE (topic COLLATE "C", subscriber, lane, blocked_key) = ($1, $2, $3, $4) AND state = 'dead'
-        ORDER BY version, sealed, share, coalesce(settled_at, created_at), id LIMIT 1),
-    (SELECT id FROM variants ORDER BY available_at, seq, id LIMIT 1));
-
 -- name: pass_over
 UPDATE "public"."outbox" AS o SET blocked_key = 0, retry_at = NULL
 WHERE o.id = ANY(ARRAY(

@@ -59,28 +59,31 @@ WHERE r.topic = coalesce($1, r.topic);
 -- Continues `walk` in `routes.sql`. Summarizes the messages that wait for a retry, per route: their number, the earliest failure
 -- since a publish or redrive, and the latest error. Backoffs are short, so these messages are among the next rows to become due.
 -- The first message of a blocked key has its retry time in `retry_at` instead. The JSON types are checked because manually written
--- errors can have any shape.
-SELECT r.*, failing.count, failing.since, failing.last, failing.text, failing.id
+-- errors can have any shape. Postponed messages, whose last error begins with $4, get a row of their own.
+SELECT r.*, failing.*
 FROM waiting AS r, LATERAL (
     SELECT count(*) AS count, min(f.first)::bigint AS since, max(f.last)::bigint AS last,
         (array_agg(f.text ORDER BY f.last DESC NULLS LAST))[1] AS text,
-        (array_agg(f.id ORDER BY f.last DESC NULLS LAST))[1] AS id
+        (array_agg(f.id ORDER BY f.last DESC NULLS LAST))[1] AS id,
+        f.is_postponed, (extract(epoch FROM statement_timestamp() - min(f.created_at)) * 1000000)::bigint
     FROM (
         SELECT CASE WHEN jsonb_typeof(o.errors->GREATEST(jsonb_array_length(o.errors) - o.attempts, 0)->'at') = 'number'
                 THEN (o.errors->GREATEST(jsonb_array_length(o.errors) - o.attempts, 0)->>'at')::numeric(18, 0) END AS first,
             CASE WHEN jsonb_typeof(o.errors->-1->'at') = 'number' THEN (o.errors->-1->>'at')::numeric(18, 0) END AS last,
-            o.errors->-1->>'text' AS text, o.id
+            o.errors->-1->>'text' AS text, o.id, o.attempts, o.created_at,
+            starts_with(o.errors->-1->>'text', $4) IS TRUE AS is_postponed
         FROM (
-            (SELECT o.id, o.attempts, o.errors FROM "public"."outbox" AS o
+            (SELECT o.id, o.attempts, o.errors, o.created_at FROM "public"."outbox" AS o
             WHERE {{in_listed_route}} AND {{is_waiting}} AND o.available_at > statement_timestamp()
             ORDER BY o.available_at
             LIMIT $2)
             UNION ALL
-            SELECT first.id, first.attempts, first.errors
-            FROM (SELECT o.id, o.attempts, o.errors, o.retry_at FROM "public"."outbox" AS o
+            SELECT first.id, first.attempts, first.errors, first.created_at
+            FROM (SELECT o.id, o.attempts, o.errors, o.created_at, o.available_at, o.retry_at FROM "public"."outbox" AS o
                 WHERE {{in_listed_route}} AND {{is_waiting}} AND r.blocked_key <> 0
                 ORDER BY o.available_at, o.seq, o.id
                 LIMIT 1) AS first
-            WHERE first.retry_at > statement_timestamp()) AS o
-        WHERE o.attempts > 0) AS f) AS failing
-WHERE failing.count > 0 AND r.topic = coalesce($1, r.topic);
+            WHERE first.retry_at > statement_timestamp() AND first.available_at <= statement_timestamp()) AS o) AS f
+    WHERE f.attempts > 0 OR f.is_postponed
+    GROUP BY f.is_postponed) AS failing
+WHERE r.topic = coalesce($1, r.topic);

@@ -4,6 +4,10 @@
 {{select_message_rows}}
 WHERE o.id = $1;
 
+-- name: by_ids
+{{select_message_rows}}
+WHERE o.id = ANY(ARRAY(SELECT unnest($1::uuid[])));
+
 -- name: by_dedup_key
 -- Without a subscriber, finds the published message, or else one of its copies.
 {{select_message_rows}}

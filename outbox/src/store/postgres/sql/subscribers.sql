@@ -5,9 +5,11 @@ SELECT topic, subscriber, since FROM "public"."outbox_subscribers" ORDER BY topi
 SELECT topic, subscriber, since FROM "public"."outbox_subscribers" WHERE topic = $1;
 
 -- name: subscribe
--- `since` is later than that of the topic's newest subscriber, whatever the clock says. The column `subscribers_as_of` relies on that.
+-- Binds `[[topic, subscriber, newest], ...]`, where `newest` is the `since` of the topic's newest subscriber, in microseconds. The new
+-- `since` is later, whatever the clock says. The column `subscribers_as_of` relies on that.
 INSERT INTO "public"."outbox_subscribers" (topic, subscriber, since)
-VALUES ($1, $2, GREATEST(clock_timestamp(), timestamptz 'epoch' + ($3 + 1) * interval '1 microsecond'));
+SELECT e->>0, e->>1, GREATEST(clock_timestamp(), timestamptz 'epoch' + ((e->>2)::bigint + 1) * interval '1 microsecond')
+FROM jsonb_array_elements($1::text::jsonb) AS e;
 
 -- name: unsubscribe
 DELETE FROM "public"."outbox_subscribers" WHERE topic = $1 AND subscriber = $2;

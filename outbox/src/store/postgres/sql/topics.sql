@@ -1,20 +1,17 @@
 -- name: list
 SELECT topic, ordered, has_unnamed_handler, order_group, received FROM "public"."outbox_topics";
 
--- name: unnamed
-SELECT 1 FROM "public"."outbox_topics" WHERE topic = $1 AND has_unnamed_handler;
-
 -- name: record
--- Locks the row even if no flag changes.
-INSERT INTO "public"."outbox_topics" AS t (topic, ordered, has_unnamed_handler) VALUES ($1, $2, $3)
+-- Binds `[[topic, ordered, has_unnamed_handler, order_group], ...]`, with 0 or 1 for a flag and '' for no group. Locks the rows in that
+-- order, even if nothing changes.
+INSERT INTO "public"."outbox_topics" AS t (topic, ordered, has_unnamed_handler, order_group)
+SELECT e->>0, (e->>1)::boolean, (e->>2)::boolean, nullif(e->>3, '') FROM jsonb_array_elements($1::text::jsonb) AS e
 ON CONFLICT (topic) DO UPDATE
-SET ordered = t.ordered OR excluded.ordered, has_unnamed_handler = t.has_unnamed_handler OR excluded.has_unnamed_handler;
+SET ordered = t.ordered OR excluded.ordered, has_unnamed_handler = t.has_unnamed_handler OR excluded.has_unnamed_handler,
+    order_group = coalesce(t.order_group, excluded.order_group);
 
 -- name: forget_order
 UPDATE "public"."outbox_topics" SET ordered = false, order_group = NULL WHERE topic = $1 AND ordered;
-
--- name: join_group
-UPDATE "public"."outbox_topics" SET order_group = $2 WHERE topic = $1 AND order_group IS NULL;
 
 -- name: leave_group
 UPDATE "public"."outbox_topics" SET order_group = NULL WHERE topic = $1 AND order_group IS NOT NULL;

@@ -1,7 +1,7 @@
 -- name: list
 -- The separate bound on the time alone looks redundant, but it is the condition that the index scan uses.
 SELECT o.id, o.topic, o.subscriber, o.version, o.key, o.attempts, o.redrives, o.errors, o.created_at,
-    ifnull(o.settled_at, o.created_at), o.erased_at IS NOT NULL
+    ifnull(o.settled_at, o.created_at), o.erased_at IS NOT NULL, o.blocked_key
 FROM "main"."outbox" AS o INDEXED BY "outbox_died"
 WHERE {{dead_letter_filter}} AND ifnull(o.settled_at, o.created_at) <= ifnull(?9, 9223372036854775807)
     AND (?9 IS NULL OR (ifnull(o.settled_at, o.created_at), o.id) < (?9, ?10))

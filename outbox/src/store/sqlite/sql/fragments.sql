@@ -60,6 +60,14 @@ variant (parts) AS (
 (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
     = (r.topic, r.subscriber, r.lane, r.blocked_key, r.version, r.sealed, r.share);
 
+-- name: is_cancellable
+-- The row is pending, and was not published since the time ?2. Unless ?3 is true, it must have been due by then, or have been
+-- attempted. `settled_at` is the sign of an attempt that was not counted.
+o.state = 'pending'
+    AND (o.created_at <= ?2 OR o.created_at > {{now}})
+    AND (?3 OR o.available_at <= ?2
+        OR o.attempts > 0 OR o.settled_at IS NOT NULL);
+
 -- name: is_paused
 -- Whether the queue with topic <<1>> and subscriber <<2>> is paused.
 EXISTS (SELECT 1 FROM "main"."outbox_pauses" AS pause WHERE pause.topic IN (<<1>>, '*') AND +pause.subscriber IN ('', <<2>>));

@@ -200,36 +200,6 @@ UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1"
 SET lane = json_extract(?1, '$."' || id || '"'), share = 0
 WHERE id IN (SELECT key FROM json_each(?1)) AND state = 'pending' AND unsettled = 0 AND lane = 0;
 
--- name: first
-WITH RECURSIVE versions (number) AS (
-    SELECT (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
-        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'pending' AND o.unsettled = 0
-        ORDER BY o.version LIMIT 1)
-    UNION ALL
-    SELECT (SELECT o.version FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
-        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'pending' AND o.unsettled = 0
-            AND o.version > number
-        ORDER BY o.version LIMIT 1)
-    FROM versions WHERE number IS NOT NULL
-)
-SELECT first.id, first.key, first.state = 'dead', first.errors,
-    (SELECT count(*) FROM (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
-        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'pending' AND o.unsettled = 0
-        LIMIT ?5)),
-    first.available_at, ifnull(first.seq, first.rowid)
-FROM "main"."outbox" AS first INDEXED BY "sqlite_autoindex_outbox_1"
-WHERE first.id IN (
-    SELECT o.id FROM "main"."outbox" AS o INDEXED BY "outbox_dead_routes"
-    WHERE (o.topic, o.subscriber, o.lane, o.blocked_key) = (?1, ?2, ?3, ?4) AND o.state = 'dead'
-    UNION ALL
-    SELECT (SELECT o.id FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
-        WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share) = (?1, ?2, ?3, ?4, number, seal, 0)
-            AND o.state = 'pending' AND o.unsettled = 0
-        ORDER BY o.available_at, ifnull(o.seq, o.rowid), o.id LIMIT 1)
-    FROM versions CROSS JOIN (SELECT 0 AS seal UNION ALL SELECT 1))
-ORDER BY first.state <> 'dead', first.available_at, ifnull(first.seq, first.rowid), first.id
-LIMIT 1;
-
 -- name: pass_over
 UPDATE "main"."outbox" INDEXED BY "outbox_dead_routes" SET blocked_key = 0, retry_at = NULL
 WHERE (topic, subscriber, lane, blocked_key) = (?1, ?2, ?3, ?4) AND state = 'dead';

@@ -3,6 +3,11 @@ SELECT {{message_row_columns}}
 FROM "main"."outbox" AS o
 WHERE o.id = ?1;
 
+-- name: by_ids
+SELECT {{message_row_columns}}
+FROM "main"."outbox" AS o INDEXED BY "sqlite_autoindex_outbox_1"
+WHERE o.id IN (SELECT value FROM json_each(?1));
+
 -- name: by_dedup_key
 -- Without a subscriber, finds the published message, or else one of its copies.
 SELECT {{message_row_columns}}

@@ -5,9 +5,10 @@ SELECT topic, subscriber, since FROM "main"."outbox_subscribers" ORDER BY topic,
 SELECT topic, subscriber, since FROM "main"."outbox_subscribers" WHERE topic = ?1;
 
 -- name: subscribe
--- `since` is later than that of the topic's newest subscriber, whatever the clock says. The column `subscribers_as_of` relies on that.
+-- Binds `[[topic, subscriber, newest], ...]`, where `newest` is the `since` of the topic's newest subscriber, in microseconds. The new
+-- `since` is later, whatever the clock says. The column `subscribers_as_of` relies on that.
 INSERT INTO "main"."outbox_subscribers" (topic, subscriber, since)
-VALUES (?1, ?2, max({{now}}, ?3 + 1));
+SELECT value->>0, value->>1, max({{now}}, (value->>2) / 1000 + 1) FROM json_each(?1);
 
 -- name: unsubscribe
 DELETE FROM "main"."outbox_subscribers" WHERE topic = ?1 AND subscriber = ?2;

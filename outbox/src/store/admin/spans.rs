@@ -1,0 +1,131 @@
+//! Divides MySQL's index into spans, each of which one statement can cover at a bounded cost.
+//!
+//! MySQL can neither skip from route to route within a statement, nor limit the rows that a join reads from each route. Small routes,
+//! such as those of blocked keys, are therefore read completely, thousands at a time. A large route has a statement with a limit.
+
+use super::{
+    Executor,
+    routes::{BEFORE_ALL, SQL},
+    statement::{File, Statement, Value},
+};
+use crate::{
+    row::{
+        route::{Queue, Route},
+        topic::MAX_TOPIC,
+    },
+    store::row::{Columns as _, Row},
+};
+
+/// Upper limit on the index entries in a span of several routes.
+const SPAN_ROWS: u64 = 30_000;
+
+/// Reading this many index entries costs about as much as the statements for a single route.
+const ROUTE_ROWS: u64 = 2_000;
+
+/// A part of the index.
+pub(super) enum Span {
+    /// One route of any size.
+    Single(Route<String>),
+    /// All routes between two others.
+    Between {
+        after: Route<String>,
+        before: Route<String>,
+        routes: Vec<Route<String>>,
+    },
+}
+
+impl Span {
+    pub(super) fn routes(&self) -> &[Route<String>] {
+        match self {
+            Self::Single(route) => std::slice::from_ref(route),
+            Self::Between { routes, .. } => routes,
+        }
+    }
+
+    /// Chooses between the statements for one route and for several, and binds the route or the two bounds.
+    pub(super) fn statement(
+        &self,
+        file: &'static File,
+        [single, several]: [&'static str; 2],
+    ) -> Statement {
+        match self {
+            Self::Single(route) => file.statement(single).bind_route(route),
+            Self::Between { after, before, .. } => {
+                file.statement(several).bind_route(after).bind_route(before)
+            }
+        }
+    }
+}
+
+impl Executor<'_> {
+    /// Lists the spans that cover a topic and its subscribers, or all topics.
+    pub(super) async fn spans(&mut self, topic: Option<&str>) -> Result<Vec<Span>, sqlx::Error> {
+        // Topics and subscribers are ASCII.
+        let highest = "\x7f".repeat(MAX_TOPIC);
+        let bound =
+            |topic, subscriber| Route::unordered(Queue { topic, subscriber }, BEFORE_ALL).owned();
+        let mut after = bound(topic.unwrap_or_default(), "");
+        let end = bound(topic.unwrap_or(&highest), &highest);
+        let (mut spans, mut ahead) = (Vec::new(), SPAN_ROWS);
+        loop {
+            let ends = SQL
+                .statement("span_ends")
+                .bind_route(&after)
+                .bind_route(&end);
+            let (mut first, mut last) = (None, None);
+            for row in self.rows(ends.bind(ahead)).await? {
+                match row.flag(7)? {
+                    false => first = Some(row.route(0)?),
+                    true => last = Some(row.route(0)?),
+                }
+            }
+            // Reading far ahead is wasted among large routes, so the distance follows the number of routes that were just found.
+            ahead = ROUTE_ROWS;
+            if first != last {
+                let before = last.as_ref().unwrap_or(&end).clone();
+                let list = SQL.statement("list_in_span").bind_route(&after);
+                let rows = self.rows(list.bind_route(&before)).await?;
+                ahead = SPAN_ROWS.min(ROUTE_ROWS * (rows.len() as u64 + 1));
+                let routes = rows
+                    .iter()
+                    .map(|row| row.route(0))
+                    .collect::<Result<_, _>>()?;
+                spans.push(Span::Between {
+                    after,
+                    before,
+                    routes,
+                });
+            }
+            let Some(last) = last else {
+                return Ok(spans);
+            };
+            spans.push(Span::Single(last.clone()));
+            after = last;
+        }
+    }
+
+    /// Runs a [statement](Span::statement) for each span. Returns the rows, each with its route and the index of its first column of
+    /// results. The statement for several routes must return the route first.
+    pub(super) async fn over_spans(
+        &mut self,
+        spans: &[Span],
+        file: &'static File,
+        names: [&'static str; 2],
+        values: &[Value],
+    ) -> Result<Vec<(Route<String>, Row, usize)>, sqlx::Error> {
+        let mut found = Vec::new();
+        for span in spans {
+            let statement = values
+                .iter()
+                .cloned()
+                .fold(span.statement(file, names), Statement::bind);
+            for row in self.rows(statement).await? {
+                found.push(match span {
+                    Span::Single(route) => (route.clone(), row, 0),
+                    Span::Between { .. } => (row.route(0)?, row, 7),
+                });
+            }
+        }
+        Ok(found)
+    }
+}
