@@ -1,5 +1,6 @@
 //! The command-line arguments. Clap shows the doc comments in this module as help.
 
+mod cancel;
 mod contracts;
 mod dead;
 pub(crate) mod generate;
@@ -20,6 +21,7 @@ use clap::{Args as Group, Parser, Subcommand};
 use uuid::Uuid;
 
 pub(crate) use self::{
+    cancel::Cancel,
     contracts::{Catalogue, Check, Describe},
     dead::{Add, Dead, Discard, Filter, List, Reasons, Redrive, Show},
     install::{Completions, ManPages},
@@ -149,8 +151,8 @@ pub(crate) enum Command {
 
 /// Show message counts by topic and state, and the live relays
 ///
-/// For each topic and version, shows how many messages are due, scheduled (delayed or in backoff), processing, delivered (and
-/// retained) and dead, and how long the oldest due message has been due. Then lists the relays seen in the last 30 s.
+/// For each topic and version, shows how many messages are due, delayed, running, kept (after delivery), dead, failing and postponed,
+/// and how long the oldest due message has been due. Then lists the relays seen in the last 30 s.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -171,19 +173,6 @@ pub(crate) struct Stats {
     /// Count all rows, instead of stopping at 10,000 per topic and state
     #[arg(long)]
     pub(crate) exact: bool,
-}
-
-/// Delete a pending message
-///
-/// If the topic has subscribers, this deletes all copies of the message, or none if only some of them are still pending.
-#[derive(Debug, Group)]
-#[command(after_help = "\
-Examples:
-  outbox cancel 01890a5d-ac96-774b-bcce-b302099a8057
-  outbox cancel --topic reminders.due --dedup-key inv-42")]
-pub(crate) struct Cancel {
-    #[command(flatten)]
-    pub(crate) message: Which,
 }
 
 /// Change when a pending message is due
@@ -352,7 +341,10 @@ pub(crate) struct Adopt {
 pub(crate) struct Keys {
     /// Topic name
     pub(crate) topic: String,
-    /// Print JSON
+    /// Show the next 100 keys
+    #[arg(long, value_name = "CURSOR", conflicts_with = "json")]
+    pub(crate) after: Option<outbox::operator::HeldUpCursor>,
+    /// Print all keys as JSON
     #[arg(long)]
     pub(crate) json: bool,
 }

@@ -36,6 +36,9 @@ pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
 
 /// Like [`table`], but wraps the wide columns so that the table fits [`WIDTH`].
 pub(crate) fn fitted_table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    // The time to wrap a word grows with the square of its length.
+    let shorten = |row: Vec<String>| row.iter().map(|cell| cut(cell, 2_000)).collect();
+    let rows = rows.into_iter().map(shorten);
     with_bold_header(&fitted(columns(header, rows)))
 }
 

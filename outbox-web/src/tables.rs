@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
 use outbox::{
-    Contents, DatabasePool, DeadLetters, Error, Found, HeldUpKey, Journal, MessageRef, Outbox,
-    StatsQuery, Story,
-    operator::{Messages, Traffic},
+    Contents, DatabasePool, DeadLetters, Error, Found, Journal, MessageRef, Outbox, StatsQuery,
+    Story,
+    operator::{HeldUpCursor, HeldUpPage, Messages, Traffic},
 };
 use uuid::Uuid;
 
@@ -28,7 +28,13 @@ pub(crate) trait Tables: Send + Sync {
 
     async fn some_messages(&self, outbox: &Outbox, topic: &str) -> Result<Found, Error>;
     async fn contents(&self, outbox: &Outbox, id: Uuid) -> Result<Option<Contents>, Error>;
-    async fn held_up(&self, outbox: &Outbox, topic: &str) -> Result<Vec<HeldUpKey>, Error>;
+    async fn held_up(
+        &self,
+        outbox: &Outbox,
+        topic: &str,
+        after: Option<HeldUpCursor>,
+        limit: u32,
+    ) -> Result<HeldUpPage, Error>;
     async fn pass_over(&self, outbox: &Outbox, topic: &str, key: &str) -> Result<bool, Error>;
     async fn pause(&self, outbox: &Outbox, topic: &str, reason: Option<&str>) -> Result<(), Error>;
     async fn resume(&self, outbox: &Outbox, topic: &str) -> Result<bool, Error>;
@@ -56,7 +62,7 @@ impl<P: DatabasePool> Tables for P {
     }
 
     fn journal(&self, outbox: &Outbox) -> Journal {
-        outbox.journal(self)
+        outbox.journal(self).without_payloads()
     }
 
     fn messages(&self, outbox: &Outbox) -> Messages {
@@ -79,8 +85,14 @@ impl<P: DatabasePool> Tables for P {
         outbox.contents(self, id).await
     }
 
-    async fn held_up(&self, outbox: &Outbox, topic: &str) -> Result<Vec<HeldUpKey>, Error> {
-        outbox.held_up(self, topic).await
+    async fn held_up(
+        &self,
+        outbox: &Outbox,
+        topic: &str,
+        after: Option<HeldUpCursor>,
+        limit: u32,
+    ) -> Result<HeldUpPage, Error> {
+        outbox.held_up_page(self, topic, after, limit).await
     }
 
     async fn pass_over(&self, outbox: &Outbox, topic: &str, key: &str) -> Result<bool, Error> {

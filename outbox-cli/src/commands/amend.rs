@@ -4,6 +4,7 @@ use outbox::{Cancellation, MessageRef, Rescheduling, operator::MessageAction};
 
 use crate::{
     args::{Cancel, Reschedule, Which},
+    bulk::{self, Verb},
     database::{Database, Pool},
     failure::Failure,
     show::print,
@@ -40,7 +41,14 @@ macro_rules! in_transaction {
 }
 
 pub(crate) async fn cancel(database: &Database, args: Cancel) -> Result<(), Failure> {
-    let message = named(args.message);
+    if let Some(topic) = args.topic.as_deref().filter(|_| args.all) {
+        return cancel_all(database, topic, &args).await;
+    }
+    let message = named(Which {
+        id: args.id,
+        topic: args.topic,
+        dedup_key: args.dedup_key,
+    });
     let outcome = in_transaction!(database, tx => database.outbox.cancel(message, &mut tx));
     let why = match outcome {
         Cancellation::Cancelled => return print("the message is cancelled"),
@@ -52,6 +60,28 @@ pub(crate) async fn cancel(database: &Database, args: Cancel) -> Result<(), Fail
         _ => GONE,
     };
     Err(Failure::Nothing(why.to_owned()))
+}
+
+async fn cancel_all(database: &Database, topic: &str, args: &Cancel) -> Result<(), Failure> {
+    const SPARED: &str = "delayed messages are cancelled only with --include-delayed";
+    let verb = Verb {
+        does: "cancel",
+        done: "cancelled",
+        next: (!args.include_delayed).then_some(SPARED),
+    };
+    let cancel = || {
+        let messages = database.outbox.messages(&database.handle);
+        match args.include_delayed {
+            true => messages.cancel_all_including_delayed(topic),
+            false => messages.cancel_all(topic),
+        }
+    };
+    match bulk::run(&verb, &args.how, cancel).await {
+        Err(Failure::Nothing(why)) if !args.include_delayed => {
+            Err(Failure::Nothing(format!("{why}; {SPARED}")))
+        }
+        outcome => outcome,
+    }
 }
 
 pub(crate) async fn reschedule(database: &Database, args: Reschedule) -> Result<(), Failure> {

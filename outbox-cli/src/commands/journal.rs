@@ -1,6 +1,8 @@
 //! `outbox journal`.
 
-use outbox::JournalEntry;
+use std::io::{self, Write as _};
+
+use outbox::{Journal, JournalEntry};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -8,31 +10,55 @@ use crate::{
     args,
     database::Database,
     failure::Failure,
-    show::{cut, print, print_json, short, table, thousands, time},
+    show::{cut, print, safe_json, short, table, thousands, time},
 };
 
+/// The number of entries that `--json` holds at a time. Each can have a whole payload.
+const CHUNK: u32 = 10;
+
 pub(crate) async fn journal(database: &Database, args: &args::Journal) -> Result<(), Failure> {
-    let mut journal = database.outbox.journal(&database.handle).limit(args.limit);
-    if let Some(topic) = &args.topic {
-        journal = journal.topic(topic);
-    }
-    if let Some(message) = args.message {
-        journal = journal.message(message);
-    }
-    let entries = journal.list().await?;
     if args.json {
-        let entries: Vec<_> = entries.iter().map(as_json).collect();
-        return print_json(&json!({ "entries": entries }));
+        return export(database, args).await;
     }
+    let journal = selected(database, args).without_payloads();
+    let entries = journal.limit(args.limit).list().await?;
     if entries.is_empty() {
         return print("no journal entries were found");
     }
     print(&listed(&entries))
 }
 
+fn selected(database: &Database, args: &args::Journal) -> Journal {
+    let mut journal = database.outbox.journal(&database.handle);
+    if let Some(topic) = &args.topic {
+        journal = journal.topic(topic);
+    }
+    if let Some(message) = args.message {
+        journal = journal.message(message);
+    }
+    journal
+}
+
+/// Prints the entries as JSON while it reads them.
+async fn export(database: &Database, args: &args::Journal) -> Result<(), Failure> {
+    let next = |left: u32| selected(database, args).limit(left.min(CHUNK));
+    let (mut left, mut separator) = (args.limit, "");
+    let mut entries = next(left).list().await?;
+    write!(io::stdout(), r#"{{"entries":["#)?;
+    while let Some(last) = entries.last() {
+        for entry in &entries {
+            let json = safe_json(&as_json(entry).to_string());
+            write!(io::stdout(), "{separator}{json}")?;
+            (left, separator) = (left - 1, ",");
+        }
+        entries = next(left).before(last).list().await?;
+    }
+    print("]}")
+}
+
 /// Formats the journal entries of one message. Errors are ignored, because the role may lack the privilege to read the journal.
 pub(super) async fn of_message(database: &Database, id: Uuid) -> String {
-    let journal = database.outbox.journal(&database.handle);
+    let journal = database.outbox.journal(&database.handle).without_payloads();
     match journal.message(id).limit(10).list().await {
         Ok(entries) if !entries.is_empty() => format!("\n{}", listed(&entries)),
         _ => String::new(),

@@ -7,34 +7,41 @@ use crate::{
     args::{Keys, PassOver, Ungroup, Unorder},
     database::Database,
     failure::Failure,
-    show::{print, short, table, time, word},
+    show::{print, safe_json, short, table, tell, thousands, time, word},
 };
 
 /// The count of a key's waiting messages stops at this number.
 const COUNTED: u64 = 10_000;
 
+/// The number of keys on a page.
+const PAGE: u32 = 100;
+
 pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure> {
-    let topic = &args.topic;
-    let keys = database.outbox.held_up(&database.handle, topic).await?;
+    let (outbox, pool) = (&database.outbox, &database.handle);
     if args.json {
-        let keys: Vec<_> = keys.iter().map(as_json).collect();
-        return print(&format!("{:#}", json!(keys)));
+        let keys = outbox.held_up(pool, &args.topic).await?;
+        let keys = serde_json::Value::from_iter(keys.iter().map(as_json));
+        return print(&safe_json(&format!("{keys:#}")));
     }
-    let topic = word(topic);
-    if keys.is_empty() {
-        return print(&format!("no key of {topic} is blocked"));
+    let page = outbox
+        .held_up_page(pool, &args.topic, args.after, PAGE)
+        .await?;
+    let keys = page.keys;
+    if keys.is_empty() && page.next.is_none() {
+        let further = args.after.map_or("", |_| "further ");
+        return print(&format!(
+            "no {further}key of {} is blocked",
+            word(&args.topic)
+        ));
     }
     let are_of_subscribers = keys.iter().any(|held_up| held_up.topic != args.topic);
     let rows = keys.iter().map(|held_up| {
         let topic = are_of_subscribers.then(|| held_up.topic.clone());
         let row = [
-            held_up.key.clone().unwrap_or_default(),
+            held_up.key.as_deref().map(short).unwrap_or_default(),
             held_up.blocker.state.to_string(),
             held_up.failed_at.map(time).unwrap_or_default(),
-            match held_up.waiting {
-                COUNTED.. => format!("{COUNTED}+"),
-                waiting => waiting.to_string(),
-            },
+            waiting_count(held_up.waiting),
             held_up.id.to_string(),
             short(&held_up.error),
         ];
@@ -51,6 +58,13 @@ pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure
     ];
     let header = &header[usize::from(!are_of_subscribers)..];
     print(&table(header, rows))?;
+    if let Some(next) = page.next {
+        tell(&format!(
+            "showing {} of {} keys: add --after {next} for the next page, or --json for all",
+            keys.len(),
+            thousands(page.total)
+        ));
+    }
     match keys
         .iter()
         .find(|key| key.blocker.state == BlockerState::Dead)
@@ -63,6 +77,26 @@ pub(crate) async fn keys(database: &Database, args: &Keys) -> Result<(), Failure
         )),
         None => Ok(()),
     }
+}
+
+/// Formats the number of a key's waiting messages.
+pub(super) fn waiting_count(waiting: u64) -> String {
+    match waiting {
+        COUNTED.. => format!("{COUNTED}+"),
+        waiting => waiting.to_string(),
+    }
+}
+
+/// The label and the text that say that a dead letter blocks its key.
+pub(super) fn blocks_key(waiting: u64) -> (&'static str, String) {
+    let text = match waiting {
+        1 => "its key; 1 message waits behind it".to_owned(),
+        _ => format!(
+            "its key; {} messages wait behind it",
+            waiting_count(waiting)
+        ),
+    };
+    ("blocks", text)
 }
 
 fn as_json(held_up: &HeldUpKey) -> serde_json::Value {

@@ -6,7 +6,7 @@ use outbox::{
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::journal;
+use super::{journal, order::blocks_key};
 use crate::{
     args,
     database::Database,
@@ -176,6 +176,7 @@ fn for_people(story: &Story) -> String {
         ("attempts", attempts),
         ("status", stands(&story.standing)),
     ]);
+    facts.extend(story.waiting_behind.map(blocks_key));
     let mut text = String::new();
     for (name, fact) in facts {
         text.push_str(&format!("{name:<10} {}\n", safe(&fact)));
@@ -208,7 +209,9 @@ fn stands(standing: &Standing) -> String {
         } => format!("{standing}; until {}", time(*until)),
         Standing::Remembered { until } => format!("{standing}; that is at {}", time(*until)),
         Standing::Unavailable { since, .. } => format!("{standing}; for {}", ago(*since)),
-        Standing::Scheduled { until } | Standing::Failing { until } => {
+        Standing::Scheduled { until }
+        | Standing::Failing { until }
+        | Standing::Postponed { until, .. } => {
             format!("{standing}; due at {}", time(*until))
         }
         Standing::Running {
@@ -314,10 +317,13 @@ pub(super) fn errors(errors: &[Attempt], redrives: u32) -> String {
     let mut text = format!("{}\n", lines.next().unwrap_or_default());
     let mut last = 0;
     for (error, line) in errors.iter().zip(lines) {
-        if redrives > 0 && error.attempt <= last {
-            text.push_str("-- redriven --\n");
+        // A postponement shares its number with an attempt.
+        if error.postponement().is_none() {
+            if redrives > 0 && error.attempt <= last {
+                text.push_str("-- redriven --\n");
+            }
+            last = error.attempt;
         }
-        last = error.attempt;
         text.push_str(&format!("{line}\n"));
     }
     text
@@ -353,6 +359,10 @@ pub(super) fn as_json(story: &Story) -> Value {
             ("waiting_in_group", json!({"by": by, "topic": topic}))
         }
         Standing::Remembered { until } => ("remembered", json!({"until": time(*until)})),
+        Standing::Postponed { until, reason } => (
+            "postponed",
+            json!({"until": time(*until), "reason": reason}),
+        ),
         _ => ("unknown", json!({})),
     };
     let mut standing = more;
@@ -374,6 +384,7 @@ pub(super) fn as_json(story: &Story) -> Value {
         "redrives": story.redrives,
         "errors": errors.collect::<Vec<_>>(),
         "standing": standing,
+        "waiting_behind": story.waiting_behind,
         "copies": story.copies.iter().map(as_json).collect::<Vec<_>>(),
     })
 }

@@ -5,7 +5,9 @@
 mod adopt;
 mod alerts;
 mod bad_input;
+mod blocked_keys;
 mod by_id;
+mod cancel_all;
 mod connecting;
 mod contracts;
 mod dead;
@@ -17,6 +19,7 @@ mod generate;
 mod grants;
 mod install;
 mod journal;
+mod large_rows;
 mod lost;
 mod migration_tools;
 mod mysql_login;
@@ -25,6 +28,7 @@ mod others;
 #[cfg(feature = "brokers")]
 mod packaged;
 mod pause;
+mod postponed;
 mod prometheus;
 mod reasons;
 #[cfg(feature = "brokers")]
@@ -140,6 +144,19 @@ impl Ran {
     fn ok(&self) -> &str {
         assert_eq!(self.code, 0, "{}", self.shown());
         &self.out
+    }
+
+    /// Asserts success, and that standard output contains this text.
+    #[track_caller]
+    fn has(&self, text: &str) -> &Self {
+        assert!(self.ok().contains(text), "no {text:?}: {}", self.shown());
+        self
+    }
+
+    /// Asserts success, and parses standard output.
+    #[track_caller]
+    fn json(&self) -> serde_json::Value {
+        serde_json::from_str(self.ok()).expect("JSON")
     }
 
     /// Asserts this exit code and an empty standard output, and returns standard error.

@@ -114,6 +114,11 @@ fn change(visit: &Visit, filter: &Filter) -> Markup {
     }
 }
 
+/// Says that a dead letter blocks its key.
+pub(super) fn blocks_key(waiting: u64) -> Markup {
+    html! { "Blocks its key: " (count(waiting)) @if waiting == 1 { " message waits" } @else { " messages wait" } " behind it." }
+}
+
 fn table(visit: &Visit, letters: &[DeadLetter]) -> Markup {
     let controls = Controls::new(visit, [Action::Redrive, Action::Discard]);
     controls.around(&html! {
@@ -138,6 +143,7 @@ fn table(visit: &Visit, letters: &[DeadLetter]) -> Markup {
                                 }
                             }
                             small { (name(&letter.topic)) }
+                            @if let Some(waiting) = letter.waiting_behind { small { (blocks_key(waiting)) } }
                         }
                         td { (last_error(letter.errors.last().map(|error| &*error.text))) }
                         td.number { (ago(letter.died_at)) }

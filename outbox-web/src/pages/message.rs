@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::{
     Watch,
     correct::{self, Draft, Names},
-    form, journal, page, selection,
+    dead, form, journal, page, selection,
 };
 use crate::{
     app::App,
@@ -84,6 +84,7 @@ async fn told(
             Some(story) => {
                 h1 { (name(&story.topic)) }
                 p.lead { (standing(visit, &story.standing)) }
+                @if let Some(waiting) = story.waiting_behind { p { (dead::blocks_key(waiting)) } }
                 (actions(visit, story, contents.is_some()))
                 @if let Some(contents) = &contents { (payload(visit, story, contents)) }
                 (errors(story))
@@ -114,6 +115,7 @@ pub(crate) fn standing(visit: &Visit, standing: &Standing) -> Markup {
             Standing::Due { since } => { "Due for " (ago(*since)) ", waiting for its turn." }
             Standing::Scheduled { until } => { "Published with a delay, due in " (ahead(*until)) "." }
             Standing::Failing { until } => { "Failing: the next attempt is in " (ahead(*until)) "." }
+            Standing::Postponed { until, reason } => { "Postponed by its handler, due in " (ahead(*until)) ": " (foreign(reason)) }
             Standing::Paused { reason } => {
                 "The topic is paused"
                 @if let Some(reason) = reason { ": " (foreign(reason)) }
@@ -130,7 +132,7 @@ pub(crate) fn standing(visit: &Visit, standing: &Standing) -> Markup {
             Standing::HeldUp { by, is_dead } => {
                 "Blocked by "
                 a href=(visit.links().to(&format!("messages/{by}"))) { "an earlier message with the same key" }
-                @if *is_dead { ", which is a dead letter." } @else { ", which failed and will be retried." }
+                @if *is_dead { ", which is a dead letter." } @else { ", which will be retried." }
             }
             Standing::WaitingInGroup { by, topic } => {
                 "Waiting for "

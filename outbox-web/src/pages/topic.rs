@@ -11,7 +11,7 @@ use axum::{
 use maud::{Markup, html};
 use outbox::{
     HeldUpKey,
-    operator::{BlockerState, TopicStatus},
+    operator::{BlockerState, HeldUpPage, TopicStatus},
 };
 
 use super::{
@@ -25,10 +25,13 @@ use crate::{
     failure::Failure,
     fields::Fields,
     guard::Posted,
-    shown::{ago, beginning, count, foreign, number},
+    shown::{age, ago, beginning, count, foreign, number, thousands},
 };
 
 const FEW: usize = 20;
+
+/// The number of blocked keys on a page.
+const KEYS: u32 = 100;
 
 pub(crate) async fn show(
     State(app): State<Arc<App>>,
@@ -60,9 +63,10 @@ pub(crate) async fn show(
             "Topic {name:?} was not found: it has no stored messages, and no live relay serves it."
         ))
     })?;
+    let after = fields.given("after").map(str::parse).transpose()?;
     let held_up = match topic.blocked_keys {
-        0 => Vec::new(),
-        _ => app.tables.held_up(&app.outbox, name).await?,
+        0 => HeldUpPage::default(),
+        _ => app.tables.held_up(&app.outbox, name, after, KEYS).await?,
     };
     let reasons = match topic.dead {
         0 => None,
@@ -72,9 +76,17 @@ pub(crate) async fn show(
         h1 { (foreign(name)) }
         (all::notice(&stats))
         (troubles::list(&visit, topic, traffic, reasons.as_ref()).unwrap_or_default())
-        @if !held_up.is_empty() {
+        @if held_up.total > 0 {
             h2 #blocked { "Blocked keys" }
-            (keys(&visit, &held_up))
+            (keys(&visit, &held_up.keys))
+            @if after.is_some() || held_up.next.is_some() {
+                @let first_page = visit.links().with("topic", "name", name);
+                p { "Showing " (held_up.keys.len()) " of " (thousands(held_up.total)) " keys." }
+                nav aria-label="Pages" {
+                    @if after.is_some() { a href={ (first_page) "#blocked" } { "First page" } }
+                    @if let Some(next) = held_up.next { a rel="next" href={ (first_page) "&after=" (next) "#blocked" } { "Next page" } }
+                }
+            }
         }
         h2 { "Traffic" }
         @if let Err(error) = &history { (traffic::unreadable(error)) }
@@ -85,6 +97,7 @@ pub(crate) async fn show(
             @let [minute, ten, hour, older] = topic.due_by_age.map(count);
             p { "Due for under a minute: " (minute) "; under 10 min: " (ten) "; under an hour: " (hour) "; longer: " (older) "." }
         }
+        (postponed(&visit, topic))
         @if topic.waiting() > 0 {
             p { a href=(visit.links().with("waiting", "topic", name)) { "Browse waiting messages" } }
         }
@@ -134,6 +147,20 @@ fn counts(topic: &TopicStatus<'_>) -> Markup {
     }
 }
 
+fn postponed(visit: &Visit, topic: &TopicStatus<'_>) -> Markup {
+    html! {
+        @for route in &topic.versions {
+            @if let Some((oldest, id)) = route.oldest_postponed.zip(route.last_postponed) {
+                p {
+                    "Postponed by the handler" @if topic.versions.len() > 1 { ", in version " (route.version) }
+                    ": " (count(route.postponed)) ". The oldest was published " (age(oldest)) " ago. "
+                    a href=(visit.links().to(&format!("messages/{id}"))) { "View the latest" }
+                }
+            }
+        }
+    }
+}
+
 fn pause(visit: &Visit, topic: &TopicStatus<'_>) -> Markup {
     let name = html! { input type="hidden" name="topic" value=(topic.name); };
     html! {
@@ -173,7 +200,11 @@ fn keys(visit: &Visit, keys: &[HeldUpKey]) -> Markup {
                             }
                             @if key.blocker.topic != key.topic { " in " (foreign(&key.blocker.topic)) }
                             @if let Some(failure) = &key.blocker.last_failure {
-                                ", failed " (ago(failure.at)) " ago: " (dead::last_error(Some(&failure.text)))
+                                @if let Some(reason) = failure.postponement() {
+                                    ": " (dead::last_error(Some(reason)))
+                                } @else {
+                                    ", failed " (ago(failure.at)) " ago: " (dead::last_error(Some(&failure.text)))
+                                }
                             }
                             @if let Some(name) = key.key.as_deref().filter(|_| may_pass_over && key.blocker.state == BlockerState::Dead) {
                                 (form(visit, "topic/pass-over", &html! {
@@ -198,6 +229,7 @@ fn describe_blocker(state: BlockerState) -> &'static str {
         BlockerState::Unrouted => "a message that no live relay serves",
         BlockerState::Unavailable => "a message that waits for an unavailable dependency",
         BlockerState::Retrying => "a message that will be retried",
+        BlockerState::Postponed => "a postponed message",
         _ => "a message that has not been delivered yet",
     }
 }

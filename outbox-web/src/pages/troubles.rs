@@ -89,7 +89,8 @@ fn describe(
             }
             Problem::Blocked => {
                 span.tag.bad { "blocked" }
-                " " (counted(topic.blocked_keys, "key")) " waiting behind a failed message. "
+                " " (counted(topic.blocked_keys, "key")) " waiting behind a failed "
+                @if topic.versions.iter().any(|route| route.postponed > 0) { "or postponed " } "message. "
                 a href={ (visit.links().with("topic", "name", topic.name)) "#blocked" } { "View keys" }
             }
             Problem::Dead => {

@@ -2,6 +2,7 @@
 #![cfg(unix)]
 
 mod actions;
+mod blocked_keys;
 mod browser;
 mod cause;
 mod diagnosis;

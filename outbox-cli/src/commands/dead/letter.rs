@@ -26,6 +26,7 @@ pub(super) fn as_json(letter: &DeadLetter) -> Value {
         "created_at": time(letter.created_at),
         "died_at": time(letter.died_at),
         "erased": letter.is_erased,
+        "waiting_behind": letter.waiting_behind,
         "errors": errors.collect::<Vec<_>>(),
     })
 }

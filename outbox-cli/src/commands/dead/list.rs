@@ -6,10 +6,14 @@ use serde_json::{Value, json};
 use super::{chosen, letter, letters, none, not_dead};
 use crate::{
     args::List,
+    commands::order::waiting_count,
     database::Database,
     failure::Failure,
-    show::{ago, print, print_json, short, table, tell, time, word},
+    show::{ago, cut, print, print_json, short, table, tell, time, word},
 };
+
+/// Longer keys are shortened, because the longest sets the width of every line.
+const KEY_WIDTH: usize = 60;
 
 pub(super) async fn list(database: &Database, args: &List) -> Result<(), Failure> {
     let mut choice = chosen(database, &args.filter).limit(args.limit);
@@ -37,27 +41,27 @@ pub(super) async fn list(database: &Database, args: &List) -> Result<(), Failure
     if args.json {
         return Ok(());
     }
+    let any_blocks = page.iter().any(|letter| letter.waiting_behind.is_some());
     let rows = page.iter().map(|letter| {
         let error = letter.errors.last().map_or("-", |error| &*error.text);
-        vec![
+        let mut row = vec![
             letter.id.to_string(),
             letter::topic(&letter.topic),
-            letter.key.clone().unwrap_or_else(|| "-".to_owned()),
+            cut(letter.key.as_deref().unwrap_or("-"), KEY_WIDTH),
             ago(letter.died_at),
             letter.attempts.to_string(),
             letter.redrives.to_string(),
-            short(error),
-        ]
+        ];
+        row.extend(any_blocks.then(|| match letter.waiting_behind {
+            Some(waiting) => format!("yes, {} waiting", waiting_count(waiting)),
+            None => "no".to_owned(),
+        }));
+        row.push(short(error));
+        row
     });
-    let header = [
-        "ID",
-        "TOPIC",
-        "KEY",
-        "DEAD FOR",
-        "ATTEMPTS",
-        "REDRIVEN",
-        "LAST ERROR",
-    ];
+    let mut header = vec!["ID", "TOPIC", "KEY", "DEAD FOR", "ATTEMPTS", "REDRIVEN"];
+    header.extend(any_blocks.then_some("BLOCKS KEY"));
+    header.push("LAST ERROR");
     print(&table(&header, rows))?;
     if page.len() == args.limit as usize {
         tell(&format!(

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     args::Show,
+    commands::order::blocks_key,
     database::Database,
     failure::Failure,
     show::{counted, print, print_json, safe, time},
@@ -59,7 +60,8 @@ fn for_people(letter: &DeadLetter) -> String {
         ("redriven", counted(letter.redrives.into(), "time")),
     ];
     let mut text = String::new();
-    for (name, fact) in facts {
+    let blocks = letter.waiting_behind.map(blocks_key);
+    for (name, fact) in facts.into_iter().chain(blocks) {
         text.push_str(&format!("{name:<10} {}\n", safe(&fact)));
     }
     if letter.is_erased {

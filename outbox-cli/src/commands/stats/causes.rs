@@ -63,7 +63,11 @@ fn describe(topic: &TopicStatus<'_>, problem: Problem) -> Vec<Vec<String>> {
         }),
         Problem::Blocked => by_version(topic, |route| {
             let keys = counted(route.held_up, "key");
-            (route.held_up > 0).then(|| format!("{keys} blocked by a failed message"))
+            let cause = match route.postponed {
+                0 => "failed",
+                _ => "failed or postponed",
+            };
+            (route.held_up > 0).then(|| format!("{keys} blocked by a {cause} message"))
         }),
         Problem::Failing => by_version(topic, |route| {
             let since = route.failing_since.map(ago).unwrap_or_default();
@@ -112,11 +116,14 @@ pub(super) fn hints(stats: &Stats) -> Vec<String> {
     };
     let mut hints = Vec::new();
     for route in stats.routes.iter().filter(|route| !route.paused) {
-        if let Some(id) = route.last_failed {
-            let topic = word(&route.topic);
-            hints.push(format!(
-                "to inspect a failing message of {topic}: outbox show {id}"
-            ));
+        let topic = word(&route.topic);
+        for (kind, id) in [
+            ("failing", route.last_failed),
+            ("postponed", route.last_postponed),
+        ] {
+            hints.extend(
+                id.map(|id| format!("to inspect a {kind} message of {topic}: outbox show {id}")),
+            );
         }
     }
     for topic in topics(|route| route.dead > 0) {

@@ -55,6 +55,18 @@ pub(super) fn text(stats: &Stats) -> String {
     );
     page.of_routes(
         stats,
+        "outbox_postponed_messages",
+        "number of messages that their handler has postponed",
+        |route| route.postponed,
+    );
+    page.of_routes(
+        stats,
+        "outbox_oldest_postponed_seconds",
+        "time since the oldest postponed message was published",
+        |route| route.oldest_postponed.unwrap_or_default().as_secs_f64(),
+    );
+    page.of_routes(
+        stats,
         "outbox_outage_seconds",
         "how long the handler or sink has been unavailable",
         |route| {

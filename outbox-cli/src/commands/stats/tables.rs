@@ -3,7 +3,7 @@
 use outbox::{LiveRelay, Stats};
 
 use super::causes::{hints, problems};
-use crate::show::{WIDTH, age, ago, fitted_table, wrapped};
+use crate::show::{WIDTH, age, ago, cut, fitted_table, wrapped};
 
 /// The number of topics that are listed for each relay.
 const FEW: usize = 5;
@@ -16,6 +16,7 @@ pub(super) fn text(stats: &Stats) -> String {
     }
     let mut sections = vec![
         counts(stats),
+        postponed(stats),
         rates(stats),
         table(&["TOPIC", "PROBLEM"], problems(stats)),
         gaps,
@@ -54,6 +55,21 @@ fn counts(stats: &Stats) -> String {
         ]
     });
     table(&header, rows.collect())
+}
+
+fn postponed(stats: &Stats) -> String {
+    let rows = stats.routes.iter().filter_map(|route| {
+        Some(vec![
+            route.topic.clone(),
+            route.version.to_string(),
+            counted(route.postponed, stats.limit),
+            format!("{} ago", age(route.oldest_postponed?)),
+        ])
+    });
+    table(
+        &["TOPIC", "VERSION", "POSTPONED", "OLDEST PUBLISHED"],
+        rows.collect(),
+    )
 }
 
 fn rates(stats: &Stats) -> String {
@@ -130,7 +146,7 @@ fn pauses(stats: &Stats) -> String {
     let all = stats.all_paused.iter().map(|all| ("all topics", all));
     let paused = all.chain(stats.paused.iter().map(|paused| (&*paused.topic, paused)));
     let rows = paused.map(|(what, paused)| {
-        let reason = paused.reason.clone().unwrap_or_default();
+        let reason = cut(paused.reason.as_deref().unwrap_or_default(), 300);
         vec![what.to_owned(), ago(paused.paused_at), reason]
     });
     table(&["PAUSED", "FOR", "REASON"], rows.collect())
