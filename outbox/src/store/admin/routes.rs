@@ -5,7 +5,6 @@
 
 use super::{
     Access, Admin, Executor,
-    spans::Span,
     statement::{File, Sql, Value, sql_file},
 };
 use crate::{
@@ -54,8 +53,7 @@ impl Admin {
         let mut db = self.executor(Access::Read).await?;
         let routes = async {
             if db.dialect == Dialect::Mysql {
-                let spans = db.spans(Some(topic)).await?;
-                return Ok(spans.iter().flat_map(Span::routes).cloned().collect());
+                return db.routes_by_spans(topic).await;
             }
             let (lane, rows) = match in_lanes {
                 InLanes::Whole(lane) => (Some(lane), None),

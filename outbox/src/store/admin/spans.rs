@@ -58,6 +58,15 @@ impl Span {
 }
 
 impl Executor<'_> {
+    /// The routes of a topic and of its subscribers.
+    pub(in crate::store) async fn routes_by_spans(
+        &mut self,
+        topic: &str,
+    ) -> Result<Vec<Route<String>>, sqlx::Error> {
+        let spans = self.spans(Some(topic)).await?;
+        Ok(spans.iter().flat_map(Span::routes).cloned().collect())
+    }
+
     /// Lists the spans that cover a topic and its subscribers, or all topics.
     pub(super) async fn spans(&mut self, topic: Option<&str>) -> Result<Vec<Span>, sqlx::Error> {
         // Topics and subscribers are ASCII.

@@ -251,10 +251,12 @@ impl Connected {
                 .await?
                 .1
         } else {
-            all = self.routes_of(queue).await?;
+            all = Executor::borrowing(&outbox, On::Mysql(self.connection()))
+                .routes_by_spans(queue.topic)
+                .await?;
             all.iter()
                 .map(Route::borrowed)
-                .filter(|route| route.lane == Some(lane))
+                .filter(|route| (route.queue, route.lane) == (queue, Some(lane)))
                 .collect()
         };
         let mut tx = self.begin().await?;
