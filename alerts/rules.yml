@@ -30,6 +30,15 @@ groups:
           summary: "The handler or destination of {{ $labels.topic }} has been unavailable for three minutes"
           next: "Run `outbox stats` to see the error. Delivery resumes by itself once you have fixed the cause. No messages are lost."
 
+      # Postponements use no attempts, so they never end in a dead letter. The gauge omits a message while its handler runs.
+      - alert: OutboxMessagesPostponed
+        expr: max by (job, topic) (max_over_time(outbox_oldest_postponed_seconds[5m])) > 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: "Messages of {{ $labels.topic }} are still postponed a day after their publication"
+          next: "Run `outbox stats` to find one, and `outbox show` to see the handler's reason. No messages are lost."
+
       - alert: OutboxDeadLetters
         expr: max by (job, topic) (outbox_messages{state="dead"}) > 0
         labels:

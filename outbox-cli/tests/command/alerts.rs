@@ -22,6 +22,7 @@ on_every_database![
     a_backlog_raises_an_alert,
     a_failing_handler_raises_an_alert,
     one_message_with_a_wrong_password_raises_an_alert,
+    endless_postponements_raise_an_alert,
     dead_letters_raise_an_alert,
     an_unrouted_topic_raises_an_alert,
     a_gap_raises_an_alert,
@@ -244,6 +245,31 @@ async fn one_message_with_a_wrong_password_raises_an_alert(db: Db) {
     assert_fired(
         &scraped(&db, 7).await,
         Some(("OutboxUnavailable", labels, summary)),
+    );
+    relay.shutdown().await.expect("stops");
+}
+
+async fn endless_postponements_raise_an_alert(db: Db) {
+    db.publish_all(&Task::numbered(1)).await;
+    let recorder =
+        Recorder::new(|_| async { Err(HandlerError::postpone(HARDLY_EVER, "not paid")) });
+    let relay = relay!(db, TASKS, recorder).spawn();
+    at_work(&db).await;
+    eventually(LONG, async || relay.counts().postponed, |calls| *calls == 1).await;
+    assert_fired(&scraped(&db, 7).await, None);
+    db.execute(&format!(
+        "UPDATE outbox SET created_at = {}",
+        db.ago(secs(90_000))
+    ))
+    .await;
+    let summary = "Messages of lab.task are still postponed a day after their publication";
+    assert_fired(
+        &scraped(&db, 7).await,
+        Some((
+            "OutboxMessagesPostponed",
+            json!({"topic": "lab.task"}),
+            summary,
+        )),
     );
     relay.shutdown().await.expect("stops");
 }
