@@ -65,7 +65,11 @@ async fn answers(store: &dyn Store, publish: impl AsyncFn(&str, String, usize)) 
     for topic in ["shared", "shared-in-order"] {
         script
             .session
-            .subscribe(topic, "a", true)
+            .subscribe(&[store::Subscription {
+                topic,
+                name: "a",
+                all_have_names: true,
+            }])
             .await
             .expect("subscribes");
     }

@@ -309,7 +309,7 @@ async fn large_payloads_after_thousands_of_small_ones_get_small_chunks(db: Db) {
     }
     let (sender, progress) = mpsc::channel();
     let record = move |messages| sender.send(messages).expect("is received");
-    run(rehearsal(&db, &PARCELS).on_progress(record)).await;
+    let _ = run(rehearsal(&db, &PARCELS).on_progress(record)).await;
     assert_eq!(
         Vec::from_iter(progress.try_iter()),
         [1_000, 2_000, 3_000, 3_004, 3_008, 3_012]
