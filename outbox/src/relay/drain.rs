@@ -51,7 +51,7 @@ impl Run {
             | Verdict::Kept
             | Verdict::Remembered
             | Verdict::Dead { .. }
-            | Verdict::DeadOrdered { .. } => unfinished.remove(&message),
+            | Verdict::DeadOrdered { .. } => !unfinished.is_empty() && unfinished.remove(&message),
         };
     }
 

@@ -26,10 +26,10 @@ use super::{
         backoff::random,
         capacity::{CLAIM_BATCH, Room},
         cooldown::{Cooldown, claim_cooldown},
-        prefetch::AdaptivePrefetch,
+        prefetch::{AdaptivePrefetch, TARGET_BUFFER},
         round_robin::{Found, Round},
     },
-    wake::poll::idle,
+    wake::poll::{freed, idle},
 };
 use crate::{
     Error,
@@ -135,6 +135,16 @@ impl Poller for Claimer<'_> {
         let run = self.run;
         if self.round.is_over() {
             self.cool_down().await;
+        } else if run.has_single_route()
+            && run.setup.config.prefetch.is_none()
+            && run.setup.served[0].limiter.waiting() > 0
+        {
+            // The previous claim's rows are about to start. Holding the route back meanwhile would cost two probes.
+            let started = tokio::time::timeout(
+                TARGET_BUFFER.min(run.setup.config.poll_interval),
+                freed(run, &[0]),
+            );
+            run.stop.run_until_cancelled(started).await;
         }
         if !run.setup.has_turn() {
             run.stop.run_until_cancelled(run.setup.next_turn()).await;

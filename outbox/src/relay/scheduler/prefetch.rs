@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long the prefetched rows should keep a handler or a sink busy. The time has to cover a large claim and its settle.
-pub(super) const TARGET_BUFFER: Duration = Duration::from_millis(200);
+pub(crate) const TARGET_BUFFER: Duration = Duration::from_millis(200);
 
 /// Shorter samples are too noisy.
 const MIN_SAMPLE: Duration = Duration::from_millis(1);

@@ -28,7 +28,7 @@ pub(crate) async fn idle(
 }
 
 /// Waits until the limits of one of these routes allow another row to start.
-async fn freed(run: &Run, held_back: &[usize]) {
+pub(crate) async fn freed(run: &Run, held_back: &[usize]) {
     let routes = || held_back.iter().copied();
     let held_back = || routes().all(|route| run.allowance(route) == 0);
     while let ended = run.slots.next_end()

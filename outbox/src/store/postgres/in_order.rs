@@ -122,7 +122,8 @@ impl Connected {
             .bind(*claim.versions.end());
         let query = in_flight(query, claim)
             .bind(claim.is_unprobed)
-            .bind(i64::from(claim.bytes));
+            .bind(i64::from(claim.bytes))
+            .bind(i64::from(claim.bytes / claim.limit));
         let mut found = Vec::with_capacity(claim.limit as usize);
         let (mut recorded, mut snapshot) = (Vec::new(), None);
         self.run_for_each(query, |row| {

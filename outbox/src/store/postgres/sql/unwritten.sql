@@ -3,7 +3,7 @@
 -- name: claim
 -- At low rates, most of a claim's time goes into initializing its plan. So this statement handles no special case: if a row needs
 -- `in_order.sql`, it records nothing. That applies to a written row that is due, to a leased row that is in no lane, to a version
--- outside $10 to $11, and to rows that have more than $17 bytes together.
+-- outside $10 to $11, and to rows that have more than $17 bytes together. The sum is needed only if a row may exceed its part, $18.
 --
 -- $3 to $5 list the lanes, their limits and their watermarks. $7 lists the in-flight rows at or after the watermarks. $16 is true if no
 -- probe came before the statement, which then makes the probe's checks itself.
@@ -39,7 +39,9 @@
         AND l.holder = $8 AND l.fencing_token = $9 AND l.held_until > statement_timestamp()
         AND l.held_until = (SELECT seen.held_until FROM "public"."outbox_lanes" AS seen
             WHERE (seen.topic, seen.subscriber, seen.lane) = ($1, $2, l.lane))
-        AND (SELECT bool_and(version BETWEEN $10 AND $11) AND sum({{bytes}}::float8) <= $17::bigint FROM found)
+        AND NOT EXISTS (SELECT FROM found WHERE version NOT BETWEEN $10 AND $11
+            OR (pg_column_size(payload) > $18 OR pg_column_compression(payload) IS NOT NULL OR headers IS NOT NULL)
+                AND (SELECT sum({{bytes}}) > $17::bigint FROM found))
         AND NOT EXISTS (SELECT FROM variants WHERE available_at <= statement_timestamp())
         AND NOT EXISTS (SELECT FROM "public"."outbox" AS o
             WHERE {{queue_hash_is($1, $2)}} AND o.lane = 0 AND o.unsettled > 0)
