@@ -75,7 +75,7 @@ impl Executor<'_> {
             |topic, subscriber| Route::unordered(Queue { topic, subscriber }, BEFORE_ALL).owned();
         let mut after = bound(topic.unwrap_or_default(), "");
         let end = bound(topic.unwrap_or(&highest), &highest);
-        let (mut spans, mut ahead) = (Vec::new(), SPAN_ROWS);
+        let (mut spans, mut ahead) = (Vec::new(), ROUTE_ROWS);
         loop {
             let ends = SQL
                 .statement("span_ends")
