@@ -129,6 +129,7 @@ impl Mentions {
             }
             _ => ours(PLACEHOLDER),
         });
+        // The types have the names of the arguments, which are in lower case.
         let body = quote! {
             #[allow(non_camel_case_types)]
             mod arguments { #(#known)* }

@@ -53,7 +53,7 @@ pub(crate) struct Leased {
     pub(crate) waits_in_group: bool,
     /// The row has a [promise](crate::relay::scheduler::slots::Slots::promise) of a slot.
     pub(super) is_promised: bool,
-    /// The row's claim may have exceeded the free slots, because its handler was fast. Another relay could take the row.
+    /// The row may have been claimed without a free slot, because its handler was fast. It is released if it waits too long.
     pub(super) is_ahead: bool,
     /// True until the handler may start.
     is_waiting: bool,
