@@ -257,14 +257,13 @@ async fn a_replica_that_has_stepped_back_cannot_make_its_peers_wait(db: Db) {
     let over_quota = Recorder::new({
         let for_long = for_long.clone();
         move |_| {
-            let wait = if for_long.is_open() {
-                secs(3_600)
-            } else {
-                millis(700)
-            };
-            std::future::ready(Err(
-                HandlerError::unavailable("over quota").until(SystemTime::now() + wait)
-            ))
+            // Ordinary errors make it step back quickly. During an outage it would offer its lanes, and try only one key in 20 s.
+            std::future::ready(Err(match for_long.is_open() {
+                false => HandlerError::retry("wrong password"),
+                true => {
+                    HandlerError::unavailable("over quota").until(SystemTime::now() + secs(3_600))
+                }
+            }))
         }
     });
     let relays = vec![
