@@ -42,6 +42,8 @@ const STANDBY: Duration = Duration::from_secs(1);
 enum Interruption {
     /// Another relay holds the lease.
     Standby,
+    /// The reader gets no records although the broker has some. That has been reported.
+    Stalled,
     Failed(SourceError),
 }
 
@@ -97,6 +99,7 @@ impl Task<'_> {
             let Err(interruption) = Box::pin(self.open_and_read()).await;
             match interruption {
                 Interruption::Standby => report(self.run, self.plan, SourceState::Standby, None),
+                Interruption::Stalled => {}
                 Interruption::Failed(error) => {
                     self.progress.failed();
                     report(

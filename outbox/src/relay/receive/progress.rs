@@ -20,6 +20,8 @@ pub(super) struct Progress {
     lag_error: Option<(Instant, String)>,
     /// Since when the broker has had records while no relay stored any, and how many had been read by then.
     waiting: Option<(Instant, u64)>,
+    /// When a stalled reader was last replaced, and how long the new one may take to get a record.
+    replaced: Option<(Instant, Duration)>,
 }
 
 /// What an empty batch means.
@@ -38,7 +40,19 @@ impl Progress {
     }
 
     pub(super) fn stored(&mut self) {
-        (self.failed_at, self.waiting) = (None, None);
+        (self.failed_at, self.waiting, self.replaced) = (None, None, None);
+    }
+
+    /// Decides whether a stalled reader is replaced now. Each new one gets twice as long, because joining a group can be slow, and
+    /// disturbs its other members.
+    pub(super) fn replaces_reader(&mut self, patience: Duration) -> bool {
+        let wait = match self.replaced {
+            Some((at, wait)) if at.elapsed() < wait => return false,
+            Some((_, wait)) => wait,
+            None => patience,
+        };
+        self.replaced = Some((Instant::now(), (2 * wait).min(16 * patience)));
+        true
     }
 
     /// Notes that the relay does not read, so that records wait for a known reason.

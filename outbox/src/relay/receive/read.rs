@@ -124,14 +124,15 @@ impl<'r, 't> Reading<'r, 't> {
             if records.is_empty() {
                 // A reader that returns at once must not keep a processor busy.
                 sleep(Duration::from_millis(1)).await;
-                match self
-                    .progress
-                    .idle(STALL_LEASES * self.run.setup.config.lease)
-                {
+                let patience = STALL_LEASES * self.run.setup.config.lease;
+                match self.progress.idle(patience) {
                     Idle::Healthy => {}
                     Idle::Unproven => continue,
                     Idle::Stalled(reason) => {
                         report(self.run, self.plan, SourceState::Failing, Some(reason));
+                        if self.progress.replaces_reader(patience) {
+                            return Err(Interruption::Stalled);
+                        }
                         continue;
                     }
                 }

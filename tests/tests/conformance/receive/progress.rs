@@ -131,6 +131,9 @@ async fn a_broker_that_withholds_its_records_degrades_the_relay(db: Db) {
         .expect("builds")
         .spawn();
     troubled(&relay, "it has delivered none").await;
+    // The reader may be the cause, so it is replaced. That is no recovery yet.
+    log.until(|state| state.opened.len() > 1).await;
+    assert_eq!(relay.sources()[0].state, SourceState::Failing);
     log.state().is_withholding = false;
     status(&relay, |status| status.state == SourceState::Reading).await;
     relay.shutdown().await.expect("stops");
