@@ -109,7 +109,11 @@ impl From<outbox::Error> for Failure {
 }
 
 /// Advice in the library's errors, and its equivalent for the command.
-pub(crate) const WORDS: [(&str, &str); 3] = [
+pub(crate) const WORDS: [(&str, &str); 4] = [
+    (
+        "call `set_default` on it at the start of `main`",
+        "pass --table",
+    ),
     ("`outbox::migrate(&pool)`", "`outbox migrate`"),
     (
         "configure the outbox with `Outbox::builder().transaction_pooling(true)`",

@@ -49,7 +49,7 @@ pub fn router(pool: &(impl DatabasePool + Clone + 'static)) -> Router {
 pub fn builder(pool: &(impl DatabasePool + Clone + 'static)) -> Builder {
     Builder {
         tables: Box::new(pool.clone()),
-        outbox: Outbox::default(),
+        outbox: None,
         operators: None,
     }
 }
@@ -58,7 +58,7 @@ pub fn builder(pool: &(impl DatabasePool + Clone + 'static)) -> Builder {
 #[must_use = "call `.router()` to build the page"]
 pub struct Builder {
     tables: Box<dyn Tables>,
-    outbox: Outbox,
+    outbox: Option<Outbox>,
     operators: Option<Operators>,
 }
 
@@ -76,7 +76,7 @@ impl Builder {
     /// # }
     /// ```
     pub fn outbox(mut self, outbox: Outbox) -> Self {
-        self.outbox = outbox;
+        self.outbox = Some(outbox);
         self
     }
 
@@ -113,7 +113,7 @@ impl Builder {
     /// # }
     /// ```
     pub fn router(self) -> Router {
-        let app = App::new(self.tables, self.outbox, self.operators);
+        let app = App::new(self.tables, self.outbox.unwrap_or_default(), self.operators);
         routes::routes(Arc::new(app))
     }
 }

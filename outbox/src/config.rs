@@ -1,7 +1,7 @@
 //! The configuration of one outbox: its table and its limits.
 
 use std::{
-    sync::{Arc, LazyLock},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -13,8 +13,8 @@ use crate::{
 
 /// The configuration of one outbox: its table, limits and modes. It is cheap to clone and holds no connection.
 ///
-/// Short forms such as `message.publish(tx)` use `Outbox::default()`, whose table is `public.outbox` on Postgres and `outbox` on other
-/// databases.
+/// Short forms such as `message.publish(tx)` use `Outbox::default()`. Unless you [set another one](Self::set_default), its table is
+/// `public.outbox` on Postgres and `outbox` on other databases.
 #[derive(Debug, Clone)]
 pub struct Outbox {
     prepared: Prepared,
@@ -22,11 +22,14 @@ pub struct Outbox {
     signature: Option<Arc<Signature>>,
 }
 
+/// Set by the first use of the default outbox, or before it by [`Outbox::set_default`].
+static DEFAULT: OnceLock<Outbox> = OnceLock::new();
+
 impl Default for Outbox {
     fn default() -> Self {
-        // Rendering the statements takes a few microseconds, and those of the default outbox never change.
-        static DEFAULT: LazyLock<Outbox> = LazyLock::new(|| Outbox::with(Settings::default()));
-        DEFAULT.clone()
+        DEFAULT
+            .get_or_init(|| Self::with(Settings::default()))
+            .clone()
     }
 }
 
@@ -43,6 +46,34 @@ impl Outbox {
         OutboxBuilder {
             settings: Settings::default(),
             table: None,
+        }
+    }
+
+    /// Makes this the default outbox of the process. `message.publish(tx)`, [`migrate`](crate::migrate()), relays, inboxes and the test
+    /// kit then use it, unless you give them another one. An operator's name is not part of the default.
+    ///
+    /// Call it at the start of `main`. Setting an equal outbox again succeeds, so the setup of each test can call it too. Two seals count
+    /// as equal if each decrypts what the other encrypts. The first one stays in use, so this cannot rotate keys.
+    ///
+    /// ```no_run
+    /// outbox::Outbox::builder().table("messaging.outbox").build()?.set_default()?;
+    /// # Ok::<(), outbox::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Error::is_config`] if a default with other settings has already been set or used.
+    pub fn set_default(&self) -> Result<(), Error> {
+        let default = DEFAULT.get_or_init(|| Self {
+            prepared: self.prepared.clone(),
+            signature: None,
+        });
+        match default.settings().difference(self.settings()) {
+            None => Ok(()),
+            Some(setting) => Err(Error::config(format!(
+                "a default outbox with a different `{setting}` has already been set or used, and a process has only one; call \
+                 `set_default` before the first publish, migration or relay, and pass any other outbox explicitly"
+            ))),
         }
     }
 
@@ -243,7 +274,8 @@ impl OutboxBuilder {
     /// Seals (encrypts) the payload of every message that is published to this outbox. The outbox's relays decrypt it. Default: no
     /// seal.
     ///
-    /// `message.publish(tx)` uses the default outbox, which has no seal. See [Sealed payloads](crate::docs::sealing).
+    /// `message.publish(tx)` uses the default outbox, which has no seal unless you [set it](Outbox::set_default).
+    /// See [Sealed payloads](crate::docs::sealing).
     ///
     /// ```
     /// # fn example(keys: impl outbox::seal::Seal) -> Result<(), outbox::Error> {

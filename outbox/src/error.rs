@@ -472,8 +472,8 @@ impl fmt::Display for Error {
             {
                 "create the inbox's table with `Outbox::migrate_inbox` or `outbox migrate --inbox`"
             }
-            Kind::Database { .. } if self.is_schema_mismatch() => {
-                "if that is the outbox's table, run `outbox::migrate(&pool)` first"
+            Kind::Database { .. } | Kind::Driver { .. } if self.is_schema_mismatch() => {
+                "if your outbox has another table, call `set_default` on it at the start of `main`; otherwise, run `outbox::migrate(&pool)` first"
             }
             Kind::Database { source, .. } if crate::store::is_stale_statement(source) => {
                 "if you connect through a pooler such as PgBouncer, configure the outbox with \

@@ -79,7 +79,7 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned + Send + Sync + 'static> 
 /// A bound on the transaction in the methods of a `sealed` message that would write to the default outbox. No type implements it.
 #[diagnostic::on_unimplemented(
     message = "`{M}` is `sealed`, but this call would store it unencrypted",
-    label = "publishes to the default outbox, which has no seal",
+    label = "publishes to the default outbox, which may have no seal",
     note = "write `outbox.publish(&message, &mut tx)`, with an outbox from `Outbox::builder().seal(keys)`"
 )]
 pub trait WithoutSeal<M> {}

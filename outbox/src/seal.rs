@@ -106,6 +106,15 @@ impl Sealer {
         Self(Arc::new(AssertUnwindSafe(Box::new(seal))))
     }
 
+    /// Whether this seal can decrypt what the other one encrypts. Their keys cannot be compared in any other way.
+    pub(crate) fn opens_payloads_of(&self, other: &Self) -> bool {
+        let (topic, payload) = ("outbox.probe", "{}");
+        Arc::ptr_eq(&self.0, &other.0)
+            || other.seal(topic, payload).is_ok_and(|sealed| {
+                open(Some(self), topic, &sealed).is_ok_and(|opened| opened == payload)
+            })
+    }
+
     /// Seals a payload, and returns it in its stored format.
     pub(crate) fn seal(&self, topic: &str, payload: &str) -> Result<String, Error> {
         let stored = caught(|| self.0.seal(topic, payload.as_bytes())).and_then(stored);

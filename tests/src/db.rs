@@ -65,7 +65,8 @@ impl Db {
     /// A fresh MariaDB database.
     pub async fn mariadb() -> Self {
         let db = MysqlDb::create().await;
-        outbox::migrate(&db.pool)
+        plain_outbox()
+            .migrate(&db.pool)
             .await
             .expect("the database is migrated");
         Self::Mysql(db)
@@ -79,7 +80,8 @@ impl Db {
     /// A fresh SQLite file with this journal mode.
     pub async fn sqlite_with(journal: SqliteJournalMode) -> Self {
         let db = SqliteDb::create(journal).await;
-        outbox::migrate(&db.pool)
+        plain_outbox()
+            .migrate(&db.pool)
             .await
             .expect("the file is migrated");
         Self::Sqlite(db)
@@ -463,4 +465,9 @@ impl Db {
         self.scalar(&format!("SELECT count(*) FROM outbox WHERE {condition}"))
             .await
     }
+}
+
+/// An outbox with the default settings. Using `Outbox::default()` here would keep a test from setting another default.
+fn plain_outbox() -> Outbox {
+    Outbox::builder().build().expect("an outbox")
 }

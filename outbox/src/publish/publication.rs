@@ -26,7 +26,7 @@ use crate::{
 pub struct Publication<'m> {
     message: Held<'m>,
     pub(super) addressed: Addressed,
-    pub(super) outbox: Outbox,
+    pub(super) outbox: Option<Outbox>,
 }
 
 #[derive(Clone)]
@@ -130,7 +130,7 @@ impl<'m> Publication<'m> {
         Self {
             message,
             addressed,
-            outbox: Outbox::default(),
+            outbox: None,
         }
     }
 
@@ -317,7 +317,7 @@ impl<'m> Publication<'m> {
     /// # }
     /// ```
     pub fn to(mut self, outbox: &Outbox) -> Self {
-        self.outbox = outbox.clone();
+        self.outbox = Some(outbox.clone());
         self
     }
 
@@ -341,7 +341,7 @@ impl<'m> Publication<'m> {
         self,
         tx: &'t mut T,
     ) -> Publishing<'t, Published> {
-        let outbox = self.outbox.clone();
+        let outbox = self.outbox.clone().unwrap_or_default();
         let envelope = self.envelope(&outbox).map(|envelope| vec![envelope]);
         let written = super::write(outbox, envelope, tx.enlist());
         Box::pin(async move {

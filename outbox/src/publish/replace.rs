@@ -76,7 +76,7 @@ impl Publication<'_> {
         self,
         tx: &'t mut T,
     ) -> Publishing<'t, Replacement> {
-        let outbox = self.outbox.clone();
+        let outbox = self.outbox.clone().unwrap_or_default();
         let (envelope, enlisted) = (self.replacing(&outbox), tx.enlist());
         Box::pin(async move {
             let (envelope, Enlisted(on)) = (envelope?, enlisted?);

@@ -47,7 +47,7 @@ impl AnyBuilder {
     async fn checked_setup(&self, state: AnyState) -> Result<Setup, Error> {
         self.config.check()?;
         self.check_tenants()?;
-        let setup = self.setup(state, self.outbox.clone(), &*self.pool)?;
+        let setup = self.setup(state, self.outbox.clone().unwrap_or_default(), &*self.pool)?;
         setup.check_max_connections()?;
         setup.check_sinks().await?;
         ordered::warnings::check(&self.entries, &setup.state)?;

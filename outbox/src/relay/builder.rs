@@ -24,7 +24,7 @@ pub struct RelayBuilder<S: 'static, G = NeedsState> {
     pub(super) entries: Vec<AnyEntry>,
     modules: Vec<Module>,
     pub(super) sources: Sources,
-    pub(super) outbox: Outbox,
+    pub(super) outbox: Option<Outbox>,
     pub(super) name: Option<String>,
     pub(super) config: Config,
     pub(super) listener: Option<ListenerAddress>,
@@ -100,7 +100,7 @@ impl<S: 'static, G> RelayBuilder<S, G> {
             entries,
             modules: Vec::new(),
             sources: Sources::default(),
-            outbox: Outbox::default(),
+            outbox: None,
             name: None,
             config: Config::default(),
             listener: None,
@@ -155,7 +155,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
     /// # }
     /// ```
     pub fn outbox(mut self, outbox: &Outbox) -> Self {
-        self.outbox = outbox.clone();
+        self.outbox = Some(outbox.clone());
         self
     }
 

@@ -9,7 +9,12 @@ use std::{
 use tokio::time::Instant;
 
 use super::connection::{Connection, with_session};
-use crate::{Error, Outbox, Unavailable, config::check_environment, row::route::Route};
+use crate::{
+    Error, Outbox, Unavailable,
+    config::check_environment,
+    row::route::Route,
+    store::{Entry, Signature},
+};
 
 /// How often a relay checks that the tables still belong to its environment.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -105,7 +110,7 @@ async fn theirs(
     if let Some(theirs) = read(connection).await? {
         return Ok(Some(theirs));
     }
-    let mut entry = Outbox::default().entry("adopt");
+    let mut entry = Entry::new(&Signature::default(), "adopt");
     entry.filter = Some(serde_json::json!({ "environment": own }).to_string());
     match with_session!(*connection, "assigning the environment", |session| session
         .adopt(own, &entry))

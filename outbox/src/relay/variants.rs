@@ -42,7 +42,13 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
             .tenants
             .iter()
             .any(|topic| topic == entry.info.topic);
-        let has_seal = self.outbox.settings().seal.is_some();
+        let has_seal = self
+            .outbox
+            .clone()
+            .unwrap_or_default()
+            .settings()
+            .seal
+            .is_some();
         version.all(is_named || entry.info.lineage.has_tenants(), has_seal)
     }
 }

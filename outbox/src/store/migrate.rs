@@ -112,7 +112,8 @@ pub(super) fn is_due(history: &[Version], version: i32) -> bool {
 pub(crate) fn compatible(history: &[Version]) -> Result<(), Error> {
     let Some(newest) = history.iter().max_by_key(|step| step.version) else {
         return Err(Error::schema(
-            "the outbox's tables are missing; run `outbox::migrate(&pool)` first",
+            "the outbox's tables are missing; if your outbox has another table, call `set_default` on it at the start of `main`; \
+             otherwise, run `outbox::migrate(&pool)` first",
         ));
     };
     let missing = complete_format(history) + 1;

@@ -24,6 +24,48 @@ pub(crate) struct Settings {
     pub(crate) seal: Option<Sealer>,
 }
 
+impl Settings {
+    /// The name of the first setting that differs.
+    pub(crate) fn difference(&self, other: &Self) -> Option<&'static str> {
+        let Self {
+            table,
+            max_payload,
+            max_headers,
+            publish_timeout,
+            transaction_pooling,
+            wake,
+            strict,
+            captured,
+            environment,
+            seal,
+        } = self;
+        let has_same_seal = match (seal, &other.seal) {
+            (Some(seal), Some(other)) => {
+                seal.opens_payloads_of(other) && other.opens_payloads_of(seal)
+            }
+            (seal, other) => seal.is_none() && other.is_none(),
+        };
+        let compared = [
+            ("table", *table == other.table),
+            ("max_payload", *max_payload == other.max_payload),
+            ("max_headers", *max_headers == other.max_headers),
+            ("publish_timeout", *publish_timeout == other.publish_timeout),
+            (
+                "transaction_pooling",
+                *transaction_pooling == other.transaction_pooling,
+            ),
+            ("captured", *captured == other.captured),
+            ("wake", *wake == other.wake),
+            ("strict", *strict == other.strict),
+            ("environment", *environment == other.environment),
+            ("seal", has_same_seal),
+        ];
+        compared
+            .into_iter()
+            .find_map(|(name, is_equal)| (!is_equal).then_some(name))
+    }
+}
+
 impl Default for Settings {
     fn default() -> Self {
         Self {

@@ -59,7 +59,8 @@ impl PostgresDb {
         .await
         {
             let db = Self::create(None).await;
-            outbox::migrate(&db.pool)
+            super::plain_outbox()
+                .migrate(&db.pool)
                 .await
                 .expect("the template is migrated");
             db.pool.close().await;

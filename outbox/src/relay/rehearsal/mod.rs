@@ -25,7 +25,7 @@ use crate::{
 pub struct Rehearsal {
     pool: Handle,
     entries: Vec<AnyEntry>,
-    outbox: Outbox,
+    outbox: Option<Outbox>,
     tenants: Vec<String>,
     error_texts: ErrorTexts,
     progress: Option<Box<dyn FnMut(u64) + Send>>,
@@ -44,7 +44,7 @@ impl<S: 'static> Router<S> {
         Rehearsal {
             pool: pool.handle(),
             entries: self.entries(),
-            outbox: Outbox::default(),
+            outbox: None,
             tenants: Vec::new(),
             error_texts: ErrorTexts::default(),
             progress: None,
@@ -55,7 +55,7 @@ impl<S: 'static> Router<S> {
 impl Rehearsal {
     /// Sets the outbox to read, whose seal opens sealed payloads. Default: `Outbox::default()`.
     pub fn outbox(mut self, outbox: &Outbox) -> Self {
-        self.outbox = outbox.clone();
+        self.outbox = Some(outbox.clone());
         self
     }
 
@@ -80,12 +80,13 @@ impl Rehearsal {
 
     async fn run(mut self) -> Result<RehearsalReport, Error> {
         const READING: &str = "reading the stored messages for a rehearsal";
-        let store = self.pool.reach(self.outbox.prepared())?;
+        let outbox = self.outbox.unwrap_or_default();
+        let store = self.pool.reach(outbox.prepared())?;
         // Tables that row-level security hides would look empty, and pass.
         store.check_access(Uses::default()).await?;
         store::compatible(&store.versions().await?)?;
 
-        let readers = Readers::new(&self.entries, &self.outbox, &self.tenants);
+        let readers = Readers::new(&self.entries, &outbox, &self.tenants);
         let mut tally = Tally::new(self.error_texts);
         let mut scan = store.admin().scan_payloads().await.context(READING)?;
         while let Some(rows) = scan.next_chunk().await.context(READING)? {

@@ -4,6 +4,7 @@ mod cancels;
 mod capture;
 mod dedup_races;
 mod dedup_windows;
+mod default_outbox;
 mod dropped_calls;
 mod due_times;
 mod events;
