@@ -112,7 +112,10 @@ async fn main() -> anyhow::Result<()> {
             let relay = Relay::builder(&pool, router)
                 .outbox(&outbox)
                 .state(pool.clone());
-            (Kit::new(relay.build().await.expect("builds")), &pool)
+            (
+                Kit::new(relay.build().await.expect("builds")).deny_unrouted(),
+                &pool,
+            )
         };
         match testing::explore(scenario, revenue).await {
             Ok(explored) => println!(

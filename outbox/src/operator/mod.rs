@@ -61,6 +61,6 @@ pub use crate::{
     store::{
         Contents, DeadLetter, DeadReason, Discarded, Endpoint, EndpointRole, Failure, Inspected,
         JournalEntry, LiveRelay, MigrationScript, Paused, Role, RunningBuild, ServedVersion,
-        SourceStats, StoredVersion, TableChange, Unavailable,
+        SourceStats, StoredVersion, TableChange, Unavailable, Unrouted,
     },
 };

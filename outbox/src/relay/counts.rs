@@ -11,9 +11,10 @@ use std::{
 use uuid::Uuid;
 
 use super::deliver::in_flight::locked;
+use crate::store::Unrouted;
 
 /// Counts of a relay's work since it was started.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, Eq)]
 #[non_exhaustive]
 pub struct Counts {
     /// Messages claimed, including those reclaimed after their lease expired.
@@ -47,6 +48,36 @@ pub struct Counts {
     /// message that waits for another topic of its order group. Each one counts once, and may also count in `remaining`. The test kit
     /// does not count them.
     pub unfinished: u64,
+    /// The due messages that the test kit has left because no relay serves them. Only the kit sets this. It is not work of the relay, so
+    /// comparisons ignore it.
+    pub unrouted: &'static [Unrouted],
+}
+
+impl PartialEq for Counts {
+    fn eq(&self, other: &Self) -> bool {
+        let numbers = |counts: &Self| {
+            let Self {
+                claimed,
+                delivered,
+                failed,
+                retried,
+                postponed,
+                dead,
+                expired,
+                given_back,
+                lease_lost,
+                panicked,
+                remaining,
+                unfinished,
+                unrouted: _,
+            } = *counts;
+            [
+                claimed, delivered, failed, retried, postponed, dead, expired, given_back,
+                lease_lost, panicked, remaining, unfinished,
+            ]
+        };
+        numbers(self) == numbers(other)
+    }
 }
 
 #[cfg(feature = "testing")]
@@ -100,6 +131,7 @@ impl Counters {
             panicked: read(&self.panicked),
             remaining: read(&self.remaining),
             unfinished: locked(&self.unfinished).len() as u64,
+            unrouted: &[],
         }
     }
 }

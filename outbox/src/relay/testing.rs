@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
 use super::{
@@ -21,7 +22,7 @@ use crate::{
     router::AnyEntry,
     row::route::Route,
     source::{Record, convert::Converter},
-    store::Store,
+    store::{Store, Unrouted},
 };
 
 /// Modifies a router's entries before a relay with the given state serves them.
@@ -101,6 +102,20 @@ impl<S: Send + Sync + 'static> Relay<S> {
             writer.connection.close().await;
         }
         Ok(())
+    }
+
+    /// The due messages that neither this relay nor a running one serves.
+    pub(crate) fn unrouted(&self) -> BoxFuture<'_, Result<Vec<Unrouted>, Error>> {
+        // Not generic, so that it is compiled once.
+        fn find(setup: &Setup) -> BoxFuture<'_, Result<Vec<Unrouted>, Error>> {
+            Box::pin(async {
+                let mut connection = setup.connection(setup.config.store_timeout);
+                let found = setup.unrouted(&mut connection, Duration::ZERO).await;
+                connection.close().await;
+                found
+            })
+        }
+        find(&self.setup)
     }
 
     /// Whether the relay delivers this topic in order.

@@ -193,6 +193,19 @@ pub(crate) struct Route<S = &'static str> {
     pub(crate) variant: Variant,
 }
 
+impl Route<&str> {
+    /// Whether a relay that serves this route also claims the rows of `stored`, or fans them out.
+    pub(crate) fn covers(self, stored: Self, is_ordered: impl FnOnce() -> bool) -> bool {
+        // A subscriber's relay also fans out the published messages of its topic.
+        stored.queue.includes(&self.queue)
+            && match is_ordered() {
+                // The holder of a lane takes its rows whatever their seals, and moves rows without a lane into one.
+                true => self.variant.version == stored.variant.version,
+                false => stored.lane.is_none() && self.variant == stored.variant,
+            }
+    }
+}
+
 impl<S> Route<S> {
     /// A route outside the lanes.
     pub(crate) fn unordered(queue: Queue<S>, variant: Variant) -> Self {

@@ -73,6 +73,7 @@ use tokio::sync::watch;
 pub(crate) use self::admin::schedules::{LastTicks, NextTick, ScheduleId};
 #[cfg(feature = "testing")]
 pub(crate) use self::admin::testing;
+pub use self::admin::unrouted::Unrouted;
 #[cfg(feature = "axum-0_8")]
 pub(crate) use self::by_text::{roll_back_request, start_request};
 #[cfg(feature = "sqlx-0_8")]

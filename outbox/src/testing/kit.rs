@@ -27,6 +27,7 @@ use crate::{
 pub struct Kit<S: 'static = ()> {
     pub(super) relay: Relay<S>,
     losses: Arc<Losses>,
+    pub(super) denies_unrouted: bool,
 }
 
 /// The maximum number of delivery rounds in [`Kit::settle`].
@@ -109,6 +110,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
         Self {
             relay,
             losses: Arc::default(),
+            denies_unrouted: false,
         }
     }
 
@@ -127,7 +129,11 @@ impl<S: Send + Sync + 'static> Kit<S> {
     /// See [`Relay::drain`].
     pub async fn drain(&self) -> Result<Counts, Error> {
         Box::pin(self.relay.reconvert()).await?;
-        self.rigged(None, false).drain().await
+        let counts = self.rigged(None, false).drain().await?;
+        Ok(Counts {
+            unrouted: self.check_unrouted().await?,
+            ..counts
+        })
     }
 
     /// Delivers messages until none is left to deliver, and returns the total counts.
@@ -136,7 +142,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
     /// immediately, without their backoff, until they are handled or dead-lettered.
     ///
     /// Delayed and postponed messages wait until you move the clock with [`advance`](Self::advance). Messages of paused topics,
-    /// and of topics that the relay does not serve, are not delivered either.
+    /// and of topics that the relay [does not serve](Self::deny_unrouted), are not delivered either.
     ///
     /// ```no_run
     /// # async fn example(kit: outbox::testing::Kit) -> Result<(), outbox::Error> {
@@ -164,6 +170,7 @@ impl<S: Send + Sync + 'static> Kit<S> {
                 ..counts
             }) == Counts::default()
             {
+                all.unrouted = self.check_unrouted().await?;
                 return Ok(all);
             }
             all.add(counts);

@@ -12,6 +12,7 @@ mod receive;
 mod recording;
 mod rigged;
 mod undelivered;
+mod unrouted;
 
 pub use self::{
     enforce::{Announces, enforce, enforce_in},

@@ -15,7 +15,7 @@ use crate::{
     error::{Context as _, Kind},
     store::{
         self, Catalog, ConnectionLimit, DatabasePool, Dialect, Privilege, Purpose, Role, Store,
-        Version,
+        Unrouted, Version,
     },
 };
 
@@ -55,10 +55,14 @@ impl Outbox {
         let store = store::reach(self.prepared(), pool)?;
         let is_pooled = self.prepared().settings().transaction_pooling;
         let examined = tokio::time::timeout(TIMEOUT, async {
-            match store.catalog() {
-                Some(catalog) => examine_server(&*store, catalog, roles, is_pooled).await,
-                None => examine_file(&*store).await,
+            let mut findings = match store.catalog() {
+                Some(catalog) => examine_server(&*store, catalog, roles, is_pooled).await?,
+                None => examine_file(&*store).await?,
+            };
+            if !findings.iter().any(|finding| finding.is_error) {
+                findings.extend(Box::pin(unrouted(&*store, roles)).await?);
             }
+            Ok::<_, Error>(findings)
         });
         let mut findings = examined.await.map_err(|_| {
             Error::new(Kind::Timeout {
@@ -197,6 +201,21 @@ async fn examine_file(store: &dyn Store) -> Result<Vec<Finding>, Error> {
         )]),
         Err(error) => Err(error),
     }
+}
+
+async fn unrouted(store: &dyn Store, roles: &[Role]) -> Result<Vec<Finding>, Error> {
+    let mut session = store.open(TIMEOUT.into()).await?;
+    let found = session.unrouted_messages(&[], Unrouted::GRACE).await;
+    session.close().await;
+    // Another kind of role need not be able to read the register.
+    if found.is_err() && !roles.contains(&Role::Relay) {
+        return Ok(Vec::new());
+    }
+    let found = found.context("looking for unrouted messages")?;
+    Ok(found
+        .iter()
+        .map(|it| Finding::warning("unrouted", it.to_string(), Unrouted::FIX))
+        .collect())
 }
 
 /// Whether the error is the result of one of our checks, as opposed to a failure to run it.

@@ -5,3 +5,4 @@ mod description;
 pub(super) mod heartbeat;
 pub(super) mod purge;
 pub(super) mod stranded;
+mod unrouted;

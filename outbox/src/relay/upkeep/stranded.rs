@@ -6,6 +6,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::unrouted::UnroutedWatch;
 use crate::{
     Error,
     relay::{
@@ -33,11 +34,15 @@ const BETWEEN_CHECKS: Duration = Duration::from_millis(50);
 /// Checks after each heartbeat, until `done` is cancelled. A check can be slow, so it does not use the connection for renewals.
 pub(crate) async fn run(run: Arc<Run>, has_registered: Arc<Notify>, done: CancellationToken) {
     let mut connection = run.connection(run.setup.config.store_timeout);
+    let mut unrouted = UnroutedWatch::new(&run);
     let checks = async {
         loop {
             has_registered.notified().await;
             while Box::pin(check(&run, &mut connection)).await {
                 tokio::time::sleep(BETWEEN_CHECKS).await;
+            }
+            if let Err(error) = Box::pin(unrouted.check_if_due(&run, &mut connection)).await {
+                tracing::debug!("{DOING} failed: {error}");
             }
         }
     };

@@ -45,6 +45,7 @@ pub(super) mod topics;
 pub(crate) mod traffic;
 mod transition;
 mod undeliverable;
+pub(super) mod unrouted;
 pub(super) mod waiting;
 
 pub(super) use self::executor::Connection;

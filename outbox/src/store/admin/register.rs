@@ -253,15 +253,10 @@ impl LiveRelay {
 
     /// Whether this relay claims the rows of a route, or fans them out.
     pub(crate) fn serves(&self, route: &Route<String>) -> bool {
-        // A subscriber's relay also fans out the published messages of its topic.
-        let mut claims = self.claims.iter();
-        claims.any(|claim| {
-            route.queue.includes(&claim.queue)
-                && match self.ordered.contains(&claim.queue) {
-                    // The holder of a lane takes its rows whatever their seals, and moves rows without a lane into one.
-                    true => claim.variant.version == route.variant.version,
-                    false => route.lane.is_none() && claim.variant == route.variant,
-                }
+        self.claims.iter().any(|claim| {
+            claim
+                .borrowed()
+                .covers(route.borrowed(), || self.ordered.contains(&claim.queue))
         })
     }
 

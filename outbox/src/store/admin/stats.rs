@@ -98,10 +98,22 @@ impl Admin {
         in_lanes: Option<u64>,
     ) -> Result<Vec<RouteCount>, sqlx::Error> {
         let mut db = self.executor(Access::Read).await?;
+        let counts = db.route_counts(topic, limit, in_lanes).await;
+        db.end(counts).await
+    }
+}
+
+impl Executor<'_> {
+    pub(super) async fn route_counts(
+        &mut self,
+        topic: Option<&str>,
+        limit: Option<u64>,
+        in_lanes: Option<u64>,
+    ) -> Result<Vec<RouteCount>, sqlx::Error> {
         let values = vec![limit.into(), in_lanes.into()];
-        let rows = by_route(&mut db, ["stats", "stats_in_span"], None, topic, values).await;
+        let rows = by_route(self, ["stats", "stats_in_span"], None, topic, values).await?;
         let mut counts = BTreeMap::new();
-        for (route, row, first) in db.end(rows).await? {
+        for (route, row, first) in rows {
             let count = RouteCount::read(&row, first, route.clone())?;
             // Postgres reports the written and the unwritten rows of a lane separately.
             counts

@@ -63,7 +63,10 @@ pub async fn explore_up_to<S: Send + Sync + 'static, T, O: PartialEq + Debug>(
 ) -> Result<Explored, ExploreError> {
     let mut run = async |schedule: Option<&Schedule>| {
         let (kit, observed) = Box::pin(scenario()).await;
-        let trace = run::run(kit.relay.without_state_type(), schedule).await?;
+        let trace = run::run(kit.relay.clone().without_state_type(), schedule).await?;
+        if trace.undelivered > 0 && (schedule.is_none() || kit.denies_unrouted) {
+            kit.check_unrouted().await?;
+        }
         let observation = Box::pin(observe(observed)).await;
         Ok::<_, Error>(Observed { trace, observation })
     };

@@ -5,3 +5,4 @@ mod metrics;
 mod span_conventions;
 mod traces;
 mod tracing_spans;
+mod unrouted;
