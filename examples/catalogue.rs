@@ -54,7 +54,7 @@ pub(crate) enum Payment {
 }
 
 /// An order has been shipped.
-#[outbox::message(topic = "orders.shipped")]
+#[outbox::message(topic = "orders.shipped", read_elsewhere)]
 #[derive(Debug)]
 pub(crate) struct OrderShipped {
     /// The order's number.

@@ -12,6 +12,7 @@ mod from_ref;
 mod handler;
 mod krate;
 mod lint;
+mod manifest;
 mod message;
 mod policy;
 mod publish;
@@ -26,6 +27,7 @@ mod tests;
 mod tools;
 mod topic;
 mod topic_arg;
+mod unread;
 
 use proc_macro::TokenStream;
 
@@ -34,7 +36,7 @@ use proc_macro::TokenStream;
 /// Turns a struct or an enum into a message that you can publish and handle.
 ///
 /// Arguments: `topic`, `version`, `from`, `ordered`, `key`, `subscribers`, `sealed`, `expires`, `then`, `announces`, `validate`,
-/// `validator`, `schema`, `role`, `serde`, `methods` and `crate`.
+/// `validator`, `schema`, `role`, `read_elsewhere`, `serde`, `methods` and `crate`.
 ///
 #[cfg_attr(not(doctest), doc = include_str!("../docs/message.md"))]
 #[proc_macro_attribute]
@@ -55,7 +57,7 @@ pub fn derive_message(item: TokenStream) -> TokenStream {
 /// Turns each variant of an enum into a message with its own topic, version and schema.
 ///
 /// Arguments: `prefix`, `ordered`, `key`, `validate`, `methods`, `subscribers`, `sealed`, `expires`, `then`, `announces`,
-/// `validator`, `schema`, `role` and `crate`.
+/// `validator`, `schema`, `role`, `read_elsewhere` and `crate`.
 ///
 #[cfg_attr(not(doctest), doc = include_str!("../docs/event_enum.md"))]
 #[proc_macro_attribute]

@@ -16,7 +16,7 @@ pub use outbox_macros::{
 pub use serde;
 
 pub use crate::{
-    __probe as probe,
+    __probe as probe, __reads as reads,
     decode::Undecodable,
     encode::{Encoder, encode_with},
     event::{Decoded, Messages, OwnedMessages, Pointee, Probe, ProbeDefault, Stored, Types},
@@ -35,6 +35,7 @@ pub use crate::{
             lint::{self, Lint},
             receptions::Outbound,
             slots,
+            unread::ReadDefault,
             variants::{assert_not_a_message, assert_own_topic, lint_variant},
         },
     },

@@ -7,6 +7,7 @@ use syn::Generics;
 use crate::{
     krate::Krate,
     span::{ours, over, unraw},
+    unread,
 };
 
 /// An enum whose variants are messages.
@@ -53,6 +54,25 @@ impl Messages<'_> {
             }
         };
         self.implement("OwnedMessages", bounds, &item)
+    }
+
+    /// Makes a reader of the enum count as a reader of these types.
+    pub(crate) fn link(&self, reads: Vec<TokenStream>) -> TokenStream {
+        let Self {
+            krate,
+            ident,
+            generics,
+            allow,
+            ..
+        } = *self;
+        unread::Link {
+            krate,
+            ident,
+            generics,
+            allow,
+            reads,
+        }
+        .expand()
     }
 
     fn implement(&self, name: &str, bounds: &TokenStream, item: &TokenStream) -> TokenStream {

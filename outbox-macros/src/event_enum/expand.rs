@@ -44,6 +44,7 @@ pub(super) fn expand(event: &Event) -> TokenStream {
         variants,
     };
     tokens.extend(listed.list(&TokenStream::new()));
+    tokens.extend(listed.link(listed.variants.iter().map(|(_, ty)| ty.clone()).collect()));
     tokens.extend(listed.decode(
         &TokenStream::new(),
         std::iter::repeat(quote_spanned!(span=> ::core::convert::From::from)),

@@ -2,13 +2,16 @@
 
 use proc_macro2::{Ident, Span, TokenStream};
 use quote::{quote, quote_spanned};
-use syn::Type;
+use syn::{Generics, Type};
 
 use super::{
     batch,
     check::{Handler, Output},
 };
-use crate::span::{self, all, emitted, ours, over, unraw};
+use crate::{
+    span::{self, all, emitted, ours, over, unraw},
+    unread,
+};
 
 /// Generates the marker type and its impls. If the handler has errors (`sound` is false), the impls are stubs.
 pub(super) fn expand(handler: &Handler, sound: bool) -> TokenStream {
@@ -102,6 +105,17 @@ fn impls(
         span::const_assert(topic, declared, quote!(#name, #topic))
     });
     let allows = allows(attrs, span);
+    let link = unread::Link {
+        krate,
+        ident: marker,
+        generics: &Generics::default(),
+        allow: &None,
+        reads: vec![match is_batch {
+            true => quote_spanned!(span=> in <#payload as #private::PayloadOfMany>::Taken),
+            false => quote_spanned!(span=> <#payload as #private::Payload>::Message),
+        }],
+    }
+    .expand();
     let of_message = over(message);
     let (trait_, assigned) = match is_batch {
         true => (
@@ -135,6 +149,7 @@ fn impls(
             #start
         }
 
+        #link
         #declared
     }
 }

@@ -16,7 +16,6 @@ use syn::{DeriveInput, LitStr};
 
 use super::{
     check::Message,
-    manifest,
     schema::{Contract, Role, Schema},
 };
 use crate::{
@@ -49,7 +48,7 @@ impl Role {
 /// Checks the fields against the file, and makes cargo rebuild when the file changes.
 pub(super) fn expand(message: &Message, item: &DeriveInput, errors: &mut Errors) -> TokenStream {
     let Schema::Contract(Contract { file, role }) = &message.schema else {
-        return manifest::tracked();
+        return TokenStream::new();
     };
     let Some(schema) = errors.ok(File::read(file, message)) else {
         // cargo can't track a missing file.

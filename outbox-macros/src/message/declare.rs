@@ -15,7 +15,6 @@ use super::{
     ARGUMENTS,
     annotate::{described_fields, mentions, require_schema},
     attribute::derives,
-    manifest,
     parse::attributes,
     terms::{has_custom_rule, has_rule},
 };
@@ -33,7 +32,7 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
     let Ok(mut input) = syn::parse2::<DeriveInput>(item) else {
         return TokenStream::new();
     };
-    let tracked = (!super::is_message(&input.attrs)).then(manifest::tracked);
+    let tracked = (!super::is_message(&input.attrs)).then(crate::manifest::tracked);
     let carrier = input
         .attrs
         .iter()

@@ -16,6 +16,7 @@ use crate::{
     publish::Publish,
     span::{self, ours, over, unraw},
     topic_arg::Topic,
+    unread,
 };
 
 /// Generates the impls. If the message has errors (`sound` is false), they are stubs, so that one mistake does not cause an
@@ -114,6 +115,37 @@ pub(super) fn expand(message: &Message, sound: bool, terms: &TokenStream) -> Tok
         #assertion
         #successor
         #test
+    }
+}
+
+/// Generates the warning that appears unless a router reads the message. A reader of a message also reads its earlier versions.
+pub(super) fn unread_warning(message: &Message) -> TokenStream {
+    let Message {
+        krate,
+        ident,
+        event,
+        ..
+    } = message;
+    let (span, private) = (over(ident), krate.private(over(ident)));
+    let earlier = message
+        .from
+        .iter()
+        .map(|_| quote_spanned!(span=> <#ident as #private::Successor>::Earlier));
+    let reader = unread::Link {
+        krate,
+        ident,
+        generics: &message.generics,
+        allow: &allow(message),
+        reads: earlier.collect(),
+    };
+    // A publisher's type is never read here, and a reader's type is never published.
+    match message.is_read_elsewhere || message.role.is_some() {
+        true => reader.always_used(),
+        false => reader.with_warning(
+            event
+                .as_ref()
+                .map_or(ident.span(), |event| span::ends(event).0),
+        ),
     }
 }
 

@@ -16,8 +16,6 @@ mod declare;
 mod expand;
 mod expires;
 mod key;
-#[cfg(feature = "contracts")]
-mod manifest;
 mod order;
 mod parse;
 pub(crate) mod payload;
@@ -38,7 +36,7 @@ pub(crate) use self::{
     order::Order,
     parse::carried_by,
 };
-use crate::errors::Errors;
+use crate::{errors::Errors, manifest};
 
 /// The arguments of the attribute.
 pub(crate) const ARGUMENTS: &[&str] = &[
@@ -56,6 +54,7 @@ pub(crate) const ARGUMENTS: &[&str] = &[
     "validator",
     "schema",
     "role",
+    "read_elsewhere",
     "serde",
     "methods",
     "crate",
@@ -94,6 +93,10 @@ pub(crate) fn derive(item: TokenStream) -> TokenStream {
         let (terms, contract) = contract(&message, item, &mut errors);
         tokens.extend(expand::expand(&message, errors.is_empty(), &terms));
         tokens.extend(contract);
+        tokens.extend(manifest::tracked());
+        if errors.is_empty() {
+            tokens.extend(expand::unread_warning(&message));
+        }
     }
     errors.to_tokens(&mut tokens);
     tokens

@@ -40,6 +40,7 @@ pub(super) struct Parsed {
     pub(super) subscribers: bool,
     /// `sealed`: only an outbox with a seal may store the message.
     pub(super) sealed: bool,
+    pub(super) is_read_elsewhere: bool,
     pub(super) announces: Vec<Announces>,
     pub(super) expires: Option<Expires>,
     pub(super) schema: Schema,
@@ -174,6 +175,11 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         "write `sealed` without a value: the cipher belongs to the outbox, as in `Outbox::builder().seal(keys)`",
         errors,
     );
+    let is_read_elsewhere = switch(
+        args.take("read_elsewhere"),
+        "write `read_elsewhere` without a value",
+        errors,
+    );
     let announces = Announces::parse_all(&mut args, errors);
     let expires = Expires::parse(&mut args, errors);
     let schema = Schema::parse(&mut args, errors);
@@ -211,6 +217,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         is_unordered,
         subscribers,
         sealed,
+        is_read_elsewhere,
         announces,
         expires,
         schema,

@@ -89,8 +89,9 @@ impl Schema {
 /// Whether the types of the crate that is being compiled have schemas.
 #[cfg(feature = "contracts")]
 pub(super) fn is_enabled() -> bool {
-    let setting = super::manifest::schema_setting();
-    setting.ok().flatten().unwrap_or(cfg!(feature = "schema"))
+    crate::manifest::settings()
+        .schema
+        .unwrap_or(cfg!(feature = "schema"))
 }
 
 #[cfg(not(feature = "contracts"))]

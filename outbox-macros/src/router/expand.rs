@@ -19,6 +19,7 @@ use crate::{
     krate::Krate,
     lint,
     span::{self, all, emitted, ours, over},
+    unread,
 };
 
 const FALLBACK: &str = "outbox_fallback";
@@ -164,12 +165,13 @@ impl Line {
         let [imported, alias] =
             ["OutboxImported", "OutboxHandler"].map(|name| Ident::new(&format!("{name}{n}"), span));
         let item = span::item(path);
+        let used = unread::used(&quote!(#imported), span, krate);
         Self {
             import: quote_spanned!(span=> #cfg use #item as #imported;),
             fallback: quote_spanned!(span=> #cfg pub(super) type #imported = #private::NotAHandler;),
             alias: quote_spanned!(span=> #cfg type #alias = <#imported as #private::Handler>::This;),
             part: quote_spanned!(span=> #cfg #private::Part::own(#n, #private::handler_info::<#alias>())),
-            check,
+            check: quote!(#check #cfg #used),
             entry: quote_spanned!(span=> #cfg #private::Entry::of::<#alias>()),
             outbound: None,
         }
@@ -215,6 +217,10 @@ impl Line {
             Some(topic) => quote_spanned!(span=> #private::Types::topic(#topic)),
             None => quote_spanned!(span=> #private::Types::of::<#path>()),
         };
+        let used = topic
+            .is_none()
+            .then(|| unread::used(&quote!(#path), span, krate))
+            .map(|used| quote!(#cfg #used));
         let of_sink = over(sink);
         let at_sink = krate.private(of_sink);
         Self {
@@ -222,7 +228,7 @@ impl Line {
             fallback: TokenStream::new(),
             alias: TokenStream::new(),
             part: quote_spanned!(span=> #cfg #private::Part::own(#n, *#info)),
-            check,
+            check: quote!(#check #used),
             entry: quote_spanned!(of_sink=> #cfg #at_sink::Entry::forward::<#sink>(#info, #policy, #encoder)),
             outbound: Some(
                 quote_spanned!(of_sink=> #cfg #at_sink::Outbound::forward::<#sink>(#info)),
@@ -277,10 +283,12 @@ fn check_message(
     };
     let require = span::const_assert(path, function, quote!(#table, #types, #name));
     let warning = lint::warn(path, krate, &quote!(#table.lint_required(#types)));
+    let used = unread::used(&quote!(#path), span, krate);
     quote_spanned! {span=>
         #cfg const #types: &#private::Types = &#private::Types::of::<#path>();
         #cfg #require
         #cfg #warning
+        #cfg #used
     }
 }
 

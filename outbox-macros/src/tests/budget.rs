@@ -94,6 +94,12 @@ fn message() -> (TokenStream, TokenStream) {
                 user::check(this).map_err(|error| Invalid::new("", error.to_string()))
             }
         }
+        #[cfg(not(test))]
+        const UNREAD: () = ();
+        #[cfg(not(test))]
+        impl PaymentSettled {
+            pub fn read(&self) { UNREAD }
+        }
         impl Publish for PaymentSettled {
             fn publication(&self) -> Publication<'_> {
                 Publication::new(self)
@@ -117,6 +123,10 @@ fn event() -> (TokenStream, TokenStream) {
         }
         impl OrderEvent {
             const TOPICS: &[(&str, u32)] = &[(OrderPlaced::TOPIC, OrderPlaced::VERSION), (OrderCancelled::TOPIC, OrderCancelled::VERSION)];
+
+            pub fn read(&self) {
+                let _ = (OrderPlaced::read, OrderCancelled::read);
+            }
 
             fn decode(topic: &str, version: u32, payload: &[u8]) -> Result<Self, outbox::Error> {
                 match topic {

@@ -189,7 +189,7 @@ impl<'ast> Visit<'ast> for Paths {
             .path
             .segments
             .last()
-            .is_some_and(|last| last.ident == "probe")
+            .is_some_and(|last| last.ident == "probe" || last.ident == "reads")
         {
             // The arguments are the name of a constant and the user's own types.
             return;

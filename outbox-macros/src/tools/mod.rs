@@ -71,6 +71,11 @@ pub(crate) fn warning(item: TokenStream) -> TokenStream {
     }
 }
 
+/// Whether the tool analyses dead code. The others would only show the items that exist for that analysis.
+pub(crate) fn reports_dead_code() -> bool {
+    *TOOL == Tool::Compiler
+}
+
 /// The module through which a signature names a type. Tooltips show a path as it is written.
 pub(crate) fn in_signature(private: &TokenStream, public: TokenStream) -> TokenStream {
     if *TOOL == Tool::Editor {

@@ -257,6 +257,10 @@ impl<S: 'static> Router<S> {
 }
 
 #[cfg(test)]
+#[expect(
+    unused_imports,
+    reason = "rustc lints the imports of `reads!` in the crate that defines it"
+)]
 mod tests {
     use crate::{Router, State};
 

@@ -13,6 +13,10 @@ mod fleet;
 mod process;
 mod races;
 mod scenario;
+#[expect(
+    unused_imports,
+    reason = "rustc lints the imports of `reads!` in the crate that defines it"
+)]
 mod service;
 mod timing;
 
