@@ -49,7 +49,10 @@ pub fn message(args: TokenStream, item: TokenStream) -> TokenStream {
 ///
 /// rustc suggests this derive by its name if it finds a stray `#[outbox(..)]`, so the name says what to write.
 #[doc(hidden)]
-#[proc_macro_derive(use_the_message_attribute_instead, attributes(outbox, garde, schemars))]
+#[proc_macro_derive(
+    write_the_attribute_outbox_message_instead,
+    attributes(outbox, garde, schemars)
+)]
 pub fn derive_message(item: TokenStream) -> TokenStream {
     message::derive(item.into()).into()
 }
@@ -68,7 +71,7 @@ pub fn event(args: TokenStream, item: TokenStream) -> TokenStream {
 /// The derive that `#[outbox::event]` adds. Its helper attributes are those that it copies to the messages.
 #[doc(hidden)]
 #[proc_macro_derive(
-    use_the_event_attribute_instead,
+    write_the_attribute_outbox_event_instead,
     attributes(outbox, garde, schemars, serde, validate)
 )]
 pub fn derive_event_enum(item: TokenStream) -> TokenStream {

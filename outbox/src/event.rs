@@ -268,6 +268,10 @@ pub trait ProbeDefault {
     const TYPES: Types = Types::event(&[]);
     /// Not an `Option`.
     const IS_OPTION: bool = false;
+    /// Not a batch.
+    const BATCHED: Option<()> = None;
+    /// Not a source.
+    const SOURCE_BROKER: &'static str = "";
 }
 
 impl<T: ?Sized> ProbeDefault for Probe<T> {}

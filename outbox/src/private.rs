@@ -10,10 +10,12 @@ pub use core::{
 pub use std::{borrow::Cow, vec::Vec};
 
 pub use outbox_macros::{
-    Declare, use_the_event_attribute_instead as EventEnum,
-    use_the_message_attribute_instead as Message,
+    Declare, write_the_attribute_outbox_event_instead as EventEnum,
+    write_the_attribute_outbox_message_instead as Message,
 };
 pub use serde;
+// The path of a derive is the only text of ours in rustc's error about a second impl.
+pub use serde as if_this_conflicts_move_your_derive_below_the_attribute;
 
 pub use crate::{
     __probe as probe, __reads as reads,
@@ -33,7 +35,7 @@ pub use crate::{
             EntryInfo, HandlerInfo, Part, Payload, PayloadOfMany, Table, assert_declared_topic,
             assert_previous_version, assert_valid_topic, count, flatten, limit,
             lint::{self, Lint},
-            receptions::Outbound,
+            receptions::{Outbound, assert_not_forwarded_back},
             slots,
             unread::ReadDefault,
             variants::{assert_not_a_message, assert_own_topic, lint_variant},

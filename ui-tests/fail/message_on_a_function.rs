@@ -9,4 +9,7 @@ union Union {
     b: u8,
 }
 
+#[outbox::message(topic = "a")]
+type Ids = Vec<u64>;
+
 fn main() {}

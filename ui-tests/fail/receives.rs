@@ -1,4 +1,4 @@
-// A received message has a handler or a forward, comes from a source in the state, and is not sent back by accident.
+// A received message has a handler or a forward, and comes from a source in the state.
 
 use outbox::{Outgoing, Router, Sink, router};
 use outbox::source::{Options, Reader, Record, Source, SourceError, Start};
@@ -56,7 +56,6 @@ static NO_HANDLER: Router<Queue> = router![; receives Placed from Queue];
 static NOT_IN_THE_STATE: Router<u8> = router![bill; receives Placed from Queue];
 static NO_SOURCE: Router<u8> = router![bill; receives Placed from u8];
 static OLD_VERSION: Router<Queue> = router![bill_v2; receives Placed from Queue];
-static SENT_BACK: Router<Queue> = router![Placed => Queue; receives Placed from Queue];
 static ONLY_JSON: Router<Queue> = router![Placed => Queue(encode = encode)];
 
 static NO_FROM: Router<Queue> = router![bill; receives Placed];

@@ -9,7 +9,7 @@ use crate::{
     args::Args,
     errors::Errors,
     krate::Krate,
-    span::{emitted, invocation, ours},
+    span::{emitted, invocation, ours, text},
 };
 
 pub(super) fn attach(args: TokenStream, mut item: TokenStream) -> TokenStream {
@@ -134,7 +134,7 @@ pub(super) fn serde_derives(
     let serde = quote_spanned!(span=> #private::serde);
     let path = serde.to_string();
     let at = (!names_crate(attrs, "serde")).then(|| quote_spanned!(span=> #[serde(crate = #path)]));
-    quote_spanned!(span=> #[derive(#(#serde::#missing),*)] #at)
+    quote_spanned!(span=> #[derive(#(#private::if_this_conflicts_move_your_derive_below_the_attribute::#missing),*)] #at)
 }
 
 /// The paths of all derives among these attributes.
@@ -201,9 +201,13 @@ fn names_crate(attrs: &[Attribute], attribute: &str) -> bool {
 /// Reports an item that is neither a struct nor an enum.
 fn refuse(item: TokenStream) -> TokenStream {
     let mut errors = Errors::default();
-    errors.at_span(
-        invocation(item.span()),
-        "`#[outbox::message]` can only be applied to a struct or an enum",
-    );
+    let text = match syn::parse2::<syn::ItemType>(item.clone()) {
+        Ok(syn::ItemType { ident, ty, .. }) => format!(
+            "a type alias can't have a topic of its own; wrap the type: `struct {ident}({});`",
+            text(&ty)
+        ),
+        Err(_) => "`#[outbox::message]` can only be applied to a struct or an enum".to_owned(),
+    };
+    errors.at_span(invocation(item.span()), text);
     quote!(#item #errors)
 }

@@ -68,7 +68,8 @@ pub(super) fn expand(router: &Router, errors: &TokenStream) -> TokenStream {
         .zip(&lines)
         .filter(|(entry, _)| !entry.joined && entry.sink.is_none())
         .map(|(_, line)| &line.entry);
-    let outbound = lines.iter().filter_map(|line| line.outbound.as_ref());
+    let outbound = Vec::from_iter(lines.iter().filter_map(|line| line.outbound.as_ref()));
+    let circles = check_circles(receptions, &outbound, krate).unwrap_or_else(|| quote!(|| ()));
     let others = entries
         .iter()
         .zip(&lines)
@@ -86,9 +87,7 @@ pub(super) fn expand(router: &Router, errors: &TokenStream) -> TokenStream {
             .iter()
             .enumerate()
             .map(|(n, entry)| reception(n, entry, krate));
-        // `receiving` checks the sinks, which are known only together with the state's type.
-        router =
-            quote!(const { #private::Router::receiving(#router, const { &[#(#receptions),*] }) });
+        router = quote!(const { #private::Router::receiving(#router, const { &[#(#receptions),*] }, #circles) });
     }
     quote! {
         {
@@ -235,6 +234,44 @@ impl Line {
             ),
         }
     }
+}
+
+/// Checks that no received message is forwarded back.
+///
+/// A sink or a source can be a parameter of the surrounding function, so this can't be an item. `cargo check` skips most inline constants,
+/// but evaluates the condition of a branch in an async block, whose layout depends on it. The router keeps the closure without calling it,
+/// so that a build evaluates the condition for each instance of a generic router.
+fn check_circles(
+    receptions: &[Reception],
+    outbound: &[&TokenStream],
+    krate: &Krate,
+) -> Option<TokenStream> {
+    let span = emitted(Span::call_site());
+    let (private, forwards) = (krate.private(span), ours("outbox_forwards"));
+    let checked = receptions
+        .iter()
+        .enumerate()
+        .filter(|(_, reception)| !reception.forward_back);
+    let checks = Vec::from_iter(checked.map(|(n, Reception { entry, name, .. })| {
+        let (cfg, types) = (all(&entry.attrs), types_of("receive", n));
+        let broker = lint::probe(&entry.source.path, "SOURCE_BROKER", krate);
+        quote_spanned!(span=> #cfg #private::assert_not_forwarded_back(#types, #name, #broker, #forwards);)
+    }));
+    (!checks.is_empty() && !outbound.is_empty()).then(|| {
+        quote_spanned! {span=>
+            || {
+                let _: &dyn ::core::future::Future<Output = ()> = &async {
+                    if const {
+                        let #forwards: &[#private::Outbound] = &[#(#outbound),*];
+                        #(#checks)*
+                        false
+                    } {
+                        ::core::unreachable!()
+                    }
+                };
+            }
+        }
+    })
 }
 
 fn reception(n: usize, reception: &Reception, krate: &Krate) -> TokenStream {

@@ -100,7 +100,8 @@ impl<S, T: FromRef<S> + Send> FromDelivery<S> for State<T> {
 #[diagnostic::on_unimplemented(
     message = "the state `{S}` does not provide a `{Self}`",
     label = "a handler asks for `State<{Self}>`",
-    note = "`#[derive(outbox::FromRef)]` on `{S}` provides each of its fields; or implement `outbox::FromRef<{S}>` for `{Self}`"
+    note = "if the state is your own struct, `#[derive(outbox::FromRef)]` on it provides each of its fields",
+    note = "if it is another type, such as an `Arc`, take the whole state: `State<{S}>`"
 )]
 pub trait FromRef<S> {
     /// Clones the value out of the state.

@@ -8,10 +8,7 @@ pub(crate) mod join;
 use std::{marker::PhantomData, ops::RangeInclusive};
 
 use self::{
-    check::{
-        EntryInfo, HandlerInfo,
-        receptions::{Outbound, assert_not_forwarded_back},
-    },
+    check::{EntryInfo, HandlerInfo, receptions::Outbound},
     join::{Contents, Outer, PartOf},
 };
 use crate::{
@@ -28,6 +25,8 @@ pub struct Router<S: 'static = ()> {
     entries: &'static [Entry<S>],
     outbound: &'static [Outbound],
     receptions: &'static [Reception<S>],
+    /// Never called. Compiling it checks that no received message is forwarded back.
+    _check: fn(),
     /// All handlers, including those of joined routers.
     pub(crate) handlers: &'static [HandlerInfo],
 }
@@ -210,6 +209,7 @@ impl<S: 'static> Router<S> {
             entries,
             outbound,
             receptions: &[],
+            _check: || (),
             handlers,
         }
     }
@@ -217,14 +217,12 @@ impl<S: 'static> Router<S> {
     /// Adds the entries after `receives`.
     #[doc(hidden)]
     #[must_use]
-    #[track_caller]
-    pub const fn receiving(self, receptions: &'static [Reception<S>]) -> Self {
-        let mut at = 0;
-        while at < receptions.len() {
-            assert_not_forwarded_back(&receptions[at], self.outbound);
-            at += 1;
+    pub const fn receiving(self, receptions: &'static [Reception<S>], check: fn()) -> Self {
+        Self {
+            receptions,
+            _check: check,
+            ..self
         }
-        Self { receptions, ..self }
     }
 
     pub(crate) fn contents(&self) -> Contents {

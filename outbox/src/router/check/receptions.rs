@@ -3,8 +3,9 @@
 use super::{ConstString, EntryInfo, same, variants::find};
 use crate::{
     Router, Sink,
+    event::{Probe, Types},
     router::{AnyEntry, Callee, Work},
-    source::entry::{AnyReception, Reception},
+    source::{Source, entry::AnyReception},
 };
 
 /// Where a router sends messages. Unlike its entries, this does not depend on the type of its state.
@@ -30,28 +31,27 @@ impl Outbound {
     }
 }
 
-/// Panics if one of these forwards sends a received message back.
+impl<K: Source> Probe<K> {
+    /// The kind of the source's broker.
+    pub const SOURCE_BROKER: &'static str = K::BROKER;
+}
+
+/// Panics if one of these forwards sends a received message back to the kind of broker that it came `from`.
 #[track_caller]
-pub(crate) const fn assert_not_forwarded_back<S>(
-    reception: &Reception<S>,
+pub const fn assert_not_forwarded_back(
+    types: &Types,
+    name: &str,
+    from: &str,
     mut outbound: &[Outbound],
 ) {
     while let [first, others @ ..] = outbound {
         match *first {
-            Outbound::Joined(joined) => assert_not_forwarded_back(reception, joined),
-            Outbound::Forward(info, broker)
-                if !broker.is_empty() && same(broker, reception.not_back_to) =>
-            {
+            Outbound::Joined(joined) => assert_not_forwarded_back(types, name, from, joined),
+            Outbound::Forward(info, broker) if !broker.is_empty() && same(broker, from) => {
                 let mut at = 0;
-                while at < reception.types.count() {
-                    if find(
-                        std::slice::from_ref(&info.types),
-                        reception.types.get(at),
-                        false,
-                    )
-                    .is_some()
-                    {
-                        error(info.name, info.at, broker, reception.name).panic();
+                while at < types.count() {
+                    if find(std::slice::from_ref(&info.types), types.get(at), false).is_some() {
+                        error(info.name, info.at, broker, name).panic();
                     }
                     at += 1;
                 }
