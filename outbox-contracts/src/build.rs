@@ -24,6 +24,8 @@ pub struct Build {
     pub service: Service,
     /// How messages reach and leave the service, apart from its routers.
     pub routing: Routing,
+    /// The topics that the service's [package](crate::package) defines, if they are known. They are not part of the file.
+    pub package_topics: Vec<String>,
 }
 
 /// How messages reach and leave a service, apart from its routers.
@@ -34,6 +36,9 @@ pub struct Routing {
     /// The topics that a program without a service file publishes or forwards.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub external: BTreeSet<String>,
+    /// The topics of the package that belong to another service.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unrelated: BTreeSet<String>,
     /// Whether the handlers get messages directly from a webhook or a broker, instead of claiming them from a table.
     #[serde(skip_serializing_if = "Not::not")]
     pub direct: bool,
@@ -64,6 +69,7 @@ impl From<Service> for Build {
         Self {
             service,
             routing: Routing::default(),
+            package_topics: Vec::new(),
         }
     }
 }

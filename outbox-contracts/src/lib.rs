@@ -9,6 +9,7 @@ pub mod catalogue;
 pub mod check;
 pub mod document;
 mod json;
+pub mod package;
 pub mod schema;
 pub mod service;
 

@@ -9,6 +9,7 @@ use outbox_contracts::{
     build::Build,
     catalogue::Catalogue,
     check::{self, Live, Options, Relay, Route, Stored, Verdict},
+    package,
     service::Service,
 };
 
@@ -21,7 +22,11 @@ use crate::{
 };
 
 pub(super) async fn check(database: Option<&Database>, args: &args::Check) -> Result<(), Failure> {
-    let new = read(&args.file)?;
+    let mut new = read(&args.file)?;
+    // Only `outbox describe` writes these two, and its files describe no Rust package.
+    if new.routing.relay.is_none() && !new.routing.direct {
+        new.package_topics = package_topics(&args.file)?;
+    }
     let (mut deployed, mut names, mut empty) = (Vec::new(), Vec::new(), Vec::new());
     for place in args.against.iter().flatten() {
         let files = files_in(place)?;
@@ -66,6 +71,20 @@ pub(super) async fn check(database: Option<&Database>, args: &args::Check) -> Re
         Verdict::Unknown => Err(Failure::Unknown),
         Verdict::Safe => printed,
     }
+}
+
+/// The topics of the Rust package that contains the service file. A copy outside its package has none.
+fn package_topics(file: &Path) -> Result<Vec<String>, Failure> {
+    let file = file.canonicalize().unwrap_or_default();
+    let Some(root) = file
+        .ancestors()
+        .skip(1)
+        .find(|folder| folder.join("Cargo.toml").is_file())
+    else {
+        return Ok(Vec::new());
+    };
+    let folders = package::topic_folders(root).map_err(Failure::Usage)?;
+    Ok(folders.into_iter().map(|folder| folder.topic).collect())
 }
 
 async fn live(database: &Database) -> Result<Live, Failure> {

@@ -86,6 +86,25 @@ async fn each_verdict_of_a_check_has_its_own_exit_code() {
 }
 
 #[tokio::test]
+async fn a_topic_of_the_package_that_the_service_file_omits_is_not_safe() {
+    let (folder, line) = (Folder::new(), "check added.json --against deployed");
+    folder.write("Cargo.toml", "");
+    for topic in ["lab.task", "lab.refunded"] {
+        fs::create_dir_all(folder.0.path().join("schemas").join(topic)).expect("a folder");
+        folder.write(&format!("schemas/{topic}/v1.json"), "{}");
+    }
+    let shown = folder.run(None, line).await.shown();
+    assert!(
+        shown.contains("UNKNOWN  lab.refunded") && !shown.contains("schemas/lab.task"),
+        "{shown}"
+    );
+    let mut file: Value = serde_json::from_str(&orders(&["note"])).expect("JSON");
+    file["routing"] = json!({ "unrelated": ["lab.refunded"] });
+    folder.write("added.json", file.to_string());
+    folder.run(None, line).await.ok();
+}
+
+#[tokio::test]
 async fn service_files_as_windows_saves_them_give_the_same_verdict() {
     let (folder, line) = (Folder::new(), "check removed.json --against deployed");
     let clean = folder.run(None, line).await.shown();

@@ -83,6 +83,7 @@ pub fn check_builds(
     }
     let new = &checked.service;
     let mut findings = missing_files(checked, &builds, options);
+    findings.extend(unlisted_topics(checked));
     let all = || builds.iter().copied().chain([checked]);
     let relayed =
         Vec::from_iter(all().map(|build| Some(build.routing.relay.as_ref()?.readers(all()))));
@@ -160,6 +161,32 @@ fn topic<'t, 's>(
     topics
         .entry(name)
         .or_insert_with(|| Topic::new(name, &checked.name))
+}
+
+/// The topics of the package about which the service file says nothing. The service may publish them unchecked.
+fn unlisted_topics(checked: &Build) -> impl Iterator<Item = Finding> {
+    let Build {
+        service,
+        routing,
+        package_topics,
+    } = checked;
+    let unlisted = package_topics.iter().filter(|topic| {
+        service
+            .publishes
+            .iter()
+            .all(|schema| schema.topic != **topic)
+            && service.reads.iter().all(|reader| reader.topic != **topic)
+            && !routing.unrelated.contains(*topic)
+    });
+    unlisted.map(|topic| {
+        let what = format!("the package has schemas/{topic}, but the service file neither publishes nor reads it");
+        Finding { topic: Some(topic.clone()), ..Finding::new(Verdict::Unknown, Kind::Unpublished, what) }
+            .affects(&service.name)
+            .advise(format!(
+                "Add `.publishes::<Type>()` to the `Service`, or `.unrelated(\"{topic}\")` if it is another service's. If the topic is \
+                 retired, delete the folder."
+            ))
+    })
 }
 
 fn missing_files(checked: &Build, builds: &[&Build], options: &Options) -> Vec<Finding> {

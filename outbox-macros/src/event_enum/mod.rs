@@ -20,7 +20,7 @@ use crate::{
     errors::Errors,
     krate::{CRATE, Krate},
     message,
-    span::{emitted, invocation, ours},
+    span::{emitted, invocation, ours, unraw},
 };
 
 /// The helper attribute that carries the attribute's arguments to the derive.
@@ -43,7 +43,22 @@ pub(crate) fn attribute(args: TokenStream, item: TokenStream) -> TokenStream {
     let span = emitted(Span::call_site());
     let (private, carrier) = (krate.private(span), ours(CARRIER));
     let (first, rest) = message::split(item, &input.attrs);
-    quote_spanned!(span=> #first #[derive(#private::EventEnum)] #[outbox(#carrier(#args))] #rest)
+    let conditional = conditional(&input);
+    quote_spanned!(span=> #first #[derive(#private::EventEnum)] #[outbox(#carrier(#conditional #args))] #rest)
+}
+
+/// The argument that names the messages of the variants with a `#[cfg]`. The derive may not see those variants.
+fn conditional(item: &syn::ItemEnum) -> Option<TokenStream> {
+    let variants = item
+        .variants
+        .iter()
+        .filter(|variant| variant.attrs.iter().any(|attr| attr.path().is_ident("cfg")));
+    let names = Vec::from_iter(
+        variants.map(|variant| format!("{}{}", unraw(&item.ident), unraw(&variant.ident))),
+    )
+    .join(" ");
+    let argument = ours(message::CONDITIONAL);
+    (!names.is_empty()).then(|| quote!(#argument = #names,))
 }
 
 /// Whether an item with these attributes is an `#[outbox::event]`, as seen by a derive below the attribute.

@@ -46,6 +46,8 @@ pub(super) struct Message {
     pub(super) role: Option<Role>,
     /// The enum for whose variant the message was generated. Its `key` and `validate` functions take that enum.
     pub(super) event: Option<Expr>,
+    /// See [`CONDITIONAL`](super::CONDITIONAL).
+    pub(super) conditional: Option<Expr>,
     pub(super) key: Key,
     pub(super) tenant: Key,
     pub(super) deprecated: bool,
@@ -74,6 +76,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
         validator,
         role,
         event,
+        conditional,
         key: key_function,
         methods,
         serde,
@@ -136,6 +139,7 @@ pub(super) fn check(parsed: Parsed, errors: &mut Errors) -> Option<Message> {
         validator,
         role,
         event,
+        conditional,
         key,
         tenant,
         deprecated,

@@ -59,6 +59,7 @@ pub(crate) const ARGUMENTS: &[&str] = &[
     "methods",
     "crate",
     VARIANT_OF,
+    CONDITIONAL,
 ];
 
 /// The arguments of `#[outbox(..)]` on a field.
@@ -66,6 +67,9 @@ pub(crate) const FIELD_ARGUMENTS: &[&str] = &["key", "tenant"];
 
 /// The argument by which `#[outbox::event]` names the enum of a message that it generates.
 pub(crate) const VARIANT_OF: &str = "__variant_of";
+
+/// The argument by which `#[outbox::event]` names the messages of its variants with a `#[cfg]`, for the schema test.
+pub(crate) const CONDITIONAL: &str = "__conditional";
 
 /// The helper attribute that carries the attribute's arguments to the derive.
 const CARRIER: &str = "__message";

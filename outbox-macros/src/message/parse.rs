@@ -6,7 +6,7 @@ use syn::{
 };
 
 use super::{
-    ARGUMENTS, CARRIER, FIELD_ARGUMENTS, VARIANT_OF,
+    ARGUMENTS, CARRIER, CONDITIONAL, FIELD_ARGUMENTS, VARIANT_OF,
     announces::Announces,
     attribute::derives,
     expires::Expires,
@@ -49,6 +49,8 @@ pub(super) struct Parsed {
     pub(super) role: Option<Role>,
     /// The enum for whose variant the message was generated. Its `key` and `validate` functions take that enum.
     pub(super) event: Option<Expr>,
+    /// See [`CONDITIONAL`].
+    pub(super) conditional: Option<Expr>,
     /// `key = Self::order_id`
     pub(super) key: Option<ExprPath>,
     pub(super) methods: bool,
@@ -149,6 +151,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         .take("key")
         .and_then(|arg| errors.ok(super::key::function(&arg, &item.data)));
     let event = args.take(VARIANT_OF).and_then(|arg| arg.value);
+    let conditional = args.take(CONDITIONAL).and_then(|arg| arg.value);
     let role = role::parse(&mut args, errors);
     let methods = args
         .take("methods")
@@ -225,6 +228,7 @@ pub(super) fn parse(item: TokenStream, errors: &mut Errors) -> Option<Parsed> {
         validator,
         role,
         event,
+        conditional,
         key,
         methods,
         serde,

@@ -225,6 +225,17 @@ pub(super) fn test(message: &Message) -> Option<TokenStream> {
     let folder = quote_spanned!(span=> ::core::env!("CARGO_MANIFEST_DIR"));
     let (name, check) = match &message.schema {
         Schema::None => return None,
+        Schema::Own if message.event.is_some() => {
+            let event = crate::span::text(&message.event);
+            let conditional = message
+                .conditional
+                .as_ref()
+                .map_or(quote!(""), |names| quote!(#names));
+            (
+                "schema",
+                quote_spanned!(span=> #private::check_schema_of_variant::<#ident>(#folder, #event, #conditional)),
+            )
+        }
         Schema::Own => (
             "schema",
             quote_spanned!(span=> #private::check_schema::<#ident>(#folder)),

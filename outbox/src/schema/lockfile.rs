@@ -8,7 +8,11 @@ use std::{
 
 use outbox_contracts::{pretty, schema::advice};
 
-use super::{Change, Contract, Schema, file, round_trip};
+use super::{
+    Change, Contract, Schema, file,
+    renames::{self, Enum},
+    round_trip,
+};
 use crate::{Message, decode::decode, message::MessageInfo};
 
 /// The environment variable that makes the test write its files.
@@ -21,11 +25,31 @@ const ACCEPT: &str = "OUTBOX_SCHEMA";
 /// If a check fails. The panic message says what changed and what to do.
 #[track_caller]
 pub fn check<M: Message>(crate_folder: &str) {
+    check_type::<M>(crate_folder, None);
+}
+
+/// Like [`check`], for a variant of the enum `name`. `conditional` has the messages of its variants with a `#[cfg]`, separated by spaces.
+///
+/// # Panics
+///
+/// If a check fails.
+#[track_caller]
+pub fn check_variant<M: Message>(crate_folder: &str, name: &str, conditional: &str) {
+    check_type::<M>(crate_folder, Some(Enum { name, conditional }));
+}
+
+#[track_caller]
+fn check_type<M: Message>(crate_folder: &str, of_enum: Option<Enum<'_>>) {
+    if renames::only_lists(M::TOPIC) {
+        return;
+    }
     let accept = is_accepting();
     let Some(schema) = Schema::of::<M>() else {
         return;
     };
-    if let Err(text) = Lockfile::of(&schema, crate_folder, accept).check::<M>(&schema) {
+    let checked = renames::check(Path::new(crate_folder), &schema, of_enum, accept)
+        .and_then(|()| Lockfile::of(&schema, crate_folder, accept).check::<M>(&schema));
+    if let Err(text) = checked {
         panic!("{text}");
     }
 }

@@ -9,6 +9,7 @@ mod describe;
 mod file;
 pub(crate) mod json_kind;
 pub(crate) mod lockfile;
+mod renames;
 mod round_trip;
 mod service;
 mod subject;

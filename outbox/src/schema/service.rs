@@ -44,6 +44,7 @@ pub struct Service {
     receptions: Vec<AnyReception>,
     trust: Trust,
     external: Vec<String>,
+    unrelated: Vec<String>,
 }
 
 impl Service {
@@ -56,6 +57,7 @@ impl Service {
             receptions: Vec::new(),
             trust: Trust::default(),
             external: Vec::new(),
+            unrelated: Vec::new(),
         }
     }
 
@@ -105,6 +107,15 @@ impl Service {
         self
     }
 
+    /// Declares that a topic in the package's folder `schemas` belongs to another service: this one neither publishes nor reads it.
+    ///
+    /// Without the declaration, the verdict of `outbox check` is unknown for such a topic, because [`publishes`](Self::publishes) may
+    /// have been forgotten.
+    pub fn unrelated(mut self, topic: impl Into<String>) -> Self {
+        self.unrelated.push(topic.into());
+        self
+    }
+
     /// Returns the contents of the service file. The same description always produces the same text.
     #[must_use]
     pub fn to_json(&self) -> String {
@@ -126,6 +137,10 @@ impl Service {
             reads: self.readers(form),
         });
         build.routing.external.extend(self.external.iter().cloned());
+        build
+            .routing
+            .unrelated
+            .extend(self.unrelated.iter().cloned());
         build.to_json()
     }
 

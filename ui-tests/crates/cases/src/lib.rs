@@ -6,6 +6,7 @@
 
 mod cargo;
 mod normalize;
+mod package;
 
 use std::{
     env, fs,
@@ -20,8 +21,11 @@ pub use outbox_rustc_arguments::rustc_arguments;
 use serde_json::Value;
 use tempfile::TempDir;
 
-pub use crate::cargo::cargo;
 use crate::normalize::Places;
+pub use crate::{
+    cargo::cargo,
+    package::{Package, Target},
+};
 
 /// The [`Cases`] of the package in whose tests this stands, compiled with the dependencies of that test.
 #[macro_export]

@@ -1,0 +1,126 @@
+//! Finds the schema folder that a renamed or removed topic has left behind. Its stored messages would never be delivered.
+//!
+//! A folder is left behind if no type has its topic. Each test knows only its own type, so where a folder looks suspicious, the test runs
+//! its program once more, in a mode in which every generated test only prints its topic.
+
+use std::{collections::BTreeSet, env, path::Path, process::Command, sync::OnceLock};
+
+use outbox_contracts::package::{self, TopicFolder};
+
+use super::{Schema, file};
+
+/// The variable that selects that mode, and the word before each printed topic.
+const LIST: &str = "OUTBOX_LIST_TOPICS";
+
+/// A file of this name says that the folder's type is in another build of the package.
+const KEEP: &str = "keep";
+
+/// The enum of a variant's message.
+#[derive(Clone, Copy)]
+pub(super) struct Enum<'a> {
+    pub(super) name: &'a str,
+    /// The messages of the variants that a `#[cfg]` may have removed, separated by spaces.
+    pub(super) conditional: &'a str,
+}
+
+/// Prints the topic and returns true, if another test has asked for that.
+pub(super) fn only_lists(topic: &str) -> bool {
+    let is_asked = env::var_os(LIST).is_some();
+    if is_asked {
+        println!("\n{LIST} {topic}");
+    }
+    is_asked
+}
+
+pub(super) fn check(
+    package: &Path,
+    schema: &Schema,
+    of_enum: Option<Enum<'_>>,
+    accept: bool,
+) -> Result<(), String> {
+    let (topic, title) = (schema.topic(), schema.short.title());
+    let folders = package::topic_folders(package)?;
+    let is_new = folders.iter().all(|folder| folder.topic != topic);
+    // The tests of an unchanged package must keep passing.
+    if !(is_new || accept && of_enum.is_some()) {
+        return Ok(());
+    }
+    for TopicFolder {
+        topic: old, newest, ..
+    } in &folders
+    {
+        if old == topic || newest.with_file_name(KEEP).exists() {
+            continue;
+        }
+        // A damaged file is reported by its own test.
+        let Some(saved) = file::read(newest)
+            .ok()
+            .and_then(|text| Schema::from_json(&text).ok())
+        else {
+            continue;
+        };
+        let old_title = saved.short.title();
+        let was_variant = of_enum.is_some_and(|Enum { name, conditional }| {
+            let has_name = old_title
+                .strip_prefix(name)
+                .is_some_and(|variant| variant.starts_with(char::is_uppercase));
+            let has_prefix = prefix(old).is_some() && prefix(old) == prefix(topic);
+            let is_related = if is_new {
+                has_name || has_prefix
+            } else {
+                has_name && has_prefix
+            };
+            is_related && conditional.split(' ').all(|message| message != old_title)
+        });
+        if (was_variant || is_new && old_title == title) && !topics_of_this_build()?.contains(old) {
+            let attribute = if of_enum.is_some() {
+                "outbox"
+            } else {
+                "outbox::message"
+            };
+            return Err(format!(
+                "`{old_title}` had the topic \"{old}\", which no type has any more, so its stored messages would never be delivered.\n\
+                 First check with `outbox stats` whether any are stored, in every environment.\n  \
+                 To keep the topic, write `#[{attribute}(topic = \"{old}\")]` again. The name in Rust is free to change.\n  \
+                 To rename it, keep and handle a copy with `#[{attribute}(topic = \"{old}\")]` until its messages are gone; see \
+                 `outbox::docs::renaming`.\n  \
+                 To retire it, once none is stored or published: rm -r schemas/{old}\n  \
+                 If its type is in another target or behind a `cfg`: touch schemas/{old}/{KEEP}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn prefix(topic: &str) -> Option<&str> {
+    Some(topic.rsplit_once('.')?.0)
+}
+
+fn topics_of_this_build() -> Result<&'static BTreeSet<String>, String> {
+    static TOPICS: OnceLock<Result<BTreeSet<String>, String>> = OnceLock::new();
+    let list = || {
+        let arguments = ["outbox_schema_of_", "outbox_contract_of_", "--nocapture"];
+        let output = env::current_exe()
+            .and_then(|program| {
+                Command::new(program)
+                    .args(arguments)
+                    .env(LIST, "1")
+                    .output()
+            })
+            .map_err(|error| {
+                format!("the test program can't be run to list its topics: {error}")
+            })?;
+        if !output.status.success() {
+            return Err(format!(
+                "the test program failed to list its topics: {}",
+                output.status
+            ));
+        }
+        let printed = String::from_utf8_lossy(&output.stdout);
+        Ok(printed
+            .lines()
+            .filter_map(|line| Some(line.strip_prefix(LIST)?.trim().to_owned()))
+            .collect())
+    };
+    TOPICS.get_or_init(list).as_ref().map_err(Clone::clone)
+}
