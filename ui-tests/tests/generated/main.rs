@@ -1,4 +1,5 @@
 //! Generates programs with and without mistakes, and holds the compiler's verdict on each against a reference.
 
+mod omissions;
 mod round_trips;
 mod routers;
