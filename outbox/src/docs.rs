@@ -95,6 +95,8 @@ page!(drivers, "publish/drivers.md", of_drivers, api
      [`Driver`](crate::Driver), [`EnlistBlocking`](crate::EnlistBlocking)");
 page!(changing_a_message, "publish/changing-a-message.md", needs [], api
     "[`message`](macro@crate::message), [`DeadLetters::redrive_with`](crate::DeadLetters::redrive_with)");
+page!(renaming, "publish/renaming.md", needs ["sqlite", "testing"], api
+    "[`message`](macro@crate::message), [`Event`](derive@crate::Event)");
 page!(contracts, "publish/contracts.md", needs ["schema"], api
     "`schema::Service`, [`RelayBuilder::service_file`](crate::RelayBuilder::service_file)");
 page!(compile_errors, "start/compile-errors.md", needs ["postgres"], api
