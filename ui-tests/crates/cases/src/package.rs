@@ -13,7 +13,7 @@ pub struct Package<'c> {
     folder: TempDir,
 }
 
-/// What is built from a package's code.
+/// The kind of crate that a package's code is compiled as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target {
     /// `cargo check` of a program.
