@@ -170,7 +170,7 @@ fn a_build_finds_a_circle_in_a_generic_router() {
     let (items, rest) = case.split_once("static FORWARDS").expect("routers");
     let generic = &rest[rest.find("fn generic").expect("a function")..];
     let code = format!(
-        "{items}const {generic} static ROUTER: Router<Queue> = generic(); #[test] fn used() {{ dbg!(&raw const ROUTER); }}"
+        "{items}const {generic} static ROUTER: Router<Queue> = generic(); #[test] fn used() {{ std::hint::black_box(&ROUTER); }}"
     );
     let errors = cases!()
         .package("")
