@@ -19,7 +19,7 @@ pub struct Unrouted {
     pub topic: String,
     /// The version of the payload.
     pub version: u32,
-    /// The number of messages. From 1,000 on, it is a lower bound.
+    /// A lower bound on the number of messages. Counting stops at 1,000 for each route, and can omit lanes and tenants.
     pub messages: u64,
 }
 
