@@ -16,7 +16,7 @@ async fn postponed_messages_have_their_own_status_and_figures(db: Db) {
     let entry = |text| format!(r#"{{"attempt":1,"at":1700000000000,"text":"{text}"}}"#);
     let (failed, postponed) = (
         entry("refused"),
-        entry("postponed by its handler: not paid"),
+        entry("postponed by its handler: not paid").replace('}', r#","postponed":true}"#),
     );
     let now = db.now();
     db.execute(&format!(

@@ -45,7 +45,7 @@ async fn the_page_of_a_topic_with_thousands_of_keys_takes_few_statements(db: Db)
 
 async fn a_postponed_message_is_not_shown_as_failing(db: Db) {
     block_keys(&db, 1).await;
-    db.execute("UPDATE outbox SET errors = replace(errors, 'refused', 'postponed by its handler: <unpaid>')").await;
+    db.execute("UPDATE outbox SET errors = json_set(errors, '$[0].text', '<unpaid>', '$[0].postponed', json('true'))").await;
     let relay = relay!(db, ACCOUNTS, Judge::content()).spawn();
     let relays = || db.scalar("SELECT count(*) FROM outbox_relays");
     eventually(LONG, relays, |relays| *relays == 1).await;

@@ -1,5 +1,4 @@
-//! How a row records that its handler has postponed it.
+//! The text with which a row records that its handler has postponed it.
 
-/// The start of the last entry in `errors` while a message is postponed. The handler's reason follows. It must never change, because
-/// other builds read it.
+/// Precedes the handler's reason in `errors`, for older releases, which do not know the entry's field `postponed`.
 pub(crate) const POSTPONED: &str = "postponed by its handler: ";

@@ -13,7 +13,7 @@ use crate::{
     Counts, Error, Failure, MessageState, Relay,
     error::Context as _,
     lifecycle::LONGEST_DELAY,
-    row::{postponed::POSTPONED, route::Route},
+    row::route::Route,
     store::{MessageRow, Store, Target, testing::Standing},
 };
 
@@ -79,13 +79,16 @@ pub enum Outcome {
 
 impl Outcome {
     /// The outcome for a waiting message with this last error.
-    fn of_error(error: String, due_in: Duration) -> Self {
-        match error.strip_prefix(POSTPONED) {
+    fn of_failure(failure: Failure, due_in: Duration) -> Self {
+        match failure.postponement() {
             Some(reason) => Self::Postponed {
                 reason: reason.to_owned(),
                 due_in,
             },
-            None => Self::Failed { error, due_in },
+            None => Self::Failed {
+                error: failure.text,
+                due_in,
+            },
         }
     }
 }
@@ -258,8 +261,10 @@ impl<S: Send + Sync + 'static> Kit<S> {
             Outcome::Unavailable {
                 due_in: after.due_in(),
             }
-        } else if counts.failed + counts.postponed > 0 {
-            Outcome::of_error(after.last_error(), after.due_in())
+        } else if counts.failed + counts.postponed > 0
+            && let Some(failure) = Failure::read_all(&after.errors).pop()
+        {
+            Outcome::of_failure(failure, after.due_in())
         } else {
             // Either the message was dead-lettered, or another relay claimed it first.
             after.nothing_to_do().unwrap_or(Outcome::NotDue {
@@ -337,13 +342,12 @@ impl<S: Send + Sync + 'static> Kit<S> {
                 continue;
             };
             let due_in = row.next_attempt_at().since(row.now);
-            let error = row.errors.last().map(|failure| failure.text.clone());
-            return Ok(match (row.state, error) {
+            return Ok(match (row.state, row.errors.last().cloned()) {
                 (MessageState::Delivered, _) => continue,
-                (MessageState::Dead, reason) => Outcome::Dead {
-                    reason: reason.unwrap_or_default(),
+                (MessageState::Dead, failure) => Outcome::Dead {
+                    reason: failure.map(|it| it.text).unwrap_or_default(),
                 },
-                (_, Some(error)) => Outcome::of_error(error, due_in),
+                (_, Some(failure)) => Outcome::of_failure(failure, due_in),
                 (_, None) => Outcome::NotDue { due_in },
             });
         }

@@ -108,13 +108,15 @@ pub struct Failure {
     pub at: SystemTime,
     /// The error that the handler or the relay reported.
     pub text: String,
+    is_postponement: bool,
 }
 
 impl Failure {
     /// The handler's reason, if this entry records that the handler postponed the message. Such an entry used no attempt.
     #[must_use]
     pub fn postponement(&self) -> Option<&str> {
-        self.text.strip_prefix(POSTPONED)
+        self.is_postponement
+            .then(|| self.text.strip_prefix(POSTPONED).unwrap_or(&self.text))
     }
 
     /// Parses the `errors` column. Entries in any other format were written by another program, and are skipped.
@@ -124,16 +126,25 @@ impl Failure {
             attempt: u32,
             at: u64,
             text: String,
+            postponed: Option<bool>,
         }
         let stored: Vec<serde_json::Value> = serde_json::from_str(json).unwrap_or_default();
         let stored = stored
             .into_iter()
             .filter_map(|failure| serde_json::from_value::<Stored>(failure).ok());
-        let failures = stored.map(|Stored { attempt, at, text }| Self {
-            attempt,
-            at: SystemTime::UNIX_EPOCH + Duration::from_millis(at),
-            text,
-        });
+        let failures = stored.map(
+            |Stored {
+                 attempt,
+                 at,
+                 text,
+                 postponed,
+             }| Self {
+                attempt,
+                at: SystemTime::UNIX_EPOCH + Duration::from_millis(at),
+                text,
+                is_postponement: postponed.is_some(),
+            },
+        );
         failures.collect()
     }
 }

@@ -12,7 +12,7 @@ use super::{
     statement::{File, Value, sql_file},
 };
 use crate::{
-    row::{postponed::POSTPONED, route::Route},
+    row::route::Route,
     store::{
         DbTime, Dialect, LiveRelay, Paused, Recorded, Unavailable,
         row::{Columns, Row},
@@ -78,7 +78,7 @@ impl Admin {
         limit: Option<u64>,
     ) -> Result<Vec<FailingCount>, sqlx::Error> {
         let mut db = self.executor(Access::Read).await?;
-        let values = vec![limit.into(), limit.into(), POSTPONED.into()];
+        let values = vec![limit.into(), limit.into()];
         let names = ["failing", "failing_in_span"];
         let rows = by_route(&mut db, names, Some(candidates), topic, values).await;
         let mut failing = Vec::new();

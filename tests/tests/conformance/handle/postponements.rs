@@ -50,11 +50,14 @@ fn ordered(name: &str, number: i64) -> OrderedTask {
 
 async fn postponements_use_no_attempt_and_keep_earlier_errors(db: Db) {
     let id = db.publish_all(&Task::numbered(1)).await[0];
-    let failing = Recorder::new(|_| async { Err(HandlerError::retry("broken")) });
-    Kit::new(relay!(db, MIXED, failing))
+    // An error is a failure, whatever its text says.
+    const ERROR: &str = "postponed by its handler: broken";
+    let failing = Recorder::new(|_| async { Err(HandlerError::retry(ERROR)) });
+    let outcome = Kit::new(relay!(db, MIXED, failing))
         .deliver_one(id)
         .await
         .expect("runs");
+    assert!(matches!(outcome, Outcome::Failed { .. }), "{outcome:?}");
     let kit = Kit::new(relay!(db, MIXED, postponing(4, HOUR); max_attempts(2)));
     for _ in 0..4 {
         kit.advance(HOUR).await.expect("advances");
@@ -68,7 +71,7 @@ async fn postponements_use_no_attempt_and_keep_earlier_errors(db: Db) {
     assert_eq!(stored.attempts, 1);
     assert_eq!(
         stored.texts(),
-        ["broken", "postponed by its handler: not ready"]
+        [ERROR, "postponed by its handler: not ready"]
     );
     assert_eq!(kit.settle().await.expect("settles").claimed, 0);
     kit.advance(HOUR).await.expect("advances");

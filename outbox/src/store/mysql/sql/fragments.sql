@@ -44,9 +44,8 @@ JSON_REPLACE(errors, '$[0].at', CAST(GREATEST(JSON_EXTRACT(errors, '$[0].at') - 
     CAST(GREATEST(JSON_EXTRACT(errors, '$[9].at') - ?1 DIV 1000, 0) AS SIGNED));
 
 -- name: ends_with_postponement
--- Whether the last entry of the errors <<1>> begins with `POSTPONED`.
-((CAST(JSON_UNQUOTE(JSON_EXTRACT(<<1>>, CONCAT('$[', GREATEST(JSON_LENGTH(<<1>>) - 1, 0), '].text'))) AS BINARY)
-    LIKE 'postponed by its handler: %') IS TRUE);
+-- Whether the last entry of the errors <<1>> records a postponement.
+(JSON_EXTRACT(<<1>>, CONCAT('$[', GREATEST(JSON_LENGTH(<<1>>) - 1, 0), '].postponed')) IS NOT NULL);
 
 -- name: append_error
 -- The row's errors with a new entry for attempt <<1>>, whose text is <<2>>. Only the last ten are kept.
@@ -132,10 +131,10 @@ IF(o.phase = 'leased', (SELECT <<1>> FROM `outbox` AS l WHERE l.id = o.id), NULL
 JSON_UNQUOTE(JSON_EXTRACT(o.errors, CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].<<1>>')));
 
 -- name: retry_columns
--- The columns that `retry_summary` needs. The last error of a postponed message begins with <<1>>.
+-- The columns that `retry_summary` needs.
 o.id, o.attempts, o.created_at, CAST({{last_error(at)}} AS SIGNED) AS at, {{last_error(text)}} AS text,
     CAST(JSON_UNQUOTE(JSON_EXTRACT(o.errors, CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - o.attempts, 0), '].at'))) AS SIGNED) AS since,
-    LOCATE(CAST(<<1>> AS BINARY), CAST({{last_error(text)}} AS BINARY)) <=> 1 AS is_postponed;
+    {{ends_with_postponement(o.errors)}} AS is_postponed;
 
 -- name: retry_summary
 -- The columns of `FailingCount`, over the rows `f`. Each error is prefixed with its time, so that MAX finds the latest.

@@ -41,7 +41,7 @@ WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';
 
 -- name: change
 -- Each array continues with the fields of `RowChange`. The assignments run in no guaranteed order, so each reads only its own column
--- of the row. The exception is `errors`, which reads `attempts` unless the change sets both.
+-- of the row. The exception is `errors`, which reads `attempts` unless the change sets both. The index 1000 matches no entry.
 UPDATE JSON_TABLE(?, '$[*]' COLUMNS (
     id CHAR(32) PATH '$[0]', fencing_token CHAR(32) PATH '$[1]', is_dead INT PATH '$[2]', is_postponed INT PATH '$[3]',
     attempts INT PATH '$[4]', unsettled INT PATH '$[5]', text LONGTEXT /*M! CHARACTER SET utf8mb4 */ PATH '$[6]',
@@ -55,7 +55,8 @@ SET o.fencing_token = NULL, o.state = IF(lease.is_dead, 'dead', 'pending'), o.un
     o.blocked_key = IFNULL(lease.blocked_key, o.blocked_key),
     o.retry_at = IF(lease.is_dead OR lease.blocked_key IS NULL, o.retry_at, UTC_TIMESTAMP(6) + INTERVAL lease.retry_in MICROSECOND),
     o.errors = IF(lease.text IS NULL, o.errors, CONVERT(JSON_REMOVE(
-        {{append_error(CASE WHEN lease.is_postponed THEN lease.attempts ELSE o.attempts END, lease.text)}},
+        JSON_INSERT({{append_error(CASE WHEN lease.is_postponed THEN lease.attempts ELSE o.attempts END, lease.text)}},
+            CONCAT('$[', IF(lease.is_postponed, LEAST(JSON_LENGTH(o.errors), 9), 1000), '].postponed'), TRUE),
         CONCAT('$[', IF(lease.is_postponed AND {{ends_with_postponement(o.errors)}}, LEAST(JSON_LENGTH(o.errors), 9) - 1, 1000), ']')
     ) USING utf8mb4) COLLATE utf8mb4_bin)
 WHERE o.fencing_token = UNHEX(lease.fencing_token) AND o.state = 'processing';

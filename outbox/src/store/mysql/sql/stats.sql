@@ -53,7 +53,7 @@ GROUP BY {{route_of(o)}};
 -- messages are among the next rows to become due. The first message of a blocked key has its retry time in `retry_at` instead.
 SELECT {{retry_summary}}
 FROM (
-    SELECT {{retry_columns(?10)}}
+    SELECT {{retry_columns}}
     FROM (
         (SELECT o.id FROM `outbox` AS o FORCE INDEX (route)
             WHERE {{in_bound_route}} AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6) ORDER BY o.phase_at LIMIT ?8)
@@ -69,7 +69,7 @@ GROUP BY f.is_postponed;
 -- Like `failing`, for each route of a span. MIN finds a key's first row, as a text that ends with the row's id.
 SELECT {{route_of(f)}}, {{retry_summary}}
 FROM (
-    SELECT {{route_of(o)}}, {{retry_columns(?17)}}
+    SELECT {{route_of(o)}}, {{retry_columns}}
     FROM (
         SELECT o.id FROM {{rows_in_span}} AND o.phase = 'pending' AND o.phase_at > UTC_TIMESTAMP(6)
         UNION

@@ -101,8 +101,8 @@ o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.m
 coalesce((o.errors->-1->'attempt')::int, 0);
 
 -- name: ends_with_postponement
--- Whether the last entry of the errors <<1>> begins with `POSTPONED`.
-((<<1>>->-1->>'text' LIKE 'postponed by its handler: %') IS TRUE);
+-- Whether the last entry of the errors <<1>> records a postponement.
+((<<1>>->-1->'postponed') IS NOT NULL);
 
 -- name: append_error
 -- The row's errors with a new entry for attempt <<1>>, whose text is <<2>>. Only the last ten are kept.

@@ -111,7 +111,8 @@ SET state = CASE WHEN c.is_dead THEN 'dead' ELSE 'pending' END, unsettled = c.un
                 WHEN jsonb_array_length(o.errors) >= 10 THEN o.errors - 0 ELSE o.errors END)
             || jsonb_build_array(jsonb_build_object(
                 'attempt', coalesce(c.attempts, LEAST(o.attempts + (o.state = 'pending' AND c.blocked_key IS NOT NULL)::int, 2000000000)),
-                'at', (extract(epoch FROM statement_timestamp()) * 1000)::bigint, 'text', c.text)) END
+                'at', (extract(epoch FROM statement_timestamp()) * 1000)::bigint, 'text', c.text)
+                || CASE WHEN c.is_postponed THEN jsonb_build_object('postponed', true) ELSE jsonb_build_object() END) END
 FROM unnest($1::uuid[], $2::uuid[], $3::boolean[], $4::boolean[], $5::int[], $6::int[], $7::text[], $8::bigint[], $9::bigint[],
     $10::bigint[]) AS c (id, fencing_token, is_dead, is_postponed, attempts, unsettled, text, due_in, blocked_key, retry_in)
 WHERE o.id = ANY(ARRAY[c.id]) AND o.fencing_token = c.fencing_token

@@ -59,7 +59,7 @@ WHERE r.topic = coalesce($1, r.topic);
 -- Continues `walk` in `routes.sql`. Summarizes the messages that wait for a retry, per route: their number, the earliest failure
 -- since a publish or redrive, and the latest error. Backoffs are short, so these messages are among the next rows to become due.
 -- The first message of a blocked key has its retry time in `retry_at` instead. The JSON types are checked because manually written
--- errors can have any shape. Postponed messages, whose last error begins with $4, get a row of their own.
+-- errors can have any shape. Postponed messages get a row of their own.
 SELECT r.*, failing.*
 FROM waiting AS r, LATERAL (
     SELECT count(*) AS count, min(f.first)::bigint AS since, max(f.last)::bigint AS last,
@@ -71,7 +71,7 @@ FROM waiting AS r, LATERAL (
                 THEN (o.errors->GREATEST(jsonb_array_length(o.errors) - o.attempts, 0)->>'at')::numeric(18, 0) END AS first,
             CASE WHEN jsonb_typeof(o.errors->-1->'at') = 'number' THEN (o.errors->-1->>'at')::numeric(18, 0) END AS last,
             o.errors->-1->>'text' AS text, o.id, o.attempts, o.created_at,
-            starts_with(o.errors->-1->>'text', $4) IS TRUE AS is_postponed
+            {{ends_with_postponement(o.errors)}} AS is_postponed
         FROM (
             (SELECT o.id, o.attempts, o.errors, o.created_at FROM "public"."outbox" AS o
             WHERE {{in_listed_route}} AND {{is_waiting}} AND o.available_at > statement_timestamp()

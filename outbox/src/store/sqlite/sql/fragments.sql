@@ -34,8 +34,8 @@ json_replace(errors, '$[0].at', max((errors->>'$[0].at') - ?1, 0), '$[1].at',
     max((errors->>'$[9].at') - ?1, 0));
 
 -- name: ends_with_postponement
--- Whether the last entry of the errors <<1>> begins with `POSTPONED`.
-(ifnull(json_extract(<<1>>, '$[#-1].text') LIKE 'postponed by its handler: %', 0));
+-- Whether the last entry of the errors <<1>> records a postponement.
+(json_extract(<<1>>, '$[#-1].postponed') IS NOT NULL);
 
 -- name: append_error
 -- The row's errors with a new entry for attempt <<1>>, whose text is <<2>>. Only the last ten are kept.

@@ -48,7 +48,7 @@ SET fencing_token = NULL, state = iif(?3, 'dead', 'pending'), attempts = ifnull(
     retry_at = iif(?3 OR ?9 IS NULL, retry_at, {{now}} + ?10),
     errors = CASE WHEN ?7 IS NULL THEN errors
         WHEN NOT ?4 THEN {{append_error(attempts, ?7)}}
-        WHEN NOT {{ends_with_postponement(errors)}} THEN {{append_error(?5, ?7)}}
-        ELSE json_replace(errors, '$[#-1]', json_object('attempt', ?5, 'at', {{now}}, 'text', ?7)) END
+        WHEN NOT {{ends_with_postponement(errors)}} THEN json_insert({{append_error(?5, ?7)}}, '$[#-1].postponed', json('true'))
+        ELSE json_replace(errors, '$[#-1]', json_object('attempt', ?5, 'at', {{now}}, 'text', ?7, 'postponed', json('true'))) END
 WHERE id IN (SELECT value FROM json_each(?1)) AND fencing_token = ?2 AND state = 'processing'
 RETURNING id;

@@ -45,13 +45,13 @@ FROM route AS r;
 -- Continues `walk` in `routes.sql`. Summarizes the messages that wait for a retry, per route: their number, the earliest failure,
 -- and the latest error. Each error is prefixed with its time, so that `max` finds the latest. Backoffs are short, so these messages
 -- are among the next rows to become due. The first message of a blocked key has its retry time in `retry_at` instead. CROSS JOIN
--- makes the routes the outer loop. Postponed messages, whose last error begins with ?4, get a row of their own.
+-- makes the routes the outer loop. Postponed messages get a row of their own.
 SELECT r.*, count(*),
     min(CAST(json_extract(f.errors, '$[' || max(json_array_length(f.errors) - f.attempts, 0) || '].at') AS INTEGER)),
     max(CAST(json_extract(f.errors, '$[#-1].at') AS INTEGER)),
     substr(max(printf('%020d', json_extract(f.errors, '$[#-1].at')) || json_extract(f.errors, '$[#-1].text')), 21),
     substr(max(printf('%020d', json_extract(f.errors, '$[#-1].at')) || f.id), 21),
-    instr(json_extract(f.errors, '$[#-1].text'), ?4) IS 1 AS is_postponed, {{now}} - min(f.created_at)
+    {{ends_with_postponement(f.errors)}} AS is_postponed, {{now}} - min(f.created_at)
 FROM route AS r
 CROSS JOIN "main"."outbox" AS f INDEXED BY "sqlite_autoindex_outbox_1" ON f.id IN (
     SELECT id FROM (
