@@ -207,11 +207,11 @@ async fn unrouted(store: &dyn Store, roles: &[Role]) -> Result<Vec<Finding>, Err
     let mut session = store.open(TIMEOUT.into()).await?;
     let found = session.unrouted_messages(&[], Unrouted::GRACE).await;
     session.close().await;
-    // Another kind of role need not be able to read the register.
-    if found.is_err() && !roles.contains(&Role::Relay) {
-        return Ok(Vec::new());
-    }
-    let found = found.context("looking for unrouted messages")?;
+    let found = match found.context("looking for unrouted messages") {
+        // Another kind of role need not be able to read the register.
+        Err(error) if store::is_forbidden(&error) && !roles.contains(&Role::Relay) => Vec::new(),
+        found => found?,
+    };
     Ok(found
         .iter()
         .map(|it| Finding::warning("unrouted", it.to_string(), Unrouted::FIX))

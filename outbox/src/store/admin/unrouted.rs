@@ -19,7 +19,7 @@ pub struct Unrouted {
     pub topic: String,
     /// The version of the payload.
     pub version: u32,
-    /// A lower bound on the number of messages. Counting stops at 1,000 for each route, and can omit lanes and tenants.
+    /// A lower bound on the number of messages. Counting stops at 1,000 for each route.
     pub messages: u64,
 }
 
@@ -69,15 +69,10 @@ async fn find(
     own: &[(Route, bool)],
     min_age: Duration,
 ) -> Result<Vec<Unrouted>, sqlx::Error> {
-    let is_candidate = |RouteCount {
-                            route,
-                            oldest_due,
-                            expired,
-                            ..
-                        }: &RouteCount| {
+    let is_old = |count: &&RouteCount| count.oldest_due >= Some(min_age) || count.expired > 0;
+    let is_candidate = |RouteCount { route, .. }: &RouteCount| {
         // Invalid topics become dead letters, and a source reports its own unrouted records.
-        (*oldest_due >= Some(min_age) || *expired > 0)
-            && route.queue.is_valid()
+        route.queue.is_valid()
             && route.queue.topic != UNROUTED
             && !own
                 .iter()
@@ -85,7 +80,7 @@ async fn find(
     };
     // There are rarely any, so the first look reads one row of each route.
     let first = db.route_counts(None, Some(1), Some(1)).await?;
-    if !first.iter().any(is_candidate) {
+    if !first.iter().filter(is_old).any(is_candidate) {
         return Ok(Vec::new());
     }
     let (relays, pauses) = (db.part().live_relays().await?, db.part().pauses().await?);
@@ -94,18 +89,26 @@ async fn find(
             && pause_of(&pauses, count.route.queue.borrowed()).is_none()
             && !relays.iter().any(|relay| relay.serves(&count.route))
     };
-    if !first.iter().any(is_unrouted) {
+    let name = |count: &RouteCount| (count.route.queue.to_string(), count.route.variant.number());
+    let mut sums = BTreeMap::new();
+    for count in first.iter().filter(is_old) {
+        if is_unrouted(count) {
+            sums.insert(name(count), 0);
+        }
+    }
+    if sums.is_empty() {
         return Ok(Vec::new());
     }
-    let mut sums = BTreeMap::new();
     for count in db.route_counts(None, Some(LIMIT), Some(LIMIT)).await? {
-        if is_unrouted(&count) {
-            let name = (count.route.queue.to_string(), count.route.variant.number());
-            *sums.entry(name).or_insert(0) += count.due + count.expired;
+        if let Some(sum) = sums.get_mut(&name(&count))
+            && is_unrouted(&count)
+        {
+            *sum += count.due + count.expired;
         }
     }
     Ok(sums
         .into_iter()
+        .filter(|(_, messages)| *messages > 0)
         .map(|((topic, version), messages)| Unrouted {
             topic,
             version,

@@ -18,6 +18,7 @@ on_every_database![
     a_relay_logs_unrouted_messages_once_and_ignores_a_deploy,
     the_doctor_reports_messages_that_have_had_no_relay_for_minutes,
     the_kit_names_unrouted_messages_and_can_deny_them,
+    copies_tenants_and_sealed_rows_are_counted_with_their_recent_messages,
 ];
 
 const ERRANDS: &str =
@@ -139,4 +140,21 @@ async fn the_kit_names_unrouted_messages_and_can_deny_them(db: Db) {
     ] {
         assert!(error.contains(ERRANDS), "{error}");
     }
+}
+
+async fn copies_tenants_and_sealed_rows_are_counted_with_their_recent_messages(db: Db) {
+    let (old, recent) = (db.ago(secs(600)), db.ago(secs(1)));
+    db.execute(&format!(
+        "INSERT INTO outbox (topic, subscriber, share, sealed, payload, available_at) VALUES \
+         ('lab.errand', '', 1, false, '1', {old}), ('lab.errand', '', 2, false, '1', {recent}), \
+         ('lab.errand', '', 0, true, '1', {recent}), ('lab.task', 'mailer', 0, false, '1', {old})"
+    ))
+    .await;
+    let findings =
+        each!(db, pool => db.outbox().doctor(pool, &[Role::Relay]).await).expect("examines");
+    let found = Vec::from_iter(findings.iter().filter(|it| it.check == "unrouted"));
+    assert!(
+        matches!(found[..], [errands, copy] if errands.problem == ERRANDS && copy.problem.contains("lab.task@mailer")),
+        "{found:?}"
+    );
 }
