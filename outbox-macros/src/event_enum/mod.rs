@@ -7,7 +7,7 @@ mod expand;
 mod parse;
 mod structs;
 
-use proc_macro2::{Span, TokenStream};
+use proc_macro2::{Span, TokenStream, TokenTree};
 use quote::{ToTokens as _, quote, quote_spanned};
 use syn::spanned::Spanned as _;
 
@@ -53,12 +53,31 @@ fn conditional(item: &syn::ItemEnum) -> Option<TokenStream> {
         .variants
         .iter()
         .filter(|variant| variant.attrs.iter().any(|attr| attr.path().is_ident("cfg")));
-    let names = Vec::from_iter(
-        variants.map(|variant| format!("{}{}", unraw(&item.ident), unraw(&variant.ident))),
-    )
+    let names = Vec::from_iter(variants.map(|variant| {
+        given_name(variant)
+            .unwrap_or_else(|| format!("{}{}", unraw(&item.ident), unraw(&variant.ident)))
+    }))
     .join(" ");
     let argument = ours(message::CONDITIONAL);
     (!names.is_empty()).then(|| quote!(#argument = #names,))
+}
+
+/// The value of a variant's argument `name`. The derive reports an invalid one.
+fn given_name(variant: &syn::Variant) -> Option<String> {
+    let attrs = variant
+        .attrs
+        .iter()
+        .filter(|attr| attr.path().is_ident("outbox"));
+    let lists = attrs.filter_map(|attr| attr.meta.require_list().ok());
+    let tokens = Vec::from_iter(lists.flat_map(|list| list.tokens.clone()));
+    tokens.windows(3).find_map(|tokens| match tokens {
+        [
+            TokenTree::Ident(key),
+            TokenTree::Punct(sign),
+            TokenTree::Ident(name),
+        ] if key == "name" && sign.as_char() == '=' => Some(unraw(name)),
+        _ => None,
+    })
 }
 
 /// Whether an item with these attributes is an `#[outbox::event]`, as seen by a derive below the attribute.

@@ -80,6 +80,7 @@ fn a_folder_that_no_variant_has_any_more_is_refused() {
     );
     for variant in [
         "Paid, #[cfg(any())] Cancelled",
+        r#"Paid, #[cfg(any())] #[outbox(name = OrderCancelled, topic = "orders.cancelled")] Withdrawn"#,
         r#"Paid, #[outbox(topic = "orders.cancelled")] Withdrawn"#,
     ] {
         accept(&package, &EVENT.replace("Cancelled", variant)).expect(variant);
