@@ -24,7 +24,8 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use sqlx::{
-    AssertSqlSafe, ConnectOptions as _, Connection as _, SqliteConnection, SqlitePool, Transaction,
+    AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _, SqliteConnection,
+    SqlitePool, Transaction,
     sqlite::{SqliteArguments, SqliteConnectOptions},
 };
 
@@ -130,16 +131,16 @@ fn query(sql: &Arc<str>) -> Query {
     sqlx::query(AssertSqlSafe(Arc::clone(sql)))
 }
 
-fn refuse_memory(options: &SqliteConnectOptions) -> Result<(), Error> {
-    let name = options.get_filename().to_string_lossy();
-    if name.is_empty()
-        || name.contains(":memory:")
-        || name.contains("sqlx-in-memory")
-        || name.contains("mode=memory")
-    {
+/// Asks SQLite, because a URL, a file name, an option and a VFS can each select a database in memory.
+async fn refuse_memory(connection: &mut SqliteConnection) -> Result<(), Error> {
+    let main = connection.fetch_one("PRAGMA database_list").await;
+    let file = main.and_then(|row| row.try_get::<Vec<u8>, _>("file"));
+    let file = file.context("connecting the relay")?;
+    // SQLite reports the full path of a file.
+    if !std::path::Path::new(&*String::from_utf8_lossy(&file)).has_root() {
         return Err(Error::config(
-            "a relay cannot serve a SQLite database in memory, because each of its connections would \
-             see a different database; use a file, which may be temporary",
+            "a relay cannot serve a SQLite database in memory, because its connections would see different databases or lock \
+             each other out; use a file, which may be temporary",
         ));
     }
     Ok(())
@@ -212,7 +213,6 @@ impl Store for Sqlite {
 
     async fn open(&self, limits: Limits) -> Result<Box<dyn Session>, Error> {
         let options = self.pool.connect_options();
-        refuse_memory(&options)?;
         let options = SqliteConnectOptions::clone(&options)
             .create_if_missing(false)
             // Buffer a whole claim, so that SQLite's thread does not have to wait for the relay's.
@@ -221,7 +221,8 @@ impl Store for Sqlite {
             .pragma("temp_store", "MEMORY")
             // Leave the rest of the time for a fallback; see `settle::renew`.
             .busy_timeout(limits.statement / 2);
-        let connection = options.connect().await.context("connecting the relay")?;
+        let mut connection = options.connect().await.context("connecting the relay")?;
+        refuse_memory(&mut connection).await?;
         Ok(Box::new(Connected {
             outbox: self.outbox.clone(),
             connection,

@@ -266,7 +266,21 @@ async fn no_error_quotes_the_payload(db: Db) {
 }
 
 async fn a_database_in_memory_is_refused(_: Db) {
-    let pool = sqlx::SqlitePool::connect("sqlite::memory:")
+    for url in [
+        "sqlite::memory:",
+        "sqlite:",
+        "sqlite:file:shop?mode=memory&cache=shared",
+        "sqlite:store?mode=memory&cache=private",
+        "sqlite:stock?vfs=memdb",
+    ] {
+        assert_is_refused_as_in_memory(url).await;
+    }
+}
+
+async fn assert_is_refused_as_in_memory(url: &str) {
+    let pool = sqlx::sqlite::SqlitePoolOptions::new()
+        .max_connections(1)
+        .connect(url)
         .await
         .expect("opens");
     outbox::migrate(&pool)
@@ -278,7 +292,7 @@ async fn a_database_in_memory_is_refused(_: Db) {
         .await;
     let error = error.expect_err("its own connections could not see the messages");
     assert!(
-        error.is_config() && error.to_string().contains("file"),
-        "{error}"
+        error.is_config() && error.to_string().contains("use a file"),
+        "{url}: {error}"
     );
 }
