@@ -286,6 +286,11 @@ impl Common {
             stop,
         }
     }
+
+    /// Whether any message is in flight, or is being claimed.
+    fn holds_messages(&self) -> bool {
+        self.budget.is_in_use()
+    }
 }
 
 impl Run {
@@ -368,7 +373,7 @@ impl<S: Send + Sync + 'static> Relay<S> {
     /// the grace period ends. If a handler does not finish in time, its message is delivered again when its lease expires.
     ///
     /// While the database is unreachable, the relay keeps trying to reconnect. If you drop this future, the relay shuts down in
-    /// the same way in the background.
+    /// the same way in the background. It then logs a warning if messages are in flight, because the process may exit first.
     ///
     /// ```no_run
     /// # async fn example(relay: outbox::Relay, shutdown: impl Future<Output = ()> + Send) -> Result<(), outbox::Error> {
@@ -388,14 +393,18 @@ impl<S: Send + Sync + 'static> Relay<S> {
     ) -> Result<Counts, Error> {
         let stop = CancellationToken::new();
         let _stop_if_dropped = stop.clone().drop_guard();
-        let mut run = self.start(Mode::Serve, stop.clone(), Arc::default());
+        let common = Common::new(&self.setup.config, Arc::default(), stop.clone());
+        let mut warning = WarnIfDropped(Some(common.clone()));
+        let mut run = spawn(&self.setup, self.many.as_ref(), Mode::Serve, common);
         tokio::select! {
             biased;
             () = shutdown => stop.cancel(),
             // The run ends on its own only if it panics, and a panic should surface without waiting for the shutdown.
             ended = &mut run => return unwrapped(ended).await,
         }
-        joined(run).await
+        let result = joined(run).await;
+        warning.0 = None;
+        result
     }
 
     /// Delivers messages in the background until you shut down the returned handle.
@@ -500,6 +509,20 @@ impl<S: Send + Sync + 'static> Relay<S> {
     ) -> JoinHandle<Result<Counts, Error>> {
         let common = Common::new(&self.setup.config, counters, stop);
         spawn(&self.setup, self.many.as_ref(), mode, common)
+    }
+}
+
+/// Notices that the future of `run_until` is dropped, as the losing branch of a `select!` is.
+struct WarnIfDropped(Option<Common>);
+
+impl Drop for WarnIfDropped {
+    fn drop(&mut self) {
+        if self.0.as_ref().is_some_and(Common::holds_messages) && !std::thread::panicking() {
+            tracing::warn!(
+                "`run_until` dropped with messages in flight, which are delivered again if the process exits now; \
+                 use `relay.spawn()` instead of `select!`, and call `shutdown().await` before `main` returns"
+            );
+        }
     }
 }
 

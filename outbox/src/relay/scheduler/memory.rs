@@ -54,6 +54,10 @@ impl Budget {
         })
     }
 
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.used.load(Relaxed) > 0
+    }
+
     fn free(&self) -> usize {
         self.size.saturating_sub(self.used.load(Relaxed))
     }

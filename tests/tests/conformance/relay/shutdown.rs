@@ -6,6 +6,7 @@ use outbox_tests::{
     Db, Recorder, eventually, on_every_database,
     recorder::{End, TASKS, Task},
     relay,
+    trace::listened,
     wait::{HARDLY_EVER, LONG, millis, secs, within},
 };
 
@@ -21,6 +22,7 @@ on_every_database! {
         a_claim_under_way_at_the_stop_loses_nothing,
         run_until_ends_with_its_future,
         dropping_the_handle_stops_the_relay,
+        dropping_run_until_with_messages_in_flight_logs_the_fix,
         nothing_is_claimed_after_the_stop,
     ],
     postgres: [shutdown_awaits_a_claim_blocked_on_a_lock_and_releases_its_rows]
@@ -323,6 +325,33 @@ async fn dropping_the_handle_stops_the_relay(db: Db) {
         db.row(id).await.is_some()
     };
     eventually(LONG, left_alone, |left_alone| *left_alone).await;
+}
+
+async fn dropping_run_until_with_messages_in_flight_logs_the_fix(db: Db) {
+    for is_dropped in [false, true] {
+        let (gate, recorder) = Recorder::gated();
+        db.publish(&Task::named("runs")).await;
+        let relay = relay!(db, TASKS, recorder);
+        let ((), lines) = listened(async move || {
+            if is_dropped {
+                tokio::select! {
+                    _ = relay.run_until(std::future::pending()) => {}
+                    _ = recorder.started(1) => {}
+                }
+            } else {
+                let shutdown = async {
+                    recorder.started(1).await;
+                    gate.open();
+                };
+                relay.run_until(shutdown).await.expect("stops");
+            }
+        })
+        .await;
+        let warnings = lines.iter().filter(|line| {
+            line.contains("`run_until` dropped") && line.contains("shutdown().await")
+        });
+        assert_eq!(warnings.count(), usize::from(is_dropped), "{lines:#?}");
+    }
 }
 
 async fn nothing_is_claimed_after_the_stop(db: Db) {
