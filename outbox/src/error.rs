@@ -430,7 +430,7 @@ impl Error {
         match &*self.0 {
             Kind::Config(_) | Kind::Seal { .. } => true,
             Kind::Database { source, .. } => {
-                crate::store::is_read_only(source) || wants_encryption(source)
+                crate::store::is_read_only(source) || wants_encryption(source) || lacks_tls(source)
             }
             _ => false,
         }
@@ -467,6 +467,12 @@ impl fmt::Display for Error {
                      `mysql-rsa`, whose dependency `rsa` has the open advisory RUSTSEC-2023-0071"
                 );
             }
+            Kind::Database { doing, source } if lacks_tls(source) => {
+                return write!(
+                    f,
+                    "{doing}: the URL requires TLS, but this build has none for `outbox`, which does not use another driver's; {ENABLE_TLS}"
+                );
+            }
             Kind::Database { doing, .. } | Kind::Driver { doing, .. }
                 if *doing == ASKING_THE_INBOX && self.is_schema_mismatch() =>
             {
@@ -494,6 +500,13 @@ pub(crate) fn without_line(text: &str) -> &str {
         Some((before, line)) if line.parse::<u32>().is_ok() => before,
         _ => text,
     }
+}
+
+pub(crate) const ENABLE_TLS: &str = "enable the `outbox` feature `tls-rustls` or `tls-native-tls`";
+
+/// Whether the connection requires TLS, and sqlx was built without it.
+pub(crate) fn lacks_tls(error: &sqlx::Error) -> bool {
+    matches!(error, sqlx::Error::Tls(text) if text.to_string().contains("built without TLS support"))
 }
 
 /// Whether MySQL asked for an RSA-encrypted password, and sqlx was built without RSA support.

@@ -65,6 +65,11 @@ pub(crate) trait Catalog: Send + Sync {
     /// Reads the limits that apply to new connections of the connected role.
     async fn connection_limits(&self) -> Result<Vec<ConnectionLimit>, Error>;
 
+    /// If the server offers TLS, lists the visible clients that use the tables without it, as `role at address`.
+    async fn unencrypted_clients(&self) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
+
     /// Groups privileges by table, as the table's quoted name and a list such as `SELECT, INSERT`.
     fn by_table(&self, privileges: &[Privilege]) -> Vec<(String, String)> {
         let mut tables: Vec<(String, String)> = Vec::new();

@@ -16,12 +16,18 @@ const LIFETIME: Duration = Duration::from_secs(600);
 /// A pooled connection that has been idle for this long is checked before it is used.
 const IDLE: Duration = Duration::from_secs(1);
 
-type Options<DB> = <<DB as sqlx::Database>::Connection as Connection>::Options;
+pub(super) type Options<DB> = <<DB as sqlx::Database>::Connection as Connection>::Options;
 
 /// A database that runs on a server.
 pub(super) trait Networked: sqlx::Database {
     /// The URL parameter that verifies the server's certificate and name.
     const VERIFIED_TLS: &'static str;
+
+    /// The URL parameter that turns TLS off.
+    const DISABLED_TLS: &'static str;
+
+    /// If the options prefer TLS on a TCP connection, returns a copy that requires it.
+    fn require_preferred_tls(options: &Options<Self>) -> Option<Options<Self>>;
 
     fn login(options: &Options<Self>) -> Login;
 

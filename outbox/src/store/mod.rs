@@ -42,6 +42,8 @@ mod migrate;
 #[cfg(feature = "mysql")]
 mod mysql;
 mod notify;
+#[cfg(any(feature = "mysql", feature = "postgres"))]
+mod plaintext;
 mod pool;
 #[cfg(feature = "postgres")]
 mod postgres;

@@ -12,7 +12,7 @@ pub use self::finding::Finding;
 use self::privileges::Review;
 use crate::{
     Error, Outbox,
-    error::{Context as _, Kind},
+    error::{Context as _, ENABLE_TLS, Kind},
     store::{
         self, Catalog, ConnectionLimit, DatabasePool, Dialect, Privilege, Purpose, Role, Store,
         Unrouted, Version,
@@ -129,6 +129,10 @@ async fn examine_server(
         )
         .with_sql(vec![sql])
     }));
+    // This comes before the doctor's own use of the tables. Behind a pooler, the server sees only the pooler's connections.
+    if !is_pooled {
+        findings.extend(unencrypted(catalog).await?);
+    }
     findings.extend(examine_tables(catalog, roles).await?);
     let exposures = catalog.exposures().await?;
     findings.extend(exposures.into_iter().map(privileges::exposed));
@@ -201,6 +205,22 @@ async fn examine_file(store: &dyn Store) -> Result<Vec<Finding>, Error> {
         )]),
         Err(error) => Err(error),
     }
+}
+
+async fn unencrypted(catalog: &dyn Catalog) -> Result<Option<Finding>, Error> {
+    let clients = match catalog.unencrypted_clients().await {
+        Err(error) if store::is_forbidden(&error) => return Ok(None),
+        clients => clients?.join(", "),
+    };
+    Ok((!clients.is_empty()).then(|| {
+        Finding::warning(
+            "unencrypted",
+            format!(
+                "the server offers TLS, but these clients use the outbox without it: {clients}"
+            ),
+            format!("{ENABLE_TLS}, and add `sslmode=verify-full` to the URL"),
+        )
+    }))
 }
 
 async fn unrouted(store: &dyn Store, roles: &[Role]) -> Result<Vec<Finding>, Error> {

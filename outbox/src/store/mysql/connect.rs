@@ -10,6 +10,13 @@ use crate::store::{Credentials, DbTime, Login, ServerStatus, connector::Networke
 
 impl Networked for sqlx::MySql {
     const VERIFIED_TLS: &'static str = "ssl-mode=verify_identity";
+    const DISABLED_TLS: &'static str = "ssl-mode=disabled";
+
+    fn require_preferred_tls(options: &MySqlConnectOptions) -> Option<MySqlConnectOptions> {
+        (matches!(options.get_ssl_mode(), MySqlSslMode::Preferred)
+            && options.get_socket().is_none())
+        .then(|| options.clone().ssl_mode(MySqlSslMode::Required))
+    }
 
     fn login(options: &MySqlConnectOptions) -> Login {
         Login {

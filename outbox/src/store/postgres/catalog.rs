@@ -171,6 +171,14 @@ impl Catalog for Postgres {
         Ok(exposures)
     }
 
+    async fn unencrypted_clients(&self) -> Result<Vec<String>, Error> {
+        // Without its closing quote, the name also matches the outbox's other tables.
+        let prefix = self.table_name("outbox").trim_end_matches('"').to_owned();
+        let query = sqlx::query(block!("sql/catalog.sql", unencrypted_clients)).bind(prefix);
+        let clients = self.read_as(query, |row| row.try_get(0));
+        clients.await.context("looking for unencrypted connections")
+    }
+
     async fn connection_limits(&self) -> Result<Vec<ConnectionLimit>, Error> {
         let query = sqlx::query(block!("sql/catalog.sql", connection_limits));
         let limits = self.read_as(query, |row| {

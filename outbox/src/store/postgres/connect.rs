@@ -13,6 +13,12 @@ use crate::store::{
 
 impl Networked for sqlx::Postgres {
     const VERIFIED_TLS: &'static str = "sslmode=verify-full";
+    const DISABLED_TLS: &'static str = "sslmode=disable";
+
+    fn require_preferred_tls(options: &PgConnectOptions) -> Option<PgConnectOptions> {
+        (matches!(options.get_ssl_mode(), PgSslMode::Prefer) && options.get_socket().is_none())
+            .then(|| options.clone().ssl_mode(PgSslMode::Require))
+    }
 
     fn login(options: &PgConnectOptions) -> Login {
         Login {

@@ -95,6 +95,7 @@ impl Connected {
                 "BEGIN".to_owned(),
             )
         };
+        crate::store::plaintext::warn_once::<sqlx::Postgres>(&server.options()).await;
         let (status, is_read_only_by_default) =
             status(&mut connection).await.context(CONNECTING)?;
         if let Err(error) = status.check_writable(limits.ignores_read_only) {

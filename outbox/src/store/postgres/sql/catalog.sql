@@ -84,6 +84,15 @@ WHERE EXISTS (
 GROUP BY 1, 2
 ORDER BY 1, 2;
 
+-- name: unencrypted_clients
+-- Recognizes a session by its last statement, which works for relays of every release. Without `pg_read_all_stats`, a role sees only its
+-- own sessions' details.
+SELECT DISTINCT quote_ident(a.usename) || ' at ' || host(a.client_addr)
+FROM pg_catalog.pg_stat_activity AS a JOIN pg_catalog.pg_stat_ssl AS s USING (pid)
+WHERE current_setting('ssl')::boolean AND NOT s.ssl AND a.client_addr IS NOT NULL AND a.usename IS NOT NULL
+    AND a.datname = current_database() AND strpos(a.query, $1) > 0
+ORDER BY 1;
+
 -- name: connection_limits
 -- Every role can see the database and the role of other sessions, but not their type. A limit of -1 means none.
 WITH others AS (
