@@ -19,7 +19,7 @@ pub struct Lineage {
     /// Set by `role = reader`, which says that another type may have the same topic and version.
     pub(crate) is_view: bool,
     /// See [`Message::OUTBOX_IS_VARIANT`].
-    pub(crate) is_variant: bool,
+    pub(crate) is_in_enum: bool,
     /// Whether this version or an earlier one is declared `sealed`.
     pub(crate) needs_seal: bool,
     pub(crate) order: Order,
@@ -42,7 +42,7 @@ impl Lineage {
             path: M::PATH,
             has_tenant: M::HAS_TENANT,
             is_view: M::OUTBOX_HAS_ROLE && M::IS_READ,
-            is_variant: M::OUTBOX_IS_VARIANT,
+            is_in_enum: M::OUTBOX_IS_VARIANT,
             needs_seal: M::SEALED_ONLY || matches!(M::EARLIER, Some(earlier) if earlier.needs_seal),
             order: M::ORDER,
             group: M::ORDER_GROUP,
@@ -67,7 +67,7 @@ impl Lineage {
             path: topic,
             has_tenant: false,
             is_view: false,
-            is_variant: false,
+            is_in_enum: false,
             needs_seal: false,
             order: Order::None,
             group: "",

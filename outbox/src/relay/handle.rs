@@ -6,7 +6,10 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Counts, Failing, Health, counts::Counters, health::HealthState, joined, receive::plan::Plan,
+    Counts, Failing, Health,
+    builder::sources::Plan,
+    status::{counts::Counters, health::HealthState},
+    support::joined,
 };
 use crate::Error;
 

@@ -7,114 +7,60 @@
 // each subscriber its copy. `wake` signals the claiming task when there may be new rows, `receive` stores the records of
 // sources, and `upkeep` purges old rows.
 
-mod activity;
-mod around;
-mod assemble;
 mod builder;
 mod claim;
-mod config;
 mod connection;
-mod counts;
-mod dead_letter_hook;
 mod deliver;
-#[cfg(feature = "testing")]
-mod deliver_one;
-mod drain;
-mod environment;
-mod error_text;
-mod failing;
 mod fan_out;
 mod handle;
-mod health;
-mod log_limit;
 mod many;
 mod ordered;
-mod peers;
-mod polling;
-mod preflight;
 mod receive;
 mod rehearsal;
-mod report;
 mod run;
 mod scheduler;
-#[cfg(feature = "schedule")]
-mod schedules;
-mod served;
-mod server;
-mod service_file;
+mod setup;
 #[cfg(test)]
 mod simulation;
-mod sink_check;
-mod state;
+mod status;
+mod support;
 #[cfg(feature = "testing")]
 mod testing;
 mod traffic;
 mod upkeep;
-mod variants;
 mod wake;
 
-use std::{
-    collections::HashMap,
-    fmt,
-    future::Future,
-    marker::PhantomData,
-    sync::{Arc, atomic::AtomicBool},
-};
+use std::{fmt, future::Future, marker::PhantomData, sync::Arc};
 
-use tokio::{
-    sync::{Mutex, RwLockReadGuard, mpsc},
-    task::{JoinError, JoinHandle},
-};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use uuid::Uuid;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
 
 #[cfg(feature = "testing")]
-pub(crate) use self::deliver_one::Receiver;
+pub(crate) use self::testing::deliver_one::Receiver;
 use self::{
-    activity::Activity,
     builder::AnyBuilder,
-    config::Config,
-    connection::{Connection, SharedSessions},
-    counts::Counters,
-    dead_letter_hook::OnDeadLetter,
-    deliver::{blocking::Breaks, in_flight::InFlight},
-    environment::Environment,
-    error_text::ErrorTexts,
-    fan_out::subscribed::Subscribed,
-    health::{HealthState, Running},
-    log_limit::LogLimiter,
-    many::OneOfMany,
-    ordered::keys::TopicState,
-    peers::Peers,
-    receive::plan::Plan,
-    scheduler::{
-        Scheduler,
-        memory::{Budget, QueueBudget},
-        slots::Slots,
-    },
-    served::{Ordered, Part, Served},
-    server::ServerTracker,
-    traffic::tally::Tallies,
-    wake::Wake,
+    run::{Common, Run, spawn},
+    setup::Setup,
+    status::counts::Counters,
+    support::{joined, unwrapped},
 };
 pub use self::{
-    builder::RelayBuilder,
-    counts::Counts,
-    dead_letter_hook::Died,
-    failing::Failing,
+    builder::{
+        RelayBuilder,
+        outboxes::Outboxes,
+        state::{HasState, NeedsState, StateOf},
+    },
     handle::RelayHandle,
-    health::{Health, Trouble},
-    many::Outboxes,
-    receive::status::{SourceState, SourceStatus},
     rehearsal::{Rehearsal, RehearsalGroup, RehearsalReport},
-    state::{HasState, NeedsState, StateOf},
+    status::{
+        counts::Counts,
+        dead_letter_hook::Died,
+        failing::Failing,
+        health::{Health, Trouble},
+        sources::{SourceState, SourceStatus},
+    },
 };
-use crate::{
-    Error, Origin, Outbox,
-    handler::{AnyState, PoolDemand},
-    row::route::Route,
-    store::{Handle, ListenerFactory, Settlement, Store},
-};
+use crate::Error;
 pub use crate::{
     operator::retention::Retention,
     store::{Credentials, ListenerAddress, Login},
@@ -131,239 +77,12 @@ pub struct Relay<S: 'static = ()> {
     state_type: PhantomData<Arc<S>>,
 }
 
-/// The state that all runs of a relay share.
-struct Setup {
-    name: Option<String>,
-    database: Handle,
-    store: Arc<dyn Store>,
-    server: Arc<ServerTracker>,
-    breaks: Arc<Breaks>,
-    outbox: Outbox,
-    /// The routes of unordered topics. The last ones are the subscriber routes of unnamed handlers, which are used once their
-    /// topics have other subscribers.
-    routes: Vec<Route>,
-    subscribed: Arc<Subscribed>,
-    /// One entry per route, in the same order, followed by the entries of ordered topics.
-    served: Vec<Served>,
-    ordered: Vec<Ordered>,
-    sources: Arc<[Arc<Plan>]>,
-    state: AnyState,
-    config: Config,
-    /// Opens the connections that listen for commits. `None` if the relay only polls.
-    listeners: Option<Arc<dyn ListenerFactory>>,
-    health_state: Arc<HealthState>,
-    on_dead_letter: Option<OnDeadLetter>,
-    error_texts: Arc<ErrorTexts>,
-    pool_demand: Arc<PoolDemand>,
-    environment: Arc<Environment>,
-    #[cfg(feature = "schedule")]
-    schedules: Arc<Vec<crate::schedule::Scheduled>>,
-    /// Whether the tables are known to have a format that this build can use.
-    checked: AtomicBool,
-    one_of_many: Option<OneOfMany>,
-}
-
-impl Setup {
-    /// Whether the relay may claim from this outbox. Always true unless the relay serves many outboxes.
-    fn has_turn(&self) -> bool {
-        self.one_of_many
-            .as_ref()
-            .is_none_or(|one| *one.has_turn.borrow())
-    }
-
-    /// Returns a guard to hold from the check of [`has_turn`](Self::has_turn) until the claimed rows are in flight.
-    async fn claiming(&self) -> Option<RwLockReadGuard<'_, ()>> {
-        Some(self.one_of_many.as_ref()?.claiming.read().await)
-    }
-
-    async fn next_turn(&self) {
-        if let Some(one) = &self.one_of_many {
-            // This cannot fail, because `self` owns the sender.
-            let _ = one
-                .has_turn
-                .subscribe()
-                .wait_for(|has_turn| *has_turn)
-                .await;
-        }
-    }
-
-    fn origin(&self) -> Option<Origin> {
-        self.one_of_many.as_ref().map(|one| one.origin.clone())
-    }
-
-    /// The unordered routes from which the relay currently claims.
-    fn routes(&self) -> &[Route] {
-        match self.subscribed.with_others() {
-            true => &self.routes,
-            false => &self.routes[..self.routes.len() - self.subscribed.without_names()],
-        }
-    }
-
-    /// The ordered topics whose lanes this relay may hold.
-    fn ordered(&self) -> impl Iterator<Item = &Ordered> {
-        self.ordered.iter().filter(|ordered| ordered.is_active())
-    }
-
-    /// All routes that the relay serves, ordered and unordered.
-    fn all_routes(&self) -> Vec<Route> {
-        self.active()
-            .map(|route| self.served[route].route)
-            .collect()
-    }
-
-    /// The indexes in `served` of [`all_routes`](Self::all_routes).
-    fn active(&self) -> impl Iterator<Item = usize> {
-        let has_handler =
-            |ordered: &&Ordered| ordered.part != Part::Published { has_handler: false };
-        (0..self.routes().len()).chain(self.ordered().filter(has_handler).flat_map(Ordered::served))
-    }
-}
-
-/// One run of a relay, from its start to its last settle.
-struct Run {
-    /// The run's id in the register of live relays.
-    id: Uuid,
-    setup: Arc<Setup>,
-    mode: Mode,
-    in_flight: InFlight,
-    slots: Arc<Slots>,
-    /// The budget of each entry of `Setup::served`. The routes of one queue share theirs.
-    budgets: Vec<Arc<QueueBudget>>,
-    activity: Activity,
-    outcomes: mpsc::UnboundedSender<Settlement>,
-    scheduler: Scheduler,
-    /// `None` if each task has a connection of its own.
-    sessions: Option<Arc<SharedSessions>>,
-    /// For the rare statements of deliveries, such as the report of an outage. It is opened on first use.
-    delivery_connection: Mutex<Connection>,
-    /// The in-flight messages of each ordered topic.
-    ordered_topics: Vec<TopicState>,
-    /// Holds back the messages that have an earlier one in another topic of their order group.
-    gate: ordered::group::Gate,
-    counters: Arc<Counters>,
-    tallies: Tallies,
-    /// Signals that a message may have been committed.
-    wake: Wake,
-    peers: Peers,
-    /// Cancelled to stop claiming, and to release the messages that have not started.
-    stop: CancellationToken,
-    /// Cancelled when the grace period ends, which drops the running handlers.
-    kill: CancellationToken,
-    deliveries: TaskTracker,
-    /// Whether the table may show leases as expired although this relay still holds them.
-    renews_late: AtomicBool,
-    /// Limits the rate of log lines about lost leases.
-    losses: LogLimiter,
-    /// The first error after which a drain has continued.
-    drain_error: std::sync::Mutex<Option<Error>>,
-    /// Marks the relay as running in its health state, until the run is dropped.
-    _running: Running,
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
     /// Runs until it is stopped.
     Serve,
     /// Runs until no message remains that was due at the start.
     Drain,
-}
-
-/// The state that the runs of a relay with many outboxes share.
-#[derive(Clone)]
-struct Common {
-    slots: Arc<Slots>,
-    budget: Arc<Budget>,
-    counters: Arc<Counters>,
-    stop: CancellationToken,
-}
-
-impl Common {
-    fn new(config: &Config, counters: Arc<Counters>, stop: CancellationToken) -> Self {
-        Self {
-            slots: Arc::new(Slots::new(config.concurrency)),
-            budget: Budget::new(config.prefetch_bytes),
-            counters,
-            stop,
-        }
-    }
-
-    /// Whether any message is in flight, or is being claimed.
-    fn holds_messages(&self) -> bool {
-        self.budget.is_in_use()
-    }
-}
-
-impl Run {
-    /// Creates a run, and returns it with the future that drives it.
-    fn begin(
-        setup: &Arc<Setup>,
-        mode: Mode,
-        common: Common,
-    ) -> (
-        Arc<Self>,
-        impl Future<Output = Result<Counts, Error>> + Send + use<>,
-    ) {
-        let (run, outcomes) = Self::new(setup, mode, common);
-        (Arc::clone(&run), run.run(outcomes))
-    }
-
-    fn new(
-        setup: &Arc<Setup>,
-        mode: Mode,
-        common: Common,
-    ) -> (Arc<Self>, mpsc::UnboundedReceiver<Settlement>) {
-        let Common {
-            slots,
-            budget,
-            counters,
-            stop,
-        } = common;
-        let mut of_queues = HashMap::new();
-        let budgets = setup.served.iter().map(|served| {
-            Arc::clone(
-                of_queues
-                    .entry(served.name)
-                    .or_insert_with(|| budget.for_queue()),
-            )
-        });
-        let (outcomes, settled) = mpsc::unbounded_channel();
-        let sessions = setup.shared_sessions();
-        let run = Arc::new(Self {
-            id: Uuid::now_v7(),
-            setup: Arc::clone(setup),
-            mode,
-            in_flight: InFlight::new(setup.config.prefetch()),
-            slots,
-            budgets: budgets.collect(),
-            activity: Activity::default(),
-            outcomes,
-            scheduler: Scheduler::new(setup, mode),
-            delivery_connection: Mutex::new(
-                setup
-                    .connection(setup.config.store_timeout)
-                    .sharing(sessions.clone()),
-            ),
-            sessions,
-            ordered_topics: setup
-                .ordered
-                .iter()
-                .map(|_| TopicState::default())
-                .collect(),
-            gate: ordered::group::Gate::default(),
-            counters,
-            tallies: Tallies::of(&setup.served),
-            wake: Wake::default(),
-            peers: Peers::of(setup),
-            stop,
-            kill: CancellationToken::new(),
-            deliveries: TaskTracker::new(),
-            renews_late: AtomicBool::new(false),
-            losses: LogLimiter::default(),
-            drain_error: None.into(),
-            _running: setup.health_state.begin(),
-        });
-        (run, settled)
-    }
 }
 
 impl<S: Send + Sync + 'static> Relay<S> {
@@ -523,34 +242,6 @@ impl Drop for WarnIfDropped {
                  use `relay.spawn()` instead of `select!`, and call `shutdown().await` before `main` returns"
             );
         }
-    }
-}
-
-/// Starts a run. This function is not generic, so that the relay's tasks are compiled in this crate only.
-fn spawn(
-    setup: &Arc<Setup>,
-    many: Option<&Arc<AnyBuilder>>,
-    mode: Mode,
-    common: Common,
-) -> JoinHandle<Result<Counts, Error>> {
-    match many {
-        None => tokio::spawn(Run::begin(setup, mode, common).1),
-        Some(builder) => tokio::spawn(many::run(setup, builder, mode, common)),
-    }
-}
-
-/// Waits for one of the relay's tasks, and returns its result.
-async fn joined<T>(task: JoinHandle<T>) -> T {
-    unwrapped(task.await).await
-}
-
-/// Returns a task's result, or resumes its panic. The relay never aborts a task that it joins, so there is no other error to report.
-async fn unwrapped<T>(ended: Result<T, JoinError>) -> T {
-    match ended.map_err(JoinError::try_into_panic) {
-        Ok(result) => result,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The runtime is shutting down, and this task with it.
-        Err(Err(_)) => std::future::pending().await,
     }
 }
 

@@ -179,7 +179,7 @@ impl AnyEntry {
             // An invalid message must not be forwarded.
             exit.examine = info.reads.unwrap_or(exit.examine);
             // The forward of a `derive(Event)` was released with limits for each topic.
-            shares_limits &= info.lineage.is_variant;
+            shares_limits &= info.lineage.is_in_enum;
         }
         Self {
             info,

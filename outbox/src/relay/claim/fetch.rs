@@ -13,14 +13,14 @@ use crate::{
     Error,
     relay::{
         Mode, Run,
-        activity::Task,
         connection::{Connection, with_session},
-        counts::add,
         deliver::{
             dispatch::{self, Handling},
             workers::Workers,
         },
+        run::activity::Task,
         scheduler::{capacity::MIN_SHARE, memory::Reservation, turns::SECOND_LOOK},
+        status::counts::add,
     },
     store::{Claim, Claimed, Fault, Probe, Reclaimed, Watermark},
 };

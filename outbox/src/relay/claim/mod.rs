@@ -15,11 +15,12 @@ use tokio::time::Instant;
 use self::{one_by_one::Refused, paused::PausedRoutes, unprobed::Unprobed, watermarks::Watermarks};
 use super::{
     Mode, Run,
-    activity::Task,
     connection::Connection,
     deliver::{dispatch::Handling, workers::Workers},
-    health::Operation,
-    polling::{Idled, Poller, Step},
+    run::{
+        activity::Task,
+        polling::{Idled, Poller, Step},
+    },
     scheduler::{
         Claimant, Request,
         backlogs::Backlogs,
@@ -29,6 +30,7 @@ use super::{
         prefetch::{AdaptivePrefetch, TARGET_BUFFER},
         round_robin::{Found, Round},
     },
+    status::health::Operation,
     wake::poll::{freed, idle},
 };
 use crate::{

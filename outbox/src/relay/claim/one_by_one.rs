@@ -18,8 +18,8 @@ use crate::{
     relay::{
         Mode,
         connection::{Connection, with_session},
-        log_limit::LogLimiter,
         scheduler::backoff::Backoff,
+        support::log_limit::LogLimiter,
     },
     store::{Claim, Fault, Probe},
 };
@@ -37,7 +37,7 @@ const MAX_REFUSED: usize = 1_000;
 /// The routes in which a claim was refused, and what is known about their rows.
 #[derive(Debug, Default)]
 pub(super) struct Refused {
-    of: HashMap<Found, Rows>,
+    of: HashMap<Found, RefusedRoute>,
     /// Routes for which even the probe fails.
     unseen: Vec<usize>,
     names: LogLimiter,
@@ -45,7 +45,7 @@ pub(super) struct Refused {
 }
 
 #[derive(Debug)]
-struct Rows {
+struct RefusedRoute {
     /// The rows that were refused when claimed alone, least recently refused first.
     known: VecDeque<Uuid>,
     again_at: Instant,
@@ -56,7 +56,7 @@ impl Refused {
     /// Switches the route to claiming by id. Returns false if it had already been switched.
     pub(super) fn begin(&mut self, found: Found) -> bool {
         let new = !self.has(found);
-        self.of.entry(found).or_insert_with(|| Rows {
+        self.of.entry(found).or_insert_with(|| RefusedRoute {
             known: VecDeque::new(),
             again_at: Instant::now(),
             backoff: Backoff::up_to(LONGEST_PAUSE),
@@ -74,7 +74,7 @@ impl Refused {
     }
 }
 
-impl Rows {
+impl RefusedRoute {
     /// Chooses at most `most` of the `listed` rows to claim, and returns them as `[previously refused, new]`. `all` is true if the
     /// list is complete.
     fn choose(&mut self, mut listed: Vec<Uuid>, all: bool, most: usize) -> [Vec<Uuid>; 2] {
@@ -186,7 +186,7 @@ impl Claimer<'_> {
         if claimed == 0 && refusals >= patience {
             self.round.back_off(found);
         }
-        let done = |of: &Rows| refusals == 0 && of.known.is_empty();
+        let done = |of: &RefusedRoute| refusals == 0 && of.known.is_empty();
         if self.refused.of.get(&found).is_some_and(done) {
             self.refused.of.remove(&found);
         }

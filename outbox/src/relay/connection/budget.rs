@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Connection, SharedSessions};
 use crate::{
-    Error, RelayBuilder,
+    Error,
     relay::{Run, Setup, deliver::settle},
     store::Limits,
 };
@@ -14,23 +14,6 @@ const MOST_SPARES: usize = 16;
 
 /// A claim of this many rows is a sign of a backlog.
 const LARGE_CLAIM: usize = 100;
-
-impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
-    /// Limits the connections that the relay keeps open. At least 2, or 4 with a [listener](Self::listener). Default: 8.
-    ///
-    /// A relay normally uses no more than that minimum. It opens further connections while it works through a backlog, or while a
-    /// statement is slow, and closes them a few seconds later. At the minimum, claims and outcomes wait for such a statement, but
-    /// messages' leases are still renewed.
-    ///
-    /// `build` fails if the limit is below the minimum.
-    ///
-    /// Each source has one further connection, and so, for a moment, does a relay that [replaces](Self::max_connection_age) an old one.
-    /// The limit does not apply to SQLite or to [many outboxes](crate::docs::many_outboxes).
-    pub fn max_connections(mut self, connections: usize) -> Self {
-        self.config.max_connections = connections;
-        self
-    }
-}
 
 impl Setup {
     /// A connection with a session of its own.

@@ -1,6 +1,7 @@
 //! One of the relay's own connections, which is replaced whenever its state becomes uncertain.
 
 mod budget;
+pub(super) mod server;
 mod shared;
 mod stopping;
 
@@ -14,9 +15,9 @@ use std::{
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
-use self::shared::Slot;
+use self::{server::ServerTracker, shared::Slot};
 pub(super) use self::{shared::SharedSessions, stopping::until_stopped};
-use super::{deliver::blocking::Breaks, server::ServerTracker};
+use super::deliver::blocking::Breaks;
 use crate::{
     Error,
     error::{Context as _, Kind},

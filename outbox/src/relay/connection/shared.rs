@@ -18,7 +18,7 @@ use tokio::{
 
 use super::{Connection, Kept, OpenSession};
 use crate::{
-    relay::{deliver::in_flight::locked, scheduler::congestion::Congestion},
+    relay::{scheduler::congestion::Congestion, support::locked},
     store::Limits,
 };
 

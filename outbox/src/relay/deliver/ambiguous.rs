@@ -2,13 +2,14 @@
 
 use uuid::Uuid;
 
-use super::rows::Rows;
+use super::rows::CallRows;
 use crate::{
     handler::Failed,
     relay::{
-        Run, Served,
+        Run,
         connection::{Connection, with_session},
         scheduler::availability::Admitted,
+        setup::served::Served,
     },
     store::Verdict,
 };
@@ -21,7 +22,7 @@ impl Run {
     pub(super) async fn settle_ambiguous(
         &self,
         served: &Served,
-        rows: &mut Rows,
+        rows: &mut CallRows,
         admitted: &Admitted,
         (number, failed): (usize, Failed),
         was_alone: bool,

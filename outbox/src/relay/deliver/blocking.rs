@@ -16,8 +16,7 @@ use std::{
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::in_flight::locked;
-use crate::relay::counts::Counted;
+use crate::relay::{status::counts::Counted, support::locked};
 
 /// A poll of this length counts as blocking.
 const BLOCKING: Duration = Duration::from_millis(1);

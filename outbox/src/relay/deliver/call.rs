@@ -10,16 +10,16 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
 use super::{
-    group::grouped,
+    batches::grouped,
     leased::Leased,
-    rows::{Joining, Rows},
-    user_code::{dropped, out_of_time},
+    rows::{CallRows, Joining},
+    user_code::out_of_time,
 };
 use crate::{
     handler::{Answer, CallItem, Failed, Reply},
     meter,
     publish::trace_context,
-    relay::{Run, Served, scheduler::availability::Admitted},
+    relay::{Run, scheduler::availability::Admitted, setup::served::Served, support::dropped},
     router::Callee,
 };
 
@@ -56,7 +56,7 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
     let (run, route, attempt) = (Arc::clone(&first.run), first.route, first.row.attempts);
     let served = &run.setup.served[route];
     let mut overdue = pin!(first.overdue());
-    let mut rows = Rows::new(rows);
+    let mut rows = CallRows::new(rows);
     let messages = rows.keep(|row| row.leased.expired().map_or(Ok(()), Err));
     if messages == 0 {
         return;
@@ -163,7 +163,7 @@ async fn call(rows: Vec<Joining>, callee: Callee) {
 /// Builds the messages for the call, and settles the rows that can't be delivered.
 fn examined(
     run: &Run,
-    rows: &mut Rows,
+    rows: &mut CallRows,
     callee: Callee,
     admitted: &Admitted,
     answers: &mpsc::UnboundedSender<Answer>,
@@ -224,7 +224,7 @@ async fn called(
     run: &Run,
     served: &Served,
     call: BoxFuture<'static, ()>,
-    rows: &mut Rows,
+    rows: &mut CallRows,
     admitted: &Admitted,
     answered: &mut mpsc::UnboundedReceiver<Answer>,
 ) -> Ended {
@@ -266,7 +266,7 @@ async fn called(
 fn record_answer(
     run: &Run,
     served: &Served,
-    rows: &mut Rows,
+    rows: &mut CallRows,
     admitted: &Admitted,
     Answer { number, reply }: Answer,
 ) {

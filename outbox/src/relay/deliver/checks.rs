@@ -15,11 +15,11 @@ use super::{
 use crate::{
     lifecycle::Reclaim,
     relay::{
-        Served,
         scheduler::{
             availability::{Admitted, FIRST_WAIT},
             step_back::{Candidate, Subject},
         },
+        setup::served::Served,
     },
     row::headers::MESSAGE_ID,
     seal,

@@ -7,9 +7,9 @@ use uuid::Uuid;
 
 use super::{
     call,
-    handle::handle,
     leased::Leased,
     rows::Joining,
+    run_handler::handle,
     workers::{Job, Workers},
 };
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -20,6 +20,7 @@ use crate::{
     relay::{
         ordered::lanes::{LaneSlot, LaneStates},
         scheduler::{capacity::Capacity, limits::HandlerSlot, memory::HeldBytes},
+        support::locked,
     },
     store::LeaseId,
 };
@@ -340,9 +341,4 @@ impl InFlight {
         let mut leases = locked(&self.leases);
         leases.get(id).is_some_and(|held| held.lease.is_in_tx())
     }
-}
-
-/// No code panics while holding one of these locks.
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

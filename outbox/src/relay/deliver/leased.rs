@@ -10,16 +10,16 @@ use futures_util::FutureExt as _;
 use tokio::{sync::oneshot, time::Instant};
 use uuid::Uuid;
 
+use super::{expiry::Expiring, in_flight::Ticket, user_code::out_of_time};
 use crate::{
     cause::SOURCE_ID,
     handler::{Delivery, DeliveryParts, PoolUser, Position, Settles, lease::Lease},
     meter,
     relay::{
         Run,
-        counts::add,
-        deliver::{expiry::Expiring, in_flight::Ticket, user_code::out_of_time},
         ordered::lanes::{LaneSlot, Stop},
         scheduler::step_back::Subject,
+        status::counts::add,
     },
     row::lane::LaneKey,
     store::{Claimed, CommitReport, LeaseId, Settlement, Verdict},

@@ -6,8 +6,9 @@ use tokio::time::Instant;
 
 use crate::{
     relay::{
-        Run, Served,
+        Run,
         connection::{Connection, with_session},
+        setup::served::Served,
     },
     store::Unavailable,
 };

@@ -13,8 +13,8 @@ use crate::{
     relay::{
         Run,
         connection::{Connection, until_stopped, with_session},
-        health::Operation,
-        unwrapped,
+        status::health::Operation,
+        support::unwrapped,
         upkeep::{heartbeat::Heartbeat, stranded},
     },
     store::Fault,

@@ -48,7 +48,7 @@ impl Joining {
 }
 
 /// The rows of one call. An entry becomes `None` when its row has an outcome.
-pub(crate) struct Rows {
+pub(crate) struct CallRows {
     pub(super) all: Vec<Option<Joining>>,
     /// The span of the call. It records the first error.
     pub(super) span: Span,
@@ -61,7 +61,7 @@ pub(crate) struct Rows {
     look_at: Instant,
 }
 
-impl Rows {
+impl CallRows {
     pub(crate) fn new(rows: Vec<Joining>) -> Self {
         Self {
             all: rows.into_iter().map(Some).collect(),

@@ -21,10 +21,9 @@ use crate::{
     relay::{
         Run,
         connection::{Connection, until_stopped, with_session},
-        counts::add,
-        health::Operation,
-        log_limit::LogLimiter,
         scheduler::backoff::Backoff,
+        status::{counts::add, health::Operation},
+        support::log_limit::LogLimiter,
     },
     row::{lane::LaneKey, postponed::POSTPONED},
     store::{Fault, Limits, Settlement, Verdict},

@@ -5,29 +5,9 @@ use uuid::Uuid;
 
 use crate::{
     handler::lease::Lease,
-    relay::{RelayBuilder, Run, Served},
+    relay::{Run, setup::served::Served},
     store::Verdict,
 };
-
-impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
-    /// Makes spans follow OpenTelemetry's semantic conventions for messaging. They are exported as `process TOPIC` and
-    /// `send TOPIC` instead of `outbox.delivery` and `outbox.forward`, a forward has the kind `client` instead of `producer`, and
-    /// both get the `messaging.*` attributes.
-    ///
-    /// Turn this on if your tracing backend has views for messaging. Leave it off if queries or alerts rely on the default
-    /// names. See [Telemetry](crate::docs::telemetry). Default: false.
-    ///
-    /// ```no_run
-    /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).otel_conventions(true).build().await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn otel_conventions(mut self, follow: bool) -> Self {
-        self.config.otel_conventions = follow;
-        self
-    }
-}
 
 /// Creates a span with its own fields, followed by those that all spans share. `$conventions` is `Some` if the relay follows
 /// OpenTelemetry's conventions. A macro, because `tracing` needs the names of all fields at compile time.

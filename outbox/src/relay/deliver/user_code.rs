@@ -1,11 +1,11 @@
 //! Guards against user code that panics, panics when it is dropped, or never finishes.
 
-use std::{any::Any, panic::AssertUnwindSafe, time::Duration};
+use std::{any::Any, time::Duration};
 
 use crate::{
     handler::Failed,
     meter,
-    relay::{Run, counts::add},
+    relay::{Run, status::counts::add, support::dropped},
 };
 
 impl Run {
@@ -26,13 +26,4 @@ pub(super) async fn out_of_time(timeout: Option<Duration>) -> Duration {
         None => std::future::pending().await,
     }
     timeout.unwrap_or_default()
-}
-
-/// Drops a value from user code. A panic in its `Drop` must not lose the outcome of the delivery.
-pub(crate) fn dropped<T>(value: T) {
-    if let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(|| drop(value))) {
-        tracing::error!("a value owned by a handler panicked while it was being dropped");
-        // Dropping the panic's payload could panic again.
-        std::mem::forget(panic);
-    }
 }

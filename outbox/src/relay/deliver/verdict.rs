@@ -9,12 +9,13 @@ use crate::{
     handler::{Decision, Failed, Outcome},
     lifecycle::{LONGEST_DELAY, Retry},
     relay::{
-        Run, Served,
-        health::Operation,
+        Run,
         scheduler::{
             availability::{Admitted, FIRST_WAIT},
             step_back::Reason,
         },
+        setup::served::Served,
+        status::health::Operation,
     },
     row::postponed::POSTPONED,
     store::Verdict,

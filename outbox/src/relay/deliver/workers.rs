@@ -14,7 +14,7 @@ use tokio::{
 };
 use tokio_util::task::TaskTracker;
 
-use super::in_flight::locked;
+use crate::relay::support::locked;
 
 /// A worker task yields after this time, so that other tasks can run, including the application's.
 const TURN: Duration = Duration::from_micros(100);

@@ -17,11 +17,13 @@ use uuid::Uuid;
 
 use super::{
     Mode, Run,
-    activity::Task,
     claim::watermarks::Watermarks,
     connection::{Connection, until_stopped, with_session, within},
-    health::Operation,
-    polling::{Idled, Poller, Step},
+    run::{
+        activity::Task,
+        polling::{Idled, Poller, Step},
+    },
+    status::health::Operation,
     wake::poll::committed,
 };
 use crate::{

@@ -15,7 +15,7 @@ use crate::{
     relay::{
         connection::{Connection, with_session},
         ordered::group::FRESH,
-        served::Served,
+        setup::served::Served,
     },
     router::AnyEntry,
     row::{
@@ -57,7 +57,7 @@ struct Handler {
     /// Whether the type is not ordered, but an earlier version is.
     was_ordered: bool,
     /// Whether the message is a variant of an `#[outbox::event]`.
-    is_variant: bool,
+    is_in_enum: bool,
 }
 
 impl Subscribed {
@@ -78,7 +78,7 @@ impl Subscribed {
             all_have_names: entry.info.all_have_names,
             is_ordered: entry.info.order != Order::None,
             group: entry.info.is_typed().then_some(entry.info.lineage.group),
-            is_variant: entry.info.lineage.is_variant,
+            is_in_enum: entry.info.lineage.is_in_enum,
             was_ordered: entry.info.order == Order::None && entry.info.lineage.has_order(),
         });
         let mut handlers: Vec<_> = handlers.collect();
@@ -175,7 +175,7 @@ impl Subscribed {
         let variants = Vec::from_iter(
             self.handlers
                 .iter()
-                .filter(|handler| handler.is_variant && handler.is_ordered),
+                .filter(|handler| handler.is_in_enum && handler.is_ordered),
         );
         if variants.is_empty() {
             return false;
@@ -231,11 +231,11 @@ impl Subscribed {
             self.check_groups(&recorded)?;
         }
         for &ServedTopic { topic, group, .. } in topics {
-            let is_variant = self
+            let is_in_enum = self
                 .handlers
                 .iter()
-                .any(|handler| handler.topic == topic && handler.is_variant);
-            if !is_variant && members(&recorded, group) == 1 {
+                .any(|handler| handler.topic == topic && handler.is_in_enum);
+            if !is_in_enum && members(&recorded, group) == 1 {
                 tracing::warn!(
                     topic,
                     group,

@@ -34,8 +34,8 @@ use crate::{
         Common, Mode, Run, Setup,
         connection::{SharedSessions, within},
         deliver::settle,
-        health::Operation,
-        unwrapped,
+        status::health::Operation,
+        support::unwrapped,
     },
     router::forwards::kept,
 };

@@ -1,8 +1,7 @@
-//! A relay that serves many outboxes. [`list`] names the outboxes, [`survey`] finds those in a database that have work, and
+//! A relay that serves many outboxes. [`survey`] finds those in a database that have work, and
 //! [`member`] serves each one until it is idle. An idle outbox has no connection and sends no statements of its own.
 
 mod arrival;
-mod list;
 mod member;
 mod survey;
 
@@ -18,11 +17,9 @@ use futures_util::FutureExt as _;
 use tokio::sync::{RwLock, watch};
 use tokio_util::task::TaskTracker;
 
-pub(super) use self::list::List;
-pub use self::list::Outboxes;
 use super::{
     Common, Counts, Mode, Setup, builder::AnyBuilder, connection::SharedSessions,
-    deliver::in_flight::locked, health::Operation,
+    status::health::Operation, support::locked,
 };
 use crate::{
     Error, Origin,

@@ -11,17 +11,16 @@ use tokio::{sync::watch, time::Instant};
 use super::{
     Many,
     arrival::{Arrival, siblings},
-    list::{OtherDatabase, Tables},
     member::{Database, Member, Reason},
 };
 use crate::{
     Error, Origin,
     relay::{
         Mode,
-        connection::{Connection, with_session},
+        builder::outboxes::{OtherDatabase, Tables},
+        connection::{Connection, server::ServerTracker, with_session},
         deliver::settle,
-        health::Operation,
-        server::ServerTracker,
+        status::health::Operation,
         upkeep::purge,
     },
     router::forwards::kept,

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{
     LaneHolder, Step,
     fan_out::Readers,
-    fetch::{Source, number_of},
+    fetch::{ClaimKind, number_of},
 };
 use crate::{
     Error,
@@ -23,13 +23,13 @@ impl LaneHolder<'_> {
         &mut self,
         topic: usize,
         mut keys: Vec<LaneKey>,
-        source: Source,
+        source: ClaimKind,
     ) -> Result<Step, Error> {
         let holding = &self.topics[topic];
         keys.retain(|key| self.is_open(topic, key.lane()));
         keys.sort_unstable_by_key(|key| (Some(*key) <= holding.last_key, *key));
         // A fan-out does not report its rows by key.
-        let at_once = match holding.readers == Readers::Several || source == Source::Suspect {
+        let at_once = match holding.readers == Readers::Several || source == ClaimKind::Suspect {
             true => 1,
             false => 2 * self.run.setup.store.lanes_at_once().max(2),
         };
@@ -54,7 +54,7 @@ impl LaneHolder<'_> {
         &mut self,
         topic: usize,
         keys: &[LaneKey],
-        source: Source,
+        source: ClaimKind,
     ) -> Result<bool, Error> {
         let mut lanes = Vec::from_iter(keys.iter().map(|key| key.lane()));
         lanes.sort_unstable();
@@ -66,14 +66,14 @@ impl LaneHolder<'_> {
         let asked = Vec::from_iter(scans.iter().filter_map(|scan| scan.blocked_key));
         let holding = &mut self.topics[topic];
         holding.last_key = asked.last().copied();
-        if source == Source::Suspect {
+        if source == ClaimKind::Suspect {
             self.run.ordered_topics[topic].remove_suspect(keys[0]);
         }
         let Some(claimed) = self.claim(topic, scans, &room, source).await? else {
             return Ok(true);
         };
         let holding = &mut self.topics[topic];
-        let mut has_changed = source == Source::Suspect;
+        let mut has_changed = source == ClaimKind::Suspect;
         for key in asked {
             if claimed.keys.contains(&key) {
                 holding.empty_claims.remove(&key);

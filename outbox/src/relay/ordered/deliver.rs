@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 use super::{
-    gather::joined,
+    batches::joined,
     group::Cleared,
     keys::{Blocked, InOrder, TopicState},
     lanes::Stop,
@@ -17,7 +17,7 @@ use crate::{
     relay::{
         Mode,
         deliver::{
-            handle::{End, attempt},
+            run_handler::{End, attempt},
             workers::Job,
         },
     },

@@ -11,8 +11,8 @@ use crate::{
         Mode,
         connection::{Connection, with_session},
         fan_out::may_fan_out,
-        health::Operation,
-        served::{Ordered, Part},
+        setup::served::{Ordered, Part},
+        status::health::Operation,
     },
     store::{self, OrderedClaim, OrderedFanOut, Scan},
 };

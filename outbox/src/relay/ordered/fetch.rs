@@ -14,11 +14,11 @@ use crate::{
     lifecycle::Reclaim,
     relay::{
         Mode, Run,
-        activity::Task,
         connection::{Connection, with_session},
-        counts::add,
         deliver::leased::Leased,
+        run::activity::Task,
         scheduler::{availability::FIRST_WAIT, capacity::Room, lane_prefetch::LanePrefetch},
+        status::counts::add,
     },
     row::lane::{LANES, LaneKey},
     store::{Fault, OrderedClaim, OrderedRow, Scan},
@@ -26,7 +26,7 @@ use crate::{
 
 /// What a claim reads from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum ClaimKind {
     /// Lanes in which a probe found rows.
     Lanes,
     /// Lanes for which publishers announced rows, or in which an earlier claim left some.
@@ -58,7 +58,7 @@ pub(super) struct Turn {
     pub(super) has_empty_lane: bool,
 }
 
-impl Source {
+impl ClaimKind {
     fn is_key_queue(self) -> bool {
         matches!(self, Self::KeyQueues | Self::Suspect)
     }
@@ -90,16 +90,16 @@ impl LaneHolder<'_> {
             return self.claim_by_overview(topic, due).await;
         }
         let source = if holding.overview.is_some() || holding.probed_at.elapsed() >= self.poll {
-            Source::Lanes
+            ClaimKind::Lanes
         } else if !holding.due.is_empty() {
-            Source::UnprobedLanes
+            ClaimKind::UnprobedLanes
         } else if self.expects_rows(topic) {
             self.topics[topic].due = Vec::from_iter(0..LANES);
-            Source::BusyLanes
+            ClaimKind::BusyLanes
         } else {
-            Source::Lanes
+            ClaimKind::Lanes
         };
-        let probes = source == Source::Lanes;
+        let probes = source == ClaimKind::Lanes;
         if probes {
             round = self.probe(topic).await?;
         }
@@ -119,7 +119,7 @@ impl LaneHolder<'_> {
             self.run.awaits_trial(served) && blocked_keys.next.is_some_and(is_soon);
         round = round.or_at(blocked_keys.next);
         round = round.and(
-            self.claim_blocked(topic, blocked_keys.suspects, Source::Suspect)
+            self.claim_blocked(topic, blocked_keys.suspects, ClaimKind::Suspect)
                 .await?,
         );
         if self.topics[topic].lanes_go_first {
@@ -128,13 +128,13 @@ impl LaneHolder<'_> {
             let is_scarce = blocked_keys.is_busy || served.availability.is_unavailable();
             if !(self.topics[topic].lanes_go_first && is_scarce) {
                 round = round.and(
-                    self.claim_blocked(topic, blocked_keys.keys, Source::KeyQueues)
+                    self.claim_blocked(topic, blocked_keys.keys, ClaimKind::KeyQueues)
                         .await?,
                 );
             }
         } else {
             round = round.and(
-                self.claim_blocked(topic, blocked_keys.keys, Source::KeyQueues)
+                self.claim_blocked(topic, blocked_keys.keys, ClaimKind::KeyQueues)
                     .await?,
             );
             round = round.and(self.claim_lanes(topic, source).await?.step);
@@ -154,7 +154,7 @@ impl LaneHolder<'_> {
     pub(super) async fn claim_lanes(
         &mut self,
         topic: usize,
-        source: Source,
+        source: ClaimKind,
     ) -> Result<Turn, Error> {
         let mut due = std::mem::take(&mut self.topics[topic].due);
         due.retain(|lane| self.is_open(topic, *lane));
@@ -241,7 +241,7 @@ impl LaneHolder<'_> {
         topic: usize,
         scans: Vec<Scan>,
         room: &Room,
-        source: Source,
+        source: ClaimKind,
     ) -> Result<Option<Claimed>, Error> {
         let asked = Vec::from_iter(scans.iter().map(|scan| (scan.number, scan.blocked_key)));
         let (fans_out, sent) = (
@@ -256,7 +256,7 @@ impl LaneHolder<'_> {
         let error = match claimed {
             Ok(claimed) => {
                 backoffs.retain(|scan| !asked.contains(scan));
-                if !fans_out && source != Source::BusyLanes && !claimed.is_cut {
+                if !fans_out && source != ClaimKind::BusyLanes && !claimed.is_cut {
                     self.topics[topic].stalls.claimed(&asked, &claimed);
                 }
                 return Ok(Some(claimed));
@@ -287,7 +287,7 @@ impl LaneHolder<'_> {
         topic: usize,
         scans: Vec<Scan>,
         room: &Room,
-        source: Source,
+        source: ClaimKind,
     ) -> Result<Claimed, Error> {
         let from_queue = source.is_key_queue();
         let ordered = &self.run.setup.ordered[topic];
@@ -305,7 +305,7 @@ impl LaneHolder<'_> {
             token: Uuid::new_v4(),
             lease: self.run.setup.config.lease,
             cutoff: self.cutoff,
-            is_unprobed: matches!(source, Source::UnprobedLanes | Source::BusyLanes),
+            is_unprobed: matches!(source, ClaimKind::UnprobedLanes | ClaimKind::BusyLanes),
         };
         let sent = Instant::now();
         let rows = with_session!(self.connection, "claiming messages", |session| session
@@ -345,7 +345,7 @@ impl LaneHolder<'_> {
             lease(self.run, topic, rows, room.filling, sent),
             &self.run.ordered_topics[topic],
         );
-        if source == Source::Suspect
+        if source == ClaimKind::Suspect
             && let [(_, row)] = &mut *rows
             && row.needs_isolation
         {

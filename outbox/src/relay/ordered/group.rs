@@ -28,8 +28,9 @@ use crate::{
     relay::{
         Mode, Run,
         connection::{Connection, until_stopped, with_session},
-        deliver::{in_flight::locked, leased::Leased},
-        health::Operation,
+        deliver::leased::Leased,
+        status::health::Operation,
+        support::locked,
     },
     row::{lane::LaneKey, route::Queue},
     store::{DbTime, Earlier, Position, Verdict},

@@ -17,7 +17,7 @@ use crate::{
     relay::{
         Mode,
         connection::{Connection, with_session},
-        health::Operation,
+        status::health::Operation,
     },
     row::lane::{LANES, LaneKey},
     store::{Fault, KeptLane, Restorer},

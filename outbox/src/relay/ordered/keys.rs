@@ -9,11 +9,11 @@ use foldhash::fast::RandomState;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{gather::Gathered, lanes::LaneStates};
+use super::{batches::Gathered, lanes::LaneStates};
 use crate::{
-    relay::deliver::{
-        in_flight::{InFlight, locked},
-        leased::Leased,
+    relay::{
+        deliver::{in_flight::InFlight, leased::Leased},
+        support::locked,
     },
     row::lane::{LANES, LaneKey},
     store::{self, Claimed, DbTime, Scan, Verdict},

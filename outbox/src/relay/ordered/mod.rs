@@ -5,12 +5,12 @@
 //! lane's state, for example after it lost a lease, it *restarts* the lane by restoring it in the same way.
 
 mod balance;
+mod batches;
 mod blocked;
 mod bulk;
 pub(super) mod deliver;
 mod fan_out;
 mod fetch;
-mod gather;
 pub(super) mod group;
 mod hold;
 pub(super) mod keys;
@@ -21,7 +21,6 @@ mod room;
 mod stalls;
 mod topic;
 mod unprobed;
-pub(super) mod warnings;
 mod watermark;
 
 use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, time::Duration};
@@ -36,23 +35,25 @@ use self::{
     keys::TopicState,
     topic::{Lane, Topic},
 };
+use super::{
+    Mode, Run,
+    connection::{Connection, until_stopped},
+    deliver::workers::Workers,
+    run::{
+        activity::Task,
+        polling::{Idled, Poller, Step},
+    },
+    scheduler::{
+        Claimant,
+        backoff::Backoffs,
+        cooldown::{Cooldown, LANE_COOLDOWN},
+    },
+    status::health::Operation,
+    support::log_limit::LogLimiter,
+    wake::poll::committed,
+};
 use crate::{
     Error,
-    relay::{
-        Mode, Run,
-        activity::Task,
-        connection::{Connection, until_stopped},
-        deliver::workers::Workers,
-        health::Operation,
-        log_limit::LogLimiter,
-        polling::{Idled, Poller, Step},
-        scheduler::{
-            Claimant,
-            backoff::Backoffs,
-            cooldown::{Cooldown, LANE_COOLDOWN},
-        },
-        wake::poll::committed,
-    },
     row::lane::LANES,
     store::{DbTime, Fault, Limits},
 };

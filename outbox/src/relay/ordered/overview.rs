@@ -1,12 +1,12 @@
 //! Looks at all ordered topics with one statement. Only the topics in which it finds something get statements of their own.
 
-use super::{LaneHolder, Step, fan_out::Readers, fetch::Source};
+use super::{LaneHolder, Step, fan_out::Readers, fetch::ClaimKind};
 use crate::{
     Error,
     relay::{
         Mode,
         connection::{Connection, with_session},
-        served::Part,
+        setup::served::Part,
     },
     row::lane::LANES,
     store::Fault,
@@ -106,7 +106,7 @@ impl LaneHolder<'_> {
         if holding.due.is_empty() {
             return Ok(Step::Idle(None));
         }
-        self.claim_lanes(topic, Source::UnprobedLanes).await?;
+        self.claim_lanes(topic, ClaimKind::UnprobedLanes).await?;
         let holding = &self.topics[topic];
         let is_done = holding.due.is_empty()
             && !holding.was_empty

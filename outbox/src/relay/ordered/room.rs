@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use super::{LaneHolder, fan_out::Readers, fetch::Source};
+use super::{LaneHolder, fan_out::Readers, fetch::ClaimKind};
 use crate::relay::scheduler::{
     Claimant, Permit, Request,
     capacity::{LaneDemand, Room, SPARE},
@@ -16,7 +16,7 @@ impl<'r> LaneHolder<'r> {
         &mut self,
         topic: usize,
         lanes: &[usize],
-        source: Source,
+        source: ClaimKind,
     ) -> Option<(Room, Option<(Permit<'r>, Reservation)>)> {
         let (run, holding) = (self.run, &self.topics[topic]);
         if holding.readers == Readers::Several {
@@ -39,7 +39,7 @@ impl<'r> LaneHolder<'r> {
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
         let is_idle = run.in_flight.is_empty();
         let (mut room, request) = match source {
-            Source::Suspect => {
+            ClaimKind::Suspect => {
                 // Rows in flight may be using the handler's limits, but they will be gone before the isolated run.
                 let rows = usize::from(
                     served.availability.trials() != Some(0)
@@ -80,7 +80,7 @@ impl<'r> LaneHolder<'r> {
         &self,
         topic: usize,
         lanes: &[usize],
-        source: Source,
+        source: ClaimKind,
         room: &mut Room,
     ) -> Reservation {
         let (run, ordered) = (self.run, &self.run.setup.ordered[topic]);
@@ -89,7 +89,7 @@ impl<'r> LaneHolder<'r> {
             &run.ordered_topics[topic].lanes,
         );
         // An isolated run begins only when nothing is held.
-        let has_room = budget.has_room() || source == Source::Suspect;
+        let has_room = budget.has_room() || source == ClaimKind::Suspect;
         let (has_reserve, reserved) = (budget.has_reserve(), budget.reserve(1));
         (room.rows, room.bytes) = (room.rows.min(reserved.rows), reserved.bytes);
         for (&lane, limit) in lanes.iter().zip(&mut room.per_lane) {
@@ -106,7 +106,7 @@ impl<'r> LaneHolder<'r> {
         &mut self,
         topic: usize,
         lanes: &[usize],
-        source: Source,
+        source: ClaimKind,
         is_idle: bool,
     ) -> Room {
         let (run, holding) = (self.run, &mut self.topics[topic]);
@@ -134,8 +134,8 @@ impl<'r> LaneHolder<'r> {
             in_flight: states.total(),
             allowance: run.allowance(route),
             // After a cooldown, the claim is as large as it is going to be.
-            may_wait: !is_idle && !matches!(source, Source::KeyQueues | Source::BusyLanes),
-            updates_rows: source != Source::KeyQueues
+            may_wait: !is_idle && !matches!(source, ClaimKind::KeyQueues | ClaimKind::BusyLanes),
+            updates_rows: source != ClaimKind::KeyQueues
                 && lanes.iter().any(|lane| holding.written[*lane]),
         });
         let is_awaited = run.gate.is_stalled() && run.setup.subscribed.is_grouped(served.topic);

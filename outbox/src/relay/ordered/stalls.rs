@@ -7,7 +7,7 @@ use crate::{
     Error,
     relay::{
         connection::{Connection, with_session},
-        health::Operation,
+        status::health::Operation,
     },
     row::lane::{LANES, LaneKey},
 };

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use tokio::time::Instant;
 
-use super::{Lane, LaneHolder, Step, fan_out::Readers, fetch::Source};
+use super::{Lane, LaneHolder, Step, fan_out::Readers, fetch::ClaimKind};
 use crate::Error;
 
 impl LaneHolder<'_> {
@@ -36,7 +36,7 @@ impl LaneHolder<'_> {
             held.iter()
                 .for_each(|lane| self.topics[topic].written[*lane] |= has_copies);
             self.topics[topic].due = held;
-            let turn = self.claim_lanes(topic, Source::UnprobedLanes).await?;
+            let turn = self.claim_lanes(topic, ClaimKind::UnprobedLanes).await?;
             if turn.has_empty_lane {
                 // The probe decides anew which lanes are due.
                 self.topics[topic].due.clear();

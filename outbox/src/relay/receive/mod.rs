@@ -4,11 +4,9 @@
 
 mod caught_up;
 mod overlap;
-pub(super) mod plan;
 mod progress;
 mod read;
 mod reconvert;
-pub(super) mod status;
 pub(super) mod writer;
 
 use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc, time::Duration};
@@ -17,12 +15,13 @@ use futures_util::{FutureExt as _, future::join};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use uuid::Uuid;
 
-use self::{plan::Plan, progress::Progress, read::Reading, status::SourceState, writer::Writer};
+use self::{progress::Progress, read::Reading, writer::Writer};
 use super::{
     Run,
+    builder::sources::Plan,
     connection::{Connection, SharedSessions, until_stopped, with_session},
-    health::Operation,
     scheduler::backoff::Backoff,
+    status::{health::Operation, sources::SourceState},
 };
 use crate::source::{
     SourceError,

@@ -3,12 +3,12 @@
 
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
-use super::plan::Plan;
 use crate::{
     relay::{
         Run,
+        builder::sources::Plan,
         connection::{Connection, with_session},
-        health::Operation,
+        status::health::Operation,
     },
     store::{Endpoint, EndpointRole, LiveRelay},
 };

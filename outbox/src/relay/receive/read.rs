@@ -9,10 +9,8 @@ use super::{
     Interruption,
     caught_up::CaughtUp,
     guarded,
-    plan::Plan,
     progress::{Idle, Progress},
     report,
-    status::SourceState,
     writer::{Failure, Pending, Writer},
 };
 use crate::{
@@ -20,9 +18,10 @@ use crate::{
     meter,
     relay::{
         Run,
+        builder::sources::Plan,
         connection::{Connection, with_session},
-        health::Operation,
         scheduler::backoff::Backoff,
+        status::{health::Operation, sources::SourceState},
     },
     source::{UNROUTED, erased::AnyReader},
     store::Backlog,

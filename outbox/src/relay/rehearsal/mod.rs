@@ -12,7 +12,7 @@ use std::{
 
 pub use self::report::{RehearsalGroup, RehearsalReport};
 use self::{readers::Readers, tally::Tally};
-use super::{deliver::user_code::dropped, error_text::ErrorTexts};
+use super::support::{dropped, error_text::ErrorTexts};
 use crate::{
     DatabasePool, Error, Outbox, Router,
     error::Context as _,

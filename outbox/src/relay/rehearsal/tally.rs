@@ -7,7 +7,7 @@ use super::{
     readers::{Finding, Problem},
 };
 use crate::{
-    relay::error_text::ErrorTexts,
+    relay::support::error_text::ErrorTexts,
     store::{SAMPLE_IDS, ScannedRow},
 };
 

@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::slots::{Demand, Slots};
-use crate::{handler::Rate, relay::counts::Counted};
+use crate::{handler::Rate, relay::status::counts::Counted};
 
 /// The shortest wait for the rate limit before the next claim. At high rates rows are then claimed in groups, so that each claim is
 /// worth its round trip.

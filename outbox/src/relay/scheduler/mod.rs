@@ -31,7 +31,7 @@ use tokio::{sync::Notify, time::Instant};
 
 use self::isolation::Isolation;
 pub(super) use self::isolation::{Claimant, Request};
-use super::{Mode, Run, Setup, deliver::in_flight::locked};
+use super::{Mode, Run, Setup, support::locked};
 
 /// The state that the claiming tasks of a run share.
 pub(super) struct Scheduler {

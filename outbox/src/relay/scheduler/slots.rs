@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{limits::Limiter, prefetch::TARGET_BUFFER};
-use crate::{relay::deliver::in_flight::locked, row::lane::LANES};
+use crate::{relay::support::locked, row::lane::LANES};
 
 /// Calls of this length gain nothing from rows that are claimed ahead. Quick calls are also forgotten after this time.
 const SLOW: Duration = Duration::from_secs(1);

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Outbox,
-    relay::config::Config,
+    relay::builder::config::Config,
     row::{
         lane::{LANES, LaneKey},
         route::{Queue, Route, Variant},

@@ -12,7 +12,7 @@ use super::{
     run_seeds,
     service::{FEATURES, ORDERED, PLAIN, Topic},
 };
-use crate::relay::deliver::in_flight::locked;
+use crate::relay::support::locked;
 
 const BUDGET: usize = 64 << 10;
 const LARGE: usize = 2_000;

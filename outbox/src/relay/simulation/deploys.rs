@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     Health,
-    relay::{Mode, deliver::in_flight::locked},
+    relay::{Mode, support::locked},
     row::{lane::LaneKey, route::Queue},
 };
 

@@ -12,7 +12,7 @@ use super::{
     service::Topic,
 };
 use crate::{
-    relay::deliver::in_flight::locked,
+    relay::support::locked,
     row::lane::LANES,
     store::{DbTime, memory::Table},
 };

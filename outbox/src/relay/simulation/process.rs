@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     Counts, Error, Outbox, Relay,
-    relay::{Common, Mode, Run, Setup, config::Config, deliver::in_flight::locked},
+    relay::{Common, Mode, Run, Setup, builder::config::Config, support::locked},
     store::{
         DbTime,
         memory::{MemoryStore, Table},

@@ -22,7 +22,7 @@ use crate::{
         Mode, Run,
         deliver::{
             leased::Leased,
-            rows::{Joining, Rows},
+            rows::{CallRows, Joining},
         },
         ordered::keys::{Blocked, InOrder},
     },
@@ -98,7 +98,7 @@ async fn a_key_stops_before_its_task_learns_of_a_lost_lease() {
             .is_pending()
     );
 
-    let mut call = Rows::new(vec![Joining::new(
+    let mut call = CallRows::new(vec![Joining::new(
         first.leased,
         first.claimed_at,
         Some(judged),

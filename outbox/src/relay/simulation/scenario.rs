@@ -21,7 +21,7 @@ use super::{
     service::{ORDERED, PLAIN, Topic},
 };
 use crate::{
-    relay::deliver::in_flight::locked,
+    relay::support::locked,
     row::lane::{LANES, LaneKey},
     store::{DbTime, memory::Table},
 };

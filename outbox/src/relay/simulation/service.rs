@@ -12,8 +12,8 @@ use super::{
     millis,
 };
 use crate::{
-    Batch, Delivery, HandlerError, Outgoing, Router, Sink, State,
-    relay::deliver::in_flight::locked, store::memory::MemoryStore,
+    Batch, Delivery, HandlerError, Outgoing, Router, Sink, State, relay::support::locked,
+    store::memory::MemoryStore,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

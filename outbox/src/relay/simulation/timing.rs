@@ -11,7 +11,7 @@ use super::{
     process::{Network, Settings},
     service::{FEATURES, ORDERED, PLAIN},
 };
-use crate::relay::deliver::in_flight::locked;
+use crate::relay::support::locked;
 
 /// Single relays, each at a random point between its polls.
 fn idle_relays() -> impl Iterator<Item = Fleet> {

@@ -11,7 +11,7 @@ use std::sync::{
 use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
-    Error, RelayBuilder,
+    Error,
     relay::{
         Run,
         connection::{Connection, with_session},
@@ -24,22 +24,6 @@ use crate::{
 
 /// After counting the backlog, a relay does not count again for this many times as long.
 const REST: u32 = 25;
-
-impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
-    /// Sets whether the relay writes the [traffic history](crate::docs::traffic), from which the web page draws its charts. It reports
-    /// its current rates either way. Default: true.
-    ///
-    /// ```no_run
-    /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).traffic_history(false).build().await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn traffic_history(mut self, records: bool) -> Self {
-        self.config.traffic_history = records;
-        self
-    }
-}
 
 #[derive(Default)]
 pub(in crate::relay) struct History {

@@ -10,7 +10,7 @@ use foldhash::fast::RandomState;
 use tokio::time::Instant;
 
 use crate::{
-    relay::{Served, scheduler::limits::Limiter},
+    relay::{scheduler::limits::Limiter, setup::served::Served},
     row::route::Queue,
     store::{
         RecentWork,

@@ -3,8 +3,7 @@
 use std::{collections::BTreeSet, env, fs, sync::LazyLock};
 
 use crate::{
-    RelayBuilder,
-    relay::{Setup, health::Operation},
+    relay::{Setup, status::health::Operation, support::label},
     router::{Callee, Work},
     store::{Endpoint, EndpointRole},
 };
@@ -24,22 +23,6 @@ static DEFAULT_BUILD: LazyLock<String> = LazyLock::new(|| {
         None => LIBRARY.to_owned(),
     }
 });
-
-impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
-    /// Sets the version or commit that `outbox stats` and the web page show for this relay. They show up to 200 characters, without
-    /// control characters. Default: the program's file name, and the version of this library.
-    ///
-    /// ```no_run
-    /// # async fn example<P: outbox::DatabasePool + Clone + 'static>(pool: &P, router: &outbox::Router) -> Result<(), outbox::Error> {
-    /// let relay = outbox::Relay::builder(pool, router).build_id(env!("CARGO_PKG_VERSION")).build().await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn build_id(mut self, build: impl AsRef<str>) -> Self {
-        self.config.build_id = Some(label(build.as_ref()));
-        self
-    }
-}
 
 impl Setup {
     pub(super) fn build(&self) -> &str {
@@ -78,13 +61,4 @@ impl Setup {
         }
         endpoints.into_iter().collect()
     }
-}
-
-/// Reduces a text to one short line. A text that the database refused would keep the relay out of the register.
-fn label(text: &str) -> String {
-    text.trim()
-        .chars()
-        .filter(|c| !c.is_control())
-        .take(200)
-        .collect()
 }

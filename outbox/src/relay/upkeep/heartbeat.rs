@@ -9,8 +9,8 @@ use crate::{
     Error,
     relay::{
         Mode, Run,
+        builder::service_file::ServiceFile,
         connection::{Connection, with_session},
-        service_file::ServiceFile,
         traffic::history::History,
     },
     store::{ALIVE, RecentWork, Registration, traffic::FiguresByQueue},

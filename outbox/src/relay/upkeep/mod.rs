@@ -4,5 +4,7 @@ mod clock;
 mod description;
 pub(super) mod heartbeat;
 pub(super) mod purge;
+#[cfg(feature = "schedule")]
+pub(super) mod schedules;
 pub(super) mod stranded;
 mod unrouted;

@@ -10,9 +10,9 @@ use crate::{
     operator::retention::{CHUNK, INBOX, Purging, rest},
     relay::{
         Run,
-        activity::Task,
         connection::{Connection, until_stopped, with_session},
-        health::Operation,
+        run::activity::Task,
+        status::health::Operation,
     },
     store::{Store, Uses},
 };

@@ -12,8 +12,7 @@ use crate::{
     relay::{
         Run,
         connection::{Connection, until_stopped, with_session},
-        counts::add,
-        health::Operation,
+        status::{counts::add, health::Operation},
     },
     router::forwards::kept,
     row::{lane::LANES, route::Queue},

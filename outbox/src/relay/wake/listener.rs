@@ -8,17 +8,17 @@ use std::{fmt, future::Future, sync::Arc, time::Duration};
 use tokio::{sync::Notify, time::Instant};
 use uuid::Uuid;
 
+use super::{
+    audience::Audience,
+    notify_gate::{self, WakeCounter},
+};
 use crate::{
     Error, meter,
     relay::{
         Run,
         connection::{Connection, until_stopped, with_session, within},
-        health::Operation,
         scheduler::{backoff::Backoff, turns::SECOND_LOOK},
-        wake::{
-            audience::Audience,
-            notify_gate::{self, WakeCounter},
-        },
+        status::health::Operation,
     },
     store::{Listener, ListenerFactory, Notification, Pong},
 };

@@ -19,7 +19,7 @@ use tokio::{sync::watch, time::Instant};
 
 pub(super) use self::signal::Reasons;
 use self::signal::Signal;
-use super::{Mode, Run, deliver::in_flight::locked};
+use super::{Mode, Run, support::locked};
 
 #[derive(Debug, Default)]
 pub(super) struct Wake {

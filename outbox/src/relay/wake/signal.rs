@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, mem, sync::Mutex};
 
 use tokio::sync::Notify;
 
-use crate::relay::deliver::in_flight::locked;
+use crate::relay::support::locked;
 
 /// Wakes a task. `T` identifies a place for which rows can be announced.
 #[derive(Debug, Default)]

@@ -88,7 +88,7 @@ pub(crate) const fn describe_two_types(
 
 /// No released program has an `#[outbox::event]`, so its mistakes can be errors.
 const fn has_variant(first: &HandlerInfo, second: &HandlerInfo) -> bool {
-    first.lineage.is_variant || second.lineage.is_variant
+    first.lineage.is_in_enum || second.lineage.is_in_enum
 }
 
 const fn is_same_subscriber(first: &HandlerInfo, second: &HandlerInfo) -> bool {

@@ -1,0 +1,124 @@
+//! The checks that a relay makes before it claims: the database answers, the relay's role has the required privileges, and the
+//! tables have a format that this build can use.
+
+use std::sync::atomic::Ordering;
+
+use uuid::Uuid;
+
+use crate::{
+    Error,
+    relay::{
+        Setup,
+        connection::{Connection, with_session, within},
+    },
+    store::{self, Store, Uses},
+};
+
+/// Runs all checks. Returns false if the database is unreachable, which is not an error because the server may still be starting.
+/// The relay then checks the tables before its first claim.
+async fn check(store: &dyn Store, connection: &mut Connection, uses: Uses) -> Result<bool, Error> {
+    // Try a direct connection first. It fails immediately if no server is listening, whereas a pool keeps retrying.
+    match try_writing(connection).await {
+        Err(error) if error.is_down() => {
+            tracing::warn!("database unreachable at startup, retrying: {error}");
+            return Ok(false);
+        }
+        Err(error) if error.is_connection() || error.is_config() => return Err(error),
+        Err(error) if !error.is_schema_mismatch() => {
+            check_privileges(store, uses).await?;
+            return Err(error);
+        }
+        _ => {}
+    }
+    // Outdated tables are reported as such, not as missing privileges on the tables that they lack. A role that may not read the
+    // history is told about its privileges.
+    let versions = store.versions().await;
+    if let Ok(versions @ [_, ..]) = versions.as_deref() {
+        store::compatible(versions)?;
+    }
+    check_privileges(store, uses).await?;
+    store::compatible(&versions?)?;
+    Ok(true)
+}
+
+/// Tries a write that changes nothing. A relay that cannot open its own connections, or cannot write, should not start.
+async fn try_writing(connection: &mut Connection) -> Result<(), Error> {
+    let unknown_relay = Uuid::nil();
+    with_session!(*connection, "testing the relay's connection", |session| {
+        session.unregister(unknown_relay)
+    })
+}
+
+async fn check_privileges(store: &dyn Store, uses: Uses) -> Result<(), Error> {
+    match store.missing_privileges(uses).await? {
+        None => store.check_access(uses).await,
+        Some(privileges) => Err(Error::config(format!(
+            "the relay's role \"{}\" lacks privileges: {}; have the owner of the tables run: {}",
+            privileges.role,
+            privileges.missing.join(", "),
+            privileges.grants
+        ))),
+    }
+}
+
+impl Setup {
+    /// Checks the database, and registers the relay's topics and subscribers.
+    pub(in crate::relay) async fn preflight(&self) -> Result<(), Error> {
+        let mut connection = self.connection(self.config.store_timeout);
+        let result = async {
+            if check(&*self.store, &mut connection, self.uses()).await? {
+                self.subscribed.join(&mut connection).await?;
+                self.checked.store(true, Ordering::Relaxed);
+            }
+            Ok(())
+        }
+        .await;
+        connection.close().await;
+        result
+    }
+
+    /// Changes nothing. Returns false if the database is unreachable.
+    pub(in crate::relay) async fn check_database(&self) -> Result<bool, Error> {
+        let mut connection = self.connection(self.config.store_timeout);
+        let result = check(&*self.store, &mut connection, self.uses()).await;
+        connection.close().await;
+        result
+    }
+
+    fn uses(&self) -> Uses {
+        Uses {
+            // Holding lanes needs the same privileges as purging.
+            purges: !self.ordered.is_empty() || self.config.retention.purges(),
+            subscribes: self.subscribed.has_names(),
+            publishes: self.has_schedule(),
+            receives: !self.sources.is_empty(),
+        }
+    }
+
+    pub(in crate::relay) fn has_schedule(&self) -> bool {
+        #[cfg(feature = "schedule")]
+        return !self.schedules.is_empty();
+        #[cfg(not(feature = "schedule"))]
+        false
+    }
+
+    /// Checks the table format and the privileges, if that was not possible when the relay was built, and then the tables' environment.
+    pub(in crate::relay) async fn check_tables(
+        &self,
+        connection: &mut Connection,
+    ) -> Result<(), Error> {
+        if !self.checked.load(Ordering::Relaxed) {
+            // This leaves the application's pool alone while the server is down or read-only.
+            connection.connect().await?;
+            let versions = self.store.versions();
+            let versions =
+                within(self.config.store_timeout, "checking the tables", versions).await?;
+            store::compatible(&versions)?;
+            let privileges = Box::pin(check_privileges(&*self.store, self.uses()));
+            within(self.config.store_timeout, "checking privileges", privileges).await?;
+            Box::pin(self.subscribed.join(connection)).await?;
+            self.checked.store(true, Ordering::Relaxed);
+        }
+        self.environment.check(connection).await
+    }
+}

@@ -1,0 +1,49 @@
+//! Small helpers that all parts of the relay use. They import none of those parts.
+
+pub(super) mod error_text;
+pub(super) mod log_limit;
+
+use std::{
+    panic::AssertUnwindSafe,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use tokio::task::{JoinError, JoinHandle};
+
+/// No code panics while holding one of these locks.
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Drops a value from user code. A panic in its `Drop` must not lose the outcome of the delivery.
+pub(crate) fn dropped<T>(value: T) {
+    if let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(|| drop(value))) {
+        tracing::error!("a value owned by a handler panicked while it was being dropped");
+        // Dropping the panic's payload could panic again.
+        std::mem::forget(panic);
+    }
+}
+
+/// Reduces a text to one short line. A text that the database refused would keep the relay out of the register.
+pub(super) fn label(text: &str) -> String {
+    text.trim()
+        .chars()
+        .filter(|c| !c.is_control())
+        .take(200)
+        .collect()
+}
+
+/// Waits for one of the relay's tasks, and returns its result.
+pub(super) async fn joined<T>(task: JoinHandle<T>) -> T {
+    unwrapped(task.await).await
+}
+
+/// Returns a task's result, or resumes its panic. The relay never aborts a task that it joins, so there is no other error to report.
+pub(super) async fn unwrapped<T>(ended: Result<T, JoinError>) -> T {
+    match ended.map_err(JoinError::try_into_panic) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down, and this task with it.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}

@@ -1,0 +1,173 @@
+//! Publishes recurring messages. Each tick is published once, however many relays run.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    Error, meter,
+    relay::{
+        Run,
+        connection::{Connection, until_stopped, with_session},
+        scheduler::backoff::Backoff,
+        status::health::Operation,
+    },
+    schedule::Scheduled,
+    store::{LastTicks, NextTick},
+};
+
+/// Maximum time between two readings of the database's clock, because the relay's own clock may drift.
+const LONGEST: Duration = Duration::from_secs(60);
+
+/// The relay closes its connection during waits that are longer than this.
+const SHORT: Duration = Duration::from_secs(5);
+
+/// Publishes ticks as they become due, until `done` is cancelled.
+pub(in crate::relay) async fn run(run: Arc<Run>, done: CancellationToken) {
+    let mut publisher = Publisher::new(&run);
+    let _ = until_stopped(&done, publisher.serve()).await;
+    publisher.connection.close().await;
+}
+
+/// Publishes the ticks that are currently due.
+pub(in crate::relay) async fn drain(run: &Run) -> Result<(), Error> {
+    if run.setup.schedules.is_empty() {
+        return Ok(());
+    }
+    let mut publisher = Publisher::new(run);
+    let published = publisher.all_due().await;
+    publisher.connection.close().await;
+    match published {
+        Err(error) if error.is_connection() || error.is_timeout() || error.is_retryable() => {
+            Err(error)
+        }
+        // A recurring message that cannot be created must not prevent the delivery of other messages.
+        Err(error) => {
+            tracing::warn!("publishing recurring messages failed: {error}");
+            Ok(())
+        }
+        Ok(_) => Ok(()),
+    }
+}
+
+struct Publisher<'r> {
+    run: &'r Run,
+    connection: Connection,
+}
+
+impl<'r> Publisher<'r> {
+    fn new(run: &'r Run) -> Self {
+        let config = &run.setup.config;
+        Self {
+            run,
+            connection: run.connection(config.store_timeout),
+        }
+    }
+
+    async fn serve(&mut self) {
+        let mut backoff = Backoff::default();
+        loop {
+            let published = self.all_due().await;
+            let wait = match &published {
+                Ok(next) => {
+                    backoff.reset();
+                    next.saturating_duration_since(Instant::now())
+                }
+                Err(_) => backoff.next(),
+            };
+            let health = &self.run.setup.health_state;
+            health.note(Operation::Scheduling, published.map(drop));
+            if wait > SHORT {
+                self.connection.close().await;
+            }
+            tokio::time::sleep(wait).await;
+        }
+    }
+
+    /// Publishes all due ticks, and returns when to check again. A failing schedule does not block the others.
+    async fn all_due(&mut self) -> Result<Instant, Error> {
+        let setup = &self.run.setup;
+        setup.check_tables(&mut self.connection).await?;
+        let ids: Vec<_> = setup.schedules.iter().map(|one| &one.id).collect();
+        let ticks = with_session!(self.connection, "reading the last ticks", |session| {
+            session.last_ticks(&ids)
+        })?;
+        let asked_at = Instant::now();
+        let (mut wait, mut failed) = (LONGEST, None);
+        for scheduled in &*setup.schedules {
+            if let Err(error) = self.publish(scheduled, &ticks).await {
+                failed.get_or_insert(error);
+            }
+            if let Some(next) = scheduled.after(ticks.now) {
+                wait = wait.min(next.since(ticks.now));
+            }
+        }
+        failed.map_or(Ok(asked_at + wait), Err)
+    }
+
+    /// Publishes the due ticks of one schedule, unless another relay publishes them first.
+    async fn publish(&mut self, scheduled: &Scheduled, ticks: &LastTicks) -> Result<(), Error> {
+        let (run, topic, now) = (self.run, scheduled.topic(), ticks.now);
+        let replaced_until = scheduled.replaced_until(&run.setup.schedules, ticks);
+        let mut last = ticks.of(&scheduled.id).unwrap_or(now);
+        // A pattern counts as restored only when a relay starts. If this relay was already running, the other pattern runs
+        // alongside this one. A restored pattern counts as replacing the topic's other patterns from this point on.
+        if replaced_until.is_some() && !scheduled.has_started.load(Relaxed) {
+            with_session!(self.connection, "enabling a schedule", |session| {
+                session.enable_schedule(&scheduled.id, now)
+            })?;
+        }
+        scheduled.has_started.store(true, Relaxed);
+        while let Some(due) = scheduled.due(last, replaced_until, now) {
+            let (mut messages, mut made, mut failed) = (Vec::new(), last, None);
+            for tick in due.ticks {
+                let at = tick.at();
+                match scheduled.message(tick, &run.setup.outbox) {
+                    Ok(message) => messages.push(message),
+                    Err(error) if messages.is_empty() => return Err(error),
+                    // The failed tick blocks later ticks, but the earlier ones are still published.
+                    Err(error) => {
+                        failed = Some(error);
+                        break;
+                    }
+                }
+                made = at;
+            }
+            let until = if failed.is_some() { made } else { due.until };
+            let tick = NextTick {
+                schedule: &scheduled.id,
+                from: last,
+                to: until,
+                messages: &messages,
+            };
+            let published = with_session!(
+                self.connection,
+                "publishing recurring messages",
+                |session| session.tick(&tick)
+            )?;
+            if !published? {
+                return Ok(());
+            }
+            if due.missed > 0 {
+                meter::missed(topic, due.missed);
+                tracing::warn!(
+                    topic,
+                    times = scheduled.times(),
+                    missed = due.missed,
+                    "no relay was running when recurring messages were due; published the latest tick and skipped {} older ones",
+                    due.missed
+                );
+            }
+            run.wake.look();
+            if let Some(error) = failed {
+                return Err(error);
+            }
+            last = until;
+        }
+        Ok(())
+    }
+}
