@@ -73,7 +73,7 @@ fn features(package: &str) -> Vec<String> {
     let features = package.expect("the package")["features"].as_object();
     let names = features.expect("features").keys().cloned();
     names
-        .filter(|name| name != NOT_HERE && name != "default")
+        .filter(|name| name != NOT_HERE && name != "default" && !name.starts_with('_'))
         .collect()
 }
 

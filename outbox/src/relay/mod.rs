@@ -8,27 +8,45 @@
 // sources, and `upkeep` purges old rows.
 
 mod builder;
-mod claim;
-mod connection;
-mod deliver;
-mod fan_out;
 mod handle;
-mod many;
-mod ordered;
-mod receive;
 mod rehearsal;
-mod run;
-mod scheduler;
-mod setup;
-#[cfg(test)]
-mod simulation;
 mod status;
 mod support;
+
+#[cfg(not(feature = "_relay"))]
+mod without_database;
+
+#[cfg(feature = "_relay")]
+mod claim;
+#[cfg(feature = "_relay")]
+mod connection;
+#[cfg(feature = "_relay")]
+mod deliver;
+#[cfg(feature = "_relay")]
+mod fan_out;
+#[cfg(feature = "_relay")]
+mod many;
+#[cfg(feature = "_relay")]
+mod ordered;
+#[cfg(feature = "_relay")]
+mod receive;
+#[cfg(feature = "_relay")]
+mod run;
+#[cfg(feature = "_relay")]
+mod scheduler;
+#[cfg(feature = "_relay")]
+mod setup;
+#[cfg(feature = "_relay")]
+mod traffic;
+#[cfg(feature = "_relay")]
+mod upkeep;
+#[cfg(feature = "_relay")]
+mod wake;
+
+#[cfg(test)]
+mod simulation;
 #[cfg(feature = "testing")]
 mod testing;
-mod traffic;
-mod upkeep;
-mod wake;
 
 use std::{fmt, future::Future, marker::PhantomData, sync::Arc};
 
@@ -37,10 +55,10 @@ use tokio_util::sync::CancellationToken;
 
 #[cfg(feature = "testing")]
 pub(crate) use self::testing::deliver_one::Receiver;
+#[cfg(not(feature = "_relay"))]
+use self::without_database::{Common, Setup, spawn};
 use self::{
     builder::AnyBuilder,
-    run::{Common, Run, spawn},
-    setup::Setup,
     status::counts::Counters,
     support::{joined, unwrapped},
 };
@@ -59,6 +77,11 @@ pub use self::{
         health::{Health, Trouble},
         sources::{SourceState, SourceStatus},
     },
+};
+#[cfg(feature = "_relay")]
+use self::{
+    run::{Common, Run, spawn},
+    setup::Setup,
 };
 use crate::Error;
 pub use crate::{

@@ -107,6 +107,12 @@ impl Handle {
         self.0.exceeded(depth).await
     }
 
+    /// Proves that the caller cannot be reached in a build without a database.
+    #[cfg(not(feature = "_relay"))]
+    pub(crate) fn unreachable(&self) -> ! {
+        match self.0 {}
+    }
+
     pub(crate) fn provider(&self) -> Option<Provider> {
         match self.0 {
             #[cfg(feature = "mysql")]

@@ -87,7 +87,7 @@ fn the_cargo_features_are_listed() {
     let lines = between(&manifest, "[features]", "\n[").lines();
     let names = lines
         .map(first_word)
-        .filter(|name| !["", "default"].contains(name));
+        .filter(|name| !["", "default", "_relay"].contains(name));
     assert_listed("settings", "Cargo features", names);
 }
 

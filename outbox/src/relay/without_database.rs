@@ -1,0 +1,62 @@
+//! Replaces the relay's tasks in a build without a database feature. Code that names a relay still compiles there, but no pool can exist,
+//! so none of this runs.
+
+#![allow(unreachable_code, reason = "the handle of a pool has no values")]
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    Counts, Mode, Relay,
+    builder::{AnyBuilder, config::Config, sources::Plan},
+    status::{counts::Counters, health::HealthState},
+};
+use crate::{Error, handler::AnyState, row::route::Route, store::Handle};
+
+pub(super) struct Setup {
+    database: Handle,
+    pub(super) config: Config,
+    pub(super) health_state: Arc<HealthState>,
+    pub(super) sources: Arc<[Arc<Plan>]>,
+}
+
+#[derive(Clone)]
+pub(super) struct Common;
+
+impl Setup {
+    pub(super) fn all_routes(&self) -> Vec<Route> {
+        self.database.unreachable()
+    }
+}
+
+impl Common {
+    pub(super) fn new(_: &Config, _: Arc<Counters>, _: CancellationToken) -> Self {
+        Self
+    }
+
+    pub(super) fn holds_messages(&self) -> bool {
+        false
+    }
+}
+
+impl AnyBuilder {
+    pub(super) fn assemble(self, _: AnyState) -> BoxFuture<'static, Result<Relay, Error>> {
+        self.pool.handle().unreachable()
+    }
+
+    pub(super) fn dry_run(self, _: AnyState) -> BoxFuture<'static, Result<(), Error>> {
+        self.pool.handle().unreachable()
+    }
+}
+
+pub(super) fn spawn(
+    setup: &Arc<Setup>,
+    _: Option<&Arc<AnyBuilder>>,
+    _: Mode,
+    _: Common,
+) -> JoinHandle<Result<Counts, Error>> {
+    setup.database.unreachable()
+}
