@@ -53,6 +53,7 @@ mod config;
 mod error;
 mod meter;
 pub mod operator;
+mod sorted;
 
 // The documentation of these two modules links to pages of the manual.
 #[cfg(feature = "testing")]

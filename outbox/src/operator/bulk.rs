@@ -38,7 +38,8 @@ pub struct Bulk {
 
 type Progress = Box<dyn FnMut(u64) + Send>;
 
-/// The operation that a [`Bulk`] runs.
+/// The operation that a [`Bulk`] runs. Its methods, and the functions that box it, are `#[inline]`, so that only a program
+/// that uses an operation compiles it.
 pub(crate) trait Work: Send {
     /// Counts the messages that would be changed, up to `limit`.
     fn count(&mut self, limit: Option<u64>) -> BoxFuture<'_, Result<u64, Error>>;
@@ -208,6 +209,8 @@ impl IntoFuture for Bulk {
     type Output = Result<u64, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Result<u64, Error>> + Send>>;
 
+    // Inlined, so that only a program that awaits this future compiles it.
+    #[inline]
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.run())
     }

@@ -222,6 +222,7 @@ impl DeadLetters {
     /// # Ok(())
     /// # }
     /// ```
+    #[inline]
     pub fn redrive_all(self) -> Bulk {
         self.sweep(Action::Redrive).per_second(REDRIVES)
     }
@@ -288,6 +289,7 @@ impl DeadLetters {
     /// # Ok(())
     /// # }
     /// ```
+    #[inline]
     pub fn discard_all(self, reason: &str) -> Bulk {
         let reason = told(reason);
         self.sweep(Action::Discard(reason))
@@ -334,6 +336,7 @@ impl DeadLetters {
         Ok((store, page))
     }
 
+    #[inline]
     fn sweep(self, action: Action) -> Bulk {
         let limit = self.limit.map(u64::from);
         let sweep = self.store.map(|store| {

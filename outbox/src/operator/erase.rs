@@ -231,6 +231,8 @@ impl IntoFuture for Erase {
     type Output = Result<Erased, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Result<Erased, Error>> + Send>>;
 
+    // Inlined, so that only a program that awaits this future compiles it.
+    #[inline]
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.run())
     }

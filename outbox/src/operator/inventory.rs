@@ -38,6 +38,7 @@ impl Outbox {
 }
 
 /// The future is boxed here, because an unboxed one would be compiled in the crate that awaits it.
+#[inline]
 fn inventory(store: &dyn Store) -> BoxFuture<'_, Result<Inventory, Error>> {
     Box::pin(async move {
         store.check_access(Uses::default()).await?;

@@ -1,14 +1,15 @@
 //! The status and problems of each topic, aggregated over its versions.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
 use uuid::Uuid;
 
 use super::{Activity, Bottleneck, Endpoint, EndpointRole, Paused, RouteStats, Stats, Unavailable};
-use crate::{row::route::Queue, store::pause_of};
+use crate::{
+    row::route::Queue,
+    sorted::{VecMap, VecSet},
+    store::pause_of,
+};
 
 /// The counts and problems of a topic or a subscriber, for all versions together. Returned by [`Stats::topics`].
 #[derive(Debug, Clone, Default)]
@@ -102,7 +103,7 @@ impl Stats {
     /// ```
     #[must_use]
     pub fn topics(&self) -> Vec<TopicStatus<'_>> {
-        let mut topics = BTreeMap::new();
+        let mut topics = VecMap::new();
         let served = self.relays.iter().flat_map(|relay| &relay.routes);
         // The copies for an unnamed handler, `topic@`, are listed only while there are some.
         let served = served
@@ -177,8 +178,8 @@ impl Stats {
 
 /// Adds what the live relays report about each topic.
 fn add_reports<'s>(topics: &mut [TopicStatus<'s>], stats: &'s Stats) {
-    let (mut consumers, mut outages) = (BTreeMap::new(), BTreeMap::new());
-    let mut sources = BTreeSet::<&Endpoint>::new();
+    let (mut consumers, mut outages) = (VecMap::new(), VecMap::new());
+    let mut sources = VecSet::<&Endpoint>::new();
     for relay in &stats.relays {
         outages.extend(
             relay

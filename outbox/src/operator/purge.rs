@@ -164,6 +164,7 @@ impl Purge {
     /// # Errors
     ///
     /// [`Error::is_config`] if you selected nothing to purge.
+    #[inline]
     pub fn run(self) -> Bulk {
         let (ages, topic, entry) = (self.ages, self.topic, self.entry);
         let work = self.store.and_then(|store| {
@@ -232,6 +233,7 @@ impl ByHand {
 }
 
 impl Work for ByHand {
+    #[inline]
     fn count(&mut self, limit: Option<u64>) -> BoxFuture<'_, Result<u64, Error>> {
         Box::pin(async move {
             let (session, purging) = self.begun().await?;
@@ -242,6 +244,7 @@ impl Work for ByHand {
         })
     }
 
+    #[inline]
     fn step(&mut self, limit: u64) -> BoxFuture<'_, Result<Step, Error>> {
         Box::pin(async move {
             let entry = self.entry.clone();
@@ -255,6 +258,7 @@ impl Work for ByHand {
         })
     }
 
+    #[inline]
     fn end(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if let Some((session, _)) = self.under_way.take() {

@@ -235,6 +235,7 @@ impl Replay {
 }
 
 impl Work for Replay {
+    #[inline]
     fn count(&mut self, limit: Option<u64>) -> BoxFuture<'_, Result<u64, Error>> {
         Box::pin(async move {
             let mut count = 0;
@@ -248,10 +249,12 @@ impl Work for Replay {
         })
     }
 
+    #[inline]
     fn step(&mut self, limit: u64) -> BoxFuture<'_, Result<Step, Error>> {
         Box::pin(self.next(limit, false))
     }
 
+    #[inline]
     fn end(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if let Some(lanes) = self.lanes.take() {

@@ -21,6 +21,7 @@ use crate::{
     error::Context as _,
     meter,
     row::route::{Queue, Route},
+    sorted::SortShared as _,
     store::{
         self, ALL, DatabasePool, FailingCount, OutboxStatus, RouteCount, SourceStats, Store,
         pause_of,
@@ -256,7 +257,7 @@ impl StatsQuery {
                 .is_some_and(|topic| topic.is_ordered);
             routes.push(RouteStats::new(name, sum, self.limit, is_paused, outage));
         }
-        paused.sort_by(|a, b| a.topic.cmp(&b.topic));
+        paused.sort_shared_by(|a, b| a.topic.cmp(&b.topic));
         let (all_paused, paused): (Vec<_>, Vec<_>) =
             paused.into_iter().partition(|paused| paused.topic == ALL);
         let stats = Stats {
@@ -446,6 +447,8 @@ impl IntoFuture for StatsQuery {
     type Output = Result<Stats, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Result<Stats, Error>> + Send>>;
 
+    // Inlined, so that only a program that awaits this future compiles it.
+    #[inline]
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.ask())
     }

@@ -158,6 +158,7 @@ impl Outbox {
         Bulk::new(work, None)
     }
 
+    #[inline]
     fn end(
         &self,
         pool: &impl DatabasePool,
@@ -171,6 +172,7 @@ impl Outbox {
         Bulk::new(work, None)
     }
 
+    #[inline]
     fn ending(
         &self,
         pool: &impl DatabasePool,
@@ -413,6 +415,7 @@ async fn succeed(
 }
 
 impl Work for Ending {
+    #[inline]
     fn count(&mut self, limit: Option<u64>) -> BoxFuture<'_, Result<u64, Error>> {
         Box::pin(async move {
             let counts = self.counts(limit).await?;
@@ -427,6 +430,7 @@ impl Work for Ending {
         })
     }
 
+    #[inline]
     fn step(&mut self, limit: u64) -> BoxFuture<'_, Result<Step, Error>> {
         Box::pin(self.next(limit))
     }

@@ -105,6 +105,7 @@ impl Sweep {
 }
 
 impl Work for Sweep {
+    #[inline]
     fn count(&mut self, limit: Option<u64>) -> BoxFuture<'_, Result<u64, Error>> {
         Box::pin(async move {
             self.begin().await?;
@@ -113,6 +114,7 @@ impl Work for Sweep {
         })
     }
 
+    #[inline]
     fn step(&mut self, limit: u64) -> BoxFuture<'_, Result<Step, Error>> {
         Box::pin(async move {
             self.begin().await?;

@@ -6,7 +6,7 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::Invalid;
+use crate::{Invalid, sorted::SortShared as _};
 
 /// The parameters of the built-in rules that are limits. Any other parameter may hold a value of the message.
 const LIMITS: [&str; 5] = ["min", "exclusive_min", "max", "exclusive_max", "equal"];
@@ -20,7 +20,7 @@ pub fn from_validator(result: Result<(), impl Serialize>) -> Result<(), Invalid>
             &serde_json::to_value(errors).unwrap_or_default(),
             &mut fields,
         );
-        fields.sort();
+        fields.sort_shared();
         match fields.is_empty() {
             true => Invalid::new("", "breaks a rule"),
             false => Invalid { fields },

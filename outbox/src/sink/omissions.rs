@@ -1,7 +1,7 @@
 //! The headers that a sink leaves out of a message.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{
         Mutex, PoisonError,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -12,6 +12,7 @@ use super::Outgoing;
 use crate::{
     meter,
     row::headers::{MODEST, is_essential, trim, weight},
+    sorted::VecSet,
 };
 
 #[derive(Default)]
@@ -59,7 +60,7 @@ impl Outgoing {
     }
 
     pub(super) fn report_omissions(&self) {
-        static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+        static WARNED: Mutex<VecSet<&str>> = Mutex::new(VecSet::new());
         let (Omissions { kept, skipped }, topic) = (&self.2, self.topic());
         let removed = kept
             .as_ref()

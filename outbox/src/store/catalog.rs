@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::{Dialect, Privilege, Version};
-use crate::Error;
+use crate::{Error, sorted::SortShared as _};
 
 /// The catalog of a database that has roles.
 #[async_trait]
@@ -134,7 +134,7 @@ impl Restriction {
         let matching = all.iter().filter(|it| matches(it));
         let (privileges, mut policies): (Vec<_>, Vec<_>) =
             matching.map(|it| (it.privilege, it.policy.clone())).unzip();
-        policies.sort();
+        policies.sort_shared();
         policies.dedup();
         (privileges, policies)
     }

@@ -2,6 +2,7 @@
 
 use self::Role::{Application, Auditor, JournalPurger, Operator, Privacy, Publisher, Relay};
 use super::{Dialect, Uses};
+use crate::sorted::SortShared as _;
 
 /// A kind of database role. One database role can be of several kinds. See [Privileges](crate::docs::privileges).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -311,7 +312,7 @@ impl Privilege {
     pub(crate) fn on_each_table() -> Vec<Self> {
         let mut all = Self::all();
         all.retain(|it| it.action == "SELECT" && !it.is_on_inbox());
-        all.sort_by_key(|it| it.table);
+        all.sort_shared_by_key(|it| it.table);
         all
     }
 

@@ -1,6 +1,6 @@
 //! One connection that a relay owns.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use uuid::Uuid;
@@ -10,7 +10,10 @@ use super::{
     ListedClaims, LiveRelay, Recorded, Registration, ServedTopic, ServerId, ServerStatus, Settles,
     Subscribed, Subscription, Unavailable, WatchedQueue, retry::retry,
 };
-use crate::row::{lane::LaneKey, route::Queue};
+use crate::{
+    row::{lane::LaneKey, route::Queue},
+    sorted::VecMap,
+};
 
 /// A connection that belongs to a relay. An operation that fails leaves no transaction open.
 ///
@@ -94,7 +97,7 @@ pub(crate) trait Session:
         db.unregister(relay).await
     }
 
-    async fn topics(&mut self) -> Result<BTreeMap<String, Recorded>, sqlx::Error> {
+    async fn topics(&mut self) -> Result<VecMap<String, Recorded>, sqlx::Error> {
         let db = self.executor(Access::Read).await?;
         db.topics().await
     }

@@ -13,6 +13,7 @@ use self::privileges::Review;
 use crate::{
     Error, Outbox,
     error::{Context as _, ENABLE_TLS, Kind},
+    sorted::SortShared as _,
     store::{
         self, Catalog, ConnectionLimit, DatabasePool, Dialect, Privilege, Purpose, Role, Store,
         Unrouted, Version,
@@ -70,7 +71,7 @@ impl Outbox {
                 after: TIMEOUT,
             })
         })??;
-        findings.sort_by_key(|finding| !finding.is_error);
+        findings.sort_shared_by_key(|finding| !finding.is_error);
         Ok(findings)
     }
 }

@@ -43,15 +43,18 @@ impl Messages {
     /// # Errors
     ///
     /// The errors of [`Bulk`], and [`Error::is_config`] if the topic name is invalid.
+    #[inline]
     pub fn cancel_all(self, topic: &str) -> Bulk {
         self.cancel_topic(topic, false)
     }
 
     /// Like [`cancel_all`](Self::cancel_all), but also deletes the messages whose initial delay has not ended.
+    #[inline]
     pub fn cancel_all_including_delayed(self, topic: &str) -> Bulk {
         self.cancel_topic(topic, true)
     }
 
+    #[inline]
     fn cancel_topic(self, topic: &str, includes_delayed: bool) -> Bulk {
         let store = Error::check_topic_or_subscriber(topic).and(self.store);
         let work = store.map(|store| -> Box<dyn Work> {
@@ -124,6 +127,7 @@ impl CancelAll {
 }
 
 impl Work for CancelAll {
+    #[inline]
     fn count(&mut self, limit: Option<u64>) -> BoxFuture<'_, Result<u64, Error>> {
         Box::pin(async move {
             let (mut count, limit) = (0, limit.unwrap_or(u64::MAX));
@@ -136,6 +140,7 @@ impl Work for CancelAll {
         })
     }
 
+    #[inline]
     fn step(&mut self, limit: u64) -> BoxFuture<'_, Result<Step, Error>> {
         Box::pin(async move {
             let cancelling = self.select().await.context(CANCELLING)?;

@@ -1,6 +1,6 @@
 //! Collects a relay's sources and their topics when it is built, and checks them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use crate::{
     Error, Outbox, RelayBuilder,
@@ -8,6 +8,7 @@ use crate::{
     relay::status::sources::Shared,
     router::{AnyEntry, check::receptions::forwarded_back, forwards::kept},
     row::lane::Order,
+    sorted::{SortShared as _, VecMap},
     source::{
         Source, Start, UNROUTED,
         convert::{Accepted, Converter},
@@ -93,7 +94,7 @@ impl<S: Send + Sync + 'static, G> RelayBuilder<S, G> {
 }
 
 fn checked(mut plans: Vec<Plan>, has_many_outboxes: bool) -> Result<Arc<[Arc<Plan>]>, Error> {
-    plans.sort_by_key(|plan| plan.name);
+    plans.sort_shared_by_key(|plan| plan.name);
     for (at, plan) in plans.iter().enumerate() {
         if has_many_outboxes {
             return Err(plan.error("a relay with `outboxes` can't tell in which outbox to store a record; run one relay for each source"));
@@ -130,7 +131,7 @@ fn checked(mut plans: Vec<Plan>, has_many_outboxes: bool) -> Result<Arc<[Arc<Pla
 
 /// Warns about each ordered topic and order group whose records do not come from one log.
 fn warn_about_split_orders(plans: &[Plan]) {
-    let mut orders: BTreeMap<_, BTreeMap<usize, Vec<&str>>> = BTreeMap::new();
+    let mut orders: VecMap<_, VecMap<usize, Vec<&str>>> = VecMap::new();
     for (at, plan) in plans.iter().enumerate() {
         for accepted in plan
             .converter
@@ -151,7 +152,7 @@ fn warn_about_split_orders(plans: &[Plan]) {
         }
     }
     for (order, sources) in orders {
-        for (&at, topics) in &sources {
+        for &(at, ref topics) in &sources {
             let warning = match (sources.len(), topics.len()) {
                 (1, 1) => None,
                 (1, _) => (plans[at].source.group_warning)(topics),
@@ -179,7 +180,7 @@ impl Plan {
             status: Shared::new(&options.name),
             converter: Converter {
                 options,
-                topics: BTreeMap::new(),
+                topics: VecMap::new(),
                 outbox: outbox.clone(),
             },
             source,

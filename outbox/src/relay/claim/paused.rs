@@ -1,10 +1,9 @@
 //! Tracks the routes from which the relay must not claim. Logs pauses, and detects topics that have gained subscribers.
 
-use std::collections::BTreeSet;
-
 use super::Claimer;
 use crate::{
     relay::{Mode, fan_out},
+    sorted::VecSet,
     store::Withheld,
 };
 
@@ -12,9 +11,9 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct PausedRoutes {
     /// The names of the queues that an operator has paused.
-    paused: BTreeSet<&'static str>,
+    paused: VecSet<&'static str>,
     /// The routes that were withheld, for whatever reason.
-    withheld: BTreeSet<usize>,
+    withheld: VecSet<usize>,
 }
 
 impl PausedRoutes {
@@ -23,7 +22,7 @@ impl PausedRoutes {
     }
 
     /// Logs the topics that an operator has paused or resumed since the last probe.
-    fn update(&mut self, paused: BTreeSet<&'static str>) {
+    fn update(&mut self, paused: VecSet<&'static str>) {
         for topic in paused.difference(&self.paused) {
             tracing::info!(
                 topic,

@@ -17,7 +17,7 @@ use super::within;
 use crate::{
     Error,
     error::Context as _,
-    relay::builder::config::Config,
+    relay::{builder::config::Config, support::spawn_boxed},
     store::{Provider, ServerId},
 };
 
@@ -80,7 +80,7 @@ impl ServerTracker {
         if requested_at.is_none_or(|at| at.elapsed() >= self.login_timeout) {
             *requested_at = Some(Instant::now());
             let tracker = Arc::clone(self);
-            tokio::spawn(async move {
+            spawn_boxed(async move {
                 if let Err(error) = tracker.prepare_login().await {
                     tracing::warn!("keeping a connection beyond `max_connection_age`: {error}");
                 }

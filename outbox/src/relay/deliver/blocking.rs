@@ -16,7 +16,10 @@ use std::{
 
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::relay::{status::counts::Counted, support::locked};
+use crate::relay::{
+    status::counts::Counted,
+    support::{locked, spawn_boxed},
+};
 
 /// A poll of this length counts as blocking.
 const BLOCKING: Duration = Duration::from_millis(1);
@@ -88,7 +91,7 @@ impl Breaks {
         if state.blocked >= self.after && !self.is_on.swap(true, Ordering::Relaxed) {
             let longest = state.blocked;
             drop(state);
-            tokio::spawn(Break(Arc::clone(self)).take(longest));
+            spawn_boxed(Break(Arc::clone(self)).take(longest));
         }
     }
 }

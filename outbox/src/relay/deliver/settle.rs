@@ -26,6 +26,7 @@ use crate::{
         support::log_limit::LogLimiter,
     },
     row::{lane::LaneKey, postponed::POSTPONED},
+    sorted::SortShared as _,
     store::{Fault, Limits, Settlement, Verdict},
 };
 
@@ -240,7 +241,7 @@ impl Settler<'_> {
                     self.requeue(batch);
                     self.queue
                         .make_contiguous()
-                        .sort_by_key(|it| it.key.is_some() == was_ordered);
+                        .sort_shared_by_key(|it| it.key.is_some() == was_ordered);
                     self.has_failed = true;
                     self.note(Err(&error));
                     return tokio::time::sleep(self.backoff.next()).await;

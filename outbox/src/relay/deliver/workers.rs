@@ -14,7 +14,7 @@ use tokio::{
 };
 use tokio_util::task::TaskTracker;
 
-use crate::relay::support::locked;
+use crate::relay::support::{locked, spawn_boxed};
 
 /// A worker task yields after this time, so that other tasks can run, including the application's.
 const TURN: Duration = Duration::from_micros(100);
@@ -91,7 +91,7 @@ impl<J: Job> Workers<J> {
         drop(left);
         if needs_watch {
             // The watchdog is not tracked, so a stopping relay does not wait for it.
-            tokio::spawn(watch(Arc::downgrade(self)));
+            spawn_boxed(watch(Arc::downgrade(self)));
         }
         // Spawn the workers last, so that one of them runs on this thread, which has the jobs in its cache.
         self.spawn(more);

@@ -5,7 +5,6 @@
 pub(super) mod subscribed;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -29,6 +28,7 @@ use super::{
 use crate::{
     Error,
     row::route::{Queue, Route},
+    sorted::{VecMap, VecSet},
     store::{FanOut, Uses},
 };
 
@@ -131,7 +131,7 @@ struct FanningOut<'r> {
     refused_at: Instant,
     probed_at: Instant,
     /// The routes that the next step fans out without a probe, because publishers have announced their rows.
-    announced: BTreeSet<usize>,
+    announced: VecSet<usize>,
     /// When to probe after such steps, which miss rows behind the watermarks.
     probe_at: Option<Instant>,
 }
@@ -209,7 +209,7 @@ impl<'r> FanningOut<'r> {
             refused: Vec::new(),
             refused_at: Instant::now(),
             probed_at: Instant::now(),
-            announced: BTreeSet::new(),
+            announced: VecSet::new(),
             probe_at: None,
         }
     }
@@ -245,7 +245,7 @@ impl<'r> FanningOut<'r> {
         if self.refused_at.elapsed() > REFUSED_FOR {
             self.refused.clear();
         }
-        let mut failed = BTreeMap::new();
+        let mut failed = VecMap::new();
         loop {
             if self.watermarks.full_scan_in(run.setup.config.poll_interval) == Duration::ZERO {
                 self.watermarks.reset();
@@ -256,9 +256,9 @@ impl<'r> FanningOut<'r> {
                 session.probe_published(routes, marks)
             })?;
             self.watermarks.probed(&probe, began.elapsed(), false);
-            let expired: BTreeSet<_> = probe.expired().collect();
+            let expired: VecSet<_> = probe.expired().collect();
             let due = probe.due.iter().map(|(route, _)| *route);
-            let found: BTreeSet<_> = due.chain(expired.iter().copied()).collect();
+            let found: VecSet<_> = due.chain(expired.iter().copied()).collect();
             let mut fanned_out = 0;
             let may_be_complete = self.limit == MOST && expired.is_empty();
             for route in found {

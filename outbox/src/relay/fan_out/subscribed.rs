@@ -1,11 +1,8 @@
 //! Tracks which of a relay's topics have subscribers, and registers the relay's handlers as subscribers.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
+use std::sync::{
+    OnceLock,
+    atomic::{AtomicBool, Ordering},
 };
 
 use tokio::sync::watch;
@@ -22,6 +19,7 @@ use crate::{
         lane::Order,
         route::{Queue, Route},
     },
+    sorted::{SortShared as _, VecMap},
     store::{LiveRelay, Recorded, ServedTopic, Subscription},
 };
 
@@ -83,7 +81,7 @@ impl Subscribed {
         });
         let mut handlers: Vec<_> = handlers.collect();
         // Register named handlers first, because an unnamed one joins only topics that have subscribers.
-        handlers.sort_by_key(|handler| handler.name.is_empty());
+        handlers.sort_shared_by_key(|handler| handler.name.is_empty());
         Self {
             named,
             unnamed,
@@ -139,7 +137,7 @@ impl Subscribed {
     /// Records the relay's topics and registers all its handlers as subscribers, before the relay claims anything. An unnamed
     /// handler becomes a subscriber only if its topic has others.
     pub(crate) async fn join(&self, connection: &mut Connection) -> Result<(), Error> {
-        let mut topics = BTreeMap::new();
+        let mut topics = VecMap::new();
         for &Handler {
             topic,
             name,
@@ -251,7 +249,7 @@ impl Subscribed {
         Ok(())
     }
 
-    fn check_groups(&self, recorded: &BTreeMap<String, Recorded>) -> Result<(), Error> {
+    fn check_groups(&self, recorded: &VecMap<String, Recorded>) -> Result<(), Error> {
         for Handler { topic, group, .. } in &self.handlers {
             let known = recorded.get(*topic).and_then(|row| row.group.as_deref());
             let Some((known, own)) = known.zip(*group).filter(|(known, own)| known != own) else {
@@ -299,7 +297,7 @@ impl Subscribed {
 const TRIES: u32 = 5;
 
 /// The number of topics that are recorded in a group.
-fn members(recorded: &BTreeMap<String, Recorded>, group: Option<&str>) -> usize {
+fn members(recorded: &VecMap<String, Recorded>, group: Option<&str>) -> usize {
     group.map_or(0, |group| {
         recorded
             .values()

@@ -1,8 +1,6 @@
 //! Prepares an outbox that is new, so that its first messages reach the subscribers of other services too. Each service finds the
 //! outbox at another time, and a fan-out makes copies only for the subscribers that have registered by then.
 
-use std::collections::BTreeSet;
-
 use crate::{
     DatabasePool, Error,
     error::Context as _,
@@ -10,6 +8,7 @@ use crate::{
         Setup,
         connection::{Connection, with_session},
     },
+    sorted::VecSet,
     store::{self, Subscription, Table},
 };
 
@@ -38,7 +37,7 @@ impl Arrival {
         if !self.is_late && !self.was_empty {
             return Ok(());
         }
-        let mut common: Option<BTreeSet<(String, String)>> = None;
+        let mut common: Option<VecSet<(String, String)>> = None;
         for table in &self.siblings {
             let sibling = store::reach(setup.outbox.in_table(table.clone()).prepared(), pool)?;
             let listed = sibling.admin().subscribers().await;
@@ -81,7 +80,7 @@ impl Arrival {
 /// Picks the first, the middle and the last of the outboxes other than `own`.
 pub(super) fn siblings(all: &[&Table], own: &Table) -> Vec<Table> {
     let others = Vec::from_iter(all.iter().filter(|table| **table != own));
-    let picked = BTreeSet::from([0, others.len() / 2, others.len().saturating_sub(1)]);
+    let picked = VecSet::from_iter([0, others.len() / 2, others.len().saturating_sub(1)]);
     let picked = picked.into_iter().filter_map(|n| others.get(n));
     picked.map(|table| Table::clone(table)).collect()
 }

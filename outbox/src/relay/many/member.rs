@@ -35,7 +35,7 @@ use crate::{
         connection::{SharedSessions, within},
         deliver::settle,
         status::health::Operation,
-        support::unwrapped,
+        support::{spawn_boxed, unwrapped},
     },
     router::forwards::kept,
 };
@@ -288,7 +288,7 @@ impl Turns {
             let (run, work) = Run::begin(&setup, self.many.mode, common);
             Running {
                 run,
-                task: tokio::spawn(work),
+                task: spawn_boxed(work),
             }
         });
         Ok(Arc::clone(&running.run))

@@ -7,7 +7,6 @@ mod survey;
 
 use std::{
     any::Any,
-    collections::BTreeMap,
     panic::{AssertUnwindSafe, resume_unwind},
     sync::{Arc, Mutex},
     time::Duration,
@@ -24,6 +23,7 @@ use super::{
 use crate::{
     Error, Origin,
     row::route::{Queue, Route, Variant},
+    sorted::{SortShared as _, VecMap},
     store::Wanted,
 };
 
@@ -98,7 +98,7 @@ fn wanted(setup: &Setup, builder: &AnyBuilder) -> Wanted {
         let variants = versions.flat_map(|version| builder.variants(entry, version));
         routes.extend(variants.map(|variant| Route::unordered(queue, variant)));
     }
-    routes.sort_unstable();
+    routes.sort_shared();
     routes.dedup();
     let ordered: Vec<_> = setup.ordered.iter().map(|ordered| ordered.queue).collect();
     Wanted::new(&routes, &ordered)
@@ -109,7 +109,7 @@ impl Many {
     async fn follow_the_list(self: &Arc<Self>) {
         let config = &self.setup.config;
         let Some(list) = &config.outboxes else { return };
-        let (mut found, mut surveys) = (Vec::new(), BTreeMap::new());
+        let (mut found, mut surveys) = (Vec::new(), VecMap::new());
         // The outboxes of databases that are listed later have appeared while the relay was running.
         let mut is_late = false;
         loop {

@@ -1,10 +1,6 @@
 //! The task that finds the outboxes of one database, and wakes those that have work.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::Instant};
 
@@ -24,6 +20,7 @@ use crate::{
         upkeep::purge,
     },
     router::forwards::kept,
+    sorted::{SortShared as _, VecMap, VecSet},
     store::{self, Table, connect_briefly},
 };
 
@@ -68,9 +65,9 @@ struct Survey<'m> {
     name: Option<String>,
     database: Arc<Database>,
     connection: Connection,
-    members: BTreeMap<Table, Member>,
+    members: VecMap<Table, Member>,
     /// The tables for which the survey's statement failed. They are skipped until the list is next refreshed.
-    refused: BTreeSet<Table>,
+    refused: VecSet<Table>,
     /// The error for an invalid table name in the last listing, if there was one.
     misnamed: Option<String>,
     listed_at: Option<Instant>,
@@ -104,8 +101,8 @@ impl<'m> Survey<'m> {
                 Arc::clone(&many.setup.breaks),
                 settle::limits(config.store_timeout),
             ),
-            members: BTreeMap::new(),
-            refused: BTreeSet::new(),
+            members: VecMap::new(),
+            refused: VecSet::new(),
             misnamed: None,
             listed_at: None,
             is_late,
@@ -183,7 +180,7 @@ impl<'m> Survey<'m> {
 
     /// Makes the tables of these entries the ones that are served.
     async fn follow(&mut self, entries: Vec<Vec<Table>>) {
-        let found = BTreeSet::from_iter(entries.iter().flatten());
+        let found = VecSet::from_iter(entries.iter().flatten());
         if !self.members.keys().eq(found.iter().copied()) {
             // Reconnect, because the server caches a large plan for each statement of the previous list.
             self.connection.close().await;
@@ -193,7 +190,7 @@ impl<'m> Survey<'m> {
             // Outboxes that are new themselves may not have all their subscribers yet.
             let is_settled = |table: &&Table| !self.is_late || self.members.contains_key(*table);
             let mut settled = Vec::from_iter(tables.iter().filter(is_settled));
-            settled.sort_unstable();
+            settled.sort_shared();
             for table in tables {
                 if !self.members.contains_key(table) {
                     let origin = Origin::new(self.name.clone(), table.clone());

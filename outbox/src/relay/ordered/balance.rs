@@ -18,6 +18,7 @@ use crate::{
         scheduler::lane_share::LaneShare,
     },
     row::{fnv::hash_32, lane::LANES},
+    sorted::SortShared as _,
     store::Participation,
 };
 
@@ -91,7 +92,7 @@ impl LaneHolder<'_> {
         }
         if !offered.is_empty() {
             self.count_relays(self.poll).await?;
-            offered.sort_by_key(|lane| Reverse(self.topics[topic].share.distance(*lane)));
+            offered.sort_shared_by_key(|lane| Reverse(self.topics[topic].share.distance(*lane)));
         }
         loop {
             let holding = &self.topics[topic];
@@ -101,7 +102,7 @@ impl LaneHolder<'_> {
                 return Ok(());
             }
             let mut lanes = offered.split_off(offered.len() - wanted);
-            lanes.sort_unstable();
+            lanes.sort_shared();
             self.take(topic, &lanes).await?;
         }
     }
@@ -196,7 +197,7 @@ impl LaneHolder<'_> {
         if left.is_empty() {
             return Ok(());
         }
-        left.sort_unstable();
+        left.sort_shared();
         let (id, queue) = (self.run.id, self.run.setup.ordered[topic].queue);
         with_session!(self.connection, "releasing lanes", |session| session
             .leave_lanes(id, queue, &left))

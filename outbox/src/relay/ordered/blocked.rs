@@ -14,6 +14,7 @@ use crate::{
     Error,
     relay::scheduler::capacity::Room,
     row::lane::{LANES, LaneKey},
+    sorted::SortShared as _,
     store::Scan,
 };
 
@@ -27,7 +28,7 @@ impl LaneHolder<'_> {
     ) -> Result<Step, Error> {
         let holding = &self.topics[topic];
         keys.retain(|key| self.is_open(topic, key.lane()));
-        keys.sort_unstable_by_key(|key| (Some(*key) <= holding.last_key, *key));
+        keys.sort_shared_by_key(|key| (Some(*key) <= holding.last_key, *key));
         // A fan-out does not report its rows by key.
         let at_once = match holding.readers == Readers::Several || source == ClaimKind::Suspect {
             true => 1,
@@ -57,7 +58,7 @@ impl LaneHolder<'_> {
         source: ClaimKind,
     ) -> Result<bool, Error> {
         let mut lanes = Vec::from_iter(keys.iter().map(|key| key.lane()));
-        lanes.sort_unstable();
+        lanes.sort_shared();
         lanes.dedup();
         let Some((room, _permit)) = self.room_for(topic, &lanes, source) else {
             return Ok(false);

@@ -23,7 +23,7 @@ mod topic;
 mod unprobed;
 mod watermark;
 
-use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, time::Duration};
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use tokio::{sync::oneshot, time::Instant};
 use tokio_util::sync::CancellationToken;
@@ -55,6 +55,7 @@ use super::{
 use crate::{
     Error,
     row::lane::LANES,
+    sorted::VecSet,
     store::{DbTime, Fault, Limits},
 };
 
@@ -150,7 +151,7 @@ struct LaneHolder<'r> {
     /// A publisher sent a notification before this round.
     is_notified: bool,
     /// The lanes from which the next step claims instead of running a full round, and the time at which a full round is due.
-    announced: Option<(BTreeSet<(usize, usize)>, Instant)>,
+    announced: Option<(VecSet<(usize, usize)>, Instant)>,
     /// Some work can continue only after in-flight rows have been settled.
     waits: bool,
     /// A handler's limits currently prevent more rows from starting.

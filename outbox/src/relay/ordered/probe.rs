@@ -12,6 +12,7 @@ use crate::{
         connection::{Connection, with_session},
     },
     row::lane::LANES,
+    sorted::SortShared as _,
     store::{DbTime, LaneProbe},
 };
 
@@ -62,7 +63,7 @@ impl LaneHolder<'_> {
         let first = (holding.first + 1) % LANES;
         holding
             .due
-            .sort_by_key(|number| (number + LANES - first) % LANES);
+            .sort_shared_by_key(|number| (number + LANES - first) % LANES);
         holding.first = first;
 
         // All lanes linger together, because messages from any of them can join the same batch.

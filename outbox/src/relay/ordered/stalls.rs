@@ -1,6 +1,6 @@
 //! Finds the lanes and keys that wait for a version which this relay does not read. A claim just stops at such a row.
 
-use std::{collections::BTreeSet, mem::take};
+use std::mem::take;
 
 use super::{Lane, LaneHolder, fan_out::Readers, fetch::Claimed};
 use crate::{
@@ -10,6 +10,7 @@ use crate::{
         status::health::Operation,
     },
     row::lane::{LANES, LaneKey},
+    sorted::VecSet,
 };
 
 /// A lane, or the queue of one of its keys.
@@ -19,8 +20,8 @@ type Place = (usize, Option<LaneKey>);
 #[derive(Default)]
 pub(super) struct Stalls {
     /// The places whose claims have been empty since the last poll, and in the period before it.
-    empty: [BTreeSet<Place>; 2],
-    confirmed: BTreeSet<Place>,
+    empty: [VecSet<Place>; 2],
+    confirmed: VecSet<Place>,
 }
 
 impl Stalls {

@@ -2,18 +2,16 @@
 //!
 //! Such a claim checks pauses, outages and subscribers itself. Anything unusual, including an empty claim, is left to a full round.
 
-use std::collections::BTreeSet;
-
 use tokio::time::Instant;
 
 use super::{Lane, LaneHolder, Step, fan_out::Readers, fetch::ClaimKind};
-use crate::Error;
+use crate::{Error, sorted::VecSet};
 
 impl LaneHolder<'_> {
     /// Claims from these lanes, each given with its topic. `full_round_at` is when the last full round expected more work.
     pub(super) async fn claim_announced(
         &mut self,
-        lanes: BTreeSet<(usize, usize)>,
+        lanes: VecSet<(usize, usize)>,
         full_round_at: Instant,
     ) -> Result<Step, Error> {
         let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);

@@ -1,6 +1,6 @@
 //! Stores the records of a source in their order, after any unrouted records that this build can route.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use uuid::Uuid;
 
@@ -9,6 +9,7 @@ use crate::{
     relay::connection::{Connection, with_session},
     router::forwards::kept,
     seal,
+    sorted::VecMap,
     source::{
         Record, UNROUTED,
         convert::{Converted, Converter, Form},
@@ -285,7 +286,7 @@ impl<'t> Writer<'t> {
             tracing::error!(source = name, "a record was refused: {why}");
             meter::received(name, "refused", 1);
         }
-        let mut outcomes = BTreeMap::from(
+        let mut outcomes = VecMap::from_iter(
             ["conflict", "duplicate", "stored", "unreadable", "unrouted"]
                 .map(|outcome| (outcome, 0)),
         );

@@ -110,6 +110,8 @@ impl IntoFuture for Rehearsal {
     type Output = Result<RehearsalReport, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
+    // Inlined, so that only a program that awaits this future compiles it.
+    #[inline]
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.run())
     }

@@ -33,7 +33,7 @@ use super::{
         slots::Slots,
     },
     status::{counts::Counters, health::Running},
-    support::log_limit::LogLimiter,
+    support::{log_limit::LogLimiter, spawn_boxed},
     traffic::tally::Tallies,
     wake::Wake,
 };
@@ -186,7 +186,7 @@ pub(super) fn spawn(
     common: Common,
 ) -> JoinHandle<Result<Counts, Error>> {
     match many {
-        None => tokio::spawn(Run::begin(setup, mode, common).1),
-        Some(builder) => tokio::spawn(many::run(setup, builder, mode, common)),
+        None => spawn_boxed(Run::begin(setup, mode, common).1),
+        Some(builder) => spawn_boxed(many::run(setup, builder, mode, common)),
     }
 }

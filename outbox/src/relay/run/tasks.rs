@@ -2,6 +2,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
+use futures_util::FutureExt as _;
 use tokio::{
     sync::{mpsc, oneshot},
     task::{JoinHandle, JoinSet},
@@ -18,7 +19,7 @@ use crate::{
         Counts, Mode, Run, claim,
         deliver::{renew, settle},
         fan_out, ordered, receive,
-        support::{locked, unwrapped},
+        support::{locked, spawn_boxed, unwrapped},
         upkeep::{purge, stranded},
         wake::{in_process, listener},
     },
@@ -65,11 +66,12 @@ impl Run {
         let mut spares = JoinSet::new();
         spares.spawn(
             self.connection(self.setup.config.store_timeout)
-                .maintain_spares(),
+                .maintain_spares()
+                .boxed(),
         );
         let settler = settle::run(Arc::clone(&self), outcomes, done.clone());
-        let settler = tokio::spawn(settler);
-        let renewer = tokio::spawn(renew::run(Arc::clone(&self), done.clone()));
+        let settler = spawn_boxed(settler);
+        let renewer = spawn_boxed(renew::run(Arc::clone(&self), done.clone()));
         let mut helpers = self.serving_tasks(&done);
         let (drained, lanes) = oneshot::channel();
         if self.setup.ordered.is_empty() {
@@ -77,9 +79,9 @@ impl Run {
             let _ = drained.send(Ok(()));
         } else {
             let holder = ordered::run(Arc::clone(&self), done.clone(), drained);
-            helpers.push(tokio::spawn(holder));
+            helpers.push(spawn_boxed(holder));
             let groups = ordered::group::run(Arc::clone(&self), done.clone());
-            helpers.push(tokio::spawn(groups));
+            helpers.push(spawn_boxed(groups));
         }
 
         let claimed = self.claim_and_wait(lanes).await;
@@ -121,24 +123,24 @@ impl Run {
         }
         if let Some(listeners) = &self.setup.listeners {
             let task = listener::run(Arc::clone(self), Arc::clone(listeners));
-            tasks.push(tokio::spawn(task));
+            tasks.push(spawn_boxed(task));
         }
         if let Some(published) = self.setup.store.published() {
             let task = in_process::run(Arc::clone(self), published, done.clone());
-            tasks.push(tokio::spawn(task));
+            tasks.push(spawn_boxed(task));
         }
         for plan in &*self.setup.sources {
             let task = receive::run(Arc::clone(self), Arc::clone(plan));
-            tasks.push(tokio::spawn(task));
+            tasks.push(spawn_boxed(task));
         }
-        tasks.push(tokio::spawn(peers::run(Arc::clone(self), done.clone())));
-        tasks.push(tokio::spawn(purge::run(Arc::clone(self), done.clone())));
+        tasks.push(spawn_boxed(peers::run(Arc::clone(self), done.clone())));
+        tasks.push(spawn_boxed(purge::run(Arc::clone(self), done.clone())));
         let fan_out = fan_out::run(Arc::clone(self), done.clone());
-        tasks.push(tokio::spawn(fan_out));
+        tasks.push(spawn_boxed(fan_out));
         #[cfg(feature = "schedule")]
         if !self.setup.schedules.is_empty() {
             let schedules = schedules::run(Arc::clone(self), done.clone());
-            tasks.push(tokio::spawn(schedules));
+            tasks.push(spawn_boxed(schedules));
         }
         tasks
     }

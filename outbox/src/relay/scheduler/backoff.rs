@@ -1,9 +1,11 @@
 //! The delays between the relay's own attempts to reach its database.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use tokio::time::Instant;
 use uuid::Uuid;
+
+use crate::sorted::VecMap;
 
 /// A delay that doubles from 100 ms to 2 s. Half of it is random, so that relays do not all retry at the same moment. Where each
 /// failure is logged, the cap also limits the log rate.
@@ -60,11 +62,11 @@ const LONGEST_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The routes, topics, lanes or keys whose last statement failed, each with the time of its next try. The others continue meanwhile.
 #[derive(Debug)]
-pub(crate) struct Backoffs<K>(BTreeMap<K, (Instant, Backoff)>);
+pub(crate) struct Backoffs<K>(VecMap<K, (Instant, Backoff)>);
 
 impl<K> Default for Backoffs<K> {
     fn default() -> Self {
-        Self(BTreeMap::new())
+        Self(VecMap::new())
     }
 }
 

@@ -1,7 +1,6 @@
 //! Tracks handlers that keep failing, for `Relay::failing` and for rate-limited warnings.
 
 use std::{
-    collections::BTreeMap,
     sync::{
         Mutex, MutexGuard, PoisonError,
         atomic::{AtomicUsize, Ordering},
@@ -11,6 +10,8 @@ use std::{
 
 use tokio::time::Instant;
 use uuid::Uuid;
+
+use crate::sorted::VecMap;
 
 /// A handler or sink that keeps failing. See [`Relay::failing`](crate::Relay::failing).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,8 +62,8 @@ pub(in crate::relay) struct FailingState {
 
 #[derive(Debug, Default)]
 struct Topics {
-    streaks: BTreeMap<&'static str, Streak>,
-    warned_at: BTreeMap<&'static str, Instant>,
+    streaks: VecMap<&'static str, Streak>,
+    warned_at: VecMap<&'static str, Instant>,
 }
 
 /// A period in which more of a topic's messages have failed than succeeded.

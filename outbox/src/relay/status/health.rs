@@ -1,7 +1,6 @@
 //! Tracks a relay's health, and logs changes to it.
 
 use std::{
-    collections::BTreeMap,
     fmt,
     sync::{
         Arc, Mutex, PoisonError,
@@ -11,7 +10,7 @@ use std::{
 };
 
 use super::failing::FailingState;
-use crate::{Unavailable, meter};
+use crate::{Unavailable, meter, sorted::VecMap};
 
 /// The health of a relay. See [`Relay::health`](crate::Relay::health).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -178,7 +177,7 @@ pub(in crate::relay) struct HealthState {
     runs: AtomicUsize,
     /// Whether a heartbeat or a survey has succeeded since the relay was started.
     has_connected: AtomicBool,
-    troubles: Mutex<BTreeMap<Operation, Trouble>>,
+    troubles: Mutex<VecMap<Operation, Trouble>>,
     /// The number of entries in `troubles`. Successes are frequent and rarely remove one, so they check this before taking the lock.
     open: AtomicUsize,
     /// Handler failures are tracked separately, because they do not degrade the relay.
@@ -294,7 +293,7 @@ impl HealthState {
         Running(Arc::clone(self))
     }
 
-    fn troubles(&self) -> std::sync::MutexGuard<'_, BTreeMap<Operation, Trouble>> {
+    fn troubles(&self) -> std::sync::MutexGuard<'_, VecMap<Operation, Trouble>> {
         self.troubles.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -47,3 +47,10 @@ pub(super) async fn unwrapped<T>(ended: Result<T, JoinError>) -> T {
         Err(Err(_)) => std::future::pending().await,
     }
 }
+
+/// Spawns a task off the hot path. tokio would otherwise compile its machinery again for each type of future.
+pub(super) fn spawn_boxed<T: Send + 'static>(
+    task: impl Future<Output = T> + Send + 'static,
+) -> JoinHandle<T> {
+    tokio::spawn(futures_util::FutureExt::boxed(task))
+}

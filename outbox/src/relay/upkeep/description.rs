@@ -1,10 +1,11 @@
 //! How a relay describes itself to operators: its host, its build, and its sources, handlers and destinations.
 
-use std::{collections::BTreeSet, env, fs, sync::LazyLock};
+use std::{env, fs, sync::LazyLock};
 
 use crate::{
     relay::{Setup, status::health::Operation, support::label},
     router::{Callee, Work},
+    sorted::VecSet,
     store::{Endpoint, EndpointRole},
 };
 
@@ -30,7 +31,7 @@ impl Setup {
     }
 
     pub(in crate::relay) fn endpoints(&self) -> Vec<Endpoint> {
-        let mut endpoints = BTreeSet::new();
+        let mut endpoints = VecSet::new();
         for served in &self.served {
             // A router names a forward `Message => Sink`.
             let name = served

@@ -16,6 +16,7 @@ use crate::{
     },
     router::forwards::kept,
     row::{lane::LANES, route::Queue},
+    sorted::SortShared as _,
     store::{Entry, Restored, Restorer, Signature, Wanted},
 };
 
@@ -89,7 +90,7 @@ async fn ordered_rows(run: &Run, connection: &mut Connection) -> Result<bool, Er
         .copied()
         .chain(setup.subscribed.published());
     let mut queues: Vec<_> = routes.map(|route| route.queue).collect();
-    queues.sort_unstable();
+    queues.sort_shared();
     queues.dedup();
     queues.retain(|queue| setup.ordered.iter().all(|ordered| ordered.queue != *queue));
     if queues.is_empty() {

@@ -2,7 +2,7 @@
 //!
 //! Every relay checks, because a chosen one could be an older release or in a crash loop. A check reads one row of each route.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -12,6 +12,7 @@ use crate::{
         Run, Setup,
         connection::{Connection, with_session},
     },
+    sorted::VecMap,
     store::Unrouted,
 };
 
@@ -25,7 +26,7 @@ pub(super) struct UnroutedWatch {
     interval: Duration,
     checked_at: Instant,
     /// When to warn about each topic and version that the last check found.
-    warnings: BTreeMap<(String, u32), Instant>,
+    warnings: VecMap<(String, u32), Instant>,
 }
 
 impl UnroutedWatch {
@@ -33,7 +34,7 @@ impl UnroutedWatch {
         Self {
             interval: INTERVAL.min(2 * run.setup.config.lease),
             checked_at: Instant::now(),
-            warnings: BTreeMap::new(),
+            warnings: VecMap::new(),
         }
     }
 

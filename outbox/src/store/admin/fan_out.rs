@@ -1,7 +1,5 @@
 //! Makes the subscribers' copies of messages that the caller has selected and locked.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value as Json, json};
 use uuid::Uuid;
 
@@ -16,6 +14,7 @@ use crate::{
         lane::LaneKey,
         route::{Route, Variant, lane_column},
     },
+    sorted::VecMap,
     store::{
         Announcement, DbTime, Dialect, OrderedFanOut,
         subscribers::{Fresh, FreshInOrder},
@@ -108,7 +107,7 @@ impl Executor<'_> {
         fan_out: &OrderedFanOut,
         rows: Vec<FreshInOrder>,
     ) -> Result<u64, sqlx::Error> {
-        let (mut fresh, mut blocked) = (Vec::new(), BTreeMap::<LaneKey, Vec<Uuid>>::new());
+        let (mut fresh, mut blocked) = (Vec::new(), VecMap::<LaneKey, Vec<Uuid>>::new());
         for (message, key) in rows {
             let key = LaneKey::of(key.as_deref());
             match fan_out.blocked.contains(&key) {

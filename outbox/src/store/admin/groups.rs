@@ -3,7 +3,7 @@
 //! Keys are not indexed. The search reads the places in which a key's rows can be: its lane, its own queue, and the rows that have no
 //! lane yet. Rows move between these places, and from the published messages to the subscribers, so one statement reads them all.
 
-use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
+use std::{fmt::Write as _, time::Duration};
 
 use serde_json::{Value as Json, json};
 use uuid::Uuid;
@@ -19,6 +19,7 @@ use crate::{
         lane::LaneKey,
         route::{Queue, UNNAMED, lane_column},
     },
+    sorted::VecMap,
     store::{DbTime, Dialect, Session, row::Columns},
 };
 
@@ -121,7 +122,7 @@ impl Executor<'_> {
     ) -> Result<Vec<Earlier>, sqlx::Error> {
         // MySQL cannot hash a list of keys. It searches a text for each row, which has only the keys that can be in that place.
         let is_mysql = self.dialect == Dialect::Mysql;
-        let mut places = BTreeMap::<(i16, i64), String>::new();
+        let mut places = VecMap::<(i16, i64), String>::new();
         for key in keys {
             let hash = LaneKey::of(Some(key));
             let lane = lane_column(Some(hash.lane()));

@@ -1,11 +1,13 @@
 //! Adds any number of subscribers, with a fixed number of statements.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use serde_json::{Value as Json, json};
 
 use super::{Executor, settings::UNNAMED_HANDLERS, subscriptions::SQL};
-use crate::{row::route::Queue, store::DbTime};
+use crate::{
+    row::route::Queue,
+    sorted::{VecMap, VecSet},
+    store::DbTime,
+};
 
 /// A handler's subscription to a topic.
 #[derive(Debug, Clone, Copy)]
@@ -20,7 +22,7 @@ pub(crate) struct Subscription<'a> {
 /// The subscribers of one topic.
 #[derive(Default)]
 struct Members {
-    names: BTreeSet<String>,
+    names: VecSet<String>,
     newest: DbTime,
 }
 
@@ -38,7 +40,7 @@ impl Executor<'_> {
         &mut self,
         wanted: &[Subscription<'_>],
     ) -> Result<Vec<Queue<String>>, sqlx::Error> {
-        let (mut topics, mut changing) = (self.members(wanted).await?, BTreeSet::new());
+        let (mut topics, mut changing) = (self.members(wanted).await?, VecSet::new());
         for &Subscription { topic, name, .. } in wanted {
             if topics.entry(topic.to_owned()).or_default().lacks(name) {
                 changing.insert(topic);
@@ -54,7 +56,7 @@ impl Executor<'_> {
         let assumes_unnamed = self.setting(UNNAMED_HANDLERS).await?.is_some();
         // The rows are inserted in the order of their index. On MySQL, a fan-out that waits for one of them would not go back for an
         // earlier one.
-        let mut new = BTreeMap::new();
+        let mut new = VecMap::new();
         for &Subscription {
             topic,
             name,
@@ -90,12 +92,12 @@ impl Executor<'_> {
     async fn members(
         &mut self,
         wanted: &[Subscription<'_>],
-    ) -> Result<BTreeMap<String, Members>, sqlx::Error> {
+    ) -> Result<VecMap<String, Members>, sqlx::Error> {
         let listed = match wanted {
             [only] => self.subscribers_of(only.topic).await?,
             _ => self.all_subscribers().await?,
         };
-        let mut topics = BTreeMap::<_, Members>::new();
+        let mut topics = VecMap::<_, Members>::new();
         for subscriber in listed {
             let members = topics.entry(subscriber.topic).or_default();
             members.names.insert(subscriber.name);

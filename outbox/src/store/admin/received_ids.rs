@@ -4,10 +4,7 @@
 //! derived id, and the first row counts them in `reuses`. Roles have no UPDATE privilege here, so a row is changed by replacing it.
 //! Callers hold the lock on the source.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
 use serde::Serialize;
 
@@ -19,6 +16,7 @@ use super::{
 use crate::{
     row::{digest::digest, fnv::hash_64, route::UNROUTED},
     seal::{self, Sealer},
+    sorted::{SortShared as _, VecMap, VecSet},
     store::{DbTime, retry::retry, row::Columns as _},
 };
 
@@ -234,7 +232,7 @@ impl Executor<'_> {
         rows: &[&ReceivedRow],
         seal: Option<&Sealer>,
     ) -> Result<Vec<Novelty>, sqlx::Error> {
-        let ids = BTreeSet::from_iter(
+        let ids = VecSet::from_iter(
             rows.iter()
                 .flat_map(|row| [&row.source_id, &row.earlier_id, &row.event_id])
                 .filter_map(Option::as_deref),
@@ -312,7 +310,7 @@ impl Executor<'_> {
     async fn write_ids(&mut self, source: &str, mut rows: Vec<Known>) -> Result<(), sqlx::Error> {
         rows.retain(|row| row.change.is_some());
         // Inserting in the order of the index touches fewer of its pages.
-        rows.sort_unstable_by(|a, b| a.id.cmp(&b.id));
+        rows.sort_shared_by(|a, b| a.id.cmp(&b.id));
         let replaced = Vec::from_iter(
             rows.iter()
                 .filter(|row| row.change == Some(Change::Replace))
@@ -356,7 +354,7 @@ impl Admin {
                         .bind(ERASE_CHUNK),
                 )
                 .await?;
-            let mut by_source: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            let mut by_source: VecMap<_, Vec<_>> = VecMap::new();
             for row in &rows {
                 by_source
                     .entry(row.text(0)?)

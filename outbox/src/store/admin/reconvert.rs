@@ -20,6 +20,7 @@ use crate::{
     decode::{UNREADABLE, is_record},
     row::route::{Route, UNROUTED},
     seal::Sealer,
+    sorted::SortShared as _,
     store::{
         Session,
         retry::retry,
@@ -97,7 +98,7 @@ fn in_order(rows: &[Row]) -> Result<Vec<Uuid>, sqlx::Error> {
         .iter()
         .map(|row| Ok((row.time(0)?, row.maybe_id(1)?, row.id(2)?)));
     let mut places = places.collect::<Result<Vec<_>, sqlx::Error>>()?;
-    places.sort_unstable();
+    places.sort_shared();
     Ok(places.into_iter().map(|(.., id)| id).collect())
 }
 

@@ -1,7 +1,7 @@
 //! The register of relays: which relays are alive, which routes they serve, and which of their handlers are unavailable.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::HashSet,
     time::{Duration, SystemTime},
 };
 
@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     row::route::{Queue, Route, Variant},
+    sorted::VecSet,
     store::{DbTime, Unavailable, migrate::LATEST, row::Columns},
 };
 
@@ -346,7 +347,7 @@ impl RunningBuild {
             id: row.id(0)?,
             name: row.maybe_text(1)?,
             service_file: row.maybe_text(2)?,
-            routes: BTreeSet::from_iter(routes).into_iter().collect(),
+            routes: VecSet::from_iter(routes).into_iter().collect(),
         })
     }
 }

@@ -3,7 +3,7 @@
 //! A row keeps its id when it is claimed, retried, blocked or dead-lettered, so a scan of the primary key sees the row once even while
 //! relays are running. Erased dead letters are left out, because they have no payload and can't be redriven.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use uuid::Uuid;
 
@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     row::route::Route,
+    sorted::VecMap,
     store::{
         DbTime,
         row::{Columns, Row},
@@ -90,11 +91,11 @@ impl IdRange {
 impl Admin {
     /// Counts the undelivered rows, sorted by topic, subscriber and version.
     pub(crate) async fn stored_versions(&self) -> Result<Vec<StoredVersion>, sqlx::Error> {
-        let mut groups = BTreeMap::<_, (u64, Vec<Uuid>)>::new();
+        let mut groups = VecMap::<_, (u64, Vec<Uuid>)>::new();
         let mut remaining = self.all_ids().await?;
         while let Some(IdRange { first, last }) = self.take_window(&mut remaining).await? {
             let versions = SQL.statement("versions").bind(first).bind(last);
-            let mut counts = BTreeMap::new();
+            let mut counts = VecMap::new();
             for row in self.read(versions.bind(SAMPLE_IDS as u64)).await? {
                 let key = (row.queue(0)?, row.count(2)?);
                 counts.insert(key.clone(), row.rows(3)?);

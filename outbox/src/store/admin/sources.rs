@@ -13,11 +13,14 @@ use super::{
     Access, Admin, Executor, one, received_ids,
     statement::{File, Statement, Value, sql_file},
 };
-use crate::store::{
-    DbTime, Dialect, Session,
-    fault::lacks_privilege,
-    retry::retry,
-    row::{Columns as _, Row},
+use crate::{
+    sorted::SortShared as _,
+    store::{
+        DbTime, Dialect, Session,
+        fault::lacks_privilege,
+        retry::retry,
+        row::{Columns as _, Row},
+    },
 };
 
 pub(super) const SQL: &File = sql_file!("sources");
@@ -264,7 +267,7 @@ impl dyn Session + '_ {
         let rows = self.executor(Access::Read).await?.only(statement).await?;
         let listed = rows.iter().map(|row| Ok((row.time(0)?, row.id(1)?)));
         let mut listed = listed.collect::<Result<Vec<_>, sqlx::Error>>()?;
-        listed.sort_unstable();
+        listed.sort_shared();
         Ok(listed)
     }
 

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     row::route::Route,
+    sorted::VecMap,
     store::{
         DbTime, Dialect, LiveRelay, Paused, Recorded, Unavailable,
         row::{Columns, Row},
@@ -27,7 +28,7 @@ pub(crate) struct OutboxStatus {
     pub(crate) relays: Vec<LiveRelay>,
     pub(crate) paused: Vec<Paused>,
     pub(crate) outages: Vec<Unavailable>,
-    pub(crate) topics: BTreeMap<String, Recorded>,
+    pub(crate) topics: VecMap<String, Recorded>,
     pub(crate) environment: Option<String>,
 }
 

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     row::route::Queue,
+    sorted::SortShared as _,
     store::{DbTime, Entry, row::Columns},
 };
 
@@ -220,7 +221,7 @@ impl Executor<'_> {
             gone.append(&mut left);
         }
         // A fan-out locks the rows in this order too.
-        gone.sort_by(|one, other| one.name.cmp(&other.name));
+        gone.sort_shared_by(|one, other| one.name.cmp(&other.name));
         for listed in &gone {
             let queue = listed.queue();
             self.change(SQL.statement("unsubscribe").bind_queue(&queue))

@@ -1,14 +1,15 @@
 //! What relays have recorded about topics: which are ordered and in which group, and which have had an unnamed handler.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value as Json, json};
 
 use super::{
     Access, Admin, Executor,
     statement::{File, sql_file},
 };
-use crate::store::{Entry, row::Columns as _};
+use crate::{
+    sorted::VecMap,
+    store::{Entry, row::Columns as _},
+};
 
 pub(super) const SQL: &File = sql_file!("topics");
 
@@ -33,7 +34,7 @@ pub(crate) struct Recorded {
 
 impl ServedTopic<'_> {
     /// Whether the topic's row lacks any of these facts.
-    pub(crate) fn is_missing_from(&self, recorded: &BTreeMap<String, Recorded>) -> bool {
+    pub(crate) fn is_missing_from(&self, recorded: &VecMap<String, Recorded>) -> bool {
         let row = recorded.get(self.topic).cloned().unwrap_or_default();
         (self.is_ordered && !row.is_ordered)
             || (self.has_unnamed_handler && !row.has_unnamed_handler)
@@ -42,7 +43,7 @@ impl ServedTopic<'_> {
 }
 
 impl Admin {
-    pub(crate) async fn topics(&self) -> Result<BTreeMap<String, Recorded>, sqlx::Error> {
+    pub(crate) async fn topics(&self) -> Result<VecMap<String, Recorded>, sqlx::Error> {
         self.executor(Access::Read).await?.topics().await
     }
 
@@ -98,7 +99,7 @@ impl Executor<'_> {
     }
 
     /// Reads the rows of all topics.
-    pub(in crate::store) async fn topics(self) -> Result<BTreeMap<String, Recorded>, sqlx::Error> {
+    pub(in crate::store) async fn topics(self) -> Result<VecMap<String, Recorded>, sqlx::Error> {
         let rows = self.only(SQL.statement("list")).await?;
         let topics = rows.iter().map(|row| {
             let recorded = Recorded {

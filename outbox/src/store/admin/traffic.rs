@@ -1,6 +1,6 @@
 //! The traffic history: one row for each minute and queue, to which all relays add their counts.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use serde_json::json;
 
@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     row::route::Queue,
+    sorted::VecMap,
     store::{
         DbTime, Dialect, Session,
         retry::retry,
@@ -39,7 +40,7 @@ pub(crate) struct Figures {
     pub(crate) is_capped: bool,
 }
 
-pub(crate) type FiguresByQueue = BTreeMap<Queue<String>, Figures>;
+pub(crate) type FiguresByQueue = VecMap<Queue<String>, Figures>;
 
 #[derive(Debug)]
 pub(crate) struct TrafficRow {
@@ -126,7 +127,8 @@ impl dyn Session + '_ {
             }
         }
         .await;
-        let mut queues = FiguresByQueue::from([(Queue::published("").owned(), Figures::default())]);
+        let mut queues =
+            FiguresByQueue::from_iter([(Queue::published("").owned(), Figures::default())]);
         for (queue, route) in db.end(routes).await? {
             // Plain SQL can insert any text as a topic.
             if route.backlog > 0 && queue.is_valid() {

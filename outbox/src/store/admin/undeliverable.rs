@@ -1,7 +1,5 @@
 //! Dead-letters rows whose topic is not valid. Only plain SQL can write such rows, and no relay would ever claim them.
 
-use std::collections::BTreeMap;
-
 use uuid::Uuid;
 
 use super::{Access, Executor, dead_letters::SQL};
@@ -10,6 +8,7 @@ use crate::{
         route::Queue,
         topic::{self, MAX_TOPIC, Malformed},
     },
+    sorted::VecMap,
     store::{Dialect, Session, retry::retry, row::Columns as _},
 };
 
@@ -73,7 +72,7 @@ async fn dead_letter(
     tx: &mut Executor<'_>,
     ids: &[Uuid],
 ) -> Result<Vec<(Uuid, String)>, sqlx::Error> {
-    let mut by_error: BTreeMap<String, Vec<Uuid>> = BTreeMap::new();
+    let mut by_error: VecMap<String, Vec<Uuid>> = VecMap::new();
     let lock = SQL.statement("lock_undeliverable").bind(ids);
     for row in tx.rows(lock).await? {
         if let Some(error) = error_of(&row.text(1)?) {

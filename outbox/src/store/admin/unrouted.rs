@@ -1,10 +1,11 @@
 //! Finds due messages that no running relay serves, for a relay's log, the doctor and the test kit.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{fmt, time::Duration};
 
 use super::{Access, Executor, pauses::pause_of, stats::RouteCount};
 use crate::{
     row::route::{Route, UNROUTED},
+    sorted::VecMap,
     store::Session,
 };
 
@@ -90,7 +91,7 @@ async fn find(
             && !relays.iter().any(|relay| relay.serves(&count.route))
     };
     let name = |count: &RouteCount| (count.route.queue.to_string(), count.route.variant.number());
-    let mut sums = BTreeMap::new();
+    let mut sums = VecMap::new();
     for count in first.iter().filter(is_old) {
         if is_unrouted(count) {
             sums.insert(name(count), 0);

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     row::route::Queue,
+    sorted::SortShared as _,
     store::{
         DbTime, Dialect, Entry,
         retry::retry,
@@ -148,7 +149,7 @@ impl Executor<'_> {
             for row in self.rows(next.bind(limit).bind(queue.subscriber)).await? {
                 page.push(WaitingPosition::read(&row)?);
             }
-            page.sort_unstable();
+            page.sort_shared();
             // A row can move to another route between two statements.
             page.dedup();
             page.truncate(limit as usize);

@@ -1,9 +1,6 @@
 //! The operations of a relay's connection, apart from those on lanes.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use uuid::Uuid;
@@ -15,6 +12,7 @@ use crate::{
         lane::LaneKey,
         route::{Queue, Route},
     },
+    sorted::VecMap,
     store::{
         ALIVE, Access, Claim, Claimed, Claims, DbTime, Earlier, Executor, FanOut, FansOut,
         LaneOverview, LeaseId, ListedClaims, LiveRelay, Notification, OrderedFanOut, Probe,
@@ -208,7 +206,7 @@ impl Session for Connected {
         self.run(|table| drop(table.relays.remove(&relay))).await
     }
 
-    async fn topics(&mut self) -> Result<BTreeMap<String, Recorded>, sqlx::Error> {
+    async fn topics(&mut self) -> Result<VecMap<String, Recorded>, sqlx::Error> {
         self.run(|table| table.topics.clone()).await
     }
 
@@ -274,7 +272,11 @@ impl Session for Connected {
         queue: Queue<&str>,
     ) -> Result<Vec<Queue<String>>, sqlx::Error> {
         self.run(|table| {
-            let group = &table.topics[queue.topic].group;
+            let group = &table
+                .topics
+                .get(queue.topic)
+                .expect("a recorded topic")
+                .group;
             let others = table
                 .topics
                 .iter()

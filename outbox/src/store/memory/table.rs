@@ -16,6 +16,7 @@ use crate::{
         lane::LaneKey,
         route::{Queue, Route, Variant, lane_column},
     },
+    sorted::VecMap,
     store::{
         Announcement, Claim, Claimed, DbTime, LeaseId, LiveRelay, Notification, Position, Probe,
         Reclaimed, Recorded, Renewed, Settlement, Verdict, Watermark,
@@ -45,7 +46,7 @@ pub(crate) struct Table {
     pub(crate) last_id: i64,
     pub(crate) lanes: BTreeMap<(Queue<String>, usize), LaneRow>,
     pub(crate) relays: BTreeMap<Uuid, (DbTime, LiveRelay)>,
-    pub(crate) topics: BTreeMap<String, Recorded>,
+    pub(crate) topics: VecMap<String, Recorded>,
     pub(crate) subscribers: BTreeSet<Queue<String>>,
     /// How many operations the relays have sent.
     pub(crate) operations: usize,

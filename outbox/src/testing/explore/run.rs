@@ -3,7 +3,7 @@
 //! Each delivery is chosen among the rows that a relay could claim at that moment, so no schedule can break a declared order.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     sync::Arc,
 };
 
@@ -17,6 +17,7 @@ use crate::{
     operator::Paused,
     relay::Receiver,
     row::{postponed::POSTPONED, route::Queue},
+    sorted::VecMap,
     store::{MessageRow, Recorded, pause_of, testing::StoredRow},
 };
 
@@ -118,7 +119,7 @@ struct Runner<'a> {
     relay: &'a Relay,
     /// `None` in a plain run, and once the change has been made.
     schedule: Option<&'a Schedule>,
-    topics: BTreeMap<String, Recorded>,
+    topics: VecMap<String, Recorded>,
     pauses: Vec<Paused>,
     with_subscribers: HashSet<String>,
     /// The number and the label of each row.
