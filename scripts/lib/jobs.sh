@@ -15,6 +15,7 @@ list_full() {
   migration-tools the printed scripts in Flyway, Alembic and Django
   released        released programs, and the TypeScript and Python that releases generate, on the current tables
   diesel-async    the manual's wrapper for diesel-async 0.9, in a workspace of its own
+  minimums        the oldest versions of the dependencies that the manifests allow
   kafka           the sink and the source on three Apache Kafka brokers, with faults, compression, TLS and SCRAM
   packages        the crates as they would be published and as installed from Git, their dependencies' licences, the site and `cargo doc`
   sqlite          every behaviour on SQLite
@@ -254,6 +255,10 @@ job_diesel_async() {
     prepare
     cargo test --locked --manifest-path tests/diesel-async-0_9/Cargo.toml --target-dir "${CARGO_TARGET_DIR:-target}" \
         --config "build.rustc-workspace-wrapper='$PWD/scripts/lib/clippy'"
+}
+
+job_minimums() {
+    scripts/minimums
 }
 
 job_semver() {

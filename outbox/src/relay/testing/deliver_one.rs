@@ -124,7 +124,7 @@ impl Relay {
 
         let (to_settle, settlements) = mpsc::unbounded_channel();
         let delivery = async {
-            let _done_at_the_end = done.drop_guard_ref();
+            let _done_at_the_end = done.clone().drop_guard();
             let outcome = tokio::select! {
                 biased;
                 outcome = outcomes.recv() => outcome,
