@@ -6,7 +6,7 @@
 // so that their line numbers are those of the page. rustdoc copies no images, so image links are empty there.
 
 /// Declares a page, followed by links to the API reference. Its examples are tested when the features in `needs` are on. The examples
-/// of a page marked `of_drivers` use crates that this one lacks or renames, so `tests/drivers` and `outbox-web` test them.
+/// of a page marked `of_drivers` use crates that this one lacks or renames, so `tests/drivers`, `tests/adoption` and `outbox-web` test them.
 macro_rules! page {
     ($name:ident, $file:literal, of_drivers, api $api:literal) => {
         #[cfg_attr(not(doctest), doc = include_str!("docs/links.md"))]
@@ -28,6 +28,8 @@ macro_rules! page {
 page!(getting_started, "start/getting-started.md", needs ["sqlite", "garde"], api
     "[`message`](macro@crate::message), [`handler`](macro@crate::handler), [`router!`](crate::router!), \
      [`Relay`](crate::Relay)");
+page!(existing_service, "start/existing-service.md", of_drivers, api "[`connect`](crate::connect()), [`Relay::spawn`](crate::Relay::spawn)");
+page!(sharing, "publish/sharing.md", needs [], api "[`Event`](derive@crate::Event)");
 page!(install, "start/install.md", needs [], api "the [crate root](crate)");
 page!(axum, "start/axum.md", needs [], api
     "[`Relay::spawn`](crate::Relay::spawn), [`Relay::health`](crate::Relay::health), \

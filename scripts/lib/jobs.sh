@@ -16,6 +16,7 @@ list_full() {
   released        released programs, and the TypeScript and Python that releases generate, on the current tables
   diesel-async    the manual's wrapper for diesel-async 0.9, in a workspace of its own
   minimums        the oldest versions of the dependencies that the manifests allow
+  adoption        the manual's page for an existing service: an old lock file, another driver, and TLS
   kafka           the sink and the source on three Apache Kafka brokers, with faults, compression, TLS and SCRAM
   packages        the crates as they would be published and as installed from Git, their dependencies' licences, the site and `cargo doc`
   sqlite          every behaviour on SQLite
@@ -259,6 +260,10 @@ job_diesel_async() {
 
 job_minimums() {
     scripts/minimums
+}
+
+job_adoption() {
+    tests/adoption/run
 }
 
 job_semver() {

@@ -48,7 +48,13 @@ fn every_file_has_a_rule_and_every_job_has_inputs() {
 fn a_file_affects_only_the_jobs_that_exercise_it() {
     assert_eq!(
         Vec::from_iter(jobs_of("outbox/docs/*/*")),
-        ["debezium", "diesel-async", "frameworks", "packages"]
+        [
+            "adoption",
+            "debezium",
+            "diesel-async",
+            "frameworks",
+            "packages"
+        ]
     );
     let claims = jobs_of("outbox/src/relay/claim/*");
     assert!(
