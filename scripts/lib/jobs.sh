@@ -17,6 +17,7 @@ list_full() {
   diesel-async    the manual's wrapper for diesel-async 0.9, in a workspace of its own
   minimums        the oldest versions of the dependencies that the manifests allow
   adoption        the manual's page for an existing service: an old lock file, another driver, and TLS
+  code-size       the number of functions in a debug build of the library
   kafka           the sink and the source on three Apache Kafka brokers, with faults, compression, TLS and SCRAM
   packages        the crates as they would be published and as installed from Git, their dependencies' licences, the site and `cargo doc`
   sqlite          every behaviour on SQLite
@@ -264,6 +265,10 @@ job_minimums() {
 
 job_adoption() {
     tests/adoption/run
+}
+
+job_code_size() {
+    scripts/code-size
 }
 
 job_semver() {
