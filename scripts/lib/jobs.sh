@@ -251,6 +251,7 @@ job_packages() {
     scripts/licenses check
     scripts/packages
     scripts/from-git
+    scripts/from-git "$(realpath "${CARGO_TARGET_DIR:-target}/unpacked")"
 }
 
 job_diesel_async() {
