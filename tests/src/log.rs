@@ -51,7 +51,9 @@ pub fn read(log: &Path) -> Vec<Entry> {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         Err(error) => panic!("the log: {error}"),
     };
-    text.lines().map(Entry::parse).collect()
+    // A write that crosses a page becomes visible in two steps.
+    let (complete, _) = text.rsplit_once('\n').unwrap_or_default();
+    complete.lines().map(Entry::parse).collect()
 }
 
 impl Entry {
