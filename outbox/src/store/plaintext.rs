@@ -1,7 +1,6 @@
 //! Warns about connections that are unencrypted only because the build has no TLS.
 //!
-//! Our features do not settle whether it has, because an application can enable TLS in sqlx itself. sqlx reveals that only by refusing to
-//! connect.
+//! An application can enable TLS in sqlx without our features. So the check tries a connection that requires TLS.
 
 use std::{
     net::IpAddr,
