@@ -100,6 +100,12 @@ impl<DB: Networked> Connector<DB> {
         self.pool.is_closed()
     }
 
+    /// The address, with the credentials that were used last.
+    #[cfg(feature = "mysql")]
+    pub(super) fn last_options(&self) -> Arc<Options<DB>> {
+        self.pool.connect_options()
+    }
+
     /// The address, without current credentials.
     pub(super) fn connect_options(&self) -> Arc<Options<DB>> {
         match &self.provider {

@@ -233,7 +233,7 @@ impl Store for Mysql {
 
     async fn open(&self, limits: Limits) -> Result<Box<dyn Session>, Error> {
         let session = Connected::open(&self.outbox, &self.pool, limits).await?;
-        super::plaintext::warn_once::<sqlx::MySql>(&self.pool.connect_options()).await;
+        super::plaintext::warn_once::<sqlx::MySql>(&self.pool.last_options()).await;
         Ok(Box::new(session))
     }
 
