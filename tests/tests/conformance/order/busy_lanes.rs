@@ -43,9 +43,10 @@ async fn busy(db: &Db, router: &'static Router<Judge>, judge: &Judge) -> RelayHa
     db.execute("DELETE FROM outbox_lanes").await;
     let stream = (1..=300).flat_map(|number| ACCOUNTS_10.map(|name| account(name, number)));
     db.publish_all(&Vec::from_iter(stream)).await;
+    // A self-join would take quadratic time if autovacuum has just seen the empty table.
     db.execute(
-        "UPDATE outbox SET available_at = now() + n * interval '10 ms' \
-         FROM (SELECT id, row_number() OVER (ORDER BY available_at, seq, id) AS n FROM outbox) AS place WHERE place.id = outbox.id",
+        "WITH sorted AS MATERIALIZED (SELECT array_agg(id ORDER BY available_at, seq, id) AS ids FROM outbox) \
+         UPDATE outbox SET available_at = now() + array_position((SELECT ids FROM sorted), id) * interval '10 ms'",
     )
     .await;
     let relay = relay!(db, *router, judge; poll_interval(HARDLY_EVER), max_delay(millis(50)));
