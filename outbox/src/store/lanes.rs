@@ -68,25 +68,35 @@ pub(crate) trait Lanes: Send {
         self.release_lanes(relay, &lanes).await
     }
 
-    /// Restores those of the relay's lanes that certainly have no claimed rows, each with its token, and returns their positions in
-    /// `lanes`. The others need [`restore_lane`](Self::restore_lane).
-    async fn restore_idle_lanes(
+    /// Restores lanes: returns the rows that earlier claims left in each lane and in its keys' queues to their positions in the order.
+    /// A lane's rows are restored at once, and none is restored while any of their leases is still valid. A locked row is an error.
+    /// `by` and the result have one entry for each lane.
+    async fn restore_lanes(
         &mut self,
-        relay: Uuid,
-        lanes: &[KeptLane],
-    ) -> Result<Vec<usize>, sqlx::Error>;
+        lanes: &[LaneId<'_>],
+        by: &[Restorer],
+    ) -> Result<Vec<Restored>, sqlx::Error>;
 
-    /// Restores a lane: returns the rows that earlier claims left in the lane and in its keys' queues to their positions in the order.
-    /// All rows are restored at once, and none is restored while any of their leases is still valid.
+    /// [`restore_lanes`](Self::restore_lanes) for one lane. A locked row becomes a wait, during which the relay serves its other lanes.
     async fn restore_lane(
         &mut self,
         queue: Queue<&str>,
         lane: usize,
         by: Restorer,
-    ) -> Result<Restored, sqlx::Error>;
+    ) -> Result<Restored, sqlx::Error> {
+        match self.restore_lanes(&[(queue, lane)], &[by]).await {
+            Err(error) if super::is_retryable(&error) => {
+                Ok(Restored::Wait(Duration::from_millis(500)))
+            }
+            restored => restored?.pop().ok_or(sqlx::Error::RowNotFound),
+        }
+    }
 
-    /// Lists the blocked keys whose queues hold a pending message or a dead letter.
-    async fn blocked_keys(&mut self, queue: Queue<&str>) -> Result<Vec<BlockedKey>, sqlx::Error>;
+    /// Lists the blocked keys that have a pending message or a dead letter in these queues.
+    async fn blocked_keys(
+        &mut self,
+        queues: &[Queue<&str>],
+    ) -> Result<Vec<BlockedKey>, sqlx::Error>;
 
     /// Finds out which of these lanes have rows to claim. Each lane comes with the watermark of its unwritten rows. `cutoff` replaces
     /// the clock as in [`Claims::probe`](super::Claims::probe).
@@ -178,7 +188,7 @@ pub(crate) struct Snapshot {
     pub(crate) own: i64,
 }
 
-/// A lane that a relay wants to renew or to restore.
+/// A lane that a relay wants to renew.
 #[derive(Debug)]
 pub(crate) struct KeptLane {
     pub(crate) queue: Queue,
@@ -229,20 +239,22 @@ pub(crate) enum Restored {
     Wait(Duration),
 }
 
-#[cfg(any(feature = "mysql", feature = "postgres"))]
+#[cfg(any(feature = "postgres", feature = "sqlite"))]
 impl Restored {
-    /// Turns the error for a locked row into a wait, during which the relay serves its other lanes.
-    pub(super) fn if_locked(error: sqlx::Error) -> Result<Self, sqlx::Error> {
-        match super::is_retryable(&error) {
-            true => Ok(Self::Wait(Duration::from_millis(500))),
-            false => Err(error),
-        }
+    /// Reads the time left on the longest lease, and the number of claimed rows.
+    pub(super) fn read(row: &impl Columns) -> Result<Self, sqlx::Error> {
+        Ok(match row.maybe_age(0)?.filter(|wait| !wait.is_zero()) {
+            Some(wait) => Self::Wait(wait),
+            None => Self::Rows(row.rows(1)?),
+        })
     }
 }
 
 /// The queue of a blocked key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BlockedKey {
+    /// The position of its queue in the request.
+    pub(crate) queue: usize,
     pub(crate) key: LaneKey,
     /// Whether a dead letter blocks the key, in which case it stays blocked until an operator acts.
     pub(crate) is_dead: bool,
@@ -252,11 +264,12 @@ pub(crate) struct BlockedKey {
 
 #[cfg(any(feature = "postgres", feature = "sqlite"))]
 impl BlockedKey {
-    /// Reads `blocked_key`, whether the key's queue has a dead letter, and the wait. Returns `None` if `blocked_key` is 0.
+    /// Reads `blocked_key`, whether the key's queue has a dead letter, the wait and the position. Returns `None` if `blocked_key` is 0.
     pub(super) fn read(row: &impl Columns) -> Result<Option<Self>, sqlx::Error> {
         let key = row.maybe_big(0)?.and_then(LaneKey::of_column);
         key.map(|key| {
             Ok(Self {
+                queue: row.rows(3)? as usize,
                 key,
                 is_dead: row.flag(1)?,
                 wait: row.maybe_age(2)?.unwrap_or_default(),

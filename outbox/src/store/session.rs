@@ -1,14 +1,15 @@
 //! One connection that a relay owns.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{
-    Access, Claims, DbTime, Earlier, Entry, Executor, FansOut, LaneOverview, Lanes, LeaseId,
-    ListedClaims, LiveRelay, Recorded, Registration, ServedTopic, ServerId, ServerStatus, Settles,
-    Subscribed, Subscription, Unavailable, WatchedQueue, retry::retry,
+    Access, Claims, DbTime, Earlier, Entry, Executor, FansOut, FirstInQueue, KeyQueue,
+    LaneOverview, Lanes, LeaseId, ListedClaims, LiveRelay, Recorded, Registration, ServedTopic,
+    ServerId, ServerStatus, Settles, Subscribed, Subscription, Unavailable, WatchedQueue,
+    retry::retry,
 };
 use crate::{
     row::{lane::LaneKey, route::Queue},
@@ -185,6 +186,16 @@ pub(crate) trait Session:
     async fn waits_in_lanes(&mut self, queues: &[Queue]) -> Result<Vec<Queue>, sqlx::Error> {
         let mut db = self.executor(Access::Read).await?;
         let result = db.waits_in_lanes(queues).await;
+        db.end(result).await
+    }
+
+    /// Finds the message that blocks each of these keys, without counting the others.
+    async fn first_in_queues(
+        &mut self,
+        queues: &[KeyQueue],
+    ) -> Result<BTreeMap<KeyQueue, FirstInQueue>, sqlx::Error> {
+        let mut db = self.executor(Access::Read).await?;
+        let result = db.first_in_queues(queues, 1).await;
         db.end(result).await
     }
 

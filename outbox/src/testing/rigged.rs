@@ -275,25 +275,19 @@ impl Lanes for RiggedSession {
         self.session.release_lanes(relay, lanes).await
     }
 
-    async fn restore_idle_lanes(
+    async fn restore_lanes(
         &mut self,
-        relay: Uuid,
-        lanes: &[KeptLane],
-    ) -> Result<Vec<usize>, sqlx::Error> {
-        self.session.restore_idle_lanes(relay, lanes).await
+        lanes: &[LaneId<'_>],
+        by: &[Restorer],
+    ) -> Result<Vec<Restored>, sqlx::Error> {
+        self.session.restore_lanes(lanes, by).await
     }
 
-    async fn restore_lane(
+    async fn blocked_keys(
         &mut self,
-        queue: Queue<&str>,
-        lane: usize,
-        by: Restorer,
-    ) -> Result<Restored, sqlx::Error> {
-        self.session.restore_lane(queue, lane, by).await
-    }
-
-    async fn blocked_keys(&mut self, queue: Queue<&str>) -> Result<Vec<BlockedKey>, sqlx::Error> {
-        self.session.blocked_keys(queue).await
+        queues: &[Queue<&str>],
+    ) -> Result<Vec<BlockedKey>, sqlx::Error> {
+        self.session.blocked_keys(queues).await
     }
 
     async fn probe_lanes(

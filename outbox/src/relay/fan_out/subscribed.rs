@@ -11,10 +11,11 @@ use crate::{
     Error,
     relay::{
         connection::{Connection, with_session},
-        ordered::group::FRESH,
+        ordered::group::gate::FRESH,
         setup::served::Served,
     },
     router::AnyEntry,
+    router::forwards::kept,
     row::{
         lane::Order,
         route::{Queue, Route},
@@ -38,8 +39,8 @@ pub(crate) struct Subscribed {
     /// A relay of many outboxes records its unnamed handlers only once an outbox has work for them. Named handlers, which register
     /// at once, must therefore assume that another service has one.
     assumes_unnamed: bool,
-    /// The relay's topics that the database records as members of an order group.
-    grouped: OnceLock<Vec<&'static str>>,
+    /// The relay's topics that the database records as members of an order group, each with the group's name.
+    grouped: OnceLock<VecMap<&'static str, &'static str>>,
 }
 
 /// A handler or sink with its subscriber name, which is empty if it is unnamed.
@@ -242,10 +243,11 @@ impl Subscribed {
                 );
             }
         }
-        let is_grouped = |topic: &&str| recorded.get(*topic).is_some_and(|row| row.group.is_some());
+        let with_group =
+            |topic: &'static str| Some((topic, kept(recorded.get(topic)?.group.as_deref()?)));
         let topics = self.handlers.iter().map(|handler| handler.topic);
         self.grouped
-            .get_or_init(|| topics.filter(is_grouped).collect());
+            .get_or_init(|| topics.filter_map(with_group).collect());
         Ok(())
     }
 
@@ -270,9 +272,11 @@ impl Subscribed {
 
     /// Whether this topic is in an order group.
     pub(crate) fn is_grouped(&self, topic: &str) -> bool {
-        self.grouped
-            .get()
-            .is_some_and(|topics| topics.contains(&topic))
+        self.group_of(topic).is_some()
+    }
+
+    pub(crate) fn group_of(&self, topic: &str) -> Option<&'static str> {
+        self.grouped.get()?.get(topic).copied()
     }
 
     /// Whether the relay's type for this topic has given up the order of an earlier version.

@@ -4,12 +4,14 @@
 //! relays below their share acquire those. So a lane normally moves at most twice when a relay joins or leaves.
 //!
 //! A relay also releases the lanes that it *declines* (see `scheduler/step_back.rs`), and acquires those only if no other relay does.
+//!
+//! The topics of an order group follow the choices of its first one, the *leader*, so that one relay holds a lane in all of them.
 
 use std::{cmp::Reverse, collections::HashMap, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{Lane, LaneHolder, fan_out::Readers};
+use super::{Lane, LaneHolder, fan_out::Readers, maintain::TopicLane};
 use crate::{
     Error,
     relay::{
@@ -23,13 +25,26 @@ use crate::{
 };
 
 /// How often the relay counts the other relays. It also keeps surplus lanes this long, so that their previous holder is no longer counted.
-pub(super) const COUNT_INTERVAL: Duration = Duration::from_secs(5);
+const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// After this many polls, a relay acquires a released lane even beyond its share, because no other relay seems to want it.
 const OFFERED_FOR: u32 = 3;
 
 /// A relay acquires a lane that it has declined once the others have had twice that many polls, and this much more time.
 const UNWANTED_AFTER: Duration = Duration::from_secs(2);
+
+/// How long a topic stops following its leader after the leader's holder has refused a lane. That relay is probably an older release.
+const UNALIGNED_FOR: Duration = Duration::from_secs(600);
+
+/// Why a relay acquires a lane regardless of its share.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Vacancy {
+    Abandoned,
+    /// It was released as surplus, and no relay has taken it.
+    Unwanted,
+    /// This relay has declined it, and no other has taken it.
+    Declined,
+}
 
 impl LaneHolder<'_> {
     pub(super) fn declined_lanes(&self, topic: usize) -> [bool; LANES] {
@@ -44,78 +59,130 @@ impl LaneHolder<'_> {
         }
     }
 
+    /// The topic whose lanes this one should hold. Topics that different relays serve are balanced separately.
+    fn leader(&self, topic: usize) -> Option<usize> {
+        let members = &self.groups[self.run.ordered_topics[topic].group()?].members;
+        let leader = members.iter().copied().find(|it| self.is_served(*it))?;
+        let (holding, declines) = (&self.topics[topic], |topic| {
+            self.declined_lanes(topic).contains(&true)
+        });
+        let follows = leader != topic
+            && holding.share == self.topics[leader].share
+            && holding.follows_from <= Instant::now()
+            && !(declines(topic) || declines(leader) || self.backoffs.has_failed(leader));
+        follows.then_some(leader)
+    }
+
     /// Acquires lanes that no relay holds.
-    pub(super) async fn acquire(&mut self, topic: usize) -> Result<(), Error> {
-        let (declined, mut unwanted) = (self.declined_lanes(topic), Vec::new());
+    pub(super) async fn acquire(&mut self, topics: &[usize]) -> Result<(), Error> {
+        let mut vacant = Vec::new();
+        let offered = Vec::from_iter(
+            topics
+                .iter()
+                .map(|&topic| (topic, self.sort_free_lanes(topic, &mut vacant))),
+        );
+        for n in self
+            .take(&Vec::from_iter(vacant.iter().map(|(lane, _)| *lane)))
+            .await?
+        {
+            let (((topic, lane), why), now) = (vacant[n], Instant::now());
+            let is_apart = self
+                .leader(topic)
+                .is_some_and(|leader| !self.topics[leader].lanes[lane].is_ours());
+            let holding = &mut self.topics[topic];
+            let kept_for = if why == Vacancy::Abandoned {
+                COUNT_INTERVAL
+            } else {
+                2 * COUNT_INTERVAL
+            };
+            holding.keeps_surplus_until = holding.keeps_surplus_until.max(now + kept_for);
+            match why {
+                Vacancy::Declined => self
+                    .run
+                    .peers
+                    .step_back(self.run.setup.ordered[topic].first)
+                    .took_back(lane),
+                Vacancy::Unwanted if is_apart => holding.follows_from = now + UNALIGNED_FOR,
+                _ => {}
+            }
+        }
+        self.acquire_share(offered).await
+    }
+
+    /// Returns the topic's lanes that are offered to relays below their share, and adds its other free lanes to `vacant`.
+    fn sort_free_lanes(
+        &mut self,
+        topic: usize,
+        vacant: &mut Vec<(TopicLane, Vacancy)>,
+    ) -> Vec<usize> {
+        let (declined, mut offered) = (self.declined_lanes(topic), Vec::new());
         let (holding, now) = (&mut self.topics[topic], Instant::now());
-        let overview = holding.overview.unwrap_or_default();
-        let (mut abandoned, mut offered, mut kept_for) = (Vec::new(), Vec::new(), COUNT_INTERVAL);
+        let overview = holding.overview.filter(|_| self.run.mode == Mode::Serve);
+        let seen = overview.unwrap_or_default();
         for (number, lane) in holding.lanes.iter_mut().enumerate() {
             match *lane {
                 _ if lane.is_ours() => {}
-                _ if overview.taken.contains(number) => *lane = Lane::Free,
+                _ if seen.taken.contains(number) => *lane = Lane::Free,
                 Lane::Offered(since) if declined[number] => {
-                    unwanted.extend(
-                        (now >= since + 2 * OFFERED_FOR * self.poll + UNWANTED_AFTER)
-                            .then_some(number),
-                    );
+                    if now >= since + 2 * OFFERED_FOR * self.poll + UNWANTED_AFTER {
+                        vacant.push(((topic, number), Vacancy::Declined));
+                    }
                 }
                 _ if declined[number] => *lane = Lane::Offered(now),
                 Lane::Offered(since) if now >= since + OFFERED_FOR * self.poll => {
-                    abandoned.push(number);
-                    kept_for = 2 * COUNT_INTERVAL;
+                    vacant.push(((topic, number), Vacancy::Unwanted))
                 }
-                Lane::Offered(_)
-                    if overview.offered.contains(number) || holding.overview.is_none() =>
-                {
+                Lane::Offered(_) if seen.offered.contains(number) || overview.is_none() => {
                     offered.push(number)
                 }
-                _ if overview.offered.contains(number) => {
+                _ if seen.offered.contains(number) => {
                     *lane = Lane::Offered(now);
                     offered.push(number);
                 }
-                _ => abandoned.push(number),
+                _ => vacant.push(((topic, number), Vacancy::Abandoned)),
             }
         }
-        if !unwanted.is_empty() && self.take(topic, &unwanted).await? {
-            self.topics[topic].keeps_surplus_until = now + 2 * COUNT_INTERVAL;
-            let mut step_back = self
-                .run
-                .peers
-                .step_back(self.run.setup.ordered[topic].first);
-            unwanted
-                .into_iter()
-                .for_each(|lane| step_back.took_back(lane));
-        }
-        if !abandoned.is_empty() && self.take(topic, &abandoned).await? {
-            self.topics[topic].keeps_surplus_until = now + kept_for;
-        }
+        offered
+    }
+
+    /// Acquires offered lanes until each topic has its share, or the lanes of its leader.
+    async fn acquire_share(&mut self, mut offered: Vec<(usize, Vec<usize>)>) -> Result<(), Error> {
+        offered.retain(|(_, lanes)| !lanes.is_empty());
         if !offered.is_empty() {
             self.count_relays(self.poll).await?;
-            offered.sort_shared_by_key(|lane| Reverse(self.topics[topic].share.distance(*lane)));
         }
         loop {
-            let holding = &self.topics[topic];
-            let held = holding.lanes.iter().filter(|lane| lane.is_ours()).count();
-            let wanted = holding.share.lanes.saturating_sub(held).min(offered.len());
-            if wanted == 0 {
+            let mut wanted = Vec::new();
+            for (topic, lanes) in &mut offered {
+                let (holding, leader) = (&self.topics[*topic], self.leader(*topic));
+                let held = holding.lanes.iter().filter(|lane| lane.is_ours()).count();
+                let mut missing = held..holding.share.lanes;
+                lanes.sort_shared_by_key(|lane| holding.share.distance(*lane));
+                let chosen = lanes.extract_if(.., |lane| match leader {
+                    Some(leader) => self.topics[leader].lanes[*lane].is_ours(),
+                    None => missing.next().is_some(),
+                });
+                wanted.extend(chosen.map(|lane| (*topic, lane)));
+            }
+            if wanted.is_empty() {
                 return Ok(());
             }
-            let mut lanes = offered.split_off(offered.len() - wanted);
-            lanes.sort_shared();
-            self.take(topic, &lanes).await?;
+            self.take(&wanted).await?;
         }
     }
 
-    /// Returns whether the relay got any of these lanes.
-    async fn take(&mut self, topic: usize, lanes: &[usize]) -> Result<bool, Error> {
-        let (id, hold, queue) = (self.run.id, self.hold, self.run.setup.ordered[topic].queue);
-        let taken = with_session!(self.connection, "acquiring lanes", |session| session
-            .take_lanes(id, queue, lanes, hold))?;
-        for number in &taken {
-            self.topics[topic].lanes[*number] = Lane::Taken(Instant::now());
+    /// Returns the positions of the lanes that the relay got.
+    async fn take(&mut self, lanes: &[TopicLane]) -> Result<Vec<usize>, Error> {
+        if lanes.is_empty() {
+            return Ok(Vec::new());
         }
-        Ok(!taken.is_empty())
+        let (id, hold, ids) = (self.run.id, self.hold, self.ids(lanes));
+        let taken = with_session!(self.connection, "acquiring lanes", |session| session
+            .acquire_lanes(id, &ids, hold))?;
+        for (topic, lane) in taken.iter().map(|n| lanes[*n]) {
+            self.topics[topic].lanes[lane] = Lane::Taken(Instant::now());
+        }
+        Ok(taken)
     }
 
     /// Updates the fair share of every topic, from a view of at most this age.
@@ -149,57 +216,115 @@ impl LaneHolder<'_> {
             } else {
                 hash_32(topic)
             };
-            holding.share = LaneShare::of(earlier, others + 1, offset);
+            let share = LaneShare::of(earlier, others + 1, offset);
+            if share != holding.share {
+                (holding.share, holding.follows_from) = (share, Instant::now());
+            }
         }
         Ok(())
     }
 
     /// Releases surplus lanes to relays that hold fewer, and declined ones.
-    pub(super) async fn rebalance(&mut self, topic: usize) -> Result<(), Error> {
-        let (holding, states) = (&self.topics[topic], &self.run.ordered_topics[topic].lanes);
-        let mut held = Vec::from_iter((0..LANES).filter(|lane| holding.lanes[*lane].is_in_order()));
-        let may_release = self.run.mode == Mode::Serve
-            && held.len() > 1
-            && holding.keeps_surplus_until <= Instant::now();
-        if may_release {
+    pub(super) async fn rebalance(&mut self, topics: &[usize]) -> Result<(), Error> {
+        if topics.iter().any(|topic| self.may_release(*topic)) {
             self.count_relays(COUNT_INTERVAL).await?;
         }
-        // The lanes with the fewest rows leave. The choice is made anew each time, because a call may hang in one of them.
-        let (share, declined) = (self.topics[topic].share, self.declined_lanes(topic));
-        held.sort_by_cached_key(|lane| {
-            (
-                declined[*lane],
-                Reverse(states.in_flight(*lane)),
-                share.distance(*lane),
-            )
-        });
+        let mut topics = Vec::from_iter(topics.iter().map(|&topic| (self.leader(topic), topic)));
+        // The leaders choose first.
+        topics.sort_shared();
+        let mut left = Vec::new();
+        for &(leader, topic) in &topics {
+            if let Some(leader) = leader {
+                self.follow(topic, leader, &mut left);
+                continue;
+            }
+            let mut in_flight = [0; LANES];
+            for (_, member) in topics.iter().filter(|it| it.0.unwrap_or(it.1) == topic) {
+                (0..LANES).for_each(|lane| {
+                    in_flight[lane] += self.run.ordered_topics[*member].lanes.in_flight(lane)
+                });
+            }
+            self.choose_surplus(topic, in_flight, &mut left);
+        }
+        left.sort_shared();
+        // A lane that cannot be released expires, because it is no longer renewed.
+        let released = self.release(&left).await;
+        for (topic, lane) in left {
+            self.topics[topic].lanes[lane] = Lane::Offered(Instant::now());
+        }
+        released
+    }
+
+    fn may_release(&self, topic: usize) -> bool {
+        let holding = &self.topics[topic];
+        self.run.mode == Mode::Serve
+            && holding
+                .lanes
+                .iter()
+                .filter(|lane| lane.is_in_order())
+                .count()
+                > 1
+            && holding.keeps_surplus_until <= Instant::now()
+    }
+
+    /// Stops claiming from the surplus and the declined lanes, and adds those without rows in flight to `left`.
+    fn choose_surplus(
+        &mut self,
+        topic: usize,
+        in_flight: [usize; LANES],
+        left: &mut Vec<TopicLane>,
+    ) {
+        let (may_release, declined) = (self.may_release(topic), self.declined_lanes(topic));
         let may_be_sound = self
             .run
             .peers
             .step_back(self.run.setup.ordered[topic].first)
             .has_few_failures();
-        let (holding, mut left) = (&mut self.topics[topic], Vec::new());
+        let holding = &mut self.topics[topic];
+        let mut held = Vec::from_iter((0..LANES).filter(|lane| holding.lanes[*lane].is_in_order()));
+        // The lanes with the fewest rows leave. The choice is made anew each time, because a call may hang in one of them.
+        held.sort_shared_by_key(|lane| {
+            (
+                declined[*lane],
+                Reverse(in_flight[*lane]),
+                holding.share.distance(*lane),
+            )
+        });
         for (rank, lane) in held.into_iter().enumerate() {
             holding.lanes[lane] = if !declined[lane] && (rank < holding.share.lanes || !may_release)
             {
                 Lane::Held
-            } else if states.in_flight(lane) > 0 {
+            } else if in_flight[lane] > 0 {
                 // A call may hang in a declined lane. Its other keys are claimed after every second poll, and a success ends the offer.
                 match declined[lane] && may_be_sound && holding.lanes[lane] == Lane::Leaving {
                     true => Lane::Held,
                     false => Lane::Leaving,
                 }
             } else {
-                left.push(lane);
-                Lane::Offered(Instant::now())
+                left.push((topic, lane));
+                Lane::Free
             };
         }
-        if left.is_empty() {
-            return Ok(());
+    }
+
+    /// [`choose_surplus`](Self::choose_surplus) for a topic that has a leader.
+    fn follow(&mut self, topic: usize, leader: usize, left: &mut Vec<TopicLane>) {
+        let may_release = self.may_release(topic);
+        for lane in 0..LANES {
+            let own = self.topics[topic].lanes[lane];
+            self.topics[topic].lanes[lane] = match self.topics[leader].lanes[lane] {
+                _ if !own.is_in_order() => own,
+                _ if !may_release => Lane::Held,
+                Lane::Held | Lane::Taken(_) => Lane::Held,
+                Lane::Leaving => Lane::Leaving,
+                _ if self.is_idle(topic, lane) => {
+                    left.push((topic, lane));
+                    Lane::Free
+                }
+                // A call may hang in the lane, so its other keys are claimed after every second poll.
+                _ if own == Lane::Leaving => Lane::Held,
+                _ => Lane::Leaving,
+            };
         }
-        left.sort_shared();
-        let (id, queue) = (self.run.id, self.run.setup.ordered[topic].queue);
-        with_session!(self.connection, "releasing lanes", |session| session
-            .leave_lanes(id, queue, &left))
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::{
     batches::joined,
-    group::Cleared,
+    group::gate::Cleared,
     keys::{Blocked, InOrder, TopicState},
     lanes::Stop,
 };

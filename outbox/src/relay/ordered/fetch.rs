@@ -86,8 +86,15 @@ impl LaneHolder<'_> {
             return Ok(Step::Idle(None));
         }
         let mut round = Step::Idle(None);
-        if let Some(due) = self.due_by_overview(topic) {
-            return self.claim_by_overview(topic, due).await;
+        let mut blocked_keys = state.due(&self.run.in_flight, Instant::now());
+        // A drain may have to wait for a key's trial.
+        let has_due_keys =
+            blocked_keys.has_any() || (self.run.mode == Mode::Drain && blocked_keys.next.is_some());
+        if !has_due_keys && let Some(due) = self.due_by_overview(topic) {
+            return Ok(self
+                .claim_by_overview(topic, due)
+                .await?
+                .or_at(blocked_keys.next));
         }
         let source = if holding.overview.is_some() || holding.probed_at.elapsed() >= self.poll {
             ClaimKind::Lanes
@@ -102,11 +109,11 @@ impl LaneHolder<'_> {
         let probes = source == ClaimKind::Lanes;
         if probes {
             round = self.probe(topic).await?;
+            blocked_keys = state.due(&self.run.in_flight, Instant::now());
         }
         if self.topics[topic].is_paused {
             return Ok(round);
         }
-        let blocked_keys = state.due(&self.run.in_flight, Instant::now());
         self.waits |= blocked_keys.is_busy;
         // The key's rows may be settled before this round ends, and a drain must not take that for the end.
         self.is_held_back |= blocked_keys.is_busy && self.run.mode == Mode::Drain;

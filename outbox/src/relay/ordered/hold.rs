@@ -1,33 +1,25 @@
-//! Renews, restores and releases the lanes that the relay holds.
+//! Renews, restarts and releases the lanes that the relay holds.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    Lane, LaneHolder, Step,
-    bulk::TopicLane,
-    keys::{Blocked, TopicState},
-    lanes::Stop,
-    watermark::LaneWatermark,
+    Lane, LaneHolder, keys::TopicState, lanes::Stop, maintain::TopicLane, watermark::LaneWatermark,
 };
 use crate::{
     Error,
     relay::{
         Mode,
         connection::{Connection, with_session},
-        status::health::Operation,
     },
-    row::lane::{LANES, LaneKey},
-    store::{Fault, KeptLane, Restorer},
+    row::lane::LANES,
+    store::{Fault, KeptLane},
 };
 
 /// If the lanes of this many topics are locked, the whole table probably is, and a renewal tries no further topics.
 const MOST_LOCKED: usize = 3;
-
-/// Limits the listing of blocked keys to about one tenth of the relay's time.
-const LISTING_TIME_SHARE: u32 = 10;
 
 impl LaneHolder<'_> {
     /// The lanes that this relay holds.
@@ -157,7 +149,7 @@ impl LaneHolder<'_> {
         }
     }
 
-    fn is_idle(&self, topic: usize, lane: usize) -> bool {
+    pub(super) fn is_idle(&self, topic: usize, lane: usize) -> bool {
         self.topics[topic].lanes[lane].is_ours()
             && self.run.ordered_topics[topic].lanes.in_flight(lane) == 0
     }
@@ -166,112 +158,13 @@ impl LaneHolder<'_> {
         self.lanes_where(|topic, lane| self.is_idle(topic, lane))
     }
 
-    /// Releases the lanes of a topic that have no rows in flight.
-    pub(super) async fn leave_idle(&mut self, topic: usize) -> Result<(), Error> {
-        let idle = Vec::from_iter(
-            (0..LANES)
-                .filter(|lane| self.is_idle(topic, *lane))
-                .map(|lane| (topic, lane)),
-        );
-        self.release(&idle).await
-    }
-
     /// Releases all lanes, so that other relays can acquire them. After a failure, a hold expires on its own.
     pub(super) async fn leave(&mut self) {
         let ours = self.lanes_where(|topic, lane| self.topics[topic].lanes[lane].is_ours());
         if let Err(error) = self.release(&ours).await
-            && matches!(
-                self.connection.fault(&error),
-                Fault::Connection | Fault::Busy
-            )
+            && self.affects_all(&error)
         {
             let _ = self.release(&ours).await;
         }
-    }
-
-    /// Restores newly acquired lanes: rows that a previous holder left claimed become pending again, in their original order.
-    pub(super) async fn restore(&mut self, topic: usize) -> Result<Step, Error> {
-        let mut round = match self.restore_idle(Some(topic)).await? {
-            true => Step::Again,
-            false => Step::Idle(None),
-        };
-        for number in 0..LANES {
-            // With many topics or a distant database, a round can take longer than a hold lasts.
-            self.renew_lanes().await?;
-            let Lane::Taken(from) = self.topics[topic].lanes[number] else {
-                continue;
-            };
-            if self.run.ordered_topics[topic]
-                .lanes
-                .stopped(number)
-                .is_some()
-            {
-                continue;
-            }
-            if from > Instant::now() {
-                round = round.and(Step::until(from));
-                continue;
-            }
-            let queue = self.run.setup.ordered[topic].queue;
-            let by = Restorer {
-                token: self.topics[topic].token,
-                before: self.topics[topic].restored_with[number],
-            };
-            let restored = with_session!(self.connection, "restoring a lane", |session| session
-                .restore_lane(queue, number, by))?;
-            self.topics[topic].restored(number, restored);
-            round = Step::Again;
-        }
-        if round == Step::Again {
-            // The restored rows may belong to keys that have become blocked.
-            self.list_blocked_keys(topic).await?;
-        }
-        Ok(round)
-    }
-
-    /// Refreshes the list of blocked keys from the table.
-    pub(super) async fn list_blocked_keys(&mut self, topic: usize) -> Result<(), Error> {
-        let began = Instant::now();
-        let (ordered, state) = (
-            &self.run.setup.ordered[topic],
-            &self.run.ordered_topics[topic],
-        );
-        let name = ordered.name;
-        // The result is authoritative only for keys that had no rows in flight before the query.
-        let busy = state.busy(&self.run.in_flight);
-        let blocked_keys = with_session!(self.connection, "listing blocked keys", |session| {
-            session.blocked_keys(ordered.queue)
-        })?;
-        let holding = &mut self.topics[topic];
-        let is_held = |key: &LaneKey| holding.lanes[key.lane()].is_ours();
-        let blocked_keys = blocked_keys
-            .into_iter()
-            .filter(|queue| is_held(&queue.key))
-            .map(|queue| {
-                let until = match queue.is_dead {
-                    true => None,
-                    false => began.checked_add(queue.wait),
-                };
-                (
-                    queue.key,
-                    until.map_or(Blocked::ByDeadLetter, Blocked::Until),
-                )
-            });
-        let blocked_keys: HashMap<_, _> = blocked_keys.collect();
-        state.found(&blocked_keys, |key| !busy.contains(key));
-        holding.needs_listing = false;
-        holding.next_listing_at = Instant::now() + LISTING_TIME_SHARE * began.elapsed();
-        let dead = blocked_keys
-            .values()
-            .filter(|blocked| **blocked == Blocked::ByDeadLetter);
-        let blocked = match dead.count() {
-            0 => Ok(()),
-            keys => Err(format!(
-                "dead letters block {keys} of its keys; `outbox keys {name}` lists them"
-            )),
-        };
-        let health = &self.run.setup.health_state;
-        health.note(Operation::DeliveringAllKeys(name), blocked);
-        Ok(())
     }
 }

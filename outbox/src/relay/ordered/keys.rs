@@ -2,7 +2,7 @@
 
 use std::{
     collections::{HashMap, HashSet, VecDeque, hash_map::Entry},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
 
 use foldhash::fast::RandomState;
@@ -23,6 +23,8 @@ use crate::{
 #[derive(Default)]
 pub(crate) struct TopicState {
     keys: Mutex<Keys>,
+    /// The index of its order group among those of the relay.
+    pub(super) group: OnceLock<usize>,
     pub(crate) lanes: Arc<LaneStates>,
     pub(crate) gathered: Gathered,
 }
@@ -63,6 +65,8 @@ struct Keys {
     /// The keys that a drain has blocked because of their order group or a postponement. It does not claim them again: waiting counts no
     /// attempt, so keys that become due in turn could keep the drain running forever.
     left_blocked: HashSet<LaneKey>,
+    /// The blocked keys that wait for a dead letter in another topic of the group. They are not claimed.
+    behind_dead_letters: HashSet<LaneKey>,
     /// The blocked keys whose first message needs an isolated run.
     suspects: HashSet<LaneKey>,
     /// Suspects whose isolated run ended with a postponement. Their rows still show the crashes, but they are not isolated again.
@@ -90,7 +94,17 @@ pub(crate) struct Due {
     pub(crate) next: Option<Instant>,
 }
 
+impl Due {
+    pub(super) fn has_any(&self) -> bool {
+        self.is_busy || !self.keys.is_empty() || !self.suspects.is_empty()
+    }
+}
+
 impl TopicState {
+    pub(super) fn group(&self) -> Option<usize> {
+        self.group.get().copied()
+    }
+
     fn keys(&self) -> MutexGuard<'_, Keys> {
         locked(&self.keys)
     }
@@ -175,6 +189,20 @@ impl TopicState {
         self.keys().blocked.keys().copied().collect()
     }
 
+    /// The blocked keys whose first message is no dead letter.
+    pub(super) fn pending_keys(&self) -> Vec<LaneKey> {
+        let keys = self.keys();
+        let pending = keys
+            .blocked
+            .iter()
+            .filter(|it| *it.1 != Blocked::ByDeadLetter);
+        pending.map(|(key, _)| *key).collect()
+    }
+
+    pub(super) fn set_behind_dead_letters(&self, keys: HashSet<LaneKey>) {
+        self.keys().behind_dead_letters = keys;
+    }
+
     /// Returns the blocked keys that are due for a retry, whether any due key still has rows in flight, and when the next key is due.
     pub(crate) fn due(&self, in_flight: &InFlight, now: Instant) -> Due {
         let mut due = Due::default();
@@ -185,7 +213,7 @@ impl TopicState {
         let busy = self.busy(in_flight);
         for (key, blocked) in &keys.blocked {
             match blocked {
-                _ if keys.left_blocked.contains(key) => {}
+                _ if keys.left_blocked.contains(key) || keys.behind_dead_letters.contains(key) => {}
                 Blocked::Until(at) if *at > now => {
                     due.next = Some(due.next.map_or(*at, |next| next.min(*at)));
                 }

@@ -7,7 +7,6 @@
 mod balance;
 mod batches;
 mod blocked;
-mod bulk;
 pub(super) mod deliver;
 mod fan_out;
 mod fetch;
@@ -15,6 +14,8 @@ pub(super) mod group;
 mod hold;
 pub(super) mod keys;
 pub(super) mod lanes;
+mod listing;
+mod maintain;
 mod overview;
 mod probe;
 mod room;
@@ -32,6 +33,7 @@ use self::{
     deliver::KeyDelivery,
     fan_out::Readers,
     fetch::Claimed,
+    group::Group,
     keys::TopicState,
     topic::{Lane, Topic},
 };
@@ -92,6 +94,7 @@ pub(in crate::relay) async fn run(
         backoffs: Backoffs::default(),
         first_topic: 0,
         topics: topics.collect(),
+        groups: Vec::new(),
         keys: Workers::new(&run.deliveries),
         renewed_at: Instant::now(),
         locked_since: None,
@@ -127,6 +130,7 @@ struct LaneHolder<'r> {
     poll: Duration,
     connection: Connection,
     topics: Vec<Topic>,
+    groups: Vec<Group>,
     /// The topics whose last turn failed.
     backoffs: Backoffs<usize>,
     /// The topic that has the first turn in the next round.
@@ -246,7 +250,6 @@ impl LaneHolder<'_> {
         self.is_held_back = false;
         self.was_busy = self.run.mode == Mode::Drain
             && !self.run.ordered_topics.iter().all(TopicState::is_empty);
-        let mut round = Step::Idle(None);
         let are_lanes_left = self.run.wake.take_lanes_left();
         self.is_notified |= self.run.wake.lanes.take_notified();
         (0..self.topics.len()).for_each(|topic| self.resume_lanes(topic));
@@ -257,10 +260,8 @@ impl LaneHolder<'_> {
         let is_poll = are_lanes_left
             || (0..self.topics.len()).any(is_retried)
             || self.polled_at.is_none_or(|at| at + self.poll <= began);
-        self.read_overview(is_poll).await?;
-        if is_poll {
-            Box::pin(self.take_over()).await?;
-        }
+        let maintained = Box::pin(self.prepare(is_poll)).await?;
+        let mut round = maintained.unwrap_or(Step::Idle(None));
         for topic in (first..self.topics.len()).chain(0..first) {
             let turn_began = Instant::now();
             if self.run.stop.is_cancelled() {
@@ -269,7 +270,8 @@ impl LaneHolder<'_> {
             if !self.backoffs.is_due(topic, turn_began) {
                 continue;
             }
-            match self.turn(topic, is_poll).await {
+            let is_maintained = maintained.is_some() && !self.backoffs.has_failed(topic);
+            match self.turn(topic, is_poll, is_maintained).await {
                 Ok(step) => {
                     self.backoffs.retain(|failed| *failed != topic);
                     let backoffs = &self.topics[topic].backoffs;
@@ -308,6 +310,35 @@ impl LaneHolder<'_> {
             .or_at(next_poll))
     }
 
+    /// Sends the statements that all topics share. Returns the result of [`maintain_all`](Self::maintain_all).
+    async fn prepare(&mut self, is_poll: bool) -> Result<Option<Step>, Error> {
+        self.topics
+            .iter_mut()
+            .for_each(|holding| holding.overview = None);
+        if self.polled_at.is_none() && self.groups.is_empty() {
+            self.groups = Group::all(self.run);
+        }
+        // A drain takes every free lane, and counts each waiting key as unfinished.
+        let is_routine = is_poll && self.run.mode == Mode::Serve;
+        if is_routine {
+            self.read_overview(true).await?;
+        }
+        let maintained = self.maintain_all(is_poll).await?;
+        match is_routine {
+            true => self.find_dead_predecessors().await?,
+            false => self.read_overview(false).await?,
+        }
+        Ok(maintained)
+    }
+
+    /// Whether the whole task has to recover from this error.
+    fn affects_all(&self, error: &Error) -> bool {
+        matches!(
+            self.connection.fault(error),
+            Fault::Connection | Fault::Busy
+        )
+    }
+
     /// Reports the failure of a topic's statement. Returns the error if the whole task has to recover from it.
     fn confine(&self, topic: usize, error: Error, is_repeated: bool) -> Result<Fault, Error> {
         let fault = self.connection.fault(&error);
@@ -315,7 +346,7 @@ impl LaneHolder<'_> {
             self.run.fail_at_the_end(error);
             return Ok(fault);
         }
-        if self.run.mode == Mode::Drain || matches!(fault, Fault::Connection | Fault::Busy) {
+        if self.run.mode == Mode::Drain || self.affects_all(&error) {
             return Err(error);
         }
         // Relays and operators lock lanes briefly all the time.
@@ -330,12 +361,20 @@ impl LaneHolder<'_> {
         Ok(fault)
     }
 
-    /// Maintains the lanes of one topic, and claims its rows that are due.
-    async fn turn(&mut self, topic: usize, is_poll: bool) -> Result<Step, Error> {
+    /// Claims the due rows of one topic. First maintains its lanes, unless that is done.
+    async fn turn(
+        &mut self,
+        topic: usize,
+        is_poll: bool,
+        is_maintained: bool,
+    ) -> Result<Step, Error> {
         self.run.ordered_topics[topic].forget_postponed();
-        if is_poll && self.may_have_new_readers(topic) {
-            self.check_subscribers(&[topic]).await?;
-        }
+        // With many topics or a distant database, a round can take longer than a hold lasts.
+        self.renew_lanes().await?;
+        let restored = match is_maintained {
+            true => Step::Idle(None),
+            false => Box::pin(self.maintain(&[topic], is_poll)).await?,
+        };
         // Such a run may end before its next poll.
         let is_brief = self.run.mode == Mode::Drain || self.run.setup.one_of_many.is_some();
         if is_poll && !is_brief {
@@ -343,21 +382,8 @@ impl LaneHolder<'_> {
         }
         if !self.is_served(topic) {
             self.topics[topic].backoffs = Backoffs::default();
-            if is_poll {
-                self.leave_idle(topic).await?;
-            }
             return Ok(Step::Idle(None));
         }
-        if is_poll {
-            self.acquire(topic).await?;
-            self.rebalance(topic).await?;
-        }
-        // With many blocked keys the listing is slow and delays other keys, so it runs less often.
-        let is_listing_due = is_poll && self.topics[topic].next_listing_at <= Instant::now();
-        if self.topics[topic].needs_listing || (is_listing_due && !self.is_simple(topic)) {
-            self.list_blocked_keys(topic).await?;
-        }
-        let restored = self.restore(topic).await?;
         if !self.had_turn {
             return Ok(restored);
         }

@@ -9,28 +9,26 @@ use crate::{
         setup::served::Part,
     },
     row::lane::LANES,
-    store::Fault,
 };
 
 /// After a step that claimed this many rows, more have probably arrived.
 const MANY_ROWS: usize = 5;
 
 impl LaneHolder<'_> {
-    /// Updates the overview of all topics at a poll, and otherwise of those that would need a probe. A topic without an overview runs all
-    /// its own statements. So does a drain, which must know that nothing is left at the end of each turn.
+    /// Reads the overview of all topics at a poll, and otherwise of those that would need a probe. A topic without an overview runs all
+    /// its own statements.
     pub(super) async fn read_overview(&mut self, is_poll: bool) -> Result<(), Error> {
-        self.topics
-            .iter_mut()
-            .for_each(|holding| holding.overview = None);
         let (run, ordered) = (self.run, &self.run.setup.ordered);
         let topics = Vec::from_iter((0..ordered.len()).filter(|&topic| match is_poll {
             true => ordered[topic].part != Part::Unnamed || ordered[topic].is_active(),
             false => {
-                self.topics[topic].due.is_empty()
+                self.topics[topic].overview.is_none()
+                    && self.topics[topic].due.is_empty()
                     && (0..LANES).any(|lane| self.is_open(topic, lane))
             }
         }));
-        if run.mode == Mode::Drain || (!is_poll && topics.len() < 2) {
+        // A drain must know that nothing is left, and an outcome could change that after the overview.
+        if self.was_busy || (!is_poll && topics.len() < 2) {
             return Ok(());
         }
         let queues = Vec::from_iter(topics.iter().map(|&topic| {
@@ -48,12 +46,7 @@ impl LaneHolder<'_> {
                     self.topics[topic].overview = Some(overview);
                 }
             }
-            Err(error)
-                if matches!(
-                    self.connection.fault(&error),
-                    Fault::Connection | Fault::Busy
-                ) =>
-            {
+            Err(error) if self.affects_all(&error) => {
                 return Err(error);
             }
             // The topics' own statements show which of them is affected.
@@ -66,18 +59,17 @@ impl LaneHolder<'_> {
         Ok(())
     }
 
-    /// Whether the overview shows that the topic has no blocked keys, and no rows apart from unwritten ones.
-    pub(super) fn is_simple(&self, topic: usize) -> bool {
+    pub(super) fn may_have_blocked_keys(&self, topic: usize) -> bool {
         self.topics[topic]
             .overview
-            .is_some_and(|it| !it.needs_probe)
-            && !self.run.ordered_topics[topic].has_blocked_keys()
+            .is_none_or(|it| it.needs_listing)
+            || self.run.ordered_topics[topic].has_blocked_keys()
     }
 
     /// The lanes that have rows to claim, if the overview makes a probe unnecessary.
     pub(super) fn due_by_overview(&self, topic: usize) -> Option<Vec<usize>> {
         let holding = &self.topics[topic];
-        let unwritten = holding.overview?.unwritten;
+        let unwritten = holding.overview.filter(|it| !it.needs_probe)?.unwritten;
         let due = Vec::from_iter(
             (0..LANES).filter(|lane| unwritten.contains(*lane) && self.is_open(topic, *lane)),
         );
@@ -86,11 +78,12 @@ impl LaneHolder<'_> {
             // Only a probe explains an empty claim.
             false => {
                 self.is_plain(topic)
+                    && self.run.mode == Mode::Serve
                     && !holding.was_empty
                     && self.run.setup.store.has_unprobed_claims()
             }
         };
-        (is_enough && self.is_simple(topic)).then_some(due)
+        is_enough.then_some(due)
     }
 
     /// Claims from the lanes that [`due_by_overview`](Self::due_by_overview) returned.

@@ -54,6 +54,8 @@ pub(super) struct Topic {
     pub(super) next_listing_at: Instant,
     pub(super) share: LaneShare,
     pub(super) keeps_surplus_until: Instant,
+    /// From this time on, the topic holds the same lanes as the leader of its group.
+    pub(super) follows_from: Instant,
     /// The lanes and keys' queues whose last claim failed.
     pub(super) backoffs: Backoffs<(usize, Option<LaneKey>)>,
     pub(super) prefetch: [LanePrefetch; LANES],
@@ -101,6 +103,7 @@ impl Topic {
             full_scan_at: Instant::now(),
             next_listing_at: Instant::now(),
             keeps_surplus_until: Instant::now(),
+            follows_from: Instant::now(),
             backoffs: Backoffs::default(),
             prefetch: [LanePrefetch::new(Instant::now(), setup.store.lanes_at_once()); LANES],
             due: Vec::new(),

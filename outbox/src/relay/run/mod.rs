@@ -59,7 +59,7 @@ pub(super) struct Run {
     /// The in-flight messages of each ordered topic.
     pub(super) ordered_topics: Vec<TopicState>,
     /// Holds back the messages that have an earlier one in another topic of their order group.
-    pub(super) gate: ordered::group::Gate,
+    pub(super) gate: ordered::group::gate::Gate,
     pub(super) counters: Arc<Counters>,
     pub(super) tallies: Tallies,
     /// Signals that a message may have been committed.
@@ -161,7 +161,7 @@ impl Run {
                 .iter()
                 .map(|_| TopicState::default())
                 .collect(),
-            gate: ordered::group::Gate::default(),
+            gate: ordered::group::gate::Gate::default(),
             counters,
             tallies: Tallies::of(&setup.served),
             wake: Wake::default(),

@@ -80,7 +80,7 @@ impl Run {
         } else {
             let holder = ordered::run(Arc::clone(&self), done.clone(), drained);
             helpers.push(spawn_boxed(holder));
-            let groups = ordered::group::run(Arc::clone(&self), done.clone());
+            let groups = ordered::group::gate::run(Arc::clone(&self), done.clone());
             helpers.push(spawn_boxed(groups));
         }
 

@@ -2,7 +2,7 @@
 
 use crate::row::lane::LANES;
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LaneShare {
     /// At least 1.
     pub(crate) lanes: usize,

@@ -178,18 +178,12 @@ impl Script {
                     token: Uuid::new_v4(),
                     before: token.filter(|_| one_in(2)),
                 };
-                let asked = [KeptLane {
-                    queue,
-                    lane,
-                    token: Some(by.token),
-                }];
-                let restored = match one_in(2)
-                    && session.restore_idle_lanes(self.relay, &asked).await? == [0]
+                // The empty lane shows that the results keep their order.
+                let lanes = [(Queue::published("unused"), lane), (queue, lane)];
+                match session
+                    .restore_lanes(&lanes, &[Restorer::passing(), by])
+                    .await?[1]
                 {
-                    true => Restored::Rows(0),
-                    false => session.restore_lane(queue, lane, by).await?,
-                };
-                match restored {
                     Restored::Wait(_) => format!("{taken:?} must wait"),
                     Restored::Rows(rows) => {
                         self.tokens.insert(queue, by.token);
@@ -212,12 +206,13 @@ impl Script {
                 )
             }
             (4, _) => {
-                let keys = session.blocked_keys(queue).await?.into_iter();
+                let keys = session.blocked_keys(&ORDERED).await?.into_iter();
                 format!(
                     "blocked {:?}",
-                    BTreeMap::from_iter(
-                        keys.map(|it| (it.key, (it.is_dead, it.is_dead || it.wait.is_zero())))
-                    )
+                    BTreeMap::from_iter(keys.map(|it| (
+                        (it.queue, it.key),
+                        (it.is_dead, it.is_dead || it.wait.is_zero())
+                    )))
                 )
             }
             (5, _) => {
@@ -232,10 +227,10 @@ impl Script {
                     .lane_overview(Uuid::nil(), &[(queue, [None; LANES])], true)
                     .await?[0];
                 // A database may ask for more probes than necessary, but never for fewer.
-                let has_work =
-                    first.written.is_some() || !session.blocked_keys(queue).await?.is_empty();
+                let is_complete = (overview.needs_probe || first.written.is_none())
+                    && (overview.needs_listing || session.blocked_keys(&[queue]).await?.is_empty());
                 assert!(
-                    overview.needs_probe || !has_work || !seen_by_others.taken.contains(lane),
+                    is_complete || !seen_by_others.taken.contains(lane),
                     "{queue}: {overview:?}"
                 );
                 format!(

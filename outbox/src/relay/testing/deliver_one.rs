@@ -146,7 +146,7 @@ impl Relay {
             is_success
         };
         let settler = Box::pin(settle::run(Arc::clone(&run), settlements, done.clone()));
-        let groups = Box::pin(ordered::group::run(Arc::clone(&run), done.clone()));
+        let groups = Box::pin(ordered::group::gate::run(Arc::clone(&run), done.clone()));
         let (is_success, (), ()) = tokio::join!(delivery, settler, groups);
         run.deliveries.close();
         run.deliveries.wait().await;

@@ -69,10 +69,13 @@ pub(crate) async fn check(run: &Run, connection: &mut Connection) -> bool {
 }
 
 async fn invalid_topics(run: &Run, connection: &mut Connection) -> Result<(), Error> {
+    let mut served = Vec::from_iter(run.setup.served.iter().map(|served| served.topic));
+    served.sort_shared();
+    served.dedup();
     let dead = with_session!(
         *connection,
         "looking for undeliverable messages",
-        |session| session.dead_letter_undeliverable()
+        |session| session.dead_letter_undeliverable(&served)
     )?;
     add(&run.counters.dead, dead.len());
     if let Some((id, reason)) = dead.first() {

@@ -6,7 +6,7 @@ use serde_json::{Value as Json, json};
 use uuid::Uuid;
 
 use super::{
-    Access, Admin,
+    Access, Admin, Executor,
     statement::{File, sql_file},
 };
 use crate::{
@@ -68,43 +68,13 @@ impl Admin {
         &self,
         queues: &[KeyQueue],
     ) -> Result<BTreeMap<KeyQueue, FirstInQueue>, sqlx::Error> {
-        let mut found = BTreeMap::<_, FirstInQueue>::new();
-        // A queue that is listed twice would be counted twice.
-        let queues = Vec::from_iter(BTreeSet::from_iter(queues));
-        for chunk in queues.chunks(KEYS) {
-            let places = Json::from_iter(chunk.iter().map(|(queue, key)| {
-                let lane = lane_column(Some(key.lane()));
-                json!([queue.topic, queue.subscriber, lane, key.column()])
-            }));
-            let places = places.to_string();
-            let mut db = self.executor(Access::Read).await?;
-            // Boxed, because deeply nested futures exceed the compiler's recursion limit in an application's release build.
-            let rows = Box::pin(async {
-                let mut first = SQL.statement("first").bind(&*places).bind(COUNTED);
-                if db.dialect == Dialect::Mysql {
-                    first = first.bind(&*db.variants_in(&places).await?.to_string());
-                }
-                db.rows(first).await
-            })
-            .await;
-            for row in db.end(rows).await? {
-                let Some(key) = row.maybe_big(2)?.and_then(LaneKey::of_column) else {
-                    continue;
-                };
-                let id = row.id(3)?;
-                let first = FirstInQueue {
-                    id,
-                    is_dead: row.flag(4)?,
-                    position: (row.time(5)?, row.maybe_big(6)?.unwrap_or_default(), id),
-                    waiting: row.rows(7)?,
-                };
-                found
-                    .entry((row.queue(0)?, key))
-                    .and_modify(|known| known.add(first))
-                    .or_insert(first);
-            }
+        if queues.is_empty() {
+            return Ok(BTreeMap::new());
         }
-        Ok(found)
+        let mut db = self.executor(Access::Read).await?;
+        // Boxed, because deeply nested futures exceed the compiler's recursion limit in an application's release build.
+        let found = Box::pin(db.first_in_queues(queues, COUNTED)).await;
+        db.end(found).await
     }
 
     /// Counts the messages behind each dead letter that is in a key's queue.
@@ -138,5 +108,46 @@ impl Admin {
         })
         .await;
         db.end(found).await
+    }
+}
+
+impl Executor<'_> {
+    /// [`Admin::first_in_queues`], which counts up to `counted` messages of each variant.
+    pub(in crate::store) async fn first_in_queues(
+        &mut self,
+        queues: &[KeyQueue],
+        counted: u64,
+    ) -> Result<BTreeMap<KeyQueue, FirstInQueue>, sqlx::Error> {
+        let mut found = BTreeMap::<_, FirstInQueue>::new();
+        // A queue that is listed twice would be counted twice.
+        let queues = Vec::from_iter(BTreeSet::from_iter(queues));
+        for chunk in queues.chunks(KEYS) {
+            let places = Json::from_iter(chunk.iter().map(|(queue, key)| {
+                let lane = lane_column(Some(key.lane()));
+                json!([queue.topic, queue.subscriber, lane, key.column()])
+            }));
+            let places = places.to_string();
+            let mut first = SQL.statement("first").bind(&*places).bind(counted);
+            if self.dialect == Dialect::Mysql {
+                first = first.bind(&*self.variants_in(&places).await?.to_string());
+            }
+            for row in self.rows(first).await? {
+                let Some(key) = row.maybe_big(2)?.and_then(LaneKey::of_column) else {
+                    continue;
+                };
+                let id = row.id(3)?;
+                let first = FirstInQueue {
+                    id,
+                    is_dead: row.flag(4)?,
+                    position: (row.time(5)?, row.maybe_big(6)?.unwrap_or_default(), id),
+                    waiting: row.rows(7)?,
+                };
+                found
+                    .entry((row.queue(0)?, key))
+                    .and_modify(|known| known.add(first))
+                    .or_insert(first);
+            }
+        }
+        Ok(found)
     }
 }

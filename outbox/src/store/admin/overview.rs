@@ -27,8 +27,10 @@ pub(crate) struct LaneOverview {
     pub(crate) offered: LaneSet,
     /// The relay's lanes in which an unwritten row is waiting.
     pub(crate) unwritten: LaneSet,
-    /// There may be other rows that concern the relay: written rows or blocked keys in its lanes, or rows without a lane.
+    /// There may be other rows that concern the relay: written rows in its lanes, or rows without a lane.
     pub(crate) needs_probe: bool,
+    /// The relay's lanes may have blocked keys.
+    pub(crate) needs_listing: bool,
 }
 
 /// One bit for each lane's index.
@@ -69,6 +71,7 @@ impl Executor<'_> {
                 offered: lanes(2)?,
                 unwritten: lanes(3)?,
                 needs_probe: row.flag(4)?,
+                needs_listing: row.flag(5)?,
             })
         });
         read.collect()

@@ -233,7 +233,7 @@ impl Executor<'_> {
 }
 
 /// Encodes queues as a statement parameter: `[["topic", "subscriber"], ...]`.
-pub(super) fn queues_json(queues: &[Queue<&str>]) -> String {
+pub(in crate::store) fn queues_json(queues: &[Queue<&str>]) -> String {
     let columns = queues.iter().map(|queue| (queue.topic, queue.subscriber));
     // Strings always serialize.
     serde_json::to_string(&Vec::from_iter(columns)).unwrap_or_default()

@@ -59,7 +59,7 @@ impl Span {
 
 impl Executor<'_> {
     /// The routes of a topic and of its subscribers.
-    pub(in crate::store) async fn routes_by_spans(
+    pub(super) async fn routes_by_spans(
         &mut self,
         topic: &str,
     ) -> Result<Vec<Route<String>>, sqlx::Error> {

@@ -9,7 +9,7 @@ use crate::{
         topic::{self, MAX_TOPIC, Malformed},
     },
     sorted::VecMap,
-    store::{Dialect, Session, retry::retry, row::Columns as _},
+    store::{Dialect, Session, retry::retry, row::Columns as _, sql::fill},
 };
 
 /// The maximum number of rows that one call dead-letters.
@@ -18,14 +18,18 @@ const CHUNK: u64 = 200;
 /// The maximum number of characters of a topic that an error quotes.
 const QUOTED: usize = 60;
 
+/// MySQL uses no range scan for a `NOT IN` with a thousand values.
+const SKIPPED: usize = 900;
+
 impl dyn Session + '_ {
     /// Dead-letters at most one chunk of pending rows whose topic is not valid, and returns their ids and errors. If there are none,
-    /// it only reads, with one index descent for each topic.
+    /// it only reads, with one index descent for each topic. On MySQL, each topic that is not `served` also takes a statement.
     pub(crate) async fn dead_letter_undeliverable(
         &mut self,
+        served: &[&str],
     ) -> Result<Vec<(Uuid, String)>, sqlx::Error> {
         let mut db = self.executor(Access::Read).await?;
-        let found = find(&mut db).await;
+        let found = find(&mut db, served).await;
         let ids = db.end(found).await?;
         if ids.is_empty() {
             return Ok(Vec::new());
@@ -40,15 +44,18 @@ impl dyn Session + '_ {
     }
 }
 
-async fn find(db: &mut Executor<'_>) -> Result<Vec<Uuid>, sqlx::Error> {
+async fn find(db: &mut Executor<'_>, served: &[&str]) -> Result<Vec<Uuid>, sqlx::Error> {
     if db.dialect != Dialect::Mysql {
         let rows = db.rows(SQL.statement("undeliverable").bind(CHUNK)).await?;
         return rows.iter().map(|row| row.id(0)).collect();
     }
     // MySQL's index also holds settled rows, and orders rows by state only within a route.
     let mut ids = Vec::new();
-    let mut next = SQL.statement("first_topic");
-    while let Some(row) = db.rows(next).await?.pop() {
+    // A valid topic has no character that would need escaping.
+    let valid = served.iter().copied().filter(|it| topic::check(it).is_ok());
+    let valid = Vec::from_iter(valid.take(SKIPPED)).join("', '");
+    let mut next = SQL.statement("first_topic").render(&db.outbox, db.dialect);
+    while let Some(row) = db.run(next).await?.0.pop() {
         let topic = row.text(0)?;
         // MySQL's comparisons ignore trailing spaces, so relays deliver such rows under the topic without them.
         if topic::check(topic.trim_end_matches(' ')).is_err() {
@@ -63,7 +70,11 @@ async fn find(db: &mut Executor<'_>) -> Result<Vec<Uuid>, sqlx::Error> {
                 }
             }
         }
-        next = SQL.statement("next_topic").bind(&*topic);
+        next = SQL
+            .statement("next_topic")
+            .bind(&*topic)
+            .render(&db.outbox, db.dialect);
+        next.text = fill(&next.text, "valid", &valid);
     }
     Ok(ids)
 }

@@ -1,9 +1,6 @@
 //! The statements for ordered topics.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
 use uuid::Uuid;
@@ -87,8 +84,8 @@ impl Table {
                 .filter(|row| row.lane == Some(number) && lane.holder == relay)
             {
                 if !row.is_unwritten() {
-                    overview.needs_probe |=
-                        row.is_waiting() || (row.is_dead && row.blocked_key.is_some());
+                    overview.needs_probe |= row.is_waiting() && row.blocked_key.is_none();
+                    overview.needs_listing |= row.unsettled == 0 && row.blocked_key.is_some();
                 } else if (is_poll || Some(row.due_at) >= watermarks[number])
                     && !lane.in_flight.contains(&row.id)
                 {
@@ -283,50 +280,40 @@ impl Lanes for Connected {
         .await
     }
 
-    async fn restore_idle_lanes(
+    async fn restore_lanes(
         &mut self,
-        relay: Uuid,
-        lanes: &[KeptLane],
-    ) -> Result<Vec<usize>, sqlx::Error> {
+        lanes: &[LaneId<'_>],
+        by: &[Restorer],
+    ) -> Result<Vec<Restored>, sqlx::Error> {
         self.run(|table| {
-            let busy = BTreeSet::from_iter(
-                table
-                    .claimed_rows()
-                    .map(|row| (row.queue.clone(), row.lane)),
-            );
-            let mut restored = Vec::new();
-            for (n, it) in lanes.iter().enumerate() {
-                let lane = table.lane(it.queue, it.lane);
-                if lane.holder == relay && !busy.contains(&(it.queue.owned(), Some(it.lane))) {
-                    (lane.token, lane.in_flight) = (it.token, Vec::new());
-                    restored.push(n);
-                }
-            }
-            restored
+            lanes
+                .iter()
+                .zip(by)
+                .map(|(&(queue, lane), by)| table.restore(queue, lane, *by))
+                .collect()
         })
         .await
     }
 
-    async fn restore_lane(
+    async fn blocked_keys(
         &mut self,
-        queue: Queue<&str>,
-        lane: usize,
-        by: Restorer,
-    ) -> Result<Restored, sqlx::Error> {
-        self.run(|table| table.restore(queue, lane, by)).await
-    }
-
-    async fn blocked_keys(&mut self, queue: Queue<&str>) -> Result<Vec<BlockedKey>, sqlx::Error> {
+        queues: &[Queue<&str>],
+    ) -> Result<Vec<BlockedKey>, sqlx::Error> {
         self.run(|table| {
             let mut keys = BTreeMap::new();
-            for row in table.of(queue) {
+            let rows = queues
+                .iter()
+                .enumerate()
+                .flat_map(|(n, queue)| table.of(*queue).into_iter().map(move |row| (n, row)));
+            for (queue, row) in rows {
                 if let Some(key) = row.blocked_key.filter(|_| row.unsettled == 0) {
                     let first = BlockedKey {
+                        queue,
                         key,
                         is_dead: false,
                         wait: row.retry_at.since(table.now),
                     };
-                    keys.entry(key).or_insert(first).is_dead |= row.is_dead;
+                    keys.entry((queue, key)).or_insert(first).is_dead |= row.is_dead;
                 }
             }
             keys.into_values().collect()

@@ -1,6 +1,9 @@
 //! The operations of a relay's connection, apart from those on lanes.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
 
 use async_trait::async_trait;
 use uuid::Uuid;
@@ -15,9 +18,10 @@ use crate::{
     sorted::VecMap,
     store::{
         ALIVE, Access, Claim, Claimed, Claims, DbTime, Earlier, Executor, FanOut, FansOut,
-        LaneOverview, LeaseId, ListedClaims, LiveRelay, Notification, OrderedFanOut, Probe,
-        Reclaimed, Recorded, Registration, Renewed, ServedTopic, ServerStatus, Session, Settlement,
-        Settles, Subscribed, Subscription, WatchedQueue, Watermark,
+        FirstInQueue, KeyQueue, LaneOverview, LeaseId, ListedClaims, LiveRelay, Notification,
+        OrderedFanOut, Probe, Reclaimed, Recorded, Registration, Renewed, ServedTopic,
+        ServerStatus, Session, Settlement, Settles, Subscribed, Subscription, WatchedQueue,
+        Watermark,
     },
 };
 
@@ -263,6 +267,32 @@ impl Session for Connected {
                 None => {}
             }
             Ok(())
+        })
+        .await
+    }
+
+    async fn first_in_queues(
+        &mut self,
+        queues: &[KeyQueue],
+    ) -> Result<BTreeMap<KeyQueue, FirstInQueue>, sqlx::Error> {
+        self.run(|table| {
+            let first = queues.iter().filter_map(|place @ (queue, key)| {
+                let mut rows = table.of(queue.borrowed());
+                rows.retain(|row| row.blocked_key == Some(*key) && row.unsettled == 0);
+                let row = rows
+                    .into_iter()
+                    .min_by_key(|row| (!row.is_dead, row.position()))?;
+                Some((
+                    place.clone(),
+                    FirstInQueue {
+                        id: row.id,
+                        is_dead: row.is_dead,
+                        position: row.position(),
+                        waiting: 0,
+                    },
+                ))
+            });
+            first.collect()
         })
         .await
     }

@@ -2,10 +2,7 @@
 //!
 //! The statements do not scan a range of routes. Each route is found with its own index descent.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
@@ -14,19 +11,15 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        BlockedKey, DbTime, Executor, FirstInLane, KeptLane, LaneId, LaneProbe, Lanes, On,
-        OrderedClaim, OrderedRow, Prepared, Restored, Restorer,
-        lanes::{listed_lanes, positions},
-        micros,
-        retry::retry,
-        row::Columns as _,
-        sql::statements,
+        BlockedKey, DbTime, FirstInLane, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
+        OrderedRow, Prepared, Restored, Restorer, lanes::listed_lanes, micros, retry::retry,
+        row::Columns as _, sql::statements,
     },
     ended,
     in_order::{self, position},
     session::Connected,
     values::{BindRange as _, hex},
-    variants::{for_routes, survey},
+    variants::{for_routes, key_routes, survey, survey_queues},
 };
 use crate::row::{
     lane::LaneKey,
@@ -34,11 +27,8 @@ use crate::row::{
 };
 
 statements!("sql/lanes.sql":
-    holders, take, keep, idle, survey, heads, lines, next_key, live, restore, due, lock, unsorted, spread,
+    holders, take, keep, survey, heads, lines, key_routes, live, restore, free_expired, due, lock, unsorted, spread,
 );
-
-/// From this many blocked keys in a lane on, a restore lists all routes instead of looking up each key.
-const MANY_KEYS: usize = 4;
 
 #[async_trait]
 impl Lanes for Connected {
@@ -93,45 +83,52 @@ impl Lanes for Connected {
         )
     }
 
-    async fn restore_idle_lanes(
+    async fn restore_lanes(
         &mut self,
-        relay: Uuid,
-        lanes: &[KeptLane],
-    ) -> Result<Vec<usize>, sqlx::Error> {
-        let lanes = KeptLane::ids(lanes);
-        let query = super::query(&self.outbox.mysql().lanes.idle)
-            .bind(listed_lanes(&lanes))
-            .bind(relay);
-        positions(&lanes, &query.fetch_all(self.connection()).await?)
-    }
-
-    async fn restore_lane(
-        &mut self,
-        queue: Queue<&str>,
-        lane: usize,
-        _by: Restorer,
-    ) -> Result<Restored, sqlx::Error> {
-        self.try_restore(queue, lane)
-            .await
-            .or_else(Restored::if_locked)
-    }
-
-    async fn blocked_keys(&mut self, queue: Queue<&str>) -> Result<Vec<BlockedKey>, sqlx::Error> {
+        lanes: &[LaneId<'_>],
+        _: &[Restorer],
+    ) -> Result<Vec<Restored>, sqlx::Error> {
         let outbox = self.outbox.clone();
-        let all = self.routes_of(queue).await?;
-        let mut routes: Vec<_> = all.iter().map(Route::borrowed).collect();
-        routes.retain(|route| route.blocked_key.is_some());
+        let mut queues = Vec::from_iter(lanes.iter().map(|(queue, _)| *queue));
+        queues.dedup();
+        let of_keys = key_routes(&outbox, self.connection(), &queues).await?;
+        let parts = Vec::from_iter(
+            lanes
+                .iter()
+                .map(|&(queue, lane)| (queue, (Some(lane), None))),
+        );
+        let (_, mut routes) = survey_queues(&outbox, self.connection(), &parts, None).await?;
+        routes.extend(of_keys.iter().map(Route::borrowed));
+        let mut tx = self.begin().await?;
+        let restored = restore(&outbox, &mut tx, lanes, routes).await;
+        ended(tx, restored).await
+    }
+
+    async fn blocked_keys(
+        &mut self,
+        queues: &[Queue<&str>],
+    ) -> Result<Vec<BlockedKey>, sqlx::Error> {
+        let outbox = self.outbox.clone();
+        let routes = key_routes(&outbox, self.connection(), queues).await?;
+        let routes = Vec::from_iter(routes.iter().map(Route::borrowed));
         let rows = for_routes(&outbox.mysql().lanes.lines, self.connection(), &routes).await?;
-        let mut lines: HashMap<LaneKey, BlockedKey> = HashMap::new();
+        let mut lines: HashMap<(usize, LaneKey), BlockedKey> = HashMap::new();
         for (route, row) in routes.iter().zip(&rows) {
             let (is_dead, wait) = (row.flag(0)?, row.maybe_age(1)?);
-            let Some(key) = route.blocked_key.filter(|_| is_dead || wait.is_some()) else {
+            let queue = queues.iter().position(|queue| is_in(route, *queue));
+            let Some((queue, key)) = queue
+                .zip(route.blocked_key)
+                .filter(|_| is_dead || wait.is_some())
+            else {
                 continue;
             };
             let wait = wait.unwrap_or_default();
-            let line = lines
-                .entry(key)
-                .or_insert(BlockedKey { key, is_dead, wait });
+            let line = lines.entry((queue, key)).or_insert(BlockedKey {
+                queue,
+                key,
+                is_dead,
+                wait,
+            });
             (line.is_dead, line.wait) = (line.is_dead || is_dead, line.wait.max(wait));
         }
         Ok(lines.into_values().collect())
@@ -176,14 +173,6 @@ impl Lanes for Connected {
 }
 
 impl Connected {
-    /// Returns all routes of the queue that have rows.
-    async fn routes_of(&mut self, queue: Queue<&str>) -> Result<Vec<Route<String>>, sqlx::Error> {
-        let outbox = self.outbox.clone();
-        Executor::borrowing(&outbox, On::Mysql(self.connection()))
-            .routes(Some(queue))
-            .await
-    }
-
     async fn holders(&mut self, lanes: &str) -> Result<Vec<Option<Uuid>>, sqlx::Error> {
         let holders = super::query(&self.outbox.mysql().lanes.holders).bind(lanes);
         let holders = holders.fetch_all(self.connection()).await?;
@@ -222,48 +211,6 @@ impl Connected {
         ended(tx, claimed).await
     }
 
-    async fn try_restore(
-        &mut self,
-        queue: Queue<&str>,
-        lane: usize,
-    ) -> Result<Restored, sqlx::Error> {
-        let outbox = self.outbox.clone();
-        let (mut parts, mut from) = (Vec::new(), Some(i64::MIN));
-        while let Some(lowest) = from
-            && parts.len() < MANY_KEYS
-        {
-            let next = super::query(&outbox.mysql().lanes.next_key)
-                .bind_lane(queue, Some(lane))
-                .bind(lowest);
-            let Some(row) = next.fetch_optional(self.connection()).await? else {
-                break;
-            };
-            let key = row.maybe_big(0)?.unwrap_or_default();
-            parts.push((Some(lane), LaneKey::of_column(key)));
-            from = key.checked_add(1);
-        }
-        if parts.is_empty() {
-            return Ok(Restored::Rows(0));
-        }
-        let all;
-        let routes = if parts.len() < MANY_KEYS {
-            survey(&outbox, self.connection(), queue, &parts, None)
-                .await?
-                .1
-        } else {
-            all = Executor::borrowing(&outbox, On::Mysql(self.connection()))
-                .routes_by_spans(queue.topic)
-                .await?;
-            all.iter()
-                .map(Route::borrowed)
-                .filter(|route| (route.queue, route.lane) == (queue, Some(lane)))
-                .collect()
-        };
-        let mut tx = self.begin().await?;
-        let restored = restore(&outbox, &mut tx, &routes).await;
-        ended(tx, restored).await
-    }
-
     async fn try_spread(&mut self, queue: Queue<&str>, limit: u32) -> Result<u64, sqlx::Error> {
         let outbox = self.outbox.clone();
         let mut tx = self.begin().await?;
@@ -272,26 +219,47 @@ impl Connected {
     }
 }
 
+/// Compares as the server does, which ignores trailing spaces.
+fn is_in(route: &Route<&str>, queue: Queue<&str>) -> bool {
+    route.queue.topic.trim_end() == queue.topic
+        && route.queue.subscriber.trim_end() == queue.subscriber
+}
+
+/// `routes` must cover all rows of the lanes, and may include those of other lanes.
 async fn restore(
     outbox: &Prepared,
     tx: &mut MySqlConnection,
-    routes: &[Route<&str>],
-) -> Result<Restored, sqlx::Error> {
-    let statements = &outbox.mysql().lanes;
-    let (mut longest, mut leased) = (Duration::ZERO, BTreeSet::new());
-    for row in for_routes(&statements.live, &mut *tx, routes).await? {
-        longest = longest.max(row.maybe_age(0)?.unwrap_or_default());
-        leased.insert(row.rows(1)? as usize);
+    lanes: &[LaneId<'_>],
+    mut routes: Vec<Route<&str>>,
+) -> Result<Vec<Restored>, sqlx::Error> {
+    let (statements, mut lane_of) = (&outbox.mysql().lanes, Vec::new());
+    routes.retain(|route| {
+        let found = lanes
+            .iter()
+            .position(|&(queue, lane)| route.lane == Some(lane) && is_in(route, queue));
+        lane_of.extend(found);
+        found.is_some()
+    });
+    let mut claimed = vec![(Duration::ZERO, Vec::new()); lanes.len()];
+    for row in for_routes(&statements.live, &mut *tx, &routes).await? {
+        let (longest, rows) = &mut claimed[lane_of[row.rows(1)? as usize]];
+        *longest = row.maybe_age(0)?.unwrap_or_default().max(*longest);
+        rows.push(json!([hex(row.id(2)?), u8::from(row.flag(3)?)]));
     }
-    if !longest.is_zero() {
-        return Ok(Restored::Wait(longest));
+    let (mut results, mut expired) = (Vec::new(), Vec::new());
+    for (longest, rows) in claimed {
+        if longest.is_zero() {
+            results.push(Restored::Rows(rows.len() as u64));
+            expired.extend(rows);
+        } else {
+            results.push(Restored::Wait(longest));
+        }
     }
-    let mut restored = 0;
-    for route in leased {
-        let restore = super::query(&statements.restore).bind_route(&routes[route]);
-        restored += restore.execute(&mut *tx).await?.rows_affected();
+    if !expired.is_empty() {
+        let restore = super::query(&statements.restore).bind(Value::from(expired).to_string());
+        restore.execute(tx).await?;
     }
-    Ok(Restored::Rows(restored))
+    Ok(results)
 }
 
 async fn spread(
@@ -308,7 +276,7 @@ async fn spread(
         // A relay that delivers the topic without an order may have left rows unsettled.
         let has_expired = head.maybe_time(1)?.is_some_and(|at| at <= probe.now);
         if has_expired {
-            let restore = super::query(&statements.restore).bind_route(route);
+            let restore = super::query(&statements.free_expired).bind_route(route);
             restore.execute(&mut *tx).await?;
         } else if head.maybe_time(0)?.is_none() {
             continue;

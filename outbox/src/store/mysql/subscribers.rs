@@ -94,7 +94,7 @@ async fn next(
         return Ok(None);
     };
     if fan_out.expired {
-        let restore = super::query(&statements.lanes.restore).bind_route(&route);
+        let restore = super::query(&statements.lanes.free_expired).bind_route(&route);
         messages += restore.execute(tx).await?.rows_affected();
     }
     Ok(Some(messages))

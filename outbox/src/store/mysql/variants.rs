@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use sqlx::{MySqlConnection, mysql::MySqlRow};
 
-use super::super::{DbTime, Executor, LaneProbe, On, Prepared, row::Columns as _};
+use super::super::{DbTime, Executor, LaneProbe, On, Prepared, row::Columns as _, sql::fill};
 use crate::row::{
     lane::LaneKey,
     route::{Queue, Route, Variant, lane_column},
@@ -21,6 +21,12 @@ pub(super) type Part = (Option<usize>, Option<LaneKey>);
 /// which of them have rows.
 const CLOSE_VERSIONS: i32 = 2;
 
+/// Upper limit on the queues in one range scan. With many more, the optimizer runs out of its memory for ranges and reads every row.
+const SCANNED_QUEUES: usize = 256;
+
+/// Upper limit on the rows of blocked keys that one scan reads.
+const SCANNED_ROWS: u64 = 30_000;
+
 /// Returns the current time and the state of the queue, in a probe that lists no due times yet. Also returns routes that cover all
 /// rows of these parts of the queue. Some of the routes may have no rows.
 ///
@@ -32,7 +38,18 @@ pub(super) async fn survey<'q>(
     parts: &[Part],
     cutoff: Option<DbTime>,
 ) -> Result<(LaneProbe, Vec<Route<&'q str>>), sqlx::Error> {
-    let listed = Value::from_iter(parts.iter().map(|(lane, key)| {
+    let parts = Vec::from_iter(parts.iter().map(|part| (queue, *part)));
+    survey_queues(outbox, connection, &parts, cutoff).await
+}
+
+/// [`survey`] for the parts of several queues. The probe describes the first queue.
+pub(super) async fn survey_queues<'q>(
+    outbox: &Prepared,
+    connection: &mut MySqlConnection,
+    parts: &[(Queue<&'q str>, Part)],
+    cutoff: Option<DbTime>,
+) -> Result<(LaneProbe, Vec<Route<&'q str>>), sqlx::Error> {
+    let listed = Value::from_iter(parts.iter().map(|(queue, (lane, key))| {
         let key = key.map_or(0, LaneKey::column);
         json!([queue.topic, queue.subscriber, lane_column(*lane), key])
     }));
@@ -41,7 +58,7 @@ pub(super) async fn survey<'q>(
         .bind(listed.to_string());
     let rows = survey.fetch_all(&mut *connection).await?;
     let mut routes = Vec::new();
-    for (&(lane, blocked_key), row) in parts.iter().zip(&rows) {
+    for (&(queue, (lane, blocked_key)), row) in parts.iter().zip(&rows) {
         let Some((lowest, highest)) = row.maybe_big(1)?.zip(row.maybe_big(2)?) else {
             continue;
         };
@@ -66,6 +83,39 @@ pub(super) async fn survey<'q>(
         (probe.is_paused, probe.has_subscribers) = (row.flag(4)?, row.flag(5)?);
     }
     Ok((probe, routes))
+}
+
+/// Returns the routes of these queues' blocked keys. If their rows are too many to read, it steps from route to route instead.
+pub(super) async fn key_routes(
+    outbox: &Prepared,
+    connection: &mut MySqlConnection,
+    queues: &[Queue<&str>],
+) -> Result<Vec<Route<String>>, sqlx::Error> {
+    let mut routes = Vec::new();
+    for queues in queues.chunks(SCANNED_QUEUES) {
+        // Few different lengths keep the number of prepared statements low.
+        let length = queues.len().next_power_of_two();
+        let conditions = vec!["o.topic = ? AND o.subscriber = ?"; length].join(" OR ");
+        let mut scan =
+            super::query(&fill(&outbox.mysql().lanes.key_routes, "queues", &conditions).into());
+        for queue in queues.iter().cycle().take(length) {
+            scan = scan.bind(queue.topic).bind(queue.subscriber);
+        }
+        let (known, mut rows) = (routes.len(), 0);
+        for row in scan.bind(SCANNED_ROWS).fetch_all(&mut *connection).await? {
+            routes.push(row.route(0)?);
+            rows += row.rows(7)?;
+        }
+        if rows == SCANNED_ROWS {
+            routes.truncate(known);
+            let mut db = Executor::borrowing(outbox, On::Mysql(&mut *connection));
+            for queue in queues {
+                routes.extend(db.routes(Some(*queue)).await?);
+            }
+        }
+    }
+    routes.retain(|route| route.blocked_key.is_some());
+    Ok(routes)
 }
 
 /// Runs a statement that binds a JSON array of routes.

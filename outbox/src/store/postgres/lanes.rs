@@ -21,7 +21,7 @@ use crate::row::{
     route::{Queue, lane_column},
 };
 
-statements!("sql/lanes.sql": take, keep, leave, restore_idle, restore, lines, free_expired);
+statements!("sql/lanes.sql": take, keep, leave, restore, lines, free_expired);
 
 /// Binds two parameters: `topic` and `subscriber`.
 pub(super) fn of_queue(outbox: &Prepared, sql: &Arc<str>, queue: Queue<&str>) -> Query {
@@ -90,45 +90,24 @@ impl Lanes for Connected {
         self.run_all(statements).await.map(drop)
     }
 
-    async fn restore_idle_lanes(
+    async fn restore_lanes(
         &mut self,
-        relay: Uuid,
-        lanes: &[KeptLane],
-    ) -> Result<Vec<usize>, sqlx::Error> {
-        let ids = KeptLane::ids(lanes);
-        let query = of_lanes(
-            &self.outbox,
-            &self.outbox.postgres().lanes.restore_idle,
-            &ids,
-        )
-        .bind(column(lanes, |it| it.token))
-        .bind(relay);
-        positions(&ids, &self.run(query).await?)
+        lanes: &[LaneId<'_>],
+        by: &[Restorer],
+    ) -> Result<Vec<Restored>, sqlx::Error> {
+        let query = of_lanes(&self.outbox, &self.outbox.postgres().lanes.restore, lanes)
+            .bind(column(by, |by| by.token))
+            .bind(column(by, |by| by.before));
+        self.run(query).await?.iter().map(Restored::read).collect()
     }
 
-    async fn restore_lane(
+    async fn blocked_keys(
         &mut self,
-        queue: Queue<&str>,
-        lane: usize,
-        by: Restorer,
-    ) -> Result<Restored, sqlx::Error> {
-        let query = of_queue(&self.outbox, &self.outbox.postgres().lanes.restore, queue)
-            .bind(stored(lane))
-            .bind(by.token)
-            .bind(by.before);
-        let row = match self.run_for_one(query).await {
-            Ok(row) => row,
-            Err(error) => return Restored::if_locked(error),
-        };
-        let lasts = row.maybe_age(0)?.filter(|wait| !wait.is_zero());
-        Ok(match lasts {
-            Some(wait) => Restored::Wait(wait),
-            None => Restored::Rows(row.rows(1)?),
-        })
-    }
-
-    async fn blocked_keys(&mut self, queue: Queue<&str>) -> Result<Vec<BlockedKey>, sqlx::Error> {
-        let query = of_queue(&self.outbox, &self.outbox.postgres().lanes.lines, queue);
+        queues: &[Queue<&str>],
+    ) -> Result<Vec<BlockedKey>, sqlx::Error> {
+        let query = super::query(&self.outbox, &self.outbox.postgres().lanes.lines)
+            .bind(column(queues, |queue| queue.topic))
+            .bind(column(queues, |queue| queue.subscriber));
         let rows = self.run(query).await?;
         rows.iter()
             .filter_map(|row| BlockedKey::read(row).transpose())

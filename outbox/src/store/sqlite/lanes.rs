@@ -11,6 +11,7 @@ use super::{
     super::{
         BlockedKey, DbTime, FirstInLane, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
         OrderedRow, Restored, Restorer,
+        admin::routes::queues_json,
         lanes::{listed_lanes, positions},
         row::Columns as _,
         sql::statements,
@@ -26,7 +27,7 @@ use crate::row::{
 };
 
 statements!("sql/lanes.sql":
-    take, keep, leave, idle, live, restore, lines, probe, held, due, claim, claimed, claimed_at_once,
+    take, keep, leave, live, free_expired, restore, lines, probe, held, due, claim, claimed, claimed_at_once,
     unsorted, spread,
 );
 
@@ -70,45 +71,35 @@ impl Lanes for Connected {
         self.write(query).await.map(drop)
     }
 
-    async fn restore_idle_lanes(
+    async fn restore_lanes(
         &mut self,
-        relay: Uuid,
-        lanes: &[KeptLane],
-    ) -> Result<Vec<usize>, sqlx::Error> {
-        let lanes = KeptLane::ids(lanes);
-        let query = super::query(&self.outbox.sqlite().lanes.idle)
-            .bind(listed_lanes(&lanes))
-            .bind(relay.to_string());
-        // The write lock waits for a claim that has timed out but is still running.
-        positions(&lanes, &self.write(query).await?)
-    }
-
-    async fn restore_lane(
-        &mut self,
-        queue: Queue<&str>,
-        lane: usize,
-        _by: Restorer,
-    ) -> Result<Restored, sqlx::Error> {
+        lanes: &[LaneId<'_>],
+        _: &[Restorer],
+    ) -> Result<Vec<Restored>, sqlx::Error> {
         let outbox = self.outbox.clone();
         let statements = &outbox.sqlite().lanes;
-        let lane = lane_column(Some(lane));
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;
         // One transaction, so that no lease is renewed between the two statements.
         let mut tx = self.begin().await?;
-        let live = of_queue(&statements.live, queue).bind(lane);
-        let live = live.fetch_one(&mut *tx).await?.maybe_age(0)?;
-        if let Some(wait) = live.filter(|wait| !wait.is_zero()) {
-            return Ok(Restored::Wait(wait));
+        let live = super::query(&statements.live).bind(listed_lanes(lanes));
+        let (mut results, mut expired) = (Vec::new(), Vec::new());
+        for (row, lane) in live.fetch_all(&mut *tx).await?.iter().zip(lanes) {
+            let restored = Restored::read(row)?;
+            expired.extend(matches!(restored, Restored::Rows(1..)).then_some(*lane));
+            results.push(restored);
         }
-        let restore = of_queue(&statements.restore, queue).bind(lane);
-        let restored = restore.execute(&mut *tx).await?.rows_affected();
+        let restore = super::query(&statements.restore).bind(listed_lanes(&expired));
+        restore.execute(&mut *tx).await?;
         tx.commit().await?;
-        Ok(Restored::Rows(restored))
+        Ok(results)
     }
 
-    async fn blocked_keys(&mut self, queue: Queue<&str>) -> Result<Vec<BlockedKey>, sqlx::Error> {
-        let query = of_queue(&self.outbox.sqlite().lanes.lines, queue);
+    async fn blocked_keys(
+        &mut self,
+        queues: &[Queue<&str>],
+    ) -> Result<Vec<BlockedKey>, sqlx::Error> {
+        let query = super::query(&self.outbox.sqlite().lanes.lines).bind(queues_json(queues));
         let rows = query.fetch_all(&mut self.connection).await?;
         let lines = rows
             .iter()
@@ -171,7 +162,7 @@ impl Lanes for Connected {
         let write_lock = Arc::clone(&self.write_lock);
         let _held = write_lock.acquire().await;
         let mut tx = self.begin().await?;
-        let expired = of_queue(&statements.restore, queue).bind(lane_column(None));
+        let expired = of_queue(&statements.free_expired, queue);
         expired.execute(&mut *tx).await?;
         let unsorted = of_queue(&statements.unsorted, queue).bind(limit);
         let mut lanes = BTreeMap::new();

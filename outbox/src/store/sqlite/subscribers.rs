@@ -9,7 +9,6 @@ use super::{
     Connected, in_order,
     values::{of_queue, of_route},
 };
-use crate::row::route::lane_column;
 
 statements!("sql/fan_out.sql": fresh, fresh_in_order);
 
@@ -31,7 +30,7 @@ impl FansOut for Connected {
             return Ok(0);
         };
         if fan_out.expired {
-            let expired = of_queue(&statements.lanes.restore, route.queue).bind(lane_column(None));
+            let expired = of_queue(&statements.lanes.free_expired, route.queue);
             messages += expired.execute(&mut *tx).await?.rows_affected();
         }
         tx.commit().await.map(|()| messages)

@@ -90,8 +90,9 @@ LIMIT ?6;
 SELECT topic FROM `outbox` FORCE INDEX (route) ORDER BY topic LIMIT 1;
 
 -- name: next_topic
+-- Skips the topics that are known to be valid.
 SELECT topic FROM `outbox` FORCE INDEX (route)
-WHERE topic > {{ascii(?1)}}
+WHERE topic > {{ascii(?1)}} AND topic NOT IN ('<<valid>>')
 ORDER BY topic LIMIT 1;
 
 -- name: undeliverable

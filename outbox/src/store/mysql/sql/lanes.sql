@@ -23,12 +23,6 @@ STRAIGHT_JOIN `outbox_lanes` AS l FORCE INDEX (PRIMARY) ON l.topic = asked.topic
 SET l.held_until = UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND
 WHERE l.holder = ? AND l.held_until > UTC_TIMESTAMP(6);
 
--- name: idle
--- The listed lanes of the relay that have no unsettled row. A pending row also counts, because a running claim may have locked it.
-SELECT l.topic, l.subscriber, l.lane FROM {{listed_lanes}} AS asked
-STRAIGHT_JOIN `outbox_lanes` AS l FORCE INDEX (PRIMARY) ON l.topic = asked.topic AND l.subscriber = asked.subscriber AND l.lane = asked.lane
-WHERE l.holder = ? AND ({{lane_may_have_work(l, l.lane)}}) IS NOT TRUE;
-
 -- name: survey
 -- Binds the cutoff, and a JSON array of `[topic, subscriber, lane, blocked_key]`. For each, returns the current time, the lowest and
 -- the highest variant that has rows, and the queue's outage, pause and subscribers. See `probe` in `claim.sql` for the ORDER BY.
@@ -79,17 +73,26 @@ SELECT (SELECT 1 FROM `outbox` AS o FORCE INDEX (route)
 FROM {{listed_routes}} AS route
 ORDER BY route.n;
 
--- name: next_key
--- Returns the lowest `blocked_key` in a lane, from the given one on.
-SELECT o.blocked_key FROM `outbox` AS o FORCE INDEX (route)
-WHERE (o.topic, o.subscriber, o.lane) = (?, ?, ?) AND o.blocked_key >= ?
-ORDER BY /*!80001 o.topic, o.subscriber, o.lane, */ o.blocked_key LIMIT 1;
+-- name: key_routes
+-- Returns the routes of the first rows in the keys' queues of some queues, each with its number of rows. The queues are part of the
+-- text, because only constants give a range scan that skips the lanes' own rows.
+SELECT {{route_of(few)}}, COUNT(*) FROM (
+    SELECT {{route_of(o)}} FROM `outbox` AS o FORCE INDEX (route)
+    WHERE (<<queues>>) AND o.lane IN (1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16) AND (o.blocked_key < 0 OR o.blocked_key > 0)
+    LIMIT ?) AS few
+GROUP BY {{route_of(few)}};
 
 -- name: live
--- Binds a JSON array of routes. Returns the time left on each lease, and the position of its route.
--- Locks the rows, so that none is renewed or settled while others are restored.
+-- Binds a JSON array of routes. Returns the time left on each lease, the position of its route, the row's id, and whether the row gets
+-- its attempt back. Locks the rows, so that none is renewed or settled while others are restored.
 -- Does not wait for a row, because a frozen process can keep it locked in a handler's transaction indefinitely.
-SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), o.leased_until), CAST(route.n AS SIGNED) - 1
+--
+-- An ordered message is dead-lettered after a third crash in a row, but only a crash during its isolated run may count, and that run
+-- sets `unsettled = 2`. After any other third crash, the row gets its attempt back. The last attempt is compared as bytes, because
+-- plain SQL can store any JSON there.
+SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), o.leased_until), CAST(route.n AS SIGNED) - 1, o.id,
+    o.unsettled = 1 AND CAST(o.attempts - 3 AS BINARY) = IFNULL(
+        CAST(JSON_EXTRACT(o.errors, CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].attempt')) AS BINARY), '0')
 FROM {{listed_routes}} AS route
 STRAIGHT_JOIN `outbox` AS o FORCE INDEX (route)
     ON (o.topic, o.subscriber, o.lane, o.blocked_key) = (route.topic, route.subscriber, route.lane, route.blocked_key)
@@ -97,17 +100,16 @@ STRAIGHT_JOIN `outbox` AS o FORCE INDEX (route)
 FOR UPDATE /*!80001 OF o */ NOWAIT;
 
 -- name: restore
--- The UPDATEs in this file compare each column separately. With a row value, MariaDB's UPDATE reads the whole table.
---
--- An ordered message is dead-lettered after a third crash in a row, but only a crash during its isolated run may count, and that run
--- sets `unsettled = 2`. After any other third crash, the row gets its attempt back.
---
--- `attempts` is assigned first, because an assignment sees the results of earlier ones. The last attempt is compared as bytes: plain SQL
--- can store any JSON there, and in an UPDATE a failed conversion to a number is an error.
-UPDATE `outbox` AS o FORCE INDEX (route)
-SET o.attempts = o.attempts - (o.lane > 0 AND o.unsettled = 1 AND CAST(o.attempts - 3 AS BINARY) = IFNULL(
-        CAST(JSON_EXTRACT(o.errors, CONCAT('$[', GREATEST(JSON_LENGTH(o.errors) - 1, 0), '].attempt')) AS BINARY), '0')),
-    o.state = 'pending', o.unsettled = 0, o.fencing_token = NULL, o.leased_until = NULL
+-- Binds a JSON array of `[id, attempts to give back]`, for rows that `live` has locked.
+UPDATE JSON_TABLE(?, '$[*]' COLUMNS (id CHAR(32) PATH '$[0]', refund INT PATH '$[1]')) AS expired
+STRAIGHT_JOIN `outbox` AS o FORCE INDEX (PRIMARY) ON o.id = UNHEX(expired.id)
+SET o.attempts = o.attempts - expired.refund, o.state = 'pending', o.unsettled = 0, o.fencing_token = NULL, o.leased_until = NULL
+WHERE o.phase = 'leased';
+
+-- name: free_expired
+-- Makes the rows of a route outside the lanes pending again if their lease has expired. The UPDATEs in this file compare each column
+-- separately. With a row value, MariaDB's UPDATE reads the whole table.
+UPDATE `outbox` AS o FORCE INDEX (route) SET o.state = 'pending', o.unsettled = 0, o.fencing_token = NULL, o.leased_until = NULL
 WHERE o.topic = ? AND o.subscriber = ? AND o.lane = ? AND o.blocked_key = ? AND o.version = ? AND o.sealed = ? AND o.share = ?
     AND o.phase = 'leased' AND o.phase_at <= UTC_TIMESTAMP(6);
 

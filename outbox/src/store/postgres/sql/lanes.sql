@@ -30,24 +30,9 @@ UPDATE "public"."outbox_lanes" AS l SET held_until = statement_timestamp()
 FROM unnest($1::text[], $2::text[], $3::smallint[]) AS asked (topic, subscriber, lane)
 WHERE l.topic = ANY(ARRAY[asked.topic]) AND (l.subscriber, l.lane) = (asked.subscriber, asked.lane) AND l.holder = $4;
 
--- name: restore_idle
--- `restore` for the lanes in which it would find no row. A claim whose reply was lost can commit while this statement waits for the lane.
--- The snapshot may lack its rows, but it changes `leased_until`, which then differs from `seen`.
-UPDATE "public"."outbox_lanes" AS l SET fencing_token = asked.fencing_token, in_flight = NULL, leased_until = NULL
-FROM unnest($1::text[], $2::text[], $3::smallint[], $4::uuid[]) AS asked (topic, subscriber, lane, fencing_token)
-WHERE l.topic = ANY(ARRAY[asked.topic]) AND (l.subscriber, l.lane) = (asked.subscriber, asked.lane) AND l.holder = $5
-    AND l.leased_until IS NOT DISTINCT FROM (SELECT seen.leased_until FROM "public"."outbox_lanes" AS seen
-        WHERE (seen.topic, seen.subscriber, seen.lane) = (asked.topic, asked.subscriber, asked.lane))
-    AND (SELECT true FROM "public"."outbox" AS o
-        WHERE o.id = ANY(l.in_flight) AND o.lane + 0 = asked.lane AND o.fencing_token IS NOT NULL LIMIT 1) IS NULL
-    AND (SELECT true FROM "public"."outbox" AS o
-        WHERE {{queue_hash_is(asked.topic, asked.subscriber)}} AND o.lane = asked.lane AND o.unsettled > 0
-        ORDER BY o.blocked_key LIMIT 1) IS NULL
-RETURNING l.topic, l.subscriber, l.lane;
-
 -- name: restore
--- Makes the in-flight rows of lane $3 and of its keys' queues wait again. Returns the time left on the longest lease, and the number
--- of restored rows.
+-- Makes the in-flight rows of the lanes $3 and of their keys' queues wait again, and gives the lanes the tokens $4. For each lane,
+-- returns the time left on the longest lease, and the number of such rows.
 --
 -- All rows are locked first, so that none is renewed or settled while others are restored. Looking them up by id locks them in the
 -- same order as a settle does. The outer conditions match no index, which forces that lookup.
@@ -59,37 +44,38 @@ RETURNING l.topic, l.subscriber, l.lane;
 --
 -- An ordered message is dead-lettered after a third crash in a row, but only a crash during its isolated run may count, and that run
 -- sets `unsettled = 2`. After any other third crash, the row gets its attempt back.
-WITH held AS MATERIALIZED (
-    SELECT in_flight, CASE WHEN fencing_token = $5 THEN NULL ELSE leased_until END AS leased_until
-    FROM "public"."outbox_lanes" WHERE (topic, subscriber, lane) = ($1, $2, $3)
-    FOR NO KEY UPDATE
-), left_over AS MATERIALIZED (
-    SELECT o.id, CASE WHEN o.unsettled = 0 THEN (SELECT leased_until FROM held) ELSE o.leased_until END AS leased_until
-    FROM "public"."outbox" AS o
-    WHERE o.id = ANY(ARRAY(
-            SELECT unnest(in_flight) FROM held
-            UNION ALL
-            SELECT id FROM "public"."outbox"
-            WHERE "public"."outbox_queue_hash"(topic, subscriber) = "public"."outbox_queue_hash"($1, $2)
-                AND (topic COLLATE "C", subscriber, lane) = ($1, $2, $3) AND unsettled > 0))
-        AND o.state || '' IN ('pending', 'processing') AND (o.unsettled + 0 > 0 OR o.fencing_token IS NOT NULL)
-        AND (o.topic || '', o.subscriber || '', o.lane + 0) = ($1, $2, $3)
-    FOR UPDATE NOWAIT
-), live AS MATERIALIZED (
-    SELECT max(leased_until) AS until FROM left_over WHERE leased_until > statement_timestamp()
+WITH found AS MATERIALIZED (
+    SELECT asked.*, left_over.* FROM (
+        SELECT topic COLLATE "C" AS topic, subscriber COLLATE "C" AS subscriber, lane, token, earlier_token, n
+        FROM unnest($1::text[], $2::text[], $3::smallint[], $4::uuid[], $5::uuid[])
+            WITH ORDINALITY AS listed (topic, subscriber, lane, token, earlier_token, n)
+        ORDER BY 1, 2, 3) AS asked
+    LEFT JOIN LATERAL (
+        SELECT l.in_flight, CASE WHEN l.fencing_token = asked.earlier_token THEN NULL ELSE l.leased_until END AS leased_until
+        FROM "public"."outbox_lanes" AS l WHERE (l.topic, l.subscriber, l.lane) = (asked.topic, asked.subscriber, asked.lane)
+        FOR NO KEY UPDATE) AS held ON true,
+    LATERAL (
+        SELECT array_agg(id) AS ids, max(leased_until) FILTER (WHERE leased_until > statement_timestamp()) AS until FROM (
+            SELECT o.id, CASE WHEN o.unsettled = 0 THEN held.leased_until ELSE o.leased_until END AS leased_until
+            FROM "public"."outbox" AS o
+            WHERE o.id = ANY(held.in_flight || ARRAY(
+                    SELECT o.id FROM "public"."outbox" AS o
+                    WHERE {{queue_hash_is(asked.topic, asked.subscriber)}} AND o.lane = asked.lane AND o.unsettled > 0))
+                AND o.state || '' IN ('pending', 'processing') AND (o.unsettled + 0 > 0 OR o.fencing_token IS NOT NULL)
+                AND ((o.topic || '') COLLATE "C", o.subscriber || '', o.lane + 0) = (asked.topic, asked.subscriber, asked.lane)
+            FOR UPDATE NOWAIT) AS locked) AS left_over
 ), restored AS (
     UPDATE "public"."outbox" AS o
     SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL,
         attempts = CASE WHEN o.lane > 0 AND o.unsettled = 1 THEN o.attempts - (o.attempts - 3 = {{last_failed_attempt}})::int
             ELSE LEAST(o.attempts + (o.unsettled = 0)::int, 2000000000) END
-    WHERE o.id = ANY(ARRAY(SELECT id FROM left_over)) AND (SELECT until FROM live) IS NULL
-    RETURNING o.id
+    WHERE o.id = ANY(ARRAY(SELECT unnest(ids) FROM found WHERE until IS NULL))
 ), in_order AS (
-    UPDATE "public"."outbox_lanes" SET fencing_token = $4, in_flight = NULL, leased_until = NULL
-    WHERE (topic, subscriber, lane) = ($1, $2, $3) AND (SELECT until FROM live) IS NULL
+    UPDATE "public"."outbox_lanes" AS l SET fencing_token = found.token, in_flight = NULL, leased_until = NULL
+    FROM found
+    WHERE l.topic = ANY(ARRAY[found.topic]) AND (l.subscriber, l.lane) = (found.subscriber, found.lane) AND found.until IS NULL
 )
-SELECT (extract(epoch FROM (SELECT until FROM live) - statement_timestamp()) * 1000000)::bigint,
-    (SELECT count(*) FROM restored);
+SELECT (extract(epoch FROM until - statement_timestamp()) * 1000000)::bigint, coalesce(cardinality(ids), 0)::bigint FROM found ORDER BY n;
 
 -- name: mark_isolated
 -- Records that the isolated run of a claimed row begins, so that `restore` counts a crash. `state || ''` forces a lookup by id.
@@ -98,37 +84,39 @@ UPDATE "public"."outbox" SET unsettled = 2 WHERE id = $1 AND fencing_token = $2 
 -- name: lines
 -- Finds the first pending row of each variant in each lane and key's queue, and each queue with a dead letter, with one index descent
 -- each. The walks start after lane 0. A dead letter sorts before the pending rows of its key.
-WITH RECURSIVE waiting AS (
-    SELECT 0::smallint AS lane, 9223372036854775807 AS blocked_key, 0 AS version, false AS sealed, 0::smallint AS share,
-        NULL::timestamptz AS available_at, NULL::bigint AS seq, NULL::uuid AS id, NULL::timestamptz AS retry_at
-    UNION ALL
-    SELECT later.* FROM waiting, LATERAL (
-        SELECT o.lane, o.blocked_key, o.version, o.sealed, o.share, o.available_at, o.seq, o.id, o.retry_at
-        FROM "public"."outbox" AS o
-        WHERE {{queue_hash_is($1, $2)}} AND (o.topic COLLATE "C", o.subscriber) = ($1, $2)
-            AND (o.lane, o.blocked_key, o.version, o.sealed, o.share)
-                > (waiting.lane, waiting.blocked_key, waiting.version, waiting.sealed, waiting.share)
-            AND {{is_waiting}}
-        ORDER BY o.lane, o.blocked_key, o.version, o.sealed, o.share, o.available_at, o.seq, o.id
-        LIMIT 1) AS later
-), dead AS (
-    SELECT 0::smallint AS lane, 9223372036854775807 AS blocked_key
-    UNION ALL
-    SELECT later.* FROM dead, LATERAL (
-        SELECT o.lane, o.blocked_key FROM "public"."outbox" AS o
-        WHERE (o.topic COLLATE "C", o.subscriber) = ($1, $2) AND (o.lane, o.blocked_key) > (dead.lane, dead.blocked_key)
-            AND o.state = 'dead'
-        ORDER BY o.lane, o.blocked_key
-        LIMIT 1) AS later
-)
-SELECT DISTINCT ON (blocked_key) blocked_key, is_dead, (extract(epoch FROM retry_at - statement_timestamp()) * 1000000)::bigint
-FROM (
-    SELECT lane, blocked_key, false AS is_dead, available_at, seq, id, retry_at FROM waiting
-    UNION ALL
-    SELECT lane, blocked_key, true, NULL, NULL, NULL, NULL FROM dead
-) AS first
-WHERE lane > 0 AND blocked_key <> 0
-ORDER BY blocked_key, is_dead DESC, available_at, seq, id;
+SELECT keys.*, q.n - 1 FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS q (topic, subscriber, n), LATERAL (
+    WITH RECURSIVE waiting AS (
+        SELECT 0::smallint AS lane, 9223372036854775807 AS blocked_key, 0 AS version, false AS sealed, 0::smallint AS share,
+            NULL::timestamptz AS available_at, NULL::bigint AS seq, NULL::uuid AS id, NULL::timestamptz AS retry_at
+        UNION ALL
+        SELECT later.* FROM waiting, LATERAL (
+            SELECT o.lane, o.blocked_key, o.version, o.sealed, o.share, o.available_at, o.seq, o.id, o.retry_at
+            FROM "public"."outbox" AS o
+            WHERE {{queue_hash_is(q.topic, q.subscriber)}} AND (o.topic COLLATE "C", o.subscriber) = (q.topic, q.subscriber)
+                AND (o.lane, o.blocked_key, o.version, o.sealed, o.share)
+                    > (waiting.lane, waiting.blocked_key, waiting.version, waiting.sealed, waiting.share)
+                AND {{is_waiting}}
+            ORDER BY o.lane, o.blocked_key, o.version, o.sealed, o.share, o.available_at, o.seq, o.id
+            LIMIT 1) AS later
+    ), dead AS (
+        SELECT 0::smallint AS lane, 9223372036854775807 AS blocked_key
+        UNION ALL
+        SELECT later.* FROM dead, LATERAL (
+            SELECT o.lane, o.blocked_key FROM "public"."outbox" AS o
+            WHERE (o.topic COLLATE "C", o.subscriber) = (q.topic, q.subscriber) AND (o.lane, o.blocked_key) > (dead.lane, dead.blocked_key)
+                AND o.state = 'dead'
+            ORDER BY o.lane, o.blocked_key
+            LIMIT 1) AS later
+    )
+    SELECT DISTINCT ON (blocked_key) blocked_key, is_dead, (extract(epoch FROM retry_at - statement_timestamp()) * 1000000)::bigint
+    FROM (
+        SELECT lane, blocked_key, false AS is_dead, available_at, seq, id, retry_at FROM waiting
+        UNION ALL
+        SELECT lane, blocked_key, true, NULL, NULL, NULL, NULL FROM dead
+    ) AS first
+    WHERE lane > 0 AND blocked_key <> 0
+    ORDER BY blocked_key, is_dead DESC, available_at, seq, id
+) AS keys;
 
 -- name: free_expired
 -- Makes rows outside the lanes pending again if their lease has expired. They were claimed by a relay that did not treat the topic

@@ -9,7 +9,8 @@ SELECT $3 AND q.subscriber = '' AND (SELECT true FROM "public"."outbox_subscribe
     lanes.taken, lanes.offered, lanes.unwritten,
     has.written_from = 0 OR lanes.needs_probe OR (SELECT true FROM "public"."outbox" AS o
         WHERE {{queue_hash_is(q.topic, q.subscriber)}} AND o.lane = 0 AND o.unsettled > 0
-        ORDER BY o.blocked_key LIMIT 1)
+        ORDER BY o.blocked_key LIMIT 1),
+    lanes.needs_listing
 FROM (SELECT (queue->>0) COLLATE "C" AS topic, (queue->>1) COLLATE "C" AS subscriber, nullif(queue->2, 'null') AS watermarks, n
     FROM jsonb_array_elements($1::text::jsonb) WITH ORDINALITY AS listed (queue, n) ORDER BY n) AS q,
 LATERAL (
@@ -34,7 +35,11 @@ LATERAL (
                 AND o.available_at >= timestamptz 'epoch' + coalesce((q.watermarks->(l.lane - 1))::bigint, 0) * interval '1 microsecond'
                 AND (cardinality(l.in_flight) <= 100 AND o.id = ANY(l.in_flight)) IS NOT TRUE
             ORDER BY o.available_at LIMIT 1)) AS unwritten,
-        bool_or(l.holder = $2 AND (
+        bool_or(l.holder = $2 AND (l.lane >= has.written_from) IS TRUE AND (
+            SELECT true FROM "public"."outbox" AS o
+            WHERE {{queue_hash_is(l.topic, l.subscriber)}} AND (o.lane, o.blocked_key) = (l.lane, 0) AND {{is_waiting}}
+            ORDER BY o.version LIMIT 1)) AS needs_probe,
+        bool_or($3 AND l.holder = $2 AND (
             (l.lane >= has.written_from) IS TRUE AND (
                 SELECT true FROM "public"."outbox" AS o
                 WHERE {{queue_hash_is(l.topic, l.subscriber)}} AND o.lane = l.lane AND {{is_waiting}}
@@ -47,7 +52,7 @@ LATERAL (
                     WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = (l.topic, l.subscriber, l.lane) AND o.state = 'dead'
                         AND o.blocked_key > 0
                     ORDER BY o.blocked_key LIMIT 1))
-        )) AS needs_probe
+        )) AS needs_listing
     FROM "public"."outbox_lanes" AS l
     WHERE (l.topic, l.subscriber) = (q.topic, q.subscriber)
         AND ($3 OR q.watermarks IS NOT NULL OR has.written_from > 0 OR (

@@ -33,7 +33,7 @@ WITH held AS MATERIALIZED (
     WHERE o.id = ANY($1::uuid[]) AND o.state || '' = 'pending'
         AND ((o.id, o.fencing_token) IN (SELECT * FROM unnest($1::uuid[], $2::uuid[]))) IS TRUE
 ), lanes AS MATERIALIZED (
-    SELECT locked.* FROM (SELECT DISTINCT topic, subscriber, lane FROM held ORDER BY topic, subscriber, lane) AS asked, LATERAL (
+    SELECT locked.* FROM (SELECT DISTINCT topic COLLATE "C" AS topic, subscriber, lane FROM held ORDER BY 1, 2, 3) AS asked, LATERAL (
         SELECT l.topic, l.subscriber, l.lane FROM "public"."outbox_lanes" AS l
         WHERE (l.topic, l.subscriber, l.lane) = (asked.topic, asked.subscriber, asked.lane)
             AND l.fencing_token = (SELECT seen.fencing_token FROM "public"."outbox_lanes" AS seen

@@ -29,28 +29,31 @@ UPDATE "main"."outbox_lanes"
 SET held_until = {{now}}
 WHERE (topic, subscriber, lane) IN (SELECT value->>0, value->>1, value->>2 FROM json_each(?1)) AND holder = ?2;
 
--- name: idle
-SELECT topic, subscriber, lane FROM "main"."outbox_lanes" AS l
-WHERE (topic, subscriber, lane) IN (SELECT value->>0, value->>1, value->>2 FROM json_each(?1)) AND holder = ?2
-    AND NOT EXISTS (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_leases"
-        WHERE o.topic = l.topic AND o.subscriber = l.subscriber AND o.lane = l.lane AND o.unsettled > 0);
-
 -- name: live
--- Returns the time left on the longest lease in a lane and its keys' queues.
-SELECT max(leased_until) - {{now}}
-FROM "main"."outbox" INDEXED BY "outbox_leases"
-WHERE (topic, subscriber, lane) = (?1, ?2, ?3) AND unsettled > 0 AND state = 'processing';
+-- For each listed lane with its keys' queues, returns the time left on the longest lease, and the number of claimed rows.
+SELECT max(o.leased_until) FILTER (WHERE o.state = 'processing') - {{now}}, count(o.id)
+FROM json_each(?1) AS asked LEFT JOIN "main"."outbox" AS o INDEXED BY "outbox_leases"
+    ON o.topic = asked.value->>0 AND o.subscriber = asked.value->>1 AND o.lane = asked.value->>2
+        AND o.unsettled > 0 AND o.state IN ('pending', 'processing')
+GROUP BY asked.key ORDER BY asked.key;
+
+-- name: free_expired
+-- Makes rows outside the lanes pending again if their lease has expired.
+UPDATE "main"."outbox" INDEXED BY "outbox_leases" SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL
+WHERE (topic, subscriber, lane) = (?1, ?2, 0) AND unsettled > 0 AND state IN ('pending', 'processing') AND leased_until <= {{now}};
 
 -- name: restore
--- Makes rows with expired leases pending again, in a lane and its keys' queues. Lane 0 stands for the rows that are in no lane.
+-- Makes the claimed rows of the listed lanes pending again. `live` must have found no lease in them, in the same transaction.
 --
 -- An ordered message is dead-lettered after a third crash in a row, but only a crash during its isolated run may count, and that run
 -- sets `unsettled = 2`. After any other third crash, the row gets its attempt back.
-UPDATE "main"."outbox" INDEXED BY "outbox_leases"
+UPDATE "main"."outbox"
 SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL,
     attempts = attempts - (lane > 0 AND unsettled = 1 AND attempts - ifnull(json_extract(errors, '$[#-1].attempt'), 0) = 3)
-WHERE (topic, subscriber, lane) = (?1, ?2, ?3) AND unsettled > 0 AND state IN ('pending', 'processing')
-    AND leased_until <= {{now}};
+WHERE rowid IN (
+    SELECT o.rowid FROM json_each(?1) AS asked CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_leases"
+    WHERE o.topic = asked.value->>0 AND o.subscriber = asked.value->>1 AND o.lane = asked.value->>2
+        AND o.unsettled > 0 AND o.state IN ('pending', 'processing'));
 
 -- name: mark_isolated
 -- Records that the isolated run of a claimed row begins, so that `restore` counts a crash.
@@ -58,36 +61,38 @@ UPDATE "main"."outbox" INDEXED BY "sqlite_autoindex_outbox_1" SET unsettled = 2
 WHERE id = ?1 AND fencing_token = ?2 AND state = 'processing';
 
 -- name: lines
--- The row that blocks a key is the first of its variant, and the only one with a retry time.
-WITH RECURSIVE waiting (parts) AS (
-    SELECT json_array(1, -1e19, 0, 0)
+-- Binds `[[topic, subscriber], ...]`. The row that blocks a key is the first of its variant, and the only one with a retry time.
+WITH RECURSIVE waiting (n, queue, parts) AS (
+    SELECT key, value, json_array(1, -1e19, 0, 0) FROM json_each(?1)
     UNION ALL
-    SELECT (SELECT json_array(o.lane, o.blocked_key, o.version, o.sealed) FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
-        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.state = 'pending' AND o.unsettled = 0
+    SELECT n, queue, (SELECT json_array(o.lane, o.blocked_key, o.version, o.sealed)
+        FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+        WHERE o.topic = queue->>0 AND o.subscriber = queue->>1 AND o.state = 'pending' AND o.unsettled = 0
             AND (o.lane, o.blocked_key, o.version, o.sealed) >= (parts->>0, parts->>1, parts->>2, (parts->>3) + 1)
         ORDER BY o.lane, o.blocked_key, o.version, o.sealed LIMIT 1)
     FROM waiting WHERE parts IS NOT NULL
-), dead (parts) AS (
-    SELECT json_array(1, -1e19, 0)
+), dead (n, queue, parts) AS (
+    SELECT key, value, json_array(1, -1e19, 0) FROM json_each(?1)
     UNION ALL
-    SELECT (SELECT json_array(o.lane, o.blocked_key, o.version) FROM "main"."outbox" AS o INDEXED BY "outbox_dead_routes"
-        WHERE o.topic = ?1 AND o.subscriber = ?2 AND o.state = 'dead'
+    SELECT n, queue, (SELECT json_array(o.lane, o.blocked_key, o.version)
+        FROM "main"."outbox" AS o INDEXED BY "outbox_dead_routes"
+        WHERE o.topic = queue->>0 AND o.subscriber = queue->>1 AND o.state = 'dead'
             AND (o.lane, o.blocked_key, o.version) >= (parts->>0, parts->>1, (parts->>2) + 1)
         ORDER BY o.lane, o.blocked_key, o.version LIMIT 1)
     FROM dead WHERE parts IS NOT NULL
 )
-SELECT blocked, max(is_dead), max(retry) - {{now}}
+SELECT blocked, max(is_dead), max(retry) - {{now}}, n
 FROM (
-    SELECT parts->>1 AS blocked, 0 AS is_dead,
+    SELECT n, parts->>1 AS blocked, 0 AS is_dead,
         (SELECT o.retry_at FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
          WHERE (o.topic, o.subscriber, o.lane, o.blocked_key, o.version, o.sealed, o.share)
-                = (?1, ?2, parts->>0, parts->>1, parts->>2, parts->>3, 0)
+                = (queue->>0, queue->>1, parts->>0, parts->>1, parts->>2, parts->>3, 0)
             AND o.state = 'pending' AND o.unsettled = 0
          ORDER BY o.available_at, ifnull(o.seq, o.rowid), o.id LIMIT 1) AS retry
     FROM waiting WHERE parts->>2 > 0 AND parts->>1 <> 0
     UNION ALL
-    SELECT parts->>1, 1, NULL FROM dead WHERE parts->>2 > 0 AND parts->>1 <> 0)
-GROUP BY blocked;
+    SELECT n, parts->>1, 1, NULL FROM dead WHERE parts->>2 > 0 AND parts->>1 <> 0)
+GROUP BY n, blocked;
 
 -- name: probe
 -- Binds a JSON array of lanes. The last column is a JSON array of `[lane, due time]`, with an entry for each variant of a lane. The

@@ -13,6 +13,11 @@ SELECT q.subscriber = '' AND EXISTS (SELECT 1 FROM "main"."outbox_subscribers" A
     OR EXISTS (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_leases"
         WHERE o.topic = q.topic AND o.subscriber = q.subscriber AND o.lane = 0 AND o.unsettled > 0)
     OR EXISTS (SELECT 1 FROM "main"."outbox_lanes" AS l
+        WHERE l.topic = q.topic AND l.subscriber = q.subscriber AND l.holder = ?2
+            AND EXISTS (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
+                WHERE o.topic = l.topic AND o.subscriber = l.subscriber AND o.lane = l.lane AND o.blocked_key = 0
+                    AND o.state = 'pending' AND o.unsettled = 0)),
+    EXISTS (SELECT 1 FROM "main"."outbox_lanes" AS l
         WHERE l.topic = q.topic AND l.subscriber = q.subscriber AND l.holder = ?2 AND (
             EXISTS (SELECT 1 FROM "main"."outbox" AS o INDEXED BY "outbox_waiting"
                 WHERE o.topic = l.topic AND o.subscriber = l.subscriber AND o.lane = l.lane AND o.state = 'pending' AND o.unsettled = 0)

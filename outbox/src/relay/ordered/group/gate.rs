@@ -46,6 +46,9 @@ const LESS_PATIENCE: Duration = Duration::from_millis(100);
 const FIRST_BLOCK: Duration = Duration::from_secs(1);
 const LONGEST_BLOCK: Duration = Duration::from_secs(5);
 
+/// Long enough for a poll to find that the key waits for a dead letter. The key is then no longer claimed.
+const UNTIL_LISTED: Duration = Duration::from_secs(4);
+
 /// The shortest and the longest time between two checks for a message that waits in memory.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(64);
@@ -68,7 +71,7 @@ pub(crate) struct Gate {
     /// The topic and the lane of the unclaimed message for which the earliest question waits.
     awaited: Mutex<Option<(String, usize)>>,
     /// Signals that the gate has become stalled.
-    pub(super) stalled: Notify,
+    pub(in crate::relay::ordered) stalled: Notify,
 }
 
 struct Question {
@@ -134,13 +137,13 @@ impl Gate {
 
     /// Whether a message waits in memory for one that this relay has not claimed. The waiting messages may be using all of the room
     /// that the claim needs.
-    pub(super) fn is_stalled(&self) -> bool {
+    pub(in crate::relay::ordered) fn is_stalled(&self) -> bool {
         self.is_stalled.load(Ordering::Relaxed)
     }
 
     /// Whether the earliest waiting message needs one from this lane, which may then exceed the budget in bytes. One lane is enough for
     /// progress, and keeps the excess at one message for each topic.
-    pub(super) fn awaits(&self, topic: &str, lane: usize) -> bool {
+    pub(in crate::relay::ordered) fn awaits(&self, topic: &str, lane: usize) -> bool {
         locked(&self.awaited)
             .as_ref()
             .is_some_and(|awaited| (&*awaited.0, awaited.1) == (topic, lane))
@@ -149,7 +152,7 @@ impl Gate {
 
 /// What the last check of the order group has shown about the key's next rows.
 #[derive(Default)]
-pub(super) struct Cleared {
+pub(in crate::relay::ordered) struct Cleared {
     /// How many of them were claimed before that check.
     rows: usize,
     /// The position of the key's first message in the other topics.
@@ -161,7 +164,7 @@ impl Cleared {
     const AHEAD: usize = 32;
 
     /// Waits for the earlier messages that the key has in the group's other topics. Returns a verdict if the row cannot be delivered.
-    pub(super) async fn check(
+    pub(in crate::relay::ordered) async fn check(
         &mut self,
         topic: usize,
         key: LaneKey,
@@ -317,7 +320,10 @@ impl Checker<'_> {
         earlier: &Earlier,
         in_flight: &HashSet<Uuid>,
     ) -> Option<Duration> {
-        if earlier.is_dead || earlier.is_paused {
+        if earlier.is_dead {
+            return Some(UNTIL_LISTED);
+        }
+        if earlier.is_paused {
             return Some(LONGEST_BLOCK);
         }
         // Both messages become due together, and then follow each other without another delay.

@@ -1,0 +1,49 @@
+//! Order groups: one order for each key across several topics. Each topic keeps its own lanes and its own queues of blocked keys.
+
+mod dead_letters;
+pub(in crate::relay) mod gate;
+
+use tokio::time::Instant;
+
+use crate::{relay::Run, sorted::SortShared as _};
+
+/// The topics of one order group that the relay serves for one subscriber.
+pub(super) struct Group {
+    name: &'static str,
+    subscriber: &'static str,
+    /// Indexes in `Setup::ordered`. They are sorted by name, which is the order in which statements lock lanes.
+    pub(super) members: Vec<usize>,
+    /// The earliest time for the next search for dead letters.
+    next_search_at: Instant,
+}
+
+impl Group {
+    /// Lists the relay's groups, and tells each topic the index of its own. The relay must have recorded its topics.
+    pub(super) fn all(run: &Run) -> Vec<Self> {
+        let (ordered, mut groups) = (&run.setup.ordered, Vec::<Self>::new());
+        let mut topics = Vec::from_iter(0..ordered.len());
+        topics.sort_shared_by_key(|topic| ordered[*topic].queue);
+        for topic in topics {
+            let queue = ordered[topic].queue;
+            let Some(name) = run.setup.subscribed.group_of(queue.topic) else {
+                continue;
+            };
+            let known = groups
+                .iter()
+                .position(|it| (it.name, it.subscriber) == (name, queue.subscriber));
+            let index = *run.ordered_topics[topic]
+                .group
+                .get_or_init(|| known.unwrap_or(groups.len()));
+            if known.is_none() {
+                groups.push(Self {
+                    name,
+                    subscriber: queue.subscriber,
+                    members: Vec::new(),
+                    next_search_at: Instant::now(),
+                });
+            }
+            groups[index].members.push(topic);
+        }
+        groups
+    }
+}
