@@ -18,6 +18,10 @@ pub enum Topics {
     Mixed,
     /// All topics of 80 groups. Only 16 groups get messages, because each published topic needs a type that takes time to compile.
     Mixed320,
+    /// One ordered topic.
+    Ordered,
+    /// An ordered event enum of 32 variants, each of which counts as a group.
+    Enum,
 }
 
 impl Topics {
@@ -25,6 +29,8 @@ impl Topics {
     #[must_use]
     pub fn pick(self, message: i64) -> (usize, usize) {
         let (groups, positions) = match self {
+            Self::Ordered => return (0, ORDERED),
+            Self::Enum => (32, 1),
             Self::One => (1, 1),
             Self::Plain => (16, 2),
             Self::Mixed => (8, 4),

@@ -23,7 +23,7 @@ use outbox_benches::{
 use sqlx::PgPool;
 
 const EVENTS: u64 = 10;
-const IDLE: Duration = Duration::from_secs(4);
+const IDLE: Duration = Duration::from_secs(3);
 
 /// The steps of each key, as they were handled.
 type Seen = Arc<Mutex<HashMap<u64, Vec<u64>>>>;
@@ -68,11 +68,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let sides = [
         side!("one topic", #[outbox::message(topic = "bench", ordered)], A B C D E F G H I J),
         side!("10 variants", #[outbox::event(prefix = "bench", ordered)], A B C D E F G H I J),
+        side!("32 variants", #[outbox::event(prefix = "bench", ordered)],
+            A0 A1 A2 A3 A4 A5 A6 A7 B0 B1 B2 B3 B4 B5 B6 B7 C0 C1 C2 C3 C4 C5 C6 C7 D0 D1 D2 D3 D4 D5 D6 D7),
         side!("50 variants", #[outbox::event(prefix = "bench", ordered)],
             A0 A1 A2 A3 A4 A5 A6 A7 A8 A9 B0 B1 B2 B3 B4 B5 B6 B7 B8 B9 C0 C1 C2 C3 C4 C5 C6 C7 C8 C9
             D0 D1 D2 D3 D4 D5 D6 D7 D8 D9 E0 E1 E2 E3 E4 E5 E6 E7 E8 E9),
     ];
-    let mut figures: [[Figures; 5]; 3] = Default::default();
+    let mut figures: [[Figures; 5]; 4] = Default::default();
     for round in 0..rounds {
         for (side, figures) in sides.iter().zip(&mut figures) {
             for (all, figure) in figures.iter_mut().zip(measure(&pool, side, keys).await?) {

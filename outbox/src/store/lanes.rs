@@ -14,7 +14,7 @@ use std::{
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use super::{Claimed, DbTime, row::Columns};
+use super::{Claimed, DbTime, GroupClaim, GroupRows, row::Columns};
 use crate::row::{
     lane::LaneKey,
     route::{Queue, lane_of_column},
@@ -115,6 +115,11 @@ pub(crate) trait Lanes: Send {
         &mut self,
         claim: &OrderedClaim,
     ) -> Result<Vec<OrderedRow>, sqlx::Error>;
+
+    /// Claims from several topics of an order group. A store without unwritten rows merges none of them.
+    async fn claim_group(&mut self, _: &GroupClaim) -> Result<GroupRows, sqlx::Error> {
+        Ok(GroupRows::default())
+    }
 
     /// Assigns lanes to the earliest due rows that have none, such as those from plain SQL, whatever their variant. First makes such
     /// rows pending again if their lease has expired. Skips locked rows. Returns the number of rows that got a lane.
@@ -401,7 +406,7 @@ impl OrderedRow {
     }
 
     /// The sort key for the order within a lane.
-    pub(super) fn position(&self) -> (DbTime, i64, Uuid) {
+    pub(crate) fn position(&self) -> (DbTime, i64, Uuid) {
         (self.row.due_at, self.seq, self.row.id)
     }
 

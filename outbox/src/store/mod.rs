@@ -31,6 +31,7 @@ mod credentials;
 mod depth;
 mod driver;
 mod fault;
+mod group_claim;
 mod lanes;
 #[cfg(any(feature = "mysql", feature = "sqlite"))]
 mod lent;
@@ -125,6 +126,7 @@ pub(crate) use self::{
         Fault, Foreseen, fault, is_bad_value, is_connection, is_down, is_missing_table,
         is_outdated, is_read_only, is_replica, is_retryable, is_stale_statement,
     },
+    group_claim::{GroupClaim, GroupMember, GroupRows},
     lanes::{
         BlockedKey, FirstInLane, InFlightRows, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
         OrderedRow, Restored, Restorer, Scan, Snapshot,

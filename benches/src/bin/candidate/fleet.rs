@@ -18,7 +18,7 @@ use sqlx::{Executor as _, postgres::PgPoolOptions};
 use crate::{orders, outbox::Settings};
 
 /// The fields that all topics share, so that serde's code for them is compiled once.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct Line {
     item: String,
     quantity: i32,
@@ -94,6 +94,26 @@ static MIXED: Router = routes!(g0 g1 g2 g3 g4 g5 g6 g7: [
     placed(Placed), paid(Paid), changed(Changed), mail(Shipped, "mailer"), index(Shipped, "search")
 ]);
 
+static ONE_ORDERED: Router = routes!(g0: [changed(Changed)]);
+
+macro_rules! events {
+    ($($variant:ident)+) => {
+        #[outbox::event(prefix = "fleet.event", ordered)]
+        enum Event { $($variant(#[outbox(key)] i64, Line)),+ }
+
+        #[outbox::handler]
+        async fn on_event(event: Event) {
+            let ($(Event::$variant(order_id, _))|+) = event;
+            paced::handled(order_id);
+        }
+
+        static VARIANTS: &[fn(i64, Line) -> Event] = &[$(Event::$variant),+];
+        static ENUM: Router = outbox::router![on_event];
+    };
+}
+
+events!(A0 A1 A2 A3 A4 A5 A6 A7 B0 B1 B2 B3 B4 B5 B6 B7 C0 C1 C2 C3 C4 C5 C6 C7 D0 D1 D2 D3 D4 D5 D6 D7);
+
 /// Takes the place of the 400 handlers of 320 topics, which would be slow to compile.
 #[derive(Clone)]
 struct Timed;
@@ -120,7 +140,10 @@ pub(crate) async fn run(job: &Job, topics: Topics) -> Result<Value, Box<dyn Erro
                     note: orders::NOTE.to_owned(),
                 };
                 let (group, position) = topics.pick(order);
-                let message = (GROUPS[group][position].message)(order, line);
+                let message = match topics {
+                    Topics::Enum => Box::new(VARIANTS[group](order, line)),
+                    _ => (GROUPS[group][position].message)(order, line),
+                };
                 message.publication().publish(tx).await?;
                 Ok(())
             })
@@ -142,6 +165,8 @@ async fn replica(url: &str, topics: Topics) -> Result<Value, Box<dyn Error>> {
     let relay = match topics {
         Topics::One => handling(&ONE).await?.spawn(),
         Topics::Plain => handling(&PLAIN).await?.spawn(),
+        Topics::Ordered => handling(&ONE_ORDERED).await?.spawn(),
+        Topics::Enum => handling(&ENUM).await?.spawn(),
         Topics::Mixed => handling(&MIXED).await?.spawn(),
         Topics::Mixed320 => {
             let relay = Relay::forwarding(&pool, forwards()?).listener(url);

@@ -44,6 +44,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         "outbox-silent" => outbox::run(&job, outbox::Settings::SILENT).await?,
         "fleet-one" => fleet::run(&job, Topics::One).await?,
         "fleet-plain" => fleet::run(&job, Topics::Plain).await?,
+        "fleet-ordered" => fleet::run(&job, Topics::Ordered).await?,
+        "fleet-enum" => fleet::run(&job, Topics::Enum).await?,
         "fleet-mixed" => fleet::run(&job, Topics::Mixed).await?,
         "fleet-mixed-320" => fleet::run(&job, Topics::Mixed320).await?,
         name => return Err(format!("there is no candidate `{name}`").into()),

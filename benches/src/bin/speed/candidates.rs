@@ -30,9 +30,11 @@ pub(crate) struct Process {
 const EARLIER: &str = "earlier ";
 
 /// Ours and the hand-written ones.
-const OURS: [&str; 23] = [
+const OURS: [&str; 25] = [
     "by-hand",
     "by-hand-notifying",
+    "fleet-ordered",
+    "fleet-enum",
     "fleet-mixed",
     "fleet-mixed-320",
     "fleet-one",

@@ -191,17 +191,29 @@ impl InFlight {
 
     /// Visits each in-flight row of an ordered topic.
     pub(crate) fn each_of(&self, topic: &Arc<LaneStates>, mut visit: impl FnMut(Uuid, &LaneSlot)) {
+        self.each_ordered(|id, slot| {
+            if slot.is_of(topic) {
+                visit(id, slot);
+            }
+        });
+    }
+
+    /// Visits the in-flight rows of all ordered topics.
+    pub(crate) fn each_ordered(&self, mut visit: impl FnMut(Uuid, &LaneSlot)) {
         for (_, held) in &locked(&self.leases).0 {
-            if let Some(slot) = held.lane.as_ref().filter(|slot| slot.is_of(topic)) {
+            if let Some(slot) = &held.lane {
                 visit(held.id.message, slot);
             }
         }
     }
 
-    /// The ids of all rows.
-    pub(crate) fn ids(&self) -> std::collections::HashSet<Uuid> {
-        let leases = locked(&self.leases);
-        leases.0.iter().map(|(_, held)| held.id.message).collect()
+    /// Whether the row is in an order group in which another relay may be waiting for it.
+    pub(crate) fn concerns_others(&self, id: Ticket) -> bool {
+        let mut leases = locked(&self.leases);
+        let place = leases
+            .get(id)
+            .and_then(|held| held.lane.as_ref()?.place.as_ref());
+        place.is_some_and(|place| place.concerns_others())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -240,10 +252,16 @@ impl InFlight {
     pub(crate) fn next_removal(&self) -> impl Future<Output = ()> {
         let left = self.left.notified();
         async {
-            let _waiting = self.waiting.subscribe();
-            self.began_to_wait.notify_waiters();
+            let _urgent = self.urge_settles();
             left.await;
         }
+    }
+
+    /// Keeps outcomes from waiting for a larger batch, until the result is dropped.
+    pub(crate) fn urge_settles(&self) -> watch::Receiver<()> {
+        let waiting = self.waiting.subscribe();
+        self.began_to_wait.notify_waiters();
+        waiting
     }
 
     /// Waits until a row is removed, if `wait` returns true. `wait` is called after subscribing to removals, so none is missed.

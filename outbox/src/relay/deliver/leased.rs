@@ -17,7 +17,10 @@ use crate::{
     meter,
     relay::{
         Run,
-        ordered::lanes::{LaneSlot, Stop},
+        ordered::{
+            group::places::Place,
+            lanes::{LaneSlot, Stop},
+        },
         scheduler::step_back::Subject,
         status::counts::add,
     },
@@ -46,6 +49,8 @@ pub(crate) struct Leased {
     ticket: Ticket,
     /// Set only for ordered topics.
     pub(super) key: Option<LaneKey>,
+    /// Set only in an order group.
+    pub(crate) place: Option<Arc<Place>>,
     pub(super) expiring: Option<Box<Expiring>>,
     /// The message expired and was not attempted.
     pub(super) has_expired: bool,
@@ -78,12 +83,15 @@ impl Leased {
             token,
         };
         let key = lane.as_ref().map(|row| row.key);
+        let place = lane.as_ref().and_then(|row| row.place.clone());
+        let budget = lane.as_ref().and_then(LaneSlot::budget);
+        let bytes = budget.unwrap_or(&run.budgets[route]).hold(row.bytes());
         let ticket = run.in_flight.add(
             id,
             row.attempts,
             lease.clone(),
             filling,
-            (limiter.hold(filling), run.budgets[route].hold(row.bytes())),
+            (limiter.hold(filling), bytes),
             lane,
         );
         limiter.waits();
@@ -101,6 +109,7 @@ impl Leased {
             was_sealed: false,
             ticket,
             key,
+            place,
             is_promised: false,
             is_ahead: false,
             is_waiting: true,
@@ -146,6 +155,14 @@ impl Leased {
         self.starts();
         self.is_open = false;
         self.lease.settles();
+        if let Some(place) = self.place.take()
+            && !matches!(
+                verdict,
+                Verdict::Delivered | Verdict::Kept | Verdict::Remembered
+            )
+        {
+            place.fail();
+        }
         // The settling task outlives all deliveries. If it is gone, nothing can be recorded anyway.
         let _ = self.run.outcomes.send(Settlement {
             lease: self.ticket.lease,

@@ -7,7 +7,6 @@ use tokio::{sync::mpsc, time::Instant};
 use super::settle::SETTLE_BATCH;
 use crate::{
     relay::{Mode, Run},
-    row::route::Queue,
     store::{Settlement, Verdict},
 };
 
@@ -72,13 +71,12 @@ impl Pace {
     }
 }
 
-/// Whether the outcome can be recorded later without delaying another message. In an order group, other relays may be waiting for it.
+/// Whether the outcome can be recorded later without delaying another message.
 fn may_wait(run: &Run, outcome: &Settlement) -> bool {
-    let topic = Queue::parse(outcome.topic).topic;
     matches!(
         outcome.verdict,
         Verdict::Delivered | Verdict::Kept | Verdict::Remembered
     ) && outcome.commit_report.is_none()
         && run.mode == Mode::Serve
-        && !run.setup.subscribed.is_grouped(topic)
+        && (outcome.key.is_none() || !run.in_flight.concerns_others(outcome.ticket()))
 }

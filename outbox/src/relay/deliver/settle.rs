@@ -445,7 +445,7 @@ impl Settler<'_> {
 }
 
 impl Settlement {
-    fn ticket(&self) -> Ticket {
+    pub(super) fn ticket(&self) -> Ticket {
         Ticket {
             lease: self.lease,
             index: self.index,

@@ -24,13 +24,13 @@ impl LaneHolder<'_> {
         &mut self,
         topic: usize,
         mut keys: Vec<LaneKey>,
-        source: ClaimKind,
+        kind: ClaimKind,
     ) -> Result<Step, Error> {
         let holding = &self.topics[topic];
         keys.retain(|key| self.is_open(topic, key.lane()));
         keys.sort_shared_by_key(|key| (Some(*key) <= holding.last_key, *key));
         // A fan-out does not report its rows by key.
-        let at_once = match holding.readers == Readers::Several || source == ClaimKind::Suspect {
+        let at_once = match holding.readers == Readers::Several || kind == ClaimKind::Suspect {
             true => 1,
             false => 2 * self.run.setup.store.lanes_at_once().max(2),
         };
@@ -43,7 +43,7 @@ impl LaneHolder<'_> {
             if self.run.stop.is_cancelled() {
                 break;
             }
-            if self.claim_keys(topic, &keys, source).await? {
+            if self.claim_keys(topic, &keys, kind).await? {
                 return Ok(Step::Again);
             }
         }
@@ -55,26 +55,26 @@ impl LaneHolder<'_> {
         &mut self,
         topic: usize,
         keys: &[LaneKey],
-        source: ClaimKind,
+        kind: ClaimKind,
     ) -> Result<bool, Error> {
         let mut lanes = Vec::from_iter(keys.iter().map(|key| key.lane()));
         lanes.sort_shared();
         lanes.dedup();
-        let Some((room, _permit)) = self.room_for(topic, &lanes, source) else {
+        let Some((room, _permit)) = self.room_for(topic, &lanes, kind) else {
             return Ok(false);
         };
         let scans = scans(keys, &lanes, &room);
         let asked = Vec::from_iter(scans.iter().filter_map(|scan| scan.blocked_key));
         let holding = &mut self.topics[topic];
         holding.last_key = asked.last().copied();
-        if source == ClaimKind::Suspect {
+        if kind == ClaimKind::Suspect {
             self.run.ordered_topics[topic].remove_suspect(keys[0]);
         }
-        let Some(claimed) = self.claim(topic, scans, &room, source).await? else {
+        let Some(claimed) = self.claim(topic, scans, &room, kind).await? else {
             return Ok(true);
         };
         let holding = &mut self.topics[topic];
-        let mut has_changed = source == ClaimKind::Suspect;
+        let mut has_changed = kind == ClaimKind::Suspect;
         for key in asked {
             if claimed.keys.contains(&key) {
                 holding.empty_claims.remove(&key);

@@ -46,7 +46,7 @@ pub(in crate::relay) fn spawn_one(
     topic: usize,
     row: crate::store::OrderedRow,
 ) {
-    let rows = super::fetch::lease(run, topic, vec![row], 1, Instant::now());
+    let rows = super::start::lease_all(run, topic, vec![row], 1, Instant::now());
     for (key, first) in run.ordered_topics[topic].add(rows, false) {
         run.deliveries.spawn(deliver(topic, key, first));
     }
@@ -152,6 +152,8 @@ async fn deliver(topic: usize, key: LaneKey, first: InOrder) {
             state.block(key, until, Some((leased, verdict)));
             break;
         }
+        // The key's rows in other topics must wait until it is blocked here.
+        let _place = leased.place.clone();
         // Only the table shows whether the handler's own transaction committed.
         if leased.settle_unless_committed(verdict).await == Some(false) {
             state.block(key, until, None);

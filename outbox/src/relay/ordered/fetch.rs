@@ -1,27 +1,22 @@
 //! Claims from the lanes that the relay holds.
 
-use std::{collections::HashSet, sync::Arc};
+use std::collections::HashSet;
 
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    LaneHolder, Step, Topic, deliver::KeyDelivery, fan_out::Readers, keys::InOrder, lanes::Stop,
+    LaneHolder, Step, Topic, fan_out::Readers, lanes::Stop, start::lease_all, topic::LastTurn,
 };
 use crate::{
     Error,
-    handler::lease::Lease,
-    lifecycle::Reclaim,
     relay::{
-        Mode, Run,
+        Mode,
         connection::{Connection, with_session},
-        deliver::leased::Leased,
-        run::activity::Task,
         scheduler::{availability::FIRST_WAIT, capacity::Room, lane_prefetch::LanePrefetch},
-        status::counts::add,
     },
     row::lane::{LANES, LaneKey},
-    store::{Fault, OrderedClaim, OrderedRow, Scan},
+    store::{Fault, OrderedClaim, Scan},
 };
 
 /// What a claim reads from.
@@ -90,13 +85,19 @@ impl LaneHolder<'_> {
         // A drain may have to wait for a key's trial.
         let has_due_keys =
             blocked_keys.has_any() || (self.run.mode == Mode::Drain && blocked_keys.next.is_some());
+        if !has_due_keys && holding.is_merged {
+            return Ok(round.or_at(blocked_keys.next));
+        }
         if !has_due_keys && let Some(due) = self.due_by_overview(topic) {
             return Ok(self
                 .claim_by_overview(topic, due)
                 .await?
                 .or_at(blocked_keys.next));
         }
-        let source = if holding.overview.is_some() || holding.probed_at.elapsed() >= self.poll {
+        let kind = if holding.is_merged
+            || holding.overview.is_some()
+            || holding.probed_at.elapsed() >= self.poll
+        {
             ClaimKind::Lanes
         } else if !holding.due.is_empty() {
             ClaimKind::UnprobedLanes
@@ -106,7 +107,7 @@ impl LaneHolder<'_> {
         } else {
             ClaimKind::Lanes
         };
-        let probes = source == ClaimKind::Lanes;
+        let probes = kind == ClaimKind::Lanes;
         if probes {
             round = self.probe(topic).await?;
             blocked_keys = state.due(&self.run.in_flight, Instant::now());
@@ -130,7 +131,7 @@ impl LaneHolder<'_> {
                 .await?,
         );
         if self.topics[topic].lanes_go_first {
-            round = round.and(self.claim_lanes(topic, source).await?.step);
+            round = round.and(self.claim_lanes(topic, kind).await?.step);
             // If the lanes found no room, keep the next room for them, unless rows of their own are using it.
             let is_scarce = blocked_keys.is_busy || served.availability.is_unavailable();
             if !(self.topics[topic].lanes_go_first && is_scarce) {
@@ -144,7 +145,7 @@ impl LaneHolder<'_> {
                 self.claim_blocked(topic, blocked_keys.keys, ClaimKind::KeyQueues)
                     .await?,
             );
-            round = round.and(self.claim_lanes(topic, source).await?.step);
+            round = round.and(self.claim_lanes(topic, kind).await?.step);
         }
         if !probes && self.topics[topic].due.is_empty() {
             // The claims may have stopped at rows without a lane, which only a probe finds.
@@ -161,10 +162,10 @@ impl LaneHolder<'_> {
     pub(super) async fn claim_lanes(
         &mut self,
         topic: usize,
-        source: ClaimKind,
+        kind: ClaimKind,
     ) -> Result<Turn, Error> {
         let mut due = std::mem::take(&mut self.topics[topic].due);
-        due.retain(|lane| self.is_open(topic, *lane));
+        due.retain(|lane| self.is_open(topic, *lane) && !self.topics[topic].is_merged);
         let (holding, sent) = (&mut self.topics[topic], Instant::now());
         let batches = holding.backoffs.batches(
             &due,
@@ -177,7 +178,7 @@ impl LaneHolder<'_> {
         let is_first = self.claimed_in_step == 0;
         let (mut next, mut last) = (Vec::new(), Vec::new());
         for lanes in &batches {
-            let Some((room, _permit)) = self.room_for(topic, lanes, source) else {
+            let Some((room, _permit)) = self.room_for(topic, lanes, kind) else {
                 next.extend(lanes);
                 continue;
             };
@@ -194,7 +195,7 @@ impl LaneHolder<'_> {
                 lanes: claimed,
                 is_cut,
                 ..
-            }) = self.claim(topic, scans.collect(), &room, source).await?
+            }) = self.claim(topic, scans.collect(), &room, kind).await?
             else {
                 last.extend(lanes);
                 round = Step::Again;
@@ -222,13 +223,27 @@ impl LaneHolder<'_> {
         }
         let holding = &mut self.topics[topic];
         holding.due = [next, last].concat();
-        holding.had_rows = round == Step::Again;
-        holding.was_empty = has_empty_lane || !holding.had_rows;
+        holding.last_turn = match (round, has_empty_lane) {
+            (Step::Again, false) => LastTurn::Rows,
+            (Step::Again, true) => LastTurn::PartlyEmpty,
+            _ => LastTurn::Empty,
+        };
         if !holding.due.is_empty() {
             self.cooldown.left_behind();
         }
         // A fan-out does not cool down, because its copies would then wait twice.
-        if round == Step::Again && self.run.mode == Mode::Serve && holding.readers == Readers::One {
+        if round == Step::Again && holding.readers == Readers::One {
+            self.cool_down_after(sent, is_first);
+        }
+        Ok(Turn {
+            step: round,
+            has_empty_lane,
+        })
+    }
+
+    /// Records that a claim from lanes has returned rows, and whether it was the first of this step.
+    pub(super) fn cool_down_after(&mut self, sent: Instant, is_first: bool) {
+        if self.run.mode == Mode::Serve {
             let is_notified = self.is_notified || self.run.wake.lanes.is_notified();
             // A few rows do not make the task busy just because they belong to several topics.
             if is_first || !self.is_trickle() {
@@ -236,10 +251,6 @@ impl LaneHolder<'_> {
             }
             self.cooldown.emptied(sent, Instant::now());
         }
-        Ok(Turn {
-            step: round,
-            has_empty_lane,
-        })
     }
 
     /// Claims from these lanes or keys' queues, or fans them out. Returns `None` after a failure that concerns only them.
@@ -248,7 +259,7 @@ impl LaneHolder<'_> {
         topic: usize,
         scans: Vec<Scan>,
         room: &Room,
-        source: ClaimKind,
+        kind: ClaimKind,
     ) -> Result<Option<Claimed>, Error> {
         let asked = Vec::from_iter(scans.iter().map(|scan| (scan.number, scan.blocked_key)));
         let (fans_out, sent) = (
@@ -256,14 +267,14 @@ impl LaneHolder<'_> {
             Instant::now(),
         );
         let claimed = match fans_out {
-            true => self.fan_out(topic, scans, source.is_key_queue()).await,
-            false => self.claim_rows(topic, scans, room, source).await,
+            true => self.fan_out(topic, scans, kind.is_key_queue()).await,
+            false => self.claim_rows(topic, scans, room, kind).await,
         };
         let backoffs = &mut self.topics[topic].backoffs;
         let error = match claimed {
             Ok(claimed) => {
                 backoffs.retain(|scan| !asked.contains(scan));
-                if !fans_out && source != ClaimKind::BusyLanes && !claimed.is_cut {
+                if !fans_out && kind != ClaimKind::BusyLanes && !claimed.is_cut {
                     self.topics[topic].stalls.claimed(&asked, &claimed);
                 }
                 return Ok(Some(claimed));
@@ -294,9 +305,9 @@ impl LaneHolder<'_> {
         topic: usize,
         scans: Vec<Scan>,
         room: &Room,
-        source: ClaimKind,
+        kind: ClaimKind,
     ) -> Result<Claimed, Error> {
-        let from_queue = source.is_key_queue();
+        let from_queue = kind.is_key_queue();
         let ordered = &self.run.setup.ordered[topic];
         let of_versions = &self.run.setup.served[ordered.served()];
         let (served, newest) = (&of_versions[0], &of_versions[of_versions.len() - 1]);
@@ -312,15 +323,13 @@ impl LaneHolder<'_> {
             token: Uuid::new_v4(),
             lease: self.run.setup.config.lease,
             cutoff: self.cutoff,
-            is_unprobed: matches!(source, ClaimKind::UnprobedLanes | ClaimKind::BusyLanes),
+            is_unprobed: matches!(kind, ClaimKind::UnprobedLanes | ClaimKind::BusyLanes),
         };
         let sent = Instant::now();
         let rows = with_session!(self.connection, "claiming messages", |session| session
             .claim_in_order(&claim))?;
-        add(&self.run.counters.claimed, rows.len());
+        self.count_claim(rows.len());
         if !rows.is_empty() {
-            self.run.activity.claimed(Task::HoldingLanes);
-            self.run.note_claim_size(rows.len());
             // The topics that find no room after this one go first in the next round.
             self.first_topic = (topic + 1) % self.topics.len();
             if from_queue {
@@ -348,11 +357,8 @@ impl LaneHolder<'_> {
                 watermark.claimed(last, snapshot);
             }
         }
-        let (mut rows, state) = (
-            lease(self.run, topic, rows, room.filling, sent),
-            &self.run.ordered_topics[topic],
-        );
-        if source == ClaimKind::Suspect
+        let mut rows = lease_all(self.run, topic, rows, room.filling, sent);
+        if kind == ClaimKind::Suspect
             && let [(_, row)] = &mut *rows
             && row.needs_isolation
         {
@@ -364,52 +370,7 @@ impl LaneHolder<'_> {
             row.needs_isolation = false;
             self.run.isolated_run_started();
         }
-        let first = state.add(rows, from_queue).into_iter();
-        self.keys.add(
-            first
-                .map(|(key, first)| KeyDelivery { topic, key, first })
-                .collect(),
-        );
+        self.start(topic, rows, from_queue);
         Ok(claimed)
     }
-}
-
-/// Puts claimed rows in flight.
-pub(super) fn lease(
-    run: &Arc<Run>,
-    topic: usize,
-    rows: Vec<OrderedRow>,
-    filling: usize,
-    claimed_at: Instant,
-) -> Vec<(LaneKey, InOrder)> {
-    let setup = &run.setup;
-    let leases = Lease::of_claim(rows.len(), claimed_at + setup.config.lease);
-    let rows = rows.into_iter().zip(leases).map(|(found, lease)| {
-        let (key, crashes) = (LaneKey::of(found.row.key.as_deref()), found.crashes());
-        let route = setup.ordered[topic].route_of(found.version);
-        let attempts = found.row.attempts.saturating_sub(1);
-        let needs_isolation = setup.served[route].retry.reclaim(attempts, crashes)
-            == Reclaim::Alone
-            && !run.ordered_topics[topic].is_cleared(key, found.row.id);
-        let slot = run.ordered_topics[topic].lanes.add(key, found.row.due_at);
-        let mut leased = Leased::new(
-            run,
-            route,
-            found.row,
-            lease,
-            found.token,
-            filling,
-            Some(slot),
-        );
-        (leased.crashes, leased.seq, leased.is_sealed) = (crashes, found.seq, found.sealed);
-        (
-            key,
-            InOrder {
-                leased,
-                claimed_at,
-                needs_isolation,
-            },
-        )
-    });
-    rows.collect()
 }

@@ -180,6 +180,10 @@ impl TopicState {
         }
     }
 
+    pub(super) fn is_blocked(&self, key: LaneKey) -> bool {
+        self.keys().blocked.contains_key(&key)
+    }
+
     pub(super) fn has_blocked_keys(&self) -> bool {
         !self.keys().blocked.is_empty()
     }

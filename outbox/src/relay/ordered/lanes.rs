@@ -5,7 +5,9 @@ use std::sync::{
     atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering},
 };
 
+use super::group::places::Place;
 use crate::{
+    relay::scheduler::memory::QueueBudget,
     row::lane::{LANES, LaneKey},
     store::DbTime,
 };
@@ -33,6 +35,17 @@ pub(crate) struct LaneSlot {
     lanes: Arc<LaneStates>,
     pub(crate) key: LaneKey,
     pub(super) due_at: DbTime,
+    /// Set if the topic is in an order group.
+    pub(crate) place: Option<Arc<Place>>,
+    /// Set if the row was claimed by its group.
+    group: Option<Arc<GroupLoad>>,
+}
+
+/// The rows and bytes that a group's claims have in flight. They are limited like those of one topic.
+#[derive(Debug)]
+pub(super) struct GroupLoad {
+    pub(super) lanes: LaneStates,
+    pub(super) budget: Arc<QueueBudget>,
 }
 
 impl LaneStates {
@@ -42,7 +55,14 @@ impl LaneStates {
             lanes: Arc::clone(self),
             key,
             due_at,
+            place: None,
+            group: None,
         }
+    }
+
+    fn remove(&self, lane: usize) {
+        self.in_flight[lane].fetch_sub(1, Ordering::Release);
+        self.finished[lane].fetch_add(1, Ordering::Relaxed);
     }
 
     pub(super) fn in_flight(&self, lane: usize) -> usize {
@@ -95,15 +115,29 @@ impl LaneSlot {
         Arc::ptr_eq(&self.lanes, topic)
     }
 
+    pub(super) fn count_in(&mut self, group: &Arc<GroupLoad>) {
+        group.lanes.in_flight[self.key.lane()].fetch_add(1, Ordering::Relaxed);
+        self.group = Some(Arc::clone(group));
+    }
+
+    /// The budget for the row's bytes, unless it is that of its topic.
+    pub(crate) fn budget(&self) -> Option<&Arc<QueueBudget>> {
+        self.group.as_ref().map(|group| &group.budget)
+    }
+
     pub(crate) fn lose(&self) {
+        if let Some(place) = &self.place {
+            place.fail();
+        }
         self.lanes.stop(self.key.lane(), Stop::Lost);
     }
 }
 
 impl Drop for LaneSlot {
     fn drop(&mut self) {
-        let lane = self.key.lane();
-        self.lanes.in_flight[lane].fetch_sub(1, Ordering::Release);
-        self.lanes.finished[lane].fetch_add(1, Ordering::Relaxed);
+        self.lanes.remove(self.key.lane());
+        if let Some(group) = &self.group {
+            group.lanes.remove(self.key.lane());
+        }
     }
 }

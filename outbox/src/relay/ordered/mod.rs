@@ -20,6 +20,7 @@ mod overview;
 mod probe;
 mod room;
 mod stalls;
+mod start;
 mod topic;
 mod unprobed;
 mod watermark;
@@ -100,7 +101,7 @@ pub(in crate::relay) async fn run(
         locked_since: None,
         polled_at: None,
         counted_at: None,
-        overview_failures: LogLimiter::default(),
+        shared_failures: LogLimiter::default(),
         cutoff: None,
         cooldown: Cooldown::of(&run.setup, LANE_COOLDOWN),
         has_cooled_down: false,
@@ -142,7 +143,7 @@ struct LaneHolder<'r> {
     polled_at: Option<Instant>,
     /// The time of the view from which it has derived its shares.
     counted_at: Option<Instant>,
-    overview_failures: LogLimiter,
+    shared_failures: LogLimiter,
     /// Since when a lock on a lane's row has made the renewals fail.
     locked_since: Option<Instant>,
     /// A drain claims only rows that were due at this time, by the database's clock.
@@ -301,6 +302,9 @@ impl LaneHolder<'_> {
                 }
             }
         }
+        if self.had_turn && !self.groups.is_empty() && !self.run.stop.is_cancelled() {
+            round = round.and(Box::pin(self.claim_groups()).await?);
+        }
         if is_poll {
             self.polled_at = Some(Instant::now());
         }
@@ -324,6 +328,7 @@ impl LaneHolder<'_> {
             self.read_overview(true).await?;
         }
         let maintained = self.maintain_all(is_poll).await?;
+        self.merge_groups();
         match is_routine {
             true => self.find_dead_predecessors().await?,
             false => self.read_overview(false).await?,

@@ -1,6 +1,6 @@
 //! Looks at all ordered topics with one statement. Only the topics in which it finds something get statements of their own.
 
-use super::{LaneHolder, Step, fan_out::Readers, fetch::ClaimKind};
+use super::{LaneHolder, Step, fan_out::Readers, fetch::ClaimKind, topic::LastTurn};
 use crate::{
     Error,
     relay::{
@@ -23,6 +23,7 @@ impl LaneHolder<'_> {
             true => ordered[topic].part != Part::Unnamed || ordered[topic].is_active(),
             false => {
                 self.topics[topic].overview.is_none()
+                    && !self.topics[topic].is_merged
                     && self.topics[topic].due.is_empty()
                     && (0..LANES).any(|lane| self.is_open(topic, lane))
             }
@@ -51,7 +52,7 @@ impl LaneHolder<'_> {
             }
             // The topics' own statements show which of them is affected.
             Err(error) => {
-                if self.overview_failures.allow("failed overviews") {
+                if self.shared_failures.allow("failed overviews") {
                     tracing::warn!("polling each ordered topic separately: {error}");
                 }
             }
@@ -79,7 +80,7 @@ impl LaneHolder<'_> {
             false => {
                 self.is_plain(topic)
                     && self.run.mode == Mode::Serve
-                    && !holding.was_empty
+                    && !holding.last_turn.had_empty_lane()
                     && self.run.setup.store.has_unprobed_claims()
             }
         };
@@ -95,20 +96,22 @@ impl LaneHolder<'_> {
         let holding = &mut self.topics[topic];
         holding.rewind_after(self.poll);
         (holding.due, holding.written) = (due, [false; LANES]);
-        (holding.had_rows, holding.was_empty) = (false, false);
+        holding.last_turn = LastTurn::Unknown;
         if holding.due.is_empty() {
             return Ok(Step::Idle(None));
         }
         self.claim_lanes(topic, ClaimKind::UnprobedLanes).await?;
         let holding = &self.topics[topic];
-        let is_done = holding.due.is_empty()
-            && !holding.was_empty
-            && self.is_trickle()
-            && !self.cooldown.is_pending();
-        Ok(match is_done && self.run.is_notified() {
+        Ok(self.step_after(holding.due.is_empty() && !holding.last_turn.had_empty_lane()))
+    }
+
+    /// What follows a claim that has returned rows. After a few rows that were all there is, the relay waits for a notification.
+    pub(super) fn step_after(&self, has_all: bool) -> Step {
+        match has_all && self.is_trickle() && !self.cooldown.is_pending() && self.run.is_notified()
+        {
             true => Step::Idle(None),
             false => Step::Again,
-        })
+        }
     }
 
     pub(super) fn is_trickle(&self) -> bool {

@@ -2,11 +2,15 @@
 
 use tokio::time::Instant;
 
-use super::{LaneHolder, fan_out::Readers, fetch::ClaimKind};
-use crate::relay::scheduler::{
-    Claimant, Permit, Request,
-    capacity::{LaneDemand, Room, SPARE},
-    memory::Reservation,
+use super::{LaneHolder, fan_out::Readers, fetch::ClaimKind, lanes::LaneStates};
+use crate::relay::{
+    Run,
+    scheduler::{
+        Claimant, Permit, Request,
+        capacity::{LaneDemand, Room, SPARE},
+        lane_prefetch::LanePrefetch,
+        memory::{QueueBudget, Reservation},
+    },
 };
 
 impl<'r> LaneHolder<'r> {
@@ -16,7 +20,7 @@ impl<'r> LaneHolder<'r> {
         &mut self,
         topic: usize,
         lanes: &[usize],
-        source: ClaimKind,
+        kind: ClaimKind,
     ) -> Option<(Room, Option<(Permit<'r>, Reservation)>)> {
         let (run, holding) = (self.run, &self.topics[topic]);
         if holding.readers == Readers::Several {
@@ -38,7 +42,7 @@ impl<'r> LaneHolder<'r> {
         let served = &run.setup.served[route];
         // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
         let is_idle = run.in_flight.is_empty();
-        let (mut room, request) = match source {
+        let (mut room, request) = match kind {
             ClaimKind::Suspect => {
                 // Rows in flight may be using the handler's limits, but they will be gone before the isolated run.
                 let rows = usize::from(
@@ -55,12 +59,20 @@ impl<'r> LaneHolder<'r> {
                     Request::Suspect,
                 )
             }
-            _ => (
-                self.shared_room(topic, lanes, source, is_idle),
-                Request::Due,
-            ),
+            _ => (self.shared_room(topic, lanes, kind, is_idle), Request::Due),
         };
-        let reserved = self.fit_budget(topic, lanes, source, &mut room);
+        let load = Load {
+            lanes: &run.ordered_topics[topic].lanes,
+            budget: &run.budgets[route],
+        };
+        // An isolated run begins only when nothing is held.
+        let has_room = load.budget.has_room() || kind == ClaimKind::Suspect;
+        let reserved = load.fit_budget(
+            lanes,
+            has_room,
+            &|lane| run.gate.awaits(served.topic, lane),
+            &mut room,
+        );
         if room.per_lane.iter().all(|limit| *limit == 0) {
             // Claiming continues when rows are settled or the rate allows another start. A drain waits only briefly for an unavailable
             // handler.
@@ -75,67 +87,27 @@ impl<'r> LaneHolder<'r> {
         ))
     }
 
-    /// Reserves the claim's bytes, and reduces its rows to those that are expected to fit.
-    fn fit_budget(
-        &self,
-        topic: usize,
-        lanes: &[usize],
-        source: ClaimKind,
-        room: &mut Room,
-    ) -> Reservation {
-        let (run, ordered) = (self.run, &self.run.setup.ordered[topic]);
-        let (budget, states) = (
-            &run.budgets[ordered.first],
-            &run.ordered_topics[topic].lanes,
-        );
-        // An isolated run begins only when nothing is held.
-        let has_room = budget.has_room() || source == ClaimKind::Suspect;
-        let (has_reserve, reserved) = (budget.has_reserve(), budget.reserve(1));
-        (room.rows, room.bytes) = (room.rows.min(reserved.rows), reserved.bytes);
-        for (&lane, limit) in lanes.iter().zip(&mut room.per_lane) {
-            // The topic's other rows may all be waiting, for one hanging call or for a message in this lane.
-            let may_claim = has_room
-                || (states.in_flight(lane) == 0
-                    && (has_reserve || run.gate.awaits(ordered.queue.topic, lane)));
-            *limit = if may_claim { room.rows.min(*limit) } else { 0 };
-        }
-        reserved
-    }
-
     fn shared_room(
         &mut self,
         topic: usize,
         lanes: &[usize],
-        source: ClaimKind,
+        kind: ClaimKind,
         is_idle: bool,
     ) -> Room {
         let (run, holding) = (self.run, &mut self.topics[topic]);
-        let (states, capacity) = (&run.ordered_topics[topic].lanes, run.in_flight.capacity());
         let route = run.setup.ordered[topic].first;
         let served = &run.setup.served[route];
-        // Reading past a stalled call is only useful if another call can start.
-        let most_stalled = if run.slots.free() > 0 {
-            capacity.quarter()
-        } else {
-            0
+        let load = Load {
+            lanes: &run.ordered_topics[topic].lanes,
+            budget: &run.budgets[route],
         };
-        let now = Instant::now();
-        let rooms = lanes.iter().map(|&lane| {
-            let stalled = holding
-                .prefetch
-                .iter()
-                .enumerate()
-                .map(|(other, prefetch)| prefetch.stalled.min(states.in_flight(other)));
-            let spare = most_stalled.saturating_sub(stalled.sum());
-            holding.prefetch[lane].room(states.in_flight(lane), states.finished(lane), spare, now)
-        });
-        let mut room = capacity.for_lanes(&LaneDemand {
-            lanes: rooms.collect(),
-            in_flight: states.total(),
+        let mut room = run.in_flight.capacity().for_lanes(&LaneDemand {
+            lanes: load.prefetches(run, &mut holding.prefetch, lanes),
+            in_flight: load.lanes.total(),
             allowance: run.allowance(route),
             // After a cooldown, the claim is as large as it is going to be.
-            may_wait: !is_idle && !matches!(source, ClaimKind::KeyQueues | ClaimKind::BusyLanes),
-            updates_rows: source != ClaimKind::KeyQueues
+            may_wait: !is_idle && !matches!(kind, ClaimKind::KeyQueues | ClaimKind::BusyLanes),
+            updates_rows: kind != ClaimKind::KeyQueues
                 && lanes.iter().any(|lane| holding.written[*lane]),
         });
         let is_awaited = run.gate.is_stalled() && run.setup.subscribed.is_grouped(served.topic);
@@ -143,13 +115,69 @@ impl<'r> LaneHolder<'r> {
             && !served.availability.is_unavailable()
             && run.peers.step_back(route).waits().is_none()
         {
-            // Messages of the group's other topics may be using the room while they wait for these.
-            for (lane, limit) in lanes.iter().zip(&mut room.per_lane) {
-                if *limit == 0 && states.in_flight(*lane) == 0 {
-                    (*limit, room.rows) = (SPARE, room.rows + SPARE);
-                }
-            }
+            load.add_spare(lanes, &mut room);
         }
         room
+    }
+}
+
+/// What a topic, or a group that is claimed as one, has in flight.
+pub(super) struct Load<'l> {
+    pub(super) lanes: &'l LaneStates,
+    pub(super) budget: &'l QueueBudget,
+}
+
+impl Load<'_> {
+    /// Returns the prefetch of each of these lanes, and its unused part.
+    pub(super) fn prefetches(
+        &self,
+        run: &Run,
+        prefetch: &mut [LanePrefetch],
+        lanes: &[usize],
+    ) -> Vec<(usize, usize)> {
+        // Reading past a stalled call is only useful if another call can start.
+        let most_stalled = if run.slots.free() > 0 {
+            run.in_flight.capacity().quarter()
+        } else {
+            0
+        };
+        let (states, now) = (self.lanes, Instant::now());
+        let rooms = lanes.iter().map(|&lane| {
+            let stalled = prefetch
+                .iter()
+                .enumerate()
+                .map(|(other, prefetch)| prefetch.stalled.min(states.in_flight(other)));
+            let spare = most_stalled.saturating_sub(stalled.sum());
+            prefetch[lane].room(states.in_flight(lane), states.finished(lane), spare, now)
+        });
+        rooms.collect()
+    }
+
+    /// Gives the idle lanes a few rows, because other messages of the group may be using the room while they wait for these.
+    pub(super) fn add_spare(&self, lanes: &[usize], room: &mut Room) {
+        for (lane, limit) in lanes.iter().zip(&mut room.per_lane) {
+            if *limit == 0 && self.lanes.in_flight(*lane) == 0 {
+                (*limit, room.rows) = (SPARE, room.rows + SPARE);
+            }
+        }
+    }
+
+    /// Reserves the claim's bytes, and reduces its rows to those that are expected to fit.
+    pub(super) fn fit_budget(
+        &self,
+        lanes: &[usize],
+        has_room: bool,
+        is_awaited: &dyn Fn(usize) -> bool,
+        room: &mut Room,
+    ) -> Reservation {
+        let (has_reserve, reserved) = (self.budget.has_reserve(), self.budget.reserve(1));
+        (room.rows, room.bytes) = (room.rows.min(reserved.rows), reserved.bytes);
+        for (&lane, limit) in lanes.iter().zip(&mut room.per_lane) {
+            // The other rows may all be waiting, for one hanging call or for a message in this lane.
+            let may_claim =
+                has_room || (self.lanes.in_flight(lane) == 0 && (has_reserve || is_awaited(lane)));
+            *limit = if may_claim { room.rows.min(*limit) } else { 0 };
+        }
+        reserved
     }
 }

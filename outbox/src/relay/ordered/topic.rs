@@ -43,8 +43,12 @@ pub(super) struct Topic {
     pub(super) needs_listing: bool,
     /// What the overview of the current round found.
     pub(super) overview: Option<LaneOverview>,
-    /// A lane returned no rows in its last turn.
-    pub(super) was_empty: bool,
+    pub(super) last_turn: LastTurn,
+    /// The group's claim covers the topic's lanes in this round, so its own turn claims only from blocked keys.
+    pub(super) is_merged: bool,
+    pub(super) merging: Merging,
+    /// How many rows the group's claim reads from each of its lanes.
+    pub(super) depth: usize,
     /// The lanes in which the last probe found rows that have been updated since they were published.
     pub(super) written: [bool; LANES],
     pub(super) watermarks: [LaneWatermark; LANES],
@@ -61,8 +65,6 @@ pub(super) struct Topic {
     pub(super) prefetch: [LanePrefetch; LANES],
     /// The lanes in which the last probe found due rows, and which may still have some.
     pub(super) due: Vec<usize>,
-    /// The lanes returned rows in their last turn.
-    pub(super) had_rows: bool,
     pub(super) probed_at: Instant,
     pub(super) is_paused: bool,
     pub(super) stalls: Stalls,
@@ -83,6 +85,35 @@ pub(super) enum Lane {
     Leaving,
 }
 
+/// What a topic's lanes returned in their last turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LastTurn {
+    Unknown,
+    Rows,
+    PartlyEmpty,
+    Empty,
+}
+
+impl LastTurn {
+    pub(super) fn had_rows(self) -> bool {
+        matches!(self, Self::Rows | Self::PartlyEmpty)
+    }
+
+    pub(super) fn had_empty_lane(self) -> bool {
+        matches!(self, Self::Empty | Self::PartlyEmpty)
+    }
+}
+
+/// Whether the table allows the group's claim to include a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Merging {
+    Possible,
+    /// The topic is withheld, or has written rows. Each claim of the group checks that again.
+    LeftOut,
+    /// The topic may have made the claim fail, and is not listed in it before this time.
+    Suspended(Instant),
+}
+
 impl Topic {
     pub(super) fn new(setup: &Setup) -> Self {
         Self {
@@ -98,7 +129,10 @@ impl Topic {
             watermarks: Default::default(),
             needs_listing: true,
             overview: None,
-            was_empty: false,
+            last_turn: LastTurn::Unknown,
+            is_merged: false,
+            merging: Merging::Possible,
+            depth: 0,
             share: LaneShare::of(0, 1, 0),
             full_scan_at: Instant::now(),
             next_listing_at: Instant::now(),
@@ -107,7 +141,6 @@ impl Topic {
             backoffs: Backoffs::default(),
             prefetch: [LanePrefetch::new(Instant::now(), setup.store.lanes_at_once()); LANES],
             due: Vec::new(),
-            had_rows: false,
             probed_at: Instant::now(),
             is_paused: false,
             stalls: Stalls::default(),

@@ -5,7 +5,7 @@
 use tokio::time::Instant;
 
 use super::{Lane, LaneHolder, Step, fan_out::Readers, fetch::ClaimKind};
-use crate::{Error, sorted::VecSet};
+use crate::{Error, row::lane::LANES, sorted::VecSet};
 
 impl LaneHolder<'_> {
     /// Claims from these lanes, each given with its topic. `full_round_at` is when the last full round expected more work.
@@ -16,7 +16,22 @@ impl LaneHolder<'_> {
     ) -> Result<Step, Error> {
         let (connection, cutoff) = (&mut self.connection, &mut self.cutoff);
         self.run.before_claims(connection, cutoff).await?;
-        let lanes = Vec::from_iter(lanes);
+        let mut lanes = Vec::from_iter(lanes);
+        for group in 0..self.groups.len() {
+            let mut announced = [false; LANES];
+            let is_merged = |topic: usize| {
+                self.topics[topic].is_merged
+                    && self.run.ordered_topics[topic].group() == Some(group)
+            };
+            for (topic, lane) in lanes.extract_if(.., |it| is_merged(it.0)) {
+                announced[lane] |= self.topics[topic].lanes[lane] == Lane::Held;
+            }
+            if announced.contains(&true)
+                && !Box::pin(self.claim_announced_group(group, announced)).await?
+            {
+                return Ok(Step::Again);
+            }
+        }
         for of_topic in lanes.chunk_by(|one, other| one.0 == other.0) {
             let topic = of_topic[0].0;
             let holding = &self.topics[topic];
@@ -54,7 +69,7 @@ impl LaneHolder<'_> {
     pub(super) fn expects_rows(&self, topic: usize) -> bool {
         let holding = &self.topics[topic];
         self.has_cooled_down
-            && holding.had_rows
+            && holding.last_turn.had_rows()
             && !holding.written.contains(&true)
             && self.run.setup.store.has_unprobed_claims()
             && self.is_plain(topic)

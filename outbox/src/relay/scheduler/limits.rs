@@ -129,6 +129,10 @@ impl Limiter {
         }
     }
 
+    pub(crate) fn is_sibling_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.slots, &other.slots)
+    }
+
     /// The handler's own limit on concurrent calls, if it has one.
     pub(crate) fn concurrency(&self) -> Option<usize> {
         self.most

@@ -64,6 +64,11 @@ impl Budget {
 }
 
 impl QueueBudget {
+    /// The part of another queue.
+    pub(crate) fn sibling(&self) -> Arc<Self> {
+        self.budget.for_queue()
+    }
+
     pub(crate) fn has_room(&self) -> bool {
         self.held.load(Relaxed) <= self.budget.free()
     }

@@ -93,9 +93,17 @@ impl Drop for Permit<'_> {
 impl Run {
     /// How many rows a claim from this route may take now. Lanes check their bytes themselves, because they have a reserve.
     pub(super) fn allowance(&self, route: usize) -> usize {
+        let of_handler = self.setup.served[route].allowance();
+        of_handler
+            .min(self.startable(route))
+            .min(self.peers.step_back(route).allowance())
+    }
+
+    /// The same, as far as it depends on the relay's slots and bytes.
+    pub(super) fn startable(&self, route: usize) -> usize {
         let served = &self.setup.served[route];
         let is_ordered = served.retry.is_ordered;
-        let startable = match self.setup.config.prefetch {
+        match self.setup.config.prefetch {
             _ if !is_ordered && !self.budgets[route].has_room() => 0,
             Some(_) => usize::MAX,
             // One of many outboxes gets at least one call in its turn.
@@ -107,11 +115,7 @@ impl Run {
             }
             None if is_ordered => self.slots.startable_in_lanes(&served.limiter, served.batch),
             None => self.slots.startable(&served.limiter, served.batch),
-        };
-        served
-            .allowance()
-            .min(startable)
-            .min(self.peers.step_back(route).allowance())
+        }
     }
 
     /// How long until a claim may take another row. `None` if that does not depend on time.

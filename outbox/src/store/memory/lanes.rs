@@ -12,9 +12,9 @@ use super::{
 use crate::{
     row::{lane::LANES, route::Queue},
     store::{
-        BlockedKey, DbTime, FirstInLane, KeptLane, LaneId, LaneOverview, LaneProbe, Lanes,
-        Notification, OrderedClaim, OrderedRow, Restored, Restorer, Snapshot, WatchedQueue,
-        claim::BytesLeft,
+        BlockedKey, DbTime, FirstInLane, GroupClaim, GroupRows, KeptLane, LaneId, LaneOverview,
+        LaneProbe, Lanes, Notification, OrderedClaim, OrderedRow, Restored, Restorer, Snapshot,
+        WatchedQueue, claim::BytesLeft,
     },
 };
 
@@ -24,12 +24,36 @@ pub(crate) struct LaneRow {
     held_until: DbTime,
     token: Option<Uuid>,
     /// The claimed rows, and the lease of the unwritten ones among them.
-    in_flight: Vec<Uuid>,
+    pub(super) in_flight: Vec<Uuid>,
     pub(super) leased_until: DbTime,
 }
 
+impl Row {
+    pub(super) fn in_order(&self, now: DbTime, snapshot: Option<Snapshot>) -> OrderedRow {
+        OrderedRow {
+            version: self.version,
+            failed: self.error.0,
+            sealed: false,
+            seq: self.position().1,
+            token: self.token.expect("it is claimed"),
+            snapshot,
+            row: self.claimed(now),
+        }
+    }
+}
+
 impl Table {
-    fn lane(&mut self, queue: Queue<&str>, lane: usize) -> &mut LaneRow {
+    pub(super) fn snapshot(&mut self) -> Snapshot {
+        self.last_id += 1;
+        let oldest = self.uncommitted.keys().next().copied();
+        Snapshot {
+            at: self.now,
+            oldest: oldest.unwrap_or(self.last_id),
+            own: self.last_id,
+        }
+    }
+
+    pub(super) fn lane(&mut self, queue: Queue<&str>, lane: usize) -> &mut LaneRow {
         self.lanes.entry((queue.owned(), lane)).or_default()
     }
 
@@ -133,6 +157,9 @@ impl Table {
     }
 
     fn claim_in_order(&mut self, claim: &OrderedClaim) -> Result<Vec<OrderedRow>, Locked> {
+        if claim.is_unprobed && self.paused.contains(claim.queue.topic) {
+            return Ok(Vec::new());
+        }
         let tries_unwritten = self.has_unwritten_rows && claim.is_simple();
         // Postgres tries the statement for unwritten rows first, and stops if that finds none.
         if tries_unwritten && self.next_in_order(claim, true).is_empty() {
@@ -164,32 +191,13 @@ impl Table {
             let lane = self.lane(claim.queue, lane);
             (lane.in_flight, lane.leased_until) = (ids, until);
         }
-        self.last_id += 1;
-        let oldest = self
-            .uncommitted
-            .keys()
-            .next()
-            .copied()
-            .unwrap_or(self.last_id);
-        let snapshot = is_simple.then_some(Snapshot {
-            at: now,
-            oldest,
-            own: self.last_id,
-        });
+        let snapshot = Some(self.snapshot()).filter(|_| is_simple);
         let rows = found.into_iter().map(|(id, _)| {
             let row = self.row(id);
             if !row.is_unwritten() {
                 row.lease(claim.token, 1, until);
             }
-            OrderedRow {
-                version: row.version,
-                failed: row.error.0,
-                sealed: false,
-                seq: row.position().1,
-                token: row.token.expect("it is claimed"),
-                snapshot,
-                row: row.claimed(now),
-            }
+            row.in_order(now, snapshot)
         });
         Ok(rows.collect())
     }
@@ -330,6 +338,7 @@ impl Lanes for Connected {
         self.run(|table| {
             let mut probe = LaneProbe {
                 now: table.now,
+                is_paused: table.paused.contains(queue.topic),
                 lanes: vec![FirstInLane::default(); lanes.len()],
                 ..LaneProbe::default()
             };
@@ -357,6 +366,10 @@ impl Lanes for Connected {
         claim: &OrderedClaim,
     ) -> Result<Vec<OrderedRow>, sqlx::Error> {
         self.run_locking(|table| table.claim_in_order(claim)).await
+    }
+
+    async fn claim_group(&mut self, claim: &GroupClaim) -> Result<GroupRows, sqlx::Error> {
+        self.run(|table| table.claim_group(claim)).await
     }
 
     async fn spread(&mut self, _: Queue<&str>, _: u32) -> Result<u64, sqlx::Error> {

@@ -3,6 +3,7 @@
 //! It implements the operations on which deliveries depend, for one version of each unordered message. Statements of `admin` fail, so there are
 //! no sources, schedules, pauses or purges. `relay/simulation/against_databases.rs` compares it with the real stores.
 
+mod group_claim;
 mod lanes;
 mod notify;
 mod session;

@@ -339,7 +339,7 @@ impl Session for Connected {
                     position: row.position(),
                     queue: row.queue.clone(),
                     is_dead: row.is_dead,
-                    is_paused: false,
+                    is_paused: table.paused.contains(&*row.queue.topic),
                     retry_in: row.retry_at.since(table.now),
                 })
                 .collect()

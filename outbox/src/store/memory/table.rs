@@ -48,6 +48,8 @@ pub(crate) struct Table {
     pub(crate) relays: BTreeMap<Uuid, (DbTime, LiveRelay)>,
     pub(crate) topics: VecMap<String, Recorded>,
     pub(crate) subscribers: BTreeSet<Queue<String>>,
+    /// The ordered topics that are paused.
+    pub(crate) paused: BTreeSet<&'static str>,
     /// How many operations the relays have sent.
     pub(crate) operations: usize,
     /// All notifications so far.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sqlx::Row as _;
+use sqlx::{Row as _, postgres::PgRow};
 
 use super::{
     super::{
@@ -22,6 +22,7 @@ pub(super) struct Statements {
     pub(super) probe: Arc<str>,
     unwritten: Arc<str>,
     claim: Arc<str>,
+    pub(super) group: super::group_claim::Statements,
     /// Locks the next rows for a fan-out.
     pub(super) lock: Arc<str>,
     pub(super) unsorted: Arc<str>,
@@ -39,6 +40,7 @@ impl Statements {
         Self {
             probe: render(block!("sql/in_order.sql", probe)),
             unwritten: render(block!("sql/unwritten.sql", claim)),
+            group: super::group_claim::Statements::new(&render),
             claim: whole(&[
                 scans,
                 merged,
@@ -129,24 +131,11 @@ impl Connected {
         self.run_for_each(query, |row| {
             let lane = row.small(TOKEN + 1)?;
             if row.maybe_id(0)?.is_none() {
-                let (at, oldest, own) = (row.time(6)?, row.try_get(9)?, row.try_get(16)?);
-                snapshot = Some(Snapshot { at, oldest, own });
+                snapshot = snapshot_in(row)?;
                 recorded.push(lane);
                 return Ok(());
             }
-            let row = OrderedRow {
-                version: row.count(Claimed::NOW + 1)?,
-                failed: row.count(Claimed::NOW + 2)?,
-                sealed: row.flag(Claimed::NOW + 3)?,
-                seq: row.try_get_unchecked(Claimed::NOW + 4)?,
-                token: row.id(TOKEN)?,
-                snapshot: None,
-                row: Claimed {
-                    address: Some(row.try_get_unchecked(Claimed::NOW)?),
-                    ..Claimed::of(row, DbTime::default())?
-                },
-            };
-            found.push((lane, row));
+            found.push((lane, unwritten_row(row)?));
             Ok(())
         })
         .await?;
@@ -163,4 +152,26 @@ impl Connected {
         rows.sort_by_cached_key(OrderedRow::position);
         Ok(Some(rows))
     }
+}
+
+/// Reads an unwritten row. It lacks the time and the snapshot of its claim.
+pub(super) fn unwritten_row(row: &PgRow) -> Result<OrderedRow, sqlx::Error> {
+    Ok(OrderedRow {
+        version: row.count(Claimed::NOW + 1)?,
+        failed: row.count(Claimed::NOW + 2)?,
+        sealed: row.flag(Claimed::NOW + 3)?,
+        seq: row.try_get_unchecked(Claimed::NOW + 4)?,
+        token: row.id(TOKEN)?,
+        snapshot: None,
+        row: Claimed {
+            address: Some(row.try_get_unchecked(Claimed::NOW)?),
+            ..Claimed::of(row, DbTime::default())?
+        },
+    })
+}
+
+/// Reads the snapshot of a claim, which has a transaction id only if it has recorded something.
+pub(super) fn snapshot_in(row: &PgRow) -> Result<Option<Snapshot>, sqlx::Error> {
+    let (at, oldest) = (row.time(6)?, row.try_get(9)?);
+    Ok(row.maybe_big(16)?.map(|own| Snapshot { at, oldest, own }))
 }

@@ -7,9 +7,9 @@ use uuid::Uuid;
 
 use super::{
     super::{
-        BlockedKey, DbTime, FirstInLane, KeptLane, LaneId, LaneProbe, Lanes, OrderedClaim,
-        OrderedRow, Prepared, Restored, Restorer, lanes::positions, micros, row::Columns as _,
-        sql::statements,
+        BlockedKey, DbTime, FirstInLane, GroupClaim, GroupRows, KeptLane, LaneId, LaneProbe, Lanes,
+        OrderedClaim, OrderedRow, Prepared, Restored, Restorer, lanes::positions, micros,
+        row::Columns as _, sql::statements,
     },
     Query,
     session::Connected,
@@ -155,6 +155,15 @@ impl Lanes for Connected {
             return Ok(rows);
         }
         self.claim_merged(claim).await
+    }
+
+    async fn claim_group(&mut self, claim: &GroupClaim) -> Result<GroupRows, sqlx::Error> {
+        if claim.expects_few
+            && let Some(rows) = self.claim_all_of_group(claim).await?
+        {
+            return Ok(rows);
+        }
+        self.merge_group(claim).await
     }
 
     async fn spread(&mut self, queue: Queue<&str>, limit: u32) -> Result<u64, sqlx::Error> {

@@ -4,6 +4,7 @@ mod catalog;
 mod claim;
 mod connect;
 mod engine;
+mod group_claim;
 mod in_order;
 mod indexes;
 mod lanes;

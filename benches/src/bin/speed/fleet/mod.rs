@@ -42,13 +42,15 @@ const RIVER: Candidate = Candidate {
 };
 
 /// In the order of their turns. The closest comparisons are neighbours, because a machine's speed drifts.
-const CANDIDATES: [Candidate; 6] = [
+const CANDIDATES: [Candidate; 8] = [
     RIVER,
     Candidate::outbox("one", "fleet-one", Topics::One),
     Candidate::outbox("plain", "fleet-plain", Topics::Plain),
     BY_HAND,
     Candidate::outbox("mixed", "fleet-mixed", Topics::Mixed),
     Candidate::outbox("mixed-320", "fleet-mixed-320", Topics::Mixed320),
+    Candidate::outbox("ordered", "fleet-ordered", Topics::Ordered),
+    Candidate::outbox("enum", "fleet-enum", Topics::Enum),
 ];
 
 /// Each list has one entry for each round.
@@ -128,6 +130,7 @@ impl Benchmark {
         let warm_up = Duration::from_secs(match candidate.topics {
             Topics::Mixed320 => 16,
             Topics::Mixed => 8,
+            Topics::Ordered | Topics::Enum if replicas > 1 => 8,
             _ => 1,
         });
         fleet.warm_up(options.warm_up.unwrap_or(warm_up)).await?;
@@ -167,6 +170,6 @@ impl Candidate {
     }
 
     fn has_lanes(self) -> bool {
-        matches!(self.topics, Topics::Mixed | Topics::Mixed320)
+        !matches!(self.topics, Topics::One | Topics::Plain)
     }
 }

@@ -1,6 +1,6 @@
-//! Order groups: one order for each key across several topics.
+//! Checks the order of a group in the table, for the messages whose claim has not proven it.
 //!
-//! The topics of a group keep their own lanes, and any relay may hold those. Before a message is delivered, this task asks the table
+//! Any relay may hold the lanes of the group's other topics. Before such a message is delivered, this task asks the table
 //! whether the other topics have an earlier message of its key. The question comes after the claim, so it sees every message that was
 //! committed before this one or with it.
 //!
@@ -23,6 +23,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use super::places::Places;
 use crate::{
     Error,
     relay::{
@@ -65,6 +66,7 @@ const STUCK: usize = 100_000;
 /// The messages that wait for their check.
 #[derive(Default)]
 pub(crate) struct Gate {
+    pub(in crate::relay::ordered) places: Arc<Places>,
     asked: Mutex<Vec<Question>>,
     has_questions: Notify,
     is_stalled: AtomicBool,
@@ -176,11 +178,22 @@ impl Cleared {
             self.rows -= 1;
             return None;
         }
-        let (rows, until) = run.ordered_topics[topic].ahead(key, row, Self::AHEAD);
-        let text = row.key.clone().unwrap_or_default();
-        let answer = tokio::select! {
+        let checked = async {
+            if let Some(place) = &leased.place
+                && place.wait(&run.in_flight).await
+            {
+                return (0, Answer::Before(None));
+            }
+            let (rows, until) = run.ordered_topics[topic].ahead(key, row, Self::AHEAD);
+            let (text, _urgent) = (
+                row.key.clone().unwrap_or_default(),
+                run.in_flight.urge_settles(),
+            );
+            (rows, run.gate.ask(topic, text, position, until).await)
+        };
+        let (rows, answer) = tokio::select! {
             biased;
-            answer = run.gate.ask(topic, text, position, until) => answer,
+            checked = checked => checked,
             () = run.stop.cancelled() => return Some(leased.release()),
             () = leased.lease.over() => return Some(leased.release()),
         };
@@ -235,7 +248,7 @@ impl Checker<'_> {
             let mut due = Vec::from_iter(open.extract_if(.., |question| question.check_at <= now));
             // The table has no news while this relay still has the earlier message in flight.
             if due.iter().any(|question| question.waits_for.is_some()) {
-                let in_flight = self.run.in_flight.ids();
+                let in_flight = self.run.gate.places.advancing();
                 open.extend(due.extract_if(.., |question| question.keeps_waiting(&in_flight, now)));
             }
             while let Some(topic) = due.first().map(|question| question.topic) {
@@ -257,7 +270,7 @@ impl Checker<'_> {
     /// Answers these questions of one topic, and returns those that have to wait.
     async fn check(&mut self, topic: usize, questions: Vec<Question>) -> Vec<Question> {
         // Read first, because a message that is settled during the query is still in its result.
-        let in_flight = self.run.in_flight.ids();
+        let in_flight = self.run.gate.places.advancing();
         let found = self.earlier(topic, &questions).await;
         let health = &self.run.setup.health_state;
         health.note(Operation::CheckingGroups, found.as_ref().map(drop));

@@ -1,11 +1,21 @@
 //! Order groups: one order for each key across several topics. Each topic keeps its own lanes and its own queues of blocked keys.
 
+mod claim;
 mod dead_letters;
 pub(in crate::relay) mod gate;
+mod members;
+pub(in crate::relay) mod places;
+
+use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use crate::{relay::Run, sorted::SortShared as _};
+use super::lanes::{GroupLoad, LaneStates};
+use crate::{
+    relay::{Run, scheduler::lane_prefetch::LanePrefetch},
+    row::lane::LANES,
+    sorted::SortShared as _,
+};
 
 /// The topics of one order group that the relay serves for one subscriber.
 pub(super) struct Group {
@@ -15,6 +25,12 @@ pub(super) struct Group {
     pub(super) members: Vec<usize>,
     /// The earliest time for the next search for dead letters.
     next_search_at: Instant,
+    /// See [`GroupClaim::expects_few`](crate::store::GroupClaim::expects_few).
+    expects_few_from: Instant,
+    load: Arc<GroupLoad>,
+    prefetch: [LanePrefetch; LANES],
+    /// Since when each lane has had no room.
+    full_since: [Option<Instant>; LANES],
 }
 
 impl Group {
@@ -40,6 +56,13 @@ impl Group {
                     subscriber: queue.subscriber,
                     members: Vec::new(),
                     next_search_at: Instant::now(),
+                    expects_few_from: Instant::now(),
+                    load: Arc::new(GroupLoad {
+                        lanes: LaneStates::default(),
+                        budget: run.budgets[ordered[topic].first].sibling(),
+                    }),
+                    prefetch: [LanePrefetch::new(Instant::now(), LANES); LANES],
+                    full_since: [None; LANES],
                 });
             }
             groups[index].members.push(topic);

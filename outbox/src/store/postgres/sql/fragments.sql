@@ -96,6 +96,27 @@ CASE WHEN EXISTS (SELECT FROM sized WHERE bytes > <<1>>::bigint / <<2>>) THEN (
 o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
     o.expires_after_ms, o.on_expiry, o.dedup_window_ms, statement_timestamp();
 
+-- name: unwritten_columns
+-- The columns of a claimed unwritten row, and its lane.
+o.id, o.key, o.payload, o.headers, LEAST(o.attempts + 1, 2000000000) AS attempts, o.created_at, o.available_at,
+    o.message_id, o.expires_from, o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.ctid AS address, o.version,
+    CASE WHEN o.attempts > 0 THEN {{last_failed_attempt}} ELSE 0 END AS failed, o.sealed, o.seq, o.fencing_token, o.lane;
+
+-- name: snapshot_columns
+-- A claim's snapshot, in the shape of `unwritten_columns`. An empty claim gets no transaction id, so its commit writes nothing.
+NULL, NULL, NULL, NULL, NULL, NULL, statement_timestamp(), NULL, NULL, pg_snapshot_xmin(pg_current_snapshot())::text::bigint,
+    NULL, NULL, NULL, NULL, NULL, NULL, CASE WHEN EXISTS (SELECT FROM recorded) THEN pg_current_xact_id()::text::bigint END, NULL, NULL;
+
+-- name: record_cells
+-- Lists the rows <<1>> as in flight in their lanes. See `group_claim.sql` for the parameters.
+UPDATE "public"."outbox_lanes" AS l
+SET in_flight = claimed.ids || $10[($11::int[])[claimed.cell] + 1:$11[claimed.cell + 1]], leased_until = statement_timestamp() + $15
+FROM (SELECT n, lane, cell, array_agg(id) AS ids FROM <<1>> GROUP BY n, lane, cell ORDER BY n, lane) AS claimed
+WHERE l.topic = ANY(ARRAY[$2[claimed.n]]) AND (l.subscriber, l.lane) = ('', claimed.lane)
+    AND l.holder = $16 AND l.fencing_token = ($3::uuid[])[claimed.n] AND l.held_until > statement_timestamp()
+    AND l.held_until = (SELECT before.held_until FROM "public"."outbox_lanes" AS before
+        WHERE (before.topic, before.subscriber, before.lane) = (l.topic, '', l.lane));
+
 -- name: last_failed_attempt
 -- The attempt of the last stored error, or 0 if there is none.
 coalesce((o.errors->-1->'attempt')::int, 0);

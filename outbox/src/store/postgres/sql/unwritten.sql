@@ -18,9 +18,7 @@
     SELECT unnest(0::smallint || $3::smallint[]) AS lane, 0::bigint AS blocked_key
 ), found AS MATERIALIZED (
     SELECT row.* FROM unnest($3::smallint[], $4::bigint[], $5::timestamptz[]) AS place (lane, most, watermark), LATERAL (
-        SELECT o.id, o.key, o.payload, o.headers, LEAST(o.attempts + 1, 2000000000) AS attempts, o.created_at, o.available_at,
-            o.message_id, o.expires_from, o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.ctid AS address, o.version,
-            CASE WHEN o.attempts > 0 THEN {{last_failed_attempt}} ELSE 0 END AS failed, o.sealed, o.seq, o.fencing_token, o.lane
+        SELECT {{unwritten_columns}}
         FROM "public"."outbox" AS o
         WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = ($1, $2, place.lane)
             AND o.state = 'pending' AND o.fencing_token IS NOT NULL

@@ -1,0 +1,291 @@
+//! Claims the topics of a group as one, and finds out for which rows that proves the order.
+
+use std::{array, time::Duration};
+
+use tokio::time::Instant;
+
+use super::places::Proof;
+use crate::{
+    Error,
+    relay::{
+        connection::{Connection, with_session},
+        ordered::{LaneHolder, Step, fetch::number_of, start::Leasing, topic::Merging},
+        scheduler::{Claimant, Request, capacity::Room},
+    },
+    row::lane::{LANES, LaneKey},
+    store::{Fault, GroupClaim, GroupMember, GroupRows},
+};
+
+/// How long topics claim separately after they may have made a claim fail. Their own claims confine and report the failure.
+const SUSPENSION: Duration = Duration::from_secs(5);
+
+/// How long the cheaper statement is not tried after it did not apply.
+const MERGING_FOR: Duration = Duration::from_millis(200);
+
+/// Lower limit on [`GroupMember::depth`].
+const LEAST_DEPTH: usize = 8;
+
+/// How a group's turn has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    /// There were no rows, or there was no room.
+    Nothing,
+    AllRows,
+    /// Another round has more to do.
+    Unfinished,
+}
+
+impl LaneHolder<'_> {
+    /// Claims from each group, at the end of a round.
+    pub(in crate::relay::ordered) async fn claim_groups(&mut self) -> Result<Step, Error> {
+        let mut step = Step::Idle(None);
+        for group in 0..self.groups.len() {
+            let topics = self.claimable(group);
+            let wanted = array::from_fn(|lane| {
+                topics.iter().any(|&topic| {
+                    let overview = self.topics[topic].overview;
+                    self.is_open(topic, lane)
+                        && overview.is_none_or(|it| it.unwritten.contains(lane))
+                })
+            });
+            for (since, is_wanted) in self.groups[group].full_since.iter_mut().zip(wanted) {
+                *since = since.filter(|_| is_wanted);
+            }
+            step = step.and(match self.claim_group(group, &topics, wanted).await? {
+                Outcome::Nothing => Step::Idle(
+                    topics
+                        .iter()
+                        .filter_map(|it| self.served(*it).refilled())
+                        .min(),
+                ),
+                outcome => self.step_after(outcome == Outcome::AllRows),
+            });
+        }
+        Ok(step)
+    }
+
+    /// Claims from the lanes for which publishers have announced rows. Returns false if a full round has to follow.
+    pub(in crate::relay::ordered) async fn claim_announced_group(
+        &mut self,
+        group: usize,
+        lanes: [bool; LANES],
+    ) -> Result<bool, Error> {
+        let topics = self.claimable(group);
+        Ok(self.claim_group(group, &topics, lanes).await? == Outcome::AllRows)
+    }
+
+    async fn claim_group(
+        &mut self,
+        group: usize,
+        topics: &[usize],
+        wanted: [bool; LANES],
+    ) -> Result<Outcome, Error> {
+        let (run, lanes) = (
+            self.run,
+            Vec::from_iter((0..LANES).filter(|lane| wanted[*lane])),
+        );
+        // A topic that has dropped out since the round began needs a turn of its own.
+        let has_dropped_out =
+            |topic: &usize| self.topics[*topic].is_merged && !topics.contains(topic);
+        let needs_round = self.groups[group].members.iter().any(has_dropped_out);
+        let nothing = if needs_round {
+            Outcome::Unfinished
+        } else {
+            Outcome::Nothing
+        };
+        if topics.is_empty() || lanes.is_empty() {
+            return Ok(nothing);
+        }
+        let (room, _reserved) = self.group_room(group, topics, &lanes);
+        let has_room = room.per_lane.iter().any(|limit| *limit > 0);
+        let Some(_permit) = has_room
+            .then(|| run.permit(Claimant::Ordered, Request::Due))
+            .flatten()
+        else {
+            return Ok(nothing);
+        };
+        // Read this before the lanes and their rows, so that any later failure voids the proofs.
+        let since = run.gate.places.now();
+        let (claim, sent) = (self.describe(group, topics, &lanes, &room), Instant::now());
+        let found = match with_session!(self.connection, "claiming messages", |session| session
+            .claim_group(&claim))
+        {
+            Ok(found) => found,
+            Err(error) => return self.separate(topics, error).map(|()| Outcome::Unfinished),
+        };
+        let needs_round = self.update_topics(topics, &claim, &found) || needs_round;
+        let sizes = found.rows.iter().map(|(_, it)| it.row.bytes());
+        let has_more = self.groups[group].load.budget.claimed(sizes, claim.bytes)
+            || found.has_more.contains(&true)
+            || room.per_lane.contains(&0);
+        if !found.has_taken_all && (claim.expects_few || has_more) {
+            self.groups[group].expects_few_from = Instant::now() + MERGING_FOR;
+        }
+        let rows = found.rows.len();
+        if rows == 0 {
+            return Ok(if needs_round {
+                Outcome::Unfinished
+            } else {
+                Outcome::Nothing
+            });
+        }
+        self.count_claim(rows);
+        self.claimed_in_step += rows;
+        self.cool_down_after(sent, self.claimed_in_step == rows);
+        if has_more {
+            self.cooldown.left_behind();
+        }
+        let leasing = Leasing {
+            run,
+            filling: room.filling,
+            claimed_at: sent,
+            group: Some(&self.groups[group].load),
+        };
+        self.start_merged(topics, &claim, found, &leasing, since);
+        Ok(if has_more || needs_round {
+            Outcome::Unfinished
+        } else {
+            Outcome::AllRows
+        })
+    }
+
+    fn describe(
+        &mut self,
+        group: usize,
+        topics: &[usize],
+        lanes: &[usize],
+        room: &Room,
+    ) -> GroupClaim {
+        let (run, mut members, mut positions) =
+            (self.run, Vec::new(), vec![None; self.topics.len()]);
+        for &topic in topics {
+            self.topics[topic].rewind_after(self.poll);
+            let (holding, ordered) = (&self.topics[topic], &run.setup.ordered[topic]);
+            let versions = &run.setup.served[ordered.served()];
+            positions[topic] = Some(members.len());
+            members.push(GroupMember {
+                topic: ordered.queue.topic,
+                versions: versions[0].route.variant.version
+                    ..=versions[versions.len() - 1].route.variant.version,
+                held_by: holding.token,
+                depth: number_of(holding.depth.max(LEAST_DEPTH)),
+                watermarks: array::from_fn(|lane| {
+                    self.is_open(topic, lane)
+                        .then(|| holding.watermarks[lane].at().unwrap_or_default())
+                }),
+                in_flight: Default::default(),
+            });
+        }
+        run.in_flight.each_ordered(|id, row| {
+            if let Some(n) = row.place.as_ref().and_then(|place| positions[place.topic]) {
+                members[n].in_flight[row.key.lane()].push(id);
+            }
+        });
+        let lanes = lanes
+            .iter()
+            .zip(&room.per_lane)
+            .filter(|(_, limit)| **limit > 0);
+        GroupClaim {
+            relay: run.id,
+            group: self.groups[group].name,
+            members,
+            lanes: lanes
+                .map(|(lane, limit)| (*lane, number_of(*limit)))
+                .collect(),
+            limit: number_of(room.rows),
+            bytes: room.bytes,
+            lease: run.setup.config.lease,
+            cutoff: self.cutoff,
+            expects_few: self.groups[group].expects_few_from <= Instant::now(),
+        }
+    }
+
+    /// Lets the topics claim separately after a failure.
+    fn separate(&mut self, topics: &[usize], error: Error) -> Result<(), Error> {
+        for &topic in topics {
+            self.topics[topic].merging = Merging::Suspended(Instant::now() + SUSPENSION);
+        }
+        if self.affects_all(&error) {
+            return Err(error);
+        }
+        if self.connection.fault(&error) != Fault::Locked {
+            // The claim may have committed, and returned a row that can't be read.
+            topics.iter().for_each(|topic| self.restart(*topic));
+            if self.shared_failures.allow("failed claims of groups") {
+                tracing::warn!("claiming each topic of an order group separately: {error}");
+            }
+        }
+        Ok(())
+    }
+
+    /// Records what the claim has shown about each topic. Returns whether one of them has to make up for it in its own turn.
+    fn update_topics(&mut self, topics: &[usize], claim: &GroupClaim, found: &GroupRows) -> bool {
+        let (mut counts, mut last) = (vec![[0; LANES]; topics.len()], [None; LANES]);
+        for (n, it) in &found.rows {
+            let lane = LaneKey::of(it.row.key.as_deref()).lane();
+            counts[*n][lane] += 1;
+            last[lane] = it.snapshot.map(|snapshot| (it.row.due_at, snapshot));
+        }
+        let mut needs_turn = !found.unreadable.is_empty();
+        for (n, &topic) in topics.iter().enumerate() {
+            self.served(topic).limiter.demand.end_wait();
+            let holding = &mut self.topics[topic];
+            holding.merging = match found.merged.contains(&n) {
+                _ if found.unreadable.contains(&n) => {
+                    Merging::Suspended(Instant::now() + SUSPENSION)
+                }
+                true => Merging::Possible,
+                false => Merging::LeftOut,
+            };
+            if holding.merging != Merging::Possible {
+                needs_turn |= holding.is_merged;
+                continue;
+            }
+            // Enough for the topic's part of the next claim, and more if it has just ended a lane.
+            holding.depth = (counts[n].iter().max().unwrap_or(&0) * 2).max(holding.depth * 3 / 4);
+            for (lane, watermark) in holding.watermarks.iter_mut().enumerate() {
+                let is_scanned = counts[n][lane] > 0
+                    || (found.is_whole[lane] && claim.members[n].watermarks[lane].is_some());
+                if let Some((last, snapshot)) = last[lane].filter(|_| is_scanned) {
+                    watermark.claimed(last, snapshot);
+                }
+            }
+        }
+        needs_turn
+    }
+
+    /// Starts the rows, each with its proof if there is one. The statement does not see the keys' queues, but the holder of a lane knows them.
+    fn start_merged(
+        &self,
+        topics: &[usize],
+        claim: &GroupClaim,
+        found: GroupRows,
+        leasing: &Leasing<'_>,
+        since: u64,
+    ) {
+        let is_proven: [bool; LANES] = array::from_fn(|lane| {
+            found.are_others_empty
+                && found.is_whole[lane]
+                && found
+                    .merged
+                    .iter()
+                    .all(|n| claim.members[*n].watermarks[lane].is_some())
+        });
+        let states = topics.iter().map(|topic| &self.run.ordered_topics[*topic]);
+        let with_blocked_keys = Vec::from_iter(states.filter(|it| it.has_blocked_keys()));
+        let mut of_topics = Vec::from_iter(topics.iter().map(|_| Vec::new()));
+        for (lease, (n, row)) in leasing.leases(found.rows.len()).zip(found.rows) {
+            let key = LaneKey::of(row.row.key.as_deref());
+            let is_proven =
+                is_proven[key.lane()] && !with_blocked_keys.iter().any(|it| it.is_blocked(key));
+            let proof = is_proven.then_some(Proof {
+                since,
+                is_split: found.is_split,
+            });
+            of_topics[n].push(leasing.row(topics[n], row, lease, proof));
+        }
+        for (&topic, rows) in topics.iter().zip(of_topics).filter(|it| !it.1.is_empty()) {
+            self.start(topic, rows, false);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Decides which topics a group's claim merges, and how many rows it takes. Every other topic claims in its own turn.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::relay::{
+    ordered::{LaneHolder, fan_out::Readers, room::Load, topic::Merging},
+    scheduler::{
+        capacity::{LaneDemand, Room},
+        memory::Reservation,
+    },
+    setup::served::Served,
+};
+
+/// If a lane has no room for this long although a call could start, one topic's rows may be filling it. The topics then also claim
+/// separately, each within its own limits.
+const LONGEST_FULL: Duration = Duration::from_secs(2);
+
+impl<'r> LaneHolder<'r> {
+    pub(super) fn served(&self, topic: usize) -> &'r Served {
+        &self.run.setup.served[self.run.setup.ordered[topic].first]
+    }
+
+    /// The topics to list in the group's claim, or none if there are fewer than two.
+    pub(super) fn claimable(&self, group: usize) -> Vec<usize> {
+        let (run, group, now) = (self.run, &self.groups[group], Instant::now());
+        if !group.subscriber.is_empty() || !run.setup.store.has_unprobed_claims() {
+            return Vec::new();
+        }
+        let first = &self.served(group.members[0]).limiter;
+        let has_one_handler = group
+            .members
+            .iter()
+            .all(|it| self.served(*it).limiter.is_sibling_of(first));
+        let mut topics = group.members.clone();
+        topics.retain(|&topic| {
+            let (holding, served) = (&self.topics[topic], self.served(topic));
+            self.is_served(topic)
+                && holding.readers == Readers::One
+                && !matches!(holding.merging, Merging::Suspended(until) if now < until)
+                && holding.backoffs.is_empty()
+                && !self.backoffs.has_failed(topic)
+                && served.linger.is_zero()
+                && !served.availability.is_unavailable()
+                && run.peers.step_back(run.setup.ordered[topic].first).allowance() == usize::MAX
+                // One handler's limits must not slow the others down.
+                && (has_one_handler || served.allowance() > 0)
+        });
+        if topics.len() < 2 {
+            topics.clear();
+        }
+        topics
+    }
+
+    /// Decides, for the round that begins, which topics leave their lanes to their group.
+    pub(in crate::relay::ordered) fn merge_groups(&mut self) {
+        self.topics
+            .iter_mut()
+            .for_each(|holding| holding.is_merged = false);
+        for group in 0..self.groups.len() {
+            let mut full_since = self.groups[group].full_since.iter().flatten();
+            let is_stuck = self.run.slots.free() > 0
+                && full_since.any(|since| since.elapsed() >= LONGEST_FULL);
+            for topic in self.claimable(group) {
+                let holding = &mut self.topics[topic];
+                if holding.overview.is_some_and(|it| it.needs_probe) {
+                    holding.merging = Merging::LeftOut;
+                }
+                holding.is_merged = holding.merging == Merging::Possible && !is_stuck;
+                if holding.is_merged {
+                    holding.due.clear();
+                }
+            }
+        }
+    }
+
+    /// The limits of a claim from these lanes. All of its rows may be of one topic, so the lowest of the handlers' limits applies.
+    pub(super) fn group_room(
+        &mut self,
+        group: usize,
+        topics: &[usize],
+        lanes: &[usize],
+    ) -> (Room, Reservation) {
+        // Read this first, so that a row that leaves the in-flight set during the calculation still triggers another round.
+        let (run, is_idle) = (self.run, self.run.in_flight.is_empty());
+        let served = Vec::from_iter(topics.iter().map(|topic| self.served(*topic)));
+        let of_handlers = served.iter().map(|it| it.allowance()).min();
+        let of_slots = topics
+            .iter()
+            .map(|it| run.startable(run.setup.ordered[*it].first))
+            .max();
+        let group = &mut self.groups[group];
+        let load = Load {
+            lanes: &group.load.lanes,
+            budget: &group.load.budget,
+        };
+        let mut room = run.in_flight.capacity().for_lanes(&LaneDemand {
+            lanes: load.prefetches(run, &mut group.prefetch, lanes),
+            in_flight: load.lanes.total(),
+            allowance: of_handlers.min(of_slots).unwrap_or_default(),
+            may_wait: !is_idle && !self.has_cooled_down,
+            updates_rows: false,
+        });
+        if run.gate.is_stalled() {
+            load.add_spare(lanes, &mut room);
+        }
+        let is_awaited = |lane| served.iter().any(|it| run.gate.awaits(it.topic, lane));
+        let reserved = load.fit_budget(lanes, load.budget.has_room(), &is_awaited, &mut room);
+        for (&lane, &limit) in lanes.iter().zip(&room.per_lane) {
+            let since = &mut group.full_since[lane];
+            *since = (limit == 0).then(|| since.unwrap_or_else(Instant::now));
+        }
+        if room.per_lane.contains(&0) {
+            (self.waits, self.is_held_back) = (self.waits || !is_idle, true);
+            served
+                .iter()
+                .for_each(|it| run.slots.wait_for_turn(&it.limiter));
+        }
+        (room, reserved)
+    }
+}

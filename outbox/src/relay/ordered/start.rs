@@ -1,0 +1,114 @@
+//! Puts claimed rows in flight, and starts their deliveries.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::{
+    LaneHolder, deliver::KeyDelivery, group::places::Proof, keys::InOrder, lanes::GroupLoad,
+};
+use crate::{
+    handler::lease::Lease,
+    lifecycle::Reclaim,
+    relay::{Run, deliver::leased::Leased, run::activity::Task, status::counts::add},
+    row::lane::LaneKey,
+    store::OrderedRow,
+};
+
+/// What the rows of one claim have in common.
+pub(super) struct Leasing<'c> {
+    pub(super) run: &'c Arc<Run>,
+    pub(super) filling: usize,
+    pub(super) claimed_at: Instant,
+    pub(super) group: Option<&'c Arc<GroupLoad>>,
+}
+
+impl Leasing<'_> {
+    pub(super) fn leases(&self, rows: usize) -> impl Iterator<Item = Lease> {
+        Lease::of_claim(rows, self.claimed_at + self.run.setup.config.lease)
+    }
+
+    pub(super) fn row(
+        &self,
+        topic: usize,
+        found: OrderedRow,
+        lease: Lease,
+        proof: Option<Proof>,
+    ) -> (LaneKey, InOrder) {
+        let (run, state) = (self.run, &self.run.ordered_topics[topic]);
+        let (key, crashes) = (LaneKey::of(found.row.key.as_deref()), found.crashes());
+        let route = run.setup.ordered[topic].route_of(found.version);
+        let attempts = found.row.attempts.saturating_sub(1);
+        let needs_isolation = run.setup.served[route].retry.reclaim(attempts, crashes)
+            == Reclaim::Alone
+            && !state.is_cleared(key, found.row.id);
+        let mut slot = state.lanes.add(key, found.row.due_at);
+        slot.place = state.group().map(|group| {
+            run.gate
+                .places
+                .add((group, key), topic, found.position(), proof)
+        });
+        if let Some(group) = self.group {
+            slot.count_in(group);
+        }
+        let mut leased = Leased::new(
+            run,
+            route,
+            found.row,
+            lease,
+            found.token,
+            self.filling,
+            Some(slot),
+        );
+        (leased.crashes, leased.seq, leased.is_sealed) = (crashes, found.seq, found.sealed);
+        (
+            key,
+            InOrder {
+                leased,
+                claimed_at: self.claimed_at,
+                needs_isolation,
+            },
+        )
+    }
+}
+
+/// Puts the rows of one topic's claim in flight.
+pub(super) fn lease_all(
+    run: &Arc<Run>,
+    topic: usize,
+    rows: Vec<OrderedRow>,
+    filling: usize,
+    claimed_at: Instant,
+) -> Vec<(LaneKey, InOrder)> {
+    let leasing = Leasing {
+        run,
+        filling,
+        claimed_at,
+        group: None,
+    };
+    let rows = leasing.leases(rows.len()).zip(rows);
+    rows.map(|(lease, row)| leasing.row(topic, row, lease, None))
+        .collect()
+}
+
+impl LaneHolder<'_> {
+    pub(super) fn count_claim(&self, rows: usize) {
+        if rows > 0 {
+            add(&self.run.counters.claimed, rows);
+            self.run.activity.claimed(Task::HoldingLanes);
+            self.run.note_claim_size(rows);
+        }
+    }
+
+    /// Queues each row behind those of its key, and starts the keys that were idle.
+    pub(super) fn start(&self, topic: usize, rows: Vec<(LaneKey, InOrder)>, from_queue: bool) {
+        let first = self.run.ordered_topics[topic]
+            .add(rows, from_queue)
+            .into_iter();
+        self.keys.add(
+            first
+                .map(|(key, first)| KeyDelivery { topic, key, first })
+                .collect(),
+        );
+    }
+}

@@ -1,0 +1,69 @@
+//! A claim from the lanes of several topics of an order group. It takes only unwritten rows, so only Postgres has it.
+//!
+//! From each lane, it takes the earliest rows of all topics together. It therefore leaves no earlier row of a claimed key behind, apart
+//! from those in keys' queues and in the topics that it does not merge.
+
+#![cfg_attr(
+    not(feature = "postgres"),
+    expect(dead_code, reason = "only Postgres claims without writing rows")
+)]
+
+use std::{ops::RangeInclusive, time::Duration};
+
+use uuid::Uuid;
+
+use super::{DbTime, OrderedRow};
+use crate::row::lane::LANES;
+
+#[derive(Debug)]
+pub(crate) struct GroupClaim {
+    pub(crate) relay: Uuid,
+    pub(crate) group: &'static str,
+    /// Sorted by topic.
+    pub(crate) members: Vec<GroupMember>,
+    /// The index and the limit of each lane.
+    pub(crate) lanes: Vec<(usize, u32)>,
+    /// Upper limit on the rows from all lanes together, at least 1.
+    pub(crate) limit: u32,
+    /// See [`Claim::bytes`](super::Claim::bytes).
+    pub(crate) bytes: u32,
+    pub(crate) lease: Duration,
+    pub(crate) cutoff: Option<DbTime>,
+    /// It is worth trying the cheaper statement, which takes all waiting rows or none.
+    pub(crate) expects_few: bool,
+}
+
+/// The published messages of one topic.
+#[derive(Debug)]
+pub(crate) struct GroupMember {
+    pub(crate) topic: &'static str,
+    pub(crate) versions: RangeInclusive<i32>,
+    /// The token with which its lanes were restored.
+    pub(crate) held_by: Uuid,
+    /// The claim reads this many of the topic's rows in each lane, and ends the lane at the last of them.
+    pub(crate) depth: u32,
+    /// Where the scan of each lane starts, or `None` if the relay may not claim from it.
+    pub(crate) watermarks: [Option<DbTime>; LANES],
+    pub(crate) in_flight: [Vec<Uuid>; LANES],
+}
+
+/// The result of a [`GroupClaim`]. Topics are given as positions in its `members`.
+#[derive(Debug, Default)]
+pub(crate) struct GroupRows {
+    /// In due order.
+    pub(crate) rows: Vec<(usize, OrderedRow)>,
+    /// The other topics are paused, have an outage or subscribers, or have written rows in these lanes or outside all lanes.
+    pub(crate) merged: Vec<usize>,
+    /// The topics with a row of a version that the relay does not read. If there is one, nothing was claimed.
+    pub(crate) unreadable: Vec<usize>,
+    /// The lanes that may have more rows.
+    pub(crate) has_more: [bool; LANES],
+    /// The lanes in which the claim has skipped no row, and no other relay can have claimed or blocked one.
+    pub(crate) is_whole: [bool; LANES],
+    /// The handler has no undelivered message in any other queue of the recorded group.
+    pub(crate) are_others_empty: bool,
+    /// The recorded group has topics that were not merged.
+    pub(crate) is_split: bool,
+    /// The cheaper statement was enough.
+    pub(crate) has_taken_all: bool,
+}

@@ -1,0 +1,100 @@
+//! The claim from several topics of an order group.
+
+use super::table::{Row, Table};
+use crate::{
+    row::route::Queue,
+    store::{GroupClaim, GroupMember, GroupRows, claim::BytesLeft},
+};
+
+impl Table {
+    pub(super) fn claim_group(&mut self, claim: &GroupClaim) -> GroupRows {
+        let (members, snapshot, until) =
+            (&claim.members, self.snapshot(), self.deadline(claim.lease));
+        let merged =
+            Vec::from_iter((0..members.len()).filter(|n| self.is_merged(&members[*n], claim)));
+        let holds = |n: usize, lane| {
+            self.holds(
+                claim.relay,
+                Queue::published(members[n].topic),
+                lane,
+                Some(members[n].held_by),
+            )
+        };
+        let (mut result, mut taken) = (GroupRows::default(), Vec::new());
+        for &(lane, limit) in &claim.lanes {
+            let (mut seen, mut ends) = (Vec::new(), Vec::new());
+            for &n in &merged {
+                let (member, mut rows) = (&members[n], self.of(Queue::published(members[n].topic)));
+                rows.retain(|row| {
+                    row.lane == Some(lane)
+                        && row.is_unwritten()
+                        && member.watermarks[lane].is_some_and(|at| at <= row.due_at)
+                        && !member.in_flight[lane].contains(&row.id)
+                });
+                rows.truncate(member.depth as usize);
+                ends.extend(
+                    rows.get(member.depth as usize - 1)
+                        .map(|row| row.position()),
+                );
+                seen.extend(rows.into_iter().map(|row| (n, lane, row)));
+            }
+            seen.sort_by_key(|it| it.2.position());
+            seen.truncate(limit as usize);
+            let unreadable = seen
+                .iter()
+                .filter(|(n, _, row)| !members[*n].versions.contains(&row.version.cast_signed()));
+            result.unreadable.extend(unreadable.map(|it| it.0));
+            result.has_more[lane] = seen.len() == limit as usize || !ends.is_empty();
+            result.is_whole[lane] = merged.iter().all(|n| holds(*n, lane));
+            taken.extend(
+                seen.into_iter()
+                    .filter(|it| ends.iter().all(|end| it.2.position() <= *end)),
+            );
+        }
+        taken.sort_by_key(|it| it.2.position());
+        let (mut left, mut cells) = (BytesLeft(claim.bytes), Vec::new());
+        for (rank, (n, lane, row)) in taken.into_iter().enumerate() {
+            if rank >= claim.limit as usize {
+                result.has_more[lane] = true;
+            } else if result.unreadable.is_empty() && left.takes(row.bytes()) && holds(n, lane) {
+                result
+                    .rows
+                    .push((n, row.in_order(self.now, Some(snapshot))));
+                cells.push(((n, lane), row.id));
+            }
+        }
+        cells.sort();
+        for cell in cells.chunk_by(|one, other| one.0 == other.0) {
+            let (member, number) = (&members[cell[0].0.0], cell[0].0.1);
+            let lane = self.lane(Queue::published(member.topic), number);
+            (lane.in_flight, lane.leased_until) = (member.in_flight[number].clone(), until);
+            lane.in_flight.extend(cell.iter().map(|it| it.1));
+        }
+        let others = Vec::from_iter(self.topics.iter().filter(|(topic, row)| {
+            row.group.as_deref() == Some(claim.group)
+                && merged.iter().all(|n| members[*n].topic != *topic)
+        }));
+        GroupRows {
+            are_others_empty: others
+                .iter()
+                .all(|(topic, _)| self.of(Queue::published(topic)).is_empty()),
+            is_split: !others.is_empty(),
+            merged,
+            ..result
+        }
+    }
+
+    fn is_merged(&self, member: &GroupMember, claim: &GroupClaim) -> bool {
+        let is_written = |row: &Row| {
+            row.is_waiting()
+                && !row.is_unwritten()
+                && row.blocked_key.is_none()
+                && claim.lanes.iter().any(|it| Some(it.0) == row.lane)
+        };
+        !self.paused.contains(member.topic)
+            && !self
+                .of(Queue::published(member.topic))
+                .into_iter()
+                .any(is_written)
+    }
+}

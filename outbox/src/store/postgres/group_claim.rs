@@ -1,0 +1,200 @@
+//! Claims from several topics of an order group. `sql/group_claim.sql` explains the statements.
+
+use std::sync::Arc;
+
+use sqlx::{Row as _, postgres::PgRow};
+use uuid::Uuid;
+
+use super::{
+    super::{
+        DbTime, GroupClaim, GroupRows, OrderedRow, Prepared, Snapshot, row::Columns as _,
+        sql::statements,
+    },
+    Query,
+    in_order::{snapshot_in, unwritten_row},
+    lanes::stored,
+    session::Connected,
+    values::{column, interval},
+};
+use crate::{
+    row::{lane::LANES, route::lane_of_column},
+    sorted::SortShared as _,
+};
+
+statements!("sql/group_claim.sql": all, merge);
+
+/// The watermark of a cell that must not be read, in the year 5138. A NULL would make every subscript scan the array.
+const NEVER: DbTime = DbTime::from_micros(100_000_000_000_000_000);
+
+// The indexes of the columns of `all`.
+const CELL: usize = 21;
+const RECORDED_CELLS: usize = 22;
+
+// Those of `merge`.
+const HAS_MORE: usize = 15;
+const LANE: usize = 18;
+const KIND: usize = 19;
+const NUMBER: usize = 20;
+const TOPICS: usize = 21;
+const UNKNOWN: usize = 22;
+const IS_COMPLETE: usize = 23;
+
+impl Connected {
+    /// Returns `None` if the claim needs [`merge_group`](Self::merge_group).
+    pub(super) async fn claim_all_of_group(
+        &mut self,
+        claim: &GroupClaim,
+    ) -> Result<Option<GroupRows>, sqlx::Error> {
+        let (members, lanes) = (&claim.members, &claim.lanes);
+        let lowest = lanes
+            .iter()
+            .map(|(lane, _)| members.iter().map(|it| it.watermarks[*lane]).min()?);
+        let Some(watermarks) = lowest.collect() else {
+            return Ok(None);
+        };
+        let query = query(
+            &self.outbox,
+            &self.outbox.postgres().in_order.group.all,
+            claim,
+            watermarks,
+        );
+        let (mut found, mut recorded, mut snapshot) = (Vec::new(), None::<Vec<i32>>, None);
+        self.run_for_each(query, |row| {
+            match row.maybe_id(0)? {
+                Some(_) => found.push((row.int(CELL)?, unwritten_row(row)?)),
+                None => (recorded, snapshot) = (row.try_get(RECORDED_CELLS)?, snapshot_in(row)?),
+            }
+            Ok(())
+        })
+        .await?;
+        let Some(recorded) = recorded else {
+            return Ok(None);
+        };
+        let mut result = GroupRows {
+            merged: Vec::from_iter(0..members.len()),
+            is_whole: [true; LANES],
+            are_others_empty: true,
+            has_taken_all: true,
+            ..GroupRows::default()
+        };
+        for (cell, row) in found {
+            let n = cell.unsigned_abs() as usize - 1;
+            result.add(
+                lanes[n / members.len()].0,
+                n % members.len(),
+                row,
+                snapshot.filter(|_| recorded.contains(&cell)),
+            );
+        }
+        Ok(Some(result.sorted()))
+    }
+
+    pub(super) async fn merge_group(
+        &mut self,
+        claim: &GroupClaim,
+    ) -> Result<GroupRows, sqlx::Error> {
+        let (mut result, mut found, mut snapshot) = (GroupRows::default(), Vec::new(), None);
+        let mut recorded = [const { Vec::new() }; LANES];
+        let cells = claim.lanes.iter().flat_map(|(lane, _)| {
+            claim
+                .members
+                .iter()
+                .map(|it| it.watermarks[*lane].unwrap_or(NEVER))
+        });
+        let query = query(
+            &self.outbox,
+            &self.outbox.postgres().in_order.group.merge,
+            claim,
+            cells.collect(),
+        );
+        self.run_for_each(query, |row| {
+            let lane = || lane_of_column(row.small(LANE)?).ok_or(sqlx::Error::RowNotFound);
+            match row.try_get_unchecked(KIND)? {
+                "row" => found.push((
+                    lane()?,
+                    row.count(NUMBER)? as usize - 1,
+                    unwritten_row(row)?,
+                )),
+                "lane" => {
+                    let lane = lane()?;
+                    recorded[lane] = positions(row, TOPICS)?;
+                    (result.has_more[lane], result.is_whole[lane]) =
+                        (row.flag(HAS_MORE)?, row.flag(IS_COMPLETE)?);
+                }
+                _ => {
+                    (result.merged, result.unreadable) =
+                        (positions(row, TOPICS)?, positions(row, UNKNOWN)?);
+                    result.is_split = row.count(NUMBER)? as usize != result.merged.len();
+                    (result.are_others_empty, snapshot) =
+                        (row.flag(IS_COMPLETE)?, snapshot_in(row)?);
+                }
+            }
+            Ok(())
+        })
+        .await?;
+        for (lane, member, row) in found {
+            result.add(
+                lane,
+                member,
+                row,
+                snapshot.filter(|_| recorded[lane].contains(&member)),
+            );
+        }
+        Ok(result.sorted())
+    }
+}
+
+impl GroupRows {
+    /// Adds a row if its cell was recorded. Otherwise the relay has lost that cell, and the lane's later rows have skipped this one.
+    fn add(&mut self, lane: usize, member: usize, mut row: OrderedRow, recorded: Option<Snapshot>) {
+        match recorded {
+            Some(snapshot) => {
+                (row.row.claimed_at, row.snapshot) = (snapshot.at, recorded);
+                self.rows.push((member, row));
+            }
+            None => self.is_whole[lane] = false,
+        }
+    }
+
+    fn sorted(mut self) -> Self {
+        self.rows.sort_shared_by_key(|(_, row)| row.position());
+        self
+    }
+}
+
+fn query(outbox: &Prepared, sql: &Arc<str>, claim: &GroupClaim, watermarks: Vec<DbTime>) -> Query {
+    let (members, lanes) = (&claim.members, &claim.lanes);
+    let (mut in_flight, mut offsets) = (Vec::<Uuid>::new(), vec![0]);
+    for &(lane, _) in lanes {
+        for member in members {
+            in_flight.extend_from_slice(&member.in_flight[lane]);
+            offsets.push(i32::try_from(in_flight.len()).unwrap_or(i32::MAX));
+        }
+    }
+    super::query(outbox, sql)
+        .bind(claim.group)
+        .bind(column(members, |it| it.topic))
+        .bind(column(members, |it| it.held_by))
+        .bind(column(members, |it| i64::from(it.depth)))
+        .bind(column(members, |it| *it.versions.start()))
+        .bind(column(members, |it| *it.versions.end()))
+        .bind(column(lanes, |(lane, _)| stored(*lane)))
+        .bind(column(lanes, |(_, limit)| i64::from(*limit)))
+        .bind(watermarks)
+        .bind(in_flight)
+        .bind(offsets)
+        .bind(claim.cutoff)
+        .bind(i64::from(claim.limit))
+        .bind(i64::from(claim.bytes))
+        .bind(interval(claim.lease))
+        .bind(claim.relay)
+}
+
+/// Reads an array of subscripts, which start at 1.
+fn positions(row: &PgRow, column: usize) -> Result<Vec<usize>, sqlx::Error> {
+    let subscripts: Vec<i32> = row.try_get(column)?;
+    Ok(subscripts
+        .iter()
+        .map(|n| n.unsigned_abs() as usize - 1)
+        .collect())
+}

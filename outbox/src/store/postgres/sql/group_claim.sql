@@ -1,0 +1,150 @@
+-- The claims of `unwritten.sql` for several topics of the order group $1.
+--
+-- $2 to $6 describe the topics: their names, their lanes' tokens, how many rows to read from each of their lanes, and the versions that
+-- the relay reads. $7 and $8 list the lanes and their limits. A *cell* is one lane of one topic, and the cells are numbered lane by
+-- lane. A cell's rows in flight are the slice of $10 between two offsets in $11.
+
+-- name: all
+-- Takes all waiting rows of the lanes, or none. That needs no merge, and a plan that is several times cheaper to initialize. It applies
+-- if the rows fit, the listed topics are the whole group, none is withheld, and the group has only unwritten rows.
+--
+-- $9 has each lane's watermark. The last row has the snapshot, and the recorded cells if the statement applies.
+WITH found AS MATERIALIZED (
+    SELECT row.*, (place.n::int - 1) * cardinality($2::text[]) + row.n AS cell
+    FROM unnest($7::smallint[], $8::bigint[], $9::timestamptz[]) WITH ORDINALITY AS place (lane, most, watermark, n), LATERAL (
+        SELECT {{unwritten_columns}}, array_position($2, o.topic) AS n, row_number() OVER (ROWS CURRENT ROW) > place.most AS is_surplus
+        FROM "public"."outbox" AS o
+        WHERE o.topic COLLATE "C" = ANY($2) AND (o.subscriber, o.lane) = ('', place.lane)
+            AND o.state = 'pending' AND o.fencing_token IS NOT NULL
+            AND o.available_at >= place.watermark AND o.available_at <= LEAST(statement_timestamp(), $12)
+            AND o.id NOT IN (SELECT unnest($10::uuid[]))
+        LIMIT place.most + 1) AS row
+), applies AS MATERIALIZED (
+    SELECT FROM (
+        SELECT array_agg("public"."outbox_queue_hash"(topic, '')) || array_agg("public"."outbox_queue_hash"(topic, '(unnamed)')) AS hashes
+        FROM "public"."outbox_topics" WHERE order_group = $1
+        HAVING array_agg(topic ORDER BY topic) = $2) AS whole
+    WHERE (SELECT count(*) > $13::bigint OR sum({{bytes}}) > $14::bigint
+            OR bool_or(is_surplus OR version NOT BETWEEN ($5::int[])[n] AND ($6::int[])[n]) FROM found) IS NOT TRUE
+        AND coalesce(
+            (SELECT true FROM "public"."outbox_pauses" WHERE subscriber = '' AND (topic = '*' OR topic = ANY($2)) LIMIT 1),
+            (SELECT true FROM "public"."outbox_outages" WHERE until > statement_timestamp() AND (topic = ANY($2)) IS TRUE LIMIT 1),
+            (SELECT true FROM "public"."outbox_subscribers"
+                WHERE topic BETWEEN $2[1] AND $2[cardinality($2)] AND (topic = ANY($2)) IS TRUE LIMIT 1),
+            (SELECT true FROM "public"."outbox" AS o
+                WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = ANY(hashes) AND {{is_waiting}} LIMIT 1),
+            (SELECT true FROM "public"."outbox" AS o
+                WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = ANY(hashes) AND o.unsettled > 0 LIMIT 1),
+            (SELECT true FROM "public"."outbox" AS o WHERE o.topic COLLATE "C" = ANY($2) AND o.state = 'dead'
+                ORDER BY o.topic COLLATE "C" LIMIT 1)) IS NULL
+), recorded AS (
+    {{record_cells(found)}} AND EXISTS (SELECT FROM applies)
+    RETURNING claimed.cell
+)
+SELECT *, NULL::int[] FROM found WHERE EXISTS (SELECT FROM recorded)
+UNION ALL
+SELECT {{snapshot_columns}}, NULL, NULL, NULL, (SELECT ARRAY(SELECT cell FROM recorded) FROM applies);
+
+-- name: merge
+-- Takes the earliest rows of each lane. $9 has each cell's watermark.
+--
+-- `member` leaves out the topics that are withheld or have written rows. `seen` merges the first rows of the others. If all rows that
+-- were read from a cell are among them, the cell may have more, so `horizon` ends the lane there. A row of an unknown version cancels
+-- the claim.
+--
+-- `recorded` is the claim, as in `unwritten.sql`. The column `kind` tells the results apart:
+--
+-- * `row`: a message, which is claimed only if its cell is listed in `lane`;
+-- * `lane`: the recorded topics of a lane, whether the lane may have more rows, and whether the relay holds it in all merged topics;
+-- * `group`: the snapshot, the number of topics in the group, the merged ones, those with an unknown version, and whether the
+--   handler's other queues in the group are empty.
+WITH listed AS MATERIALIZED (
+    SELECT ARRAY(SELECT "public"."outbox_queue_hash"(topic, '') FROM unnest($2::text[]) AS topic) AS hashes,
+        ARRAY(SELECT topic FROM "public"."outbox_topics" WHERE order_group = $1) AS recorded
+), member AS MATERIALIZED (
+    SELECT m.topic COLLATE "C" AS topic, m.n::int FROM unnest($2::text[]) WITH ORDINALITY AS m (topic, n)
+    WHERE NOT ARRAY[m.topic COLLATE "C", '*'] && ARRAY(
+            SELECT topic FROM "public"."outbox_pauses" WHERE subscriber = ''
+            UNION ALL
+            SELECT topic FROM "public"."outbox_outages" WHERE subscriber = '' AND until > statement_timestamp()
+            UNION ALL
+            SELECT topic FROM "public"."outbox_subscribers" WHERE topic BETWEEN $2[1] AND $2[cardinality($2)]
+            UNION ALL
+            SELECT o.topic COLLATE "C" FROM "public"."outbox" AS o
+            WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = ANY((SELECT hashes FROM listed)::bigint[])
+                AND o.lane = 0 AND o.unsettled > 0)
+        AND (NOT EXISTS (SELECT FROM "public"."outbox" AS o
+                WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = ANY((SELECT hashes FROM listed)::bigint[]) AND {{is_waiting}})
+            OR (SELECT true FROM unnest(0::smallint || $7::smallint[]) AS asked (lane), LATERAL (
+                    SELECT FROM "public"."outbox" AS o
+                    WHERE {{queue_hash_is(m.topic, '')}} AND (o.lane, o.blocked_key) = (asked.lane, 0) AND {{is_waiting}}
+                    ORDER BY o.version LIMIT 1) AS written
+                LIMIT 1) IS NULL)
+), seen AS MATERIALIZED (
+    SELECT place.lane, place.most, merged.n, merged.cell, merged.id, merged.address,
+        merged.version NOT BETWEEN ($5::int[])[merged.n] AND ($6::int[])[merged.n] AS is_unknown,
+        row_number() OVER (ORDER BY merged.available_at, merged.seq, merged.id ROWS UNBOUNDED PRECEDING) AS rank
+    FROM unnest($7::smallint[], $8::bigint[]) WITH ORDINALITY AS place (lane, most, n), LATERAL (
+        SELECT m.n, m.cell, first.* FROM (SELECT *, (place.n::int - 1) * cardinality($2) + n AS cell FROM member) AS m, LATERAL (
+            SELECT o.id, o.ctid AS address, o.available_at, o.seq, o.version FROM "public"."outbox" AS o
+            WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = (m.topic, '', place.lane)
+                AND o.state = 'pending' AND o.fencing_token IS NOT NULL
+                AND o.available_at >= ($9::timestamptz[])[m.cell] AND o.available_at <= LEAST(statement_timestamp(), $12)
+                AND o.id NOT IN (SELECT unnest($10::uuid[]))
+            ORDER BY o.available_at, o.seq, o.id
+            LIMIT ($4::bigint[])[m.n]) AS first
+        ORDER BY first.available_at, first.seq, first.id
+        LIMIT place.most) AS merged
+), horizon AS MATERIALIZED (
+    SELECT lane, min(last) FILTER (WHERE found = $4[n]) AS rank, sum(found) = min(most) OR max(last) > $13::bigint AS is_full
+    FROM (SELECT lane, most, n, count(*) AS found, max(rank) AS last FROM seen GROUP BY lane, most, n) AS cells
+    GROUP BY lane
+), sized AS MATERIALIZED (
+    SELECT seen.n, seen.cell, row.* FROM seen, LATERAL (
+        SELECT {{unwritten_columns}}, {{bytes}} AS bytes
+        FROM "public"."outbox" AS o WHERE o.ctid = seen.address OFFSET 0) AS row
+    WHERE seen.rank <= LEAST($13, (SELECT horizon.rank FROM horizon WHERE horizon.lane = seen.lane))
+        AND NOT EXISTS (SELECT FROM seen WHERE is_unknown)
+), fitting AS MATERIALIZED (
+    SELECT * FROM sized LIMIT {{rows_that_fit($14, $13)}}
+), recorded AS (
+    {{record_cells(fitting)}}
+    RETURNING claimed.n, l.lane
+), others AS MATERIALIZED (
+    SELECT topics, recorded, ARRAY(
+        SELECT "public"."outbox_queue_hash"(topic, '') FROM unnest(topics) AS topic
+        UNION ALL
+        SELECT "public"."outbox_queue_hash"(topic, '(unnamed)') FROM unnest(recorded) AS topic) AS hashes
+    FROM (SELECT recorded, ARRAY(SELECT topic FROM unnest(recorded) AS topic WHERE topic <> ALL(ARRAY(SELECT topic FROM member))) AS topics
+        FROM listed OFFSET 0) AS unmerged
+)
+SELECT id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
+    dedup_window_ms, address, version, failed, sealed, seq, fencing_token, lane,
+    'row' AS kind, n, NULL::int[] AS topics, NULL::int[] AS unknown, NULL::boolean AS is_complete
+FROM fitting
+UNION ALL
+SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, is_full OR rank IS NOT NULL, NULL, NULL, lane,
+    'lane', NULL, ARRAY(SELECT n FROM recorded WHERE recorded.lane = horizon.lane), NULL,
+    NOT EXISTS (SELECT FROM member AS m WHERE (
+        SELECT l.holder = $16 AND l.fencing_token = $3[m.n] AND l.held_until > statement_timestamp() FROM "public"."outbox_lanes" AS l
+        WHERE (l.topic, l.subscriber, l.lane) = (m.topic, '', horizon.lane)) IS NOT TRUE)
+FROM horizon
+UNION ALL
+SELECT {{snapshot_columns}},
+    'group', (SELECT cardinality(recorded) FROM listed), ARRAY(SELECT n FROM member), ARRAY(SELECT n FROM seen WHERE is_unknown),
+    EXISTS (SELECT FROM seen) AND (
+        SELECT $2 <@ recorded AND coalesce(
+            (SELECT true FROM "public"."outbox" AS o
+                WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = ANY(hashes) AND {{is_waiting}} LIMIT 1),
+            (SELECT true FROM "public"."outbox" AS o
+                WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = ANY(hashes) AND o.unsettled > 0 LIMIT 1),
+            (SELECT true FROM "public"."outbox" AS o
+                WHERE o.topic COLLATE "C" = ANY(topics) AND o.subscriber = '' AND o.state = 'pending' AND o.fencing_token IS NOT NULL
+                ORDER BY o.topic COLLATE "C" LIMIT 1),
+            (SELECT true FROM "public"."outbox" AS o
+                WHERE o.topic COLLATE "C" = ANY(topics) AND o.subscriber = '' AND o.lane > 0 AND o.state = 'dead'
+                ORDER BY o.topic COLLATE "C" LIMIT 1),
+            (SELECT true FROM "public"."outbox" AS o
+                WHERE o.topic COLLATE "C" = ANY(recorded) AND o.subscriber = '(unnamed)' AND o.lane > 0 AND o.state = 'dead'
+                ORDER BY o.topic COLLATE "C" LIMIT 1)) IS NULL
+        FROM others);
