@@ -1,4 +1,5 @@
-//! A consumer group on Apache Kafka with released relays and current ones. Run it with `scripts/test --full released`.
+//! Released relays beside current ones, in a consumer group on Apache Kafka and in an order group. Run these tests
+//! with `scripts/test --full released`.
 
 use outbox_tests::{Db, eventually, wait::LONG};
 use rdkafka::{
@@ -109,5 +110,83 @@ async fn take_turns_with(release: &str) {
         assert_eq!(numbers(&received, account), Vec::from_iter(0..90));
     }
     assert!(db.scalar("SELECT records FROM outbox_sources").await >= 360);
+    db.remove().await;
+}
+
+#[outbox::event(prefix = "step", ordered)]
+enum Step {
+    A {
+        #[outbox(key)]
+        account: String,
+        number: i64,
+    },
+    B {
+        #[outbox(key)]
+        account: String,
+        number: i64,
+    },
+    C {
+        #[outbox(key)]
+        account: String,
+        number: i64,
+    },
+}
+
+#[outbox::handler]
+async fn on_step(_: Step) {}
+
+static STEPS: outbox::Router = outbox::router![on_step];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_relay_and_current_ones_keep_the_order_of_a_group() {
+    const KEYS: i64 = 30;
+    let (db, (hooks, received)) = (Db::postgres().await, hooks().await);
+    // This records the group, which the forwards then follow.
+    outbox_tests::each!(db, pool => outbox::Relay::builder(pool, &STEPS).build().await)
+        .expect("builds");
+    let forwards = ["a", "b", "c"]
+        .map(|it| format!("'step.{it}' = {{ to = 'http.hooks', ordered = true }}\n"));
+    let text = format!("[forward]\n{}{hooks}", forwards.concat());
+    let old =
+        std::env::var("OUTBOX_TEST_RELEASED").expect("scripts/test sets it") + "/30b6ab5/outbox";
+    let (new, mut rng) = (
+        env!("CARGO_BIN_EXE_outbox"),
+        outbox_tests::rng::Rng::from_env(),
+    );
+    let (mut relays, mut number) = (Vec::new(), 0);
+    for path in [&*old, new, &old, new, new] {
+        relays.push(Running::with(&text, |args| {
+            let mut command = program(path, args);
+            command.env("OUTBOX_DATABASE_URL", db.pool_url());
+            command
+        }));
+        // Long enough for lanes to move.
+        for _ in 0..40 {
+            let steps = (0..KEYS)
+                .map(|key| key.to_string())
+                .map(|account| match rng.index(3) {
+                    0 => Step::A { account, number },
+                    1 => Step::B { account, number },
+                    _ => Step::C { account, number },
+                });
+            db.publish_all(&Vec::from_iter(steps)).await;
+            number += 1;
+            tokio::time::sleep(outbox_tests::wait::millis(300)).await;
+        }
+        if relays.len() > 2 {
+            relays.remove(0).stop().await;
+        }
+    }
+    eventually(LONG * 6, || db.count("1 = 1"), |rows| *rows == 0).await;
+    for relay in relays {
+        relay.stop().await;
+    }
+    for key in 0..KEYS {
+        assert_eq!(
+            numbers(&received, &key.to_string()),
+            Vec::from_iter(0..200),
+            "key {key}"
+        );
+    }
     db.remove().await;
 }

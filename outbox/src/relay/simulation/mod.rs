@@ -10,6 +10,7 @@ mod capacity;
 mod checker;
 mod deploys;
 mod fleet;
+mod groups;
 mod process;
 mod races;
 mod scenario;
@@ -107,6 +108,11 @@ fn relays_keep_their_guarantees() {
 #[test]
 fn relays_keep_delivering_through_deploys() {
     run_seeds(100, deploys::run);
+}
+
+#[test]
+fn relays_keep_the_order_of_a_group() {
+    run_seeds(30, groups::run);
 }
 
 #[test]

@@ -42,12 +42,17 @@ pub(super) const ORDERED: Topic = topic("ordered", Some("ordered"), &[""]);
 /// Only the newer build reads its second version.
 pub(super) const VERSIONED: Topic = topic("versioned", Some("versioned"), &[""]);
 
+/// The variants of an ordered enum.
+pub(super) const DOOR: [Topic; 4] = [
+    topic("door.locked", Some("door"), &[""]),
+    topic("door.unlocked", Some("door"), &[""]),
+    topic("door.opened", Some("door"), &[""]),
+    topic("door.closed", Some("door"), &[""]),
+];
+
 /// A run has some of these, besides the first two above.
 pub(super) const FEATURES: [&[Topic]; 8] = [
-    &[
-        topic("door.locked", Some("door"), &[""]),
-        topic("door.unlocked", Some("door"), &[""]),
-    ],
+    &DOOR,
     &[topic("limited", None, &[""])],
     &[topic("batched", None, &[""])],
     &[topic("forwarded", None, &[""])],
@@ -96,11 +101,16 @@ impl From<First> for Second {
 enum Door {
     Locked { key: String, number: usize },
     Unlocked { key: String, number: usize },
+    Opened { key: String, number: usize },
+    Closed { key: String, number: usize },
 }
 
 impl Door {
     fn name(&self) -> &str {
-        let (Self::Locked { key, .. } | Self::Unlocked { key, .. }) = self;
+        let (Self::Locked { key, .. }
+        | Self::Unlocked { key, .. }
+        | Self::Opened { key, .. }
+        | Self::Closed { key, .. }) = self;
         key
     }
 }

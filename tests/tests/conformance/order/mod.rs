@@ -2,6 +2,7 @@
 
 mod amendments;
 mod busy_lanes;
+mod group_claims;
 mod groups;
 mod in_hand;
 mod lanes;

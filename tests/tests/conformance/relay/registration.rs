@@ -1,19 +1,21 @@
 //! A starting relay records its topics, its subscribers and its environment.
 
 use outbox::{
-    Relay,
+    HandlerError, Relay,
     sink::{Forward, Forwards},
 };
 use outbox_tests::{
-    Db,
+    Db, Recorder,
     broker::Broker,
-    each, on_every_database,
+    each, eventually, on_every_database,
     readers::{AUDIT, Readers},
+    recorder::{MIXED, OrderedTask},
     relay,
+    wait::{HARDLY_EVER, LONG},
 };
 
 on_every_database! {
-    servers: [thousands_of_subscribers_are_registered_with_few_statements],
+    servers: [thousands_of_subscribers_are_registered_with_few_statements, a_start_after_a_crash_sends_few_statements],
     mariadb: [a_start_survives_conflicts_with_other_nodes],
 }
 
@@ -35,6 +37,55 @@ async fn thousands_of_subscribers_are_registered_with_few_statements(db: Db) {
         let subscribers = db.scalar("SELECT count(*) FROM outbox_subscribers").await;
         assert_eq!(subscribers, 3_000);
     }
+}
+
+/// Each topic has keys that dead letters block, and rows that were left claimed.
+async fn a_start_after_a_crash_sends_few_statements(db: Db) {
+    const TOPICS: usize = 250;
+    let refusing = Recorder::new(|_| async { Err(HandlerError::dead_letter("refused")) });
+    let tasks = (0..8).map(|number| OrderedTask {
+        name: (number / 2).to_string(),
+        number,
+    });
+    db.publish_all(&Vec::from_iter(tasks)).await;
+    relay!(db, MIXED, refusing).drain().await.expect("drains");
+    let (mut forwards, mut topics) = (Forwards::new(), Vec::new());
+    for topic in (0..TOPICS).map(|n| format!("lab.t{n}")) {
+        forwards = forwards
+            .ordered(&topic, 1..=1, Broker::willing(1))
+            .expect("a new topic");
+        topics.push(format!("SELECT '{topic}' AS name"));
+    }
+    let (columns, topics) = (
+        r#""key", payload, lane, blocked_key, state"#,
+        topics.join(" UNION ALL "),
+    );
+    db.execute(&format!("INSERT INTO outbox (topic, {columns}) SELECT name, {columns} FROM outbox, ({topics}) AS topics")).await;
+    db.execute(
+        "UPDATE outbox SET state = 'processing', unsettled = 1, attempts = 1, fencing_token = id, leased_until = created_at \
+         WHERE state = 'pending' AND topic BETWEEN 'lab.t0' AND 'lab.t999'",
+    ).await;
+    assert_eq!(
+        db.count("unsettled > 0 AND blocked_key <> 0").await,
+        4 * TOPICS as i64
+    );
+    let (proxied, proxy) = db.behind_a_proxy().await;
+    let builder = each!(proxied, pool => Relay::forwarding(pool, forwards));
+    let relay = builder
+        .outbox(&db.outbox())
+        .poll_interval(HARDLY_EVER)
+        .build()
+        .await
+        .expect("starts");
+    let before = proxy.requests();
+    let relay = relay.spawn();
+    eventually(LONG, || db.count("unsettled > 0"), |rows| *rows == 0).await;
+    db.execute(r#"INSERT INTO outbox (topic, "key", payload) VALUES ('lab.t199', 'free', '{}')"#)
+        .await;
+    eventually(LONG, async || relay.counts().delivered, |rows| *rows == 1).await;
+    relay.shutdown().await.expect("stops");
+    let requests = proxy.requests() - before;
+    assert!(requests < TOPICS, "{requests} requests");
 }
 
 /// Galera reports a conflict as a deadlock. The triggers report it for the first six writes of a connection to each table.
