@@ -3,6 +3,7 @@
 pub(super) mod activity;
 mod drain;
 pub(super) mod peers;
+pub(super) mod periodic;
 pub(super) mod polling;
 pub(super) mod report;
 mod tasks;

@@ -10,8 +10,8 @@ use crate::{
     operator::retention::{CHUNK, INBOX, Purging, rest},
     relay::{
         Run,
-        connection::{Connection, until_stopped, with_session},
-        run::activity::Task,
+        connection::{Connection, with_session},
+        run::{activity::Task, periodic::Periodic},
         status::health::Operation,
     },
     store::{Store, Uses},
@@ -29,36 +29,53 @@ const LOOK_FOR_INBOX: Duration = Duration::from_secs(3_600);
 /// Purges periodically, unless another relay of the outbox holds the maintenance lock.
 pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
     let config = &run.setup.config;
-    let mut connection = run.connection(config.store_timeout);
-    // Without a configured retention, the relay may lack the privileges to purge. It starts only if it finds an inbox that it may
-    // purge.
-    if !config.retention.purges() {
-        run.activity.idle(Task::Purging);
-        let found = inbox(&*run.setup.store, &mut connection);
-        let found = until_stopped(&done, found).await;
-        if found.is_none() {
-            return;
+    let purger = Purger {
+        run: &run,
+        interval: interval(config.retention, config.poll_interval),
+        began: None,
+        may_hold_lock: false,
+        unrecorded: config.retention.inbox,
+    };
+    run.repeat(purger, &done).await;
+}
+
+struct Purger<'r> {
+    run: &'r Run,
+    interval: Duration,
+    /// When the last purge began.
+    began: Option<Instant>,
+    may_hold_lock: bool,
+    /// The inbox's retention, until it is stored for the other relays.
+    unrecorded: Option<Duration>,
+}
+
+impl Periodic for Purger<'_> {
+    async fn due(&mut self, connection: &mut Connection) {
+        match self.began {
+            Some(began) => tokio::time::sleep_until(began + self.interval).await,
+            None if self.run.setup.config.retention.purges() => {}
+            // Without a configured retention, the relay may lack the privileges to purge. It starts only if it finds an inbox that it may
+            // purge.
+            None => {
+                self.run.activity.idle(Task::Purging);
+                inbox(&*self.run.setup.store, connection).await;
+            }
         }
+        self.began = Some(Instant::now());
     }
-    let mut tick = tokio::time::interval(interval(config.retention, config.poll_interval));
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut mine, mut unrecorded) = (false, config.retention.inbox);
-    while done.run_until_cancelled(tick.tick()).await.is_some() {
-        let ours = until_stopped(&done, run.setup.environment.check(&mut connection));
-        if !matches!(ours.await, Some(Ok(()))) {
-            // The claiming task reports this error.
-            run.activity.idle(Task::Purging);
-            continue;
+
+    async fn work(&mut self, connection: &mut Connection) {
+        let run = self.run;
+        // The claiming task reports this error.
+        if run.setup.environment.check(connection).await.is_err() {
+            return run.activity.idle(Task::Purging);
         }
-        if let Some(age) = unrecorded
-            && until_stopped(&done, record(&mut connection, age)).await == Some(true)
+        if let Some(age) = self.unrecorded
+            && record(connection, age).await
         {
-            unrecorded = None;
+            self.unrecorded = None;
         }
-        let purge = purge(&run, &mut connection, tick.period(), &mut mine);
-        let Some(purged) = until_stopped(&done, purge).await else {
-            break;
-        };
+        let purged = purge(run, connection, self.interval, &mut self.may_hold_lock).await;
         let result = purged.map(|purged| match purged {
             0 => {}
             rows => tracing::debug!(rows, "purged rows past their retention"),
@@ -67,12 +84,14 @@ pub(crate) async fn run(run: Arc<Run>, done: CancellationToken) {
         run.activity.idle(Task::Purging);
         connection.close().await;
     }
-    if mine {
-        // Release the lock, so that the next relay need not wait for it to expire. If this fails, the lock expires as usual.
-        let _ = with_session!(connection, "releasing the maintenance lock", |session| {
-            session.acquire_lock(MAINTENANCE_LOCK, run.id, Duration::ZERO)
-        });
-        connection.close().await;
+
+    async fn end(&mut self, connection: &mut Connection) {
+        if self.may_hold_lock {
+            // Release the lock, so that the next relay need not wait for it to expire. If this fails, the lock expires as usual.
+            let _ = with_session!(*connection, "releasing the maintenance lock", |session| {
+                session.acquire_lock(MAINTENANCE_LOCK, self.run.id, Duration::ZERO)
+            });
+        }
     }
 }
 

@@ -12,7 +12,8 @@ use crate::{
     Error, meter,
     relay::{
         Run,
-        connection::{Connection, until_stopped, with_session},
+        connection::{Connection, with_session},
+        run::periodic::Periodic,
         scheduler::backoff::Backoff,
         status::health::Operation,
     },
@@ -28,9 +29,12 @@ const SHORT: Duration = Duration::from_secs(5);
 
 /// Publishes ticks as they become due, until `done` is cancelled.
 pub(in crate::relay) async fn run(run: Arc<Run>, done: CancellationToken) {
-    let mut publisher = Publisher::new(&run);
-    let _ = until_stopped(&done, publisher.serve()).await;
-    publisher.connection.close().await;
+    let timer = Timer {
+        run: &run,
+        backoff: Backoff::default(),
+        next_at: None,
+    };
+    run.repeat(timer, &done).await;
 }
 
 /// Publishes the ticks that are currently due.
@@ -38,9 +42,9 @@ pub(in crate::relay) async fn drain(run: &Run) -> Result<(), Error> {
     if run.setup.schedules.is_empty() {
         return Ok(());
     }
-    let mut publisher = Publisher::new(run);
-    let published = publisher.all_due().await;
-    publisher.connection.close().await;
+    let connection = &mut run.connection(run.setup.config.store_timeout);
+    let published = Publisher { run, connection }.all_due().await;
+    connection.close().await;
     match published {
         Err(error) if error.is_connection() || error.is_timeout() || error.is_retryable() => {
             Err(error)
@@ -54,46 +58,50 @@ pub(in crate::relay) async fn drain(run: &Run) -> Result<(), Error> {
     }
 }
 
-struct Publisher<'r> {
+struct Timer<'r> {
     run: &'r Run,
-    connection: Connection,
+    backoff: Backoff,
+    next_at: Option<Instant>,
 }
 
-impl<'r> Publisher<'r> {
-    fn new(run: &'r Run) -> Self {
-        let config = &run.setup.config;
-        Self {
-            run,
-            connection: run.connection(config.store_timeout),
-        }
-    }
-
-    async fn serve(&mut self) {
-        let mut backoff = Backoff::default();
-        loop {
-            let published = self.all_due().await;
-            let wait = match &published {
-                Ok(next) => {
-                    backoff.reset();
-                    next.saturating_duration_since(Instant::now())
-                }
-                Err(_) => backoff.next(),
-            };
-            let health = &self.run.setup.health_state;
-            health.note(Operation::Scheduling, published.map(drop));
-            if wait > SHORT {
-                self.connection.close().await;
+impl Periodic for Timer<'_> {
+    async fn due(&mut self, connection: &mut Connection) {
+        if let Some(at) = self.next_at {
+            if at > Instant::now() + SHORT {
+                connection.close().await;
             }
-            tokio::time::sleep(wait).await;
+            tokio::time::sleep_until(at).await;
         }
     }
 
+    async fn work(&mut self, connection: &mut Connection) {
+        let run = self.run;
+        let published = Publisher { run, connection }.all_due().await;
+        self.next_at = Some(match &published {
+            Ok(next) => {
+                self.backoff.reset();
+                *next
+            }
+            Err(_) => Instant::now() + self.backoff.next(),
+        });
+        run.setup
+            .health_state
+            .note(Operation::Scheduling, published.map(drop));
+    }
+}
+
+struct Publisher<'r> {
+    run: &'r Run,
+    connection: &'r mut Connection,
+}
+
+impl Publisher<'_> {
     /// Publishes all due ticks, and returns when to check again. A failing schedule does not block the others.
     async fn all_due(&mut self) -> Result<Instant, Error> {
         let setup = &self.run.setup;
-        setup.check_tables(&mut self.connection).await?;
+        setup.check_tables(self.connection).await?;
         let ids: Vec<_> = setup.schedules.iter().map(|one| &one.id).collect();
-        let ticks = with_session!(self.connection, "reading the last ticks", |session| {
+        let ticks = with_session!(*self.connection, "reading the last ticks", |session| {
             session.last_ticks(&ids)
         })?;
         let asked_at = Instant::now();
@@ -117,7 +125,7 @@ impl<'r> Publisher<'r> {
         // A pattern counts as restored only when a relay starts. If this relay was already running, the other pattern runs
         // alongside this one. A restored pattern counts as replacing the topic's other patterns from this point on.
         if replaced_until.is_some() && !scheduled.has_started.load(Relaxed) {
-            with_session!(self.connection, "enabling a schedule", |session| {
+            with_session!(*self.connection, "enabling a schedule", |session| {
                 session.enable_schedule(&scheduled.id, now)
             })?;
         }
@@ -145,7 +153,7 @@ impl<'r> Publisher<'r> {
                 messages: &messages,
             };
             let published = with_session!(
-                self.connection,
+                *self.connection,
                 "publishing recurring messages",
                 |session| session.tick(&tick)
             )?;

@@ -11,7 +11,8 @@ use crate::{
     Error,
     relay::{
         Run,
-        connection::{Connection, until_stopped, with_session},
+        connection::{Connection, with_session},
+        run::periodic::Periodic,
         status::{counts::add, health::Operation},
     },
     router::forwards::kept,
@@ -33,21 +34,33 @@ const BETWEEN_CHECKS: Duration = Duration::from_millis(50);
 
 /// Checks after each heartbeat, until `done` is cancelled. A check can be slow, so it does not use the connection for renewals.
 pub(crate) async fn run(run: Arc<Run>, has_registered: Arc<Notify>, done: CancellationToken) {
-    let mut connection = run.connection(run.setup.config.store_timeout);
-    let mut unrouted = UnroutedWatch::new(&run);
-    let checks = async {
-        loop {
-            has_registered.notified().await;
-            while Box::pin(check(&run, &mut connection)).await {
-                tokio::time::sleep(BETWEEN_CHECKS).await;
-            }
-            if let Err(error) = Box::pin(unrouted.check_if_due(&run, &mut connection)).await {
-                tracing::debug!("{DOING} failed: {error}");
-            }
-        }
+    let search = Search {
+        run: &run,
+        has_registered,
+        unrouted: UnroutedWatch::new(&run),
     };
-    until_stopped(&done, checks).await;
-    connection.close().await;
+    run.repeat(search, &done).await;
+}
+
+struct Search<'r> {
+    run: &'r Run,
+    has_registered: Arc<Notify>,
+    unrouted: UnroutedWatch,
+}
+
+impl Periodic for Search<'_> {
+    async fn due(&mut self, _: &mut Connection) {
+        self.has_registered.notified().await;
+    }
+
+    async fn work(&mut self, connection: &mut Connection) {
+        while Box::pin(check(self.run, connection)).await {
+            tokio::time::sleep(BETWEEN_CHECKS).await;
+        }
+        if let Err(error) = Box::pin(self.unrouted.check_if_due(self.run, connection)).await {
+            tracing::debug!("{DOING} failed: {error}");
+        }
+    }
 }
 
 /// Dead-letters rows with an invalid topic, deals with ordered rows that this relay's handlers can't take, and deletes remembered
