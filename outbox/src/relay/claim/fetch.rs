@@ -8,7 +8,7 @@ use std::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{Claimant, Claimer, Found, Room, Step, parallel::WORTH_SPLITTING};
+use super::{Claimant, Claimer, Found, Room, Step, parallel::WORTH_SPLITTING, unprobed::LastProbe};
 use crate::{
     Error,
     relay::{
@@ -34,7 +34,8 @@ impl Claimer<'_> {
         self.has_seen_all = self.watermarks.are_reset() && self.run.in_flight.is_empty();
         let (routes, cutoff) = (self.run.setup.routes(), self.cutoff);
         self.round_begins();
-        (self.unprobed.is_current, self.unprobed.needs_probe) = (false, true);
+        self.unprobed.is_current = false;
+        self.unprobed.require_probe();
         let mut probed = routes.to_vec();
         if self.full_scan_in().is_zero() {
             self.watermarks.rewind();
@@ -110,8 +111,13 @@ impl Claimer<'_> {
             .flatten()
             .min();
         self.unprobed.next = next.and_then(|next| began.checked_add(next));
-        self.unprobed.needs_probe = self.round.has_expired();
-        self.unprobed.knows_next = self.round.is_over();
+        self.unprobed.last_probe = if self.round.has_expired() {
+            LastProbe::Outdated
+        } else if self.round.is_over() {
+            LastProbe::Complete
+        } else {
+            LastProbe::Partial
+        };
         if self.round.has_expired() {
             self.cooldown.left_behind();
         }
@@ -190,7 +196,9 @@ impl Claimer<'_> {
         if claim.is_unprobed && is_missing && !claim.gives_way {
             self.watermarks.request_reset();
         }
-        self.unprobed.needs_probe |= full || is_missing;
+        if full || is_missing {
+            self.unprobed.require_probe();
+        }
         self.watermarks.claimed(route, &rows, full);
         if self.run.mode == Mode::Serve {
             // A drain never gives way, because it ends at the first claim that returns no rows.

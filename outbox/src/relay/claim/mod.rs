@@ -180,7 +180,7 @@ impl Poller for Claimer<'_> {
         self.has_large_backlog = false;
         self.round.clear();
         self.run.scheduler.round_ended(Claimant::Unordered);
-        self.unprobed.needs_probe = true;
+        self.unprobed.require_probe();
         self.watermarks.reset();
         if error.is_timeout() {
             // The claim may have been too large. If it committed despite the timeout, its rows are reclaimed when their leases expire.
@@ -266,7 +266,7 @@ impl Claimer<'_> {
             Found::Expired(_) => Request::Expired,
         };
         let Some(permit) = self.run.permit(Claimant::Unordered, request) else {
-            self.unprobed.needs_probe = true;
+            self.unprobed.require_probe();
             return Ok(self.turn_ends());
         };
         let (room, alone) = (
@@ -301,7 +301,7 @@ impl Claimer<'_> {
     /// Handles a failed claim. The other routes continue, unless the failure affects the whole database.
     async fn claim_refused(&mut self, found: Found, error: Error) -> Result<Step, Error> {
         let fault = self.connection.fault(&error);
-        self.unprobed.needs_probe = true;
+        self.unprobed.require_probe();
         let is_refused = matches!(fault, Fault::Refused | Fault::Storage);
         if is_refused && self.refused.begin(found) {
             // The cause may be one of the rows or the session, so search for the row immediately on a new session.

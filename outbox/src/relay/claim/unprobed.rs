@@ -19,12 +19,9 @@ const LATE_NOTIFICATION: Duration = Duration::from_millis(3);
 pub(super) struct Unprobed {
     /// The current round began without a probe.
     pub(super) is_current: bool,
-    /// Something calls for a probe: a claim was empty or full, or a notification was no announcement.
-    pub(super) needs_probe: bool,
+    pub(super) last_probe: LastProbe,
     /// When the next row is due or the next lease expires, according to the last probe.
     pub(super) next: Option<Instant>,
-    /// Whether `next` covers all routes. A probe reports only the first row of each, so it does not if any row was due.
-    pub(super) knows_next: bool,
     /// A publisher sent a notification before this round.
     pub(super) is_notified: bool,
     /// The task was woken for this round, and has taken the signal's reasons.
@@ -35,6 +32,24 @@ pub(super) struct Unprobed {
     pub(super) claimed_several_at: Option<(usize, Instant)>,
     /// The previous claim may have taken the row that was announced for this round, so an empty claim needs no explanation.
     pub(super) expects_nothing: bool,
+}
+
+/// How far the task can rely on its last probe.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum LastProbe {
+    /// No row was due, so `next` covers all routes.
+    Complete,
+    /// A probe reports only the first row of each route, and one of them was due.
+    #[default]
+    Partial,
+    /// Something calls for another: a claim was empty or full, or a notification was no announcement.
+    Outdated,
+}
+
+impl Unprobed {
+    pub(super) fn require_probe(&mut self) {
+        self.last_probe = LastProbe::Outdated;
+    }
 }
 
 impl Claimer<'_> {
@@ -64,7 +79,7 @@ impl Claimer<'_> {
         self.watermarks.request_reset();
         if may_win && self.run.has_single_route() && self.begin_unprobed(&[0]) {
             // The notification may have been for a delayed row.
-            self.unprobed.needs_probe = true;
+            self.unprobed.require_probe();
         }
     }
 
@@ -102,7 +117,7 @@ impl Claimer<'_> {
         let may_skip = self.run.mode == Mode::Serve
             && setup.store.has_unprobed_claims()
             && setup.one_of_many.is_none()
-            && !self.unprobed.needs_probe
+            && self.unprobed.last_probe != LastProbe::Outdated
             && self.unprobed.next.is_none_or(|next| now < next)
             && self.probed_at.elapsed() < setup.config.poll_interval
             && !self.full_scan_in().is_zero()
@@ -118,8 +133,10 @@ impl Claimer<'_> {
     /// Returns the step after the last turn of a round that began without a probe.
     pub(super) fn unprobed_round_ends(&mut self) -> Step {
         self.unprobed.is_current = false;
-        self.unprobed.needs_probe |= !self.held_back.is_empty();
-        if self.unprobed.needs_probe || !self.unprobed.knows_next || self.cooldown.is_pending() {
+        if !self.held_back.is_empty() {
+            self.unprobed.require_probe();
+        }
+        if self.unprobed.last_probe != LastProbe::Complete || self.cooldown.is_pending() {
             return Step::Again;
         }
         let poll = self.probed_at + self.run.setup.config.poll_interval;

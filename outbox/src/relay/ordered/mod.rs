@@ -110,8 +110,7 @@ pub(in crate::relay) async fn run(
         announced: None,
         waits: false,
         is_held_back: false,
-        was_busy: false,
-        had_turn: true,
+        round: RoundKind::Usual,
     };
     let result = until_stopped(&done, run.poll(&mut holder, &run.stop))
         .await
@@ -161,10 +160,17 @@ struct LaneHolder<'r> {
     waits: bool,
     /// A handler's limits currently prevent more rows from starting.
     is_held_back: bool,
-    /// The last round was allowed to claim.
-    had_turn: bool,
-    /// Rows of ordered topics were in flight when the last round of a drain began.
-    was_busy: bool,
+    round: RoundKind,
+}
+
+/// The condition under which the last round began.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RoundKind {
+    Usual,
+    /// Another outbox had the turn, so the round did not claim.
+    OutOfTurn,
+    /// A drain had rows of ordered topics in flight, whose outcomes the round may have missed.
+    Unsettled,
 }
 
 impl Poller for LaneHolder<'_> {
@@ -204,7 +210,7 @@ impl Poller for LaneHolder<'_> {
     async fn idle(&mut self, next: Option<Duration>) -> Idled {
         if !self.is_drained() {
             self.wait_for_work(next).await;
-        } else if !(self.was_busy && self.run.has_released()) {
+        } else if !(self.round == RoundKind::Unsettled && self.run.has_released()) {
             return ControlFlow::Break(Ok(()));
         }
         ControlFlow::Continue(())
@@ -247,10 +253,16 @@ impl LaneHolder<'_> {
         self.run.before_claims(connection, cutoff).await?;
         self.renew_lanes().await?;
         let _claiming = self.run.setup.claiming().await;
-        self.had_turn = self.run.setup.has_turn();
+        self.round = if !self.run.setup.has_turn() {
+            RoundKind::OutOfTurn
+        } else if self.run.mode == Mode::Drain
+            && !self.run.ordered_topics.iter().all(TopicState::is_empty)
+        {
+            RoundKind::Unsettled
+        } else {
+            RoundKind::Usual
+        };
         self.is_held_back = false;
-        self.was_busy = self.run.mode == Mode::Drain
-            && !self.run.ordered_topics.iter().all(TopicState::is_empty);
         let are_lanes_left = self.run.wake.take_lanes_left();
         self.is_notified |= self.run.wake.lanes.take_notified();
         (0..self.topics.len()).for_each(|topic| self.resume_lanes(topic));
@@ -302,7 +314,10 @@ impl LaneHolder<'_> {
                 }
             }
         }
-        if self.had_turn && !self.groups.is_empty() && !self.run.stop.is_cancelled() {
+        if self.round != RoundKind::OutOfTurn
+            && !self.groups.is_empty()
+            && !self.run.stop.is_cancelled()
+        {
             round = round.and(Box::pin(self.claim_groups()).await?);
         }
         if is_poll {
@@ -389,7 +404,7 @@ impl LaneHolder<'_> {
             self.topics[topic].backoffs = Backoffs::default();
             return Ok(Step::Idle(None));
         }
-        if !self.had_turn {
+        if self.round == RoundKind::OutOfTurn {
             return Ok(restored);
         }
         let step = restored.and(self.claim_due(topic).await?);
@@ -443,14 +458,14 @@ impl LaneHolder<'_> {
                 false => std::future::pending().await,
             }
         };
-        match self.had_turn && !waits && !self.is_held_back {
+        match self.round != RoundKind::OutOfTurn && !waits && !self.is_held_back {
             true => run.activity.idle(Task::HoldingLanes),
             false => run.activity.busy(Task::HoldingLanes),
         }
         tokio::select! {
             biased;
             () = run.stop.cancelled() => {}
-            () = run.setup.next_turn(), if !self.had_turn => {}
+            () = run.setup.next_turn(), if self.round == RoundKind::OutOfTurn => {}
             () = tokio::time::sleep_until(until) => {}
             reasons = run.wake.lanes.next() => {
                 self.is_notified = reasons.is_notified;

@@ -1,6 +1,6 @@
 //! Looks at all ordered topics with one statement. Only the topics in which it finds something get statements of their own.
 
-use super::{LaneHolder, Step, fan_out::Readers, fetch::ClaimKind, topic::LastTurn};
+use super::{LaneHolder, RoundKind, Step, fan_out::Readers, fetch::ClaimKind, topic::LastTurn};
 use crate::{
     Error,
     relay::{
@@ -29,7 +29,7 @@ impl LaneHolder<'_> {
             }
         }));
         // A drain must know that nothing is left, and an outcome could change that after the overview.
-        if self.was_busy || (!is_poll && topics.len() < 2) {
+        if self.round == RoundKind::Unsettled || (!is_poll && topics.len() < 2) {
             return Ok(());
         }
         let queues = Vec::from_iter(topics.iter().map(|&topic| {
