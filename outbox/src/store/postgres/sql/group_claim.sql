@@ -5,7 +5,7 @@
 -- lane. A cell's rows in flight are the slice of $10 between two offsets in $11.
 
 -- name: all
--- Takes all waiting rows of the lanes, or none. That needs no merge, and a plan that is several times cheaper to initialize. It applies
+-- Takes all waiting rows of the lanes, or none. That needs no merge, and takes about half the time. It applies
 -- if the rows fit, the listed topics are the whole group, none is withheld, and the group has only unwritten rows.
 --
 -- $9 has each lane's watermark. The last row has the snapshot, and the recorded cells if the statement applies.
