@@ -142,8 +142,9 @@ async fn a_released_relay_and_current_ones_keep_the_order_of_a_group() {
     const KEYS: i64 = 30;
     let (db, (hooks, received)) = (Db::postgres().await, hooks().await);
     // This records the group, which the forwards then follow.
-    outbox_tests::each!(db, pool => outbox::Relay::builder(pool, &STEPS).build().await)
-        .expect("builds");
+    let _unused =
+        outbox_tests::each!(db, pool => outbox::Relay::builder(pool, &STEPS).build().await)
+            .expect("builds");
     let forwards = ["a", "b", "c"]
         .map(|it| format!("'step.{it}' = {{ to = 'http.hooks', ordered = true }}\n"));
     let text = format!("[forward]\n{}{hooks}", forwards.concat());

@@ -340,7 +340,7 @@ async fn random_deploys_pauses_and_failures_keep_the_order(db: Db) {
             }
             1 if relays.len() > 1 => drop(relays.remove(0).shutdown().await.expect("stops")),
             2 => {
-                drop(each!(db, pool => db.outbox().pause(pool, topic, None).await).expect("pauses"))
+                each!(db, pool => db.outbox().pause(pool, topic, None).await).expect("pauses");
             }
             _ => drop(each!(db, pool => db.outbox().resume(pool, topic).await).expect("resumes")),
         }
