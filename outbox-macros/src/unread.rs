@@ -6,10 +6,10 @@
 //!
 //! `#[warn(dead_code, reason = "...")]` would give a better text, but it does not compile under `forbid(dead_code)`.
 
-use std::env;
+use std::{env, iter};
 
 use proc_macro2::{Ident, Span, TokenStream};
-use quote::{format_ident, quote, quote_spanned};
+use quote::{ToTokens as _, format_ident, quote, quote_spanned};
 use syn::Generics;
 
 use crate::{
@@ -18,6 +18,9 @@ use crate::{
     span::{over, unraw},
     tools,
 };
+
+/// How many type arguments of a generic enum `reads!` follows.
+const ARGUMENTS: usize = 4;
 
 /// A type on the way from a router to a message.
 pub(crate) struct Link<'a> {
@@ -75,11 +78,20 @@ impl Link<'_> {
         let (impl_generics, type_generics, where_clause) = generics.split_for_impl();
         let reads =
             (!reads.is_empty()).then(|| quote_spanned!(span=> #private::reads!(#(#reads),*)));
+        let arguments = generics.type_params().next().map(|_| {
+            let given = generics.type_params().map(|it| it.ident.to_token_stream());
+            let types = given.chain(iter::repeat(quote!(()))).take(ARGUMENTS);
+            quote_spanned! {span=>
+                #[doc(hidden)]
+                pub fn __outbox_arguments(&self) -> ::core::option::Option<(#(&#types),*)> { ::core::option::Option::None }
+            }
+        });
         Some(quote_spanned! {span=>
             #allow
             impl #impl_generics #ident #type_generics #where_clause {
                 #[doc(hidden)]
                 #vis fn __outbox_read(&self) { #statement #reads }
+                #arguments
             }
         })
     }

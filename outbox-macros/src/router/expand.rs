@@ -218,7 +218,7 @@ impl Line {
         };
         let used = topic
             .is_none()
-            .then(|| unread::used(&quote!(#path), span, krate))
+            .then(|| unread::used(&quote!(as #path), span, krate))
             .map(|used| quote!(#cfg #used));
         let of_sink = over(sink);
         let at_sink = krate.private(of_sink);

@@ -52,6 +52,17 @@ const TYPES: &[(&str, &[&str], &[&str])] = &[
         &["Old", "New", "EA"],
         &[],
     ),
+    (
+        r#"VERSIONS #[event(prefix = "b")] pub enum E { A } #[derive(Event)] pub enum Either<L: Message, R: Message> { L(L), R(R) }
+        pub type Taken = Either<New, EA>;"#,
+        &["Old", "New", "EA"],
+        &[],
+    ),
+    (
+        r#"VERSIONS #[derive(Event)] pub enum Only<M: Message> { It(M) } #[derive(Event)] pub enum Taken { A(Only<New>) }"#,
+        &["Old", "New"],
+        &[],
+    ),
 ];
 
 const VERSIONS: &str = r#"#[message(topic = "a")] pub struct Old; #[message(topic = "a", version = 2, from = Old)] pub struct New;

@@ -6,6 +6,11 @@ use crate::{event::Probe, handler::Batched};
 pub trait ReadDefault {
     /// Does nothing.
     fn __outbox_read(&self) {}
+
+    /// A generic enum returns its first type arguments here. Its own `__outbox_read` cannot name their inherent functions.
+    fn __outbox_arguments(&self) -> Option<(&(), &(), &(), &())> {
+        None
+    }
 }
 
 impl<T: ?Sized> ReadDefault for T {}
@@ -15,13 +20,27 @@ impl<B: Batched> Probe<B> {
     pub const BATCHED: Option<B::Message> = None;
 }
 
-/// Uses `__outbox_read` of each type, or of the messages `in` a batch, so that rustc does not count it as dead code.
+/// Uses `__outbox_read` of each type, or of the messages `in` a batch, so that rustc does not count it as dead code. A type after
+/// `as` may be a generic enum.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __reads {
     (in $batch:ty) => {{
-        use $crate::__private::{ProbeDefault as _, ReadDefault as _};
-        let _ = $crate::__private::Probe::<$batch>::BATCHED.map(|outbox_message| outbox_message.__outbox_read());
+        use $crate::__private::ProbeDefault as _;
+        let _ = $crate::__private::Probe::<$batch>::BATCHED.map(|outbox_message| $crate::__private::reads!(ref &outbox_message));
+    }};
+    ($(as $type:ty),+) => {{
+        $(let _ = |outbox_message: &$type| $crate::__private::reads!(ref outbox_message);)+
+    }};
+    (ref $message:expr) => {{
+        use $crate::__private::ReadDefault as _;
+        $message.__outbox_read();
+        if let ::core::option::Option::Some(outbox_arguments) = $message.__outbox_arguments() {
+            outbox_arguments.0.__outbox_read();
+            outbox_arguments.1.__outbox_read();
+            outbox_arguments.2.__outbox_read();
+            outbox_arguments.3.__outbox_read();
+        }
     }};
     ($($type:ty),*) => {{
         use $crate::__private::ReadDefault as _;
