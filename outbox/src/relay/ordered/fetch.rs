@@ -332,6 +332,7 @@ impl LaneHolder<'_> {
         if !rows.is_empty() {
             // The topics that find no room after this one go first in the next round.
             self.first_topic = (topic + 1) % self.topics.len();
+            self.groups_go_first = true;
             if from_queue {
                 // The keys' queues may have more rows.
                 self.cooldown.left_behind();

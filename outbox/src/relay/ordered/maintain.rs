@@ -2,6 +2,8 @@
 //!
 //! After a failure, each topic repeats the work in its own turn, which confines the failure to the topic that causes it.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
 
 use super::{Lane, LaneHolder, Step};
@@ -15,6 +17,9 @@ use crate::{
     store::{Fault, LaneId, Restorer},
 };
 
+/// How long a statement for many topics is avoided after a timeout. Repeating it before each claim could stop all of them.
+const AVOIDED_FOR: Duration = Duration::from_secs(60);
+
 /// The indexes of a topic and of one of its lanes.
 pub(super) type TopicLane = (usize, usize);
 
@@ -23,7 +28,14 @@ impl LaneHolder<'_> {
     pub(super) async fn maintain_all(&mut self, is_poll: bool) -> Result<Option<Step>, Error> {
         let topics =
             Vec::from_iter((0..self.topics.len()).filter(|it| !self.backoffs.has_failed(*it)));
+        if Instant::now() < self.apart_until {
+            return Ok(None);
+        }
         match self.maintain(&topics, is_poll).await {
+            Err(error) if error.is_timeout() && self.affects_all(&error) => {
+                self.apart_until = Instant::now() + AVOIDED_FOR;
+                Err(error)
+            }
             Err(error) if !self.affects_all(&error) => {
                 tracing::debug!("maintaining the lanes of each topic separately: {error}");
                 Ok(None)
@@ -56,7 +68,9 @@ impl LaneHolder<'_> {
             self.acquire(&topics).await?;
             self.rebalance(&topics).await?;
         }
+        self.renew_lanes().await?;
         let step = self.restore(&topics).await?;
+        self.renew_lanes().await?;
         if step == Step::Again && topics.len() > 1 && self.run.mode == Mode::Serve {
             self.read_overview(true).await?;
         }

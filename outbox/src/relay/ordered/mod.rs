@@ -94,6 +94,9 @@ pub(in crate::relay) async fn run(
         connection: run.connection(limits).reporting_moves(),
         backoffs: Backoffs::default(),
         first_topic: 0,
+        first_group: 0,
+        groups_go_first: false,
+        apart_until: Instant::now(),
         topics: topics.collect(),
         groups: Vec::new(),
         keys: Workers::new(&run.deliveries),
@@ -135,6 +138,11 @@ struct LaneHolder<'r> {
     backoffs: Backoffs<usize>,
     /// The topic that has the first turn in the next round.
     first_topic: usize,
+    first_group: usize,
+    /// The last rows were claimed in a topic's own turn, so the groups get the next room.
+    groups_go_first: bool,
+    /// Until this time, each topic maintains its lanes separately.
+    apart_until: Instant,
     /// The keys whose messages are queued for delivery.
     keys: Arc<Workers<KeyDelivery>>,
     renewed_at: Instant,
@@ -275,6 +283,10 @@ impl LaneHolder<'_> {
             || self.polled_at.is_none_or(|at| at + self.poll <= began);
         let maintained = Box::pin(self.prepare(is_poll)).await?;
         let mut round = maintained.unwrap_or(Step::Idle(None));
+        let groups_go_first = self.groups_go_first && !self.groups.is_empty();
+        if groups_go_first {
+            round = round.and(Box::pin(self.claim_groups()).await?);
+        }
         for topic in (first..self.topics.len()).chain(0..first) {
             let turn_began = Instant::now();
             if self.run.stop.is_cancelled() {
@@ -314,10 +326,7 @@ impl LaneHolder<'_> {
                 }
             }
         }
-        if self.round != RoundKind::OutOfTurn
-            && !self.groups.is_empty()
-            && !self.run.stop.is_cancelled()
-        {
+        if !groups_go_first && !self.groups.is_empty() {
             round = round.and(Box::pin(self.claim_groups()).await?);
         }
         if is_poll {
@@ -333,7 +342,7 @@ impl LaneHolder<'_> {
     async fn prepare(&mut self, is_poll: bool) -> Result<Option<Step>, Error> {
         self.topics
             .iter_mut()
-            .for_each(|holding| holding.overview = None);
+            .for_each(|holding| (holding.overview, holding.is_merged) = (None, false));
         if self.polled_at.is_none() && self.groups.is_empty() {
             self.groups = Group::all(self.run);
         }
@@ -343,10 +352,15 @@ impl LaneHolder<'_> {
             self.read_overview(true).await?;
         }
         let maintained = self.maintain_all(is_poll).await?;
+        if self.run.mode == Mode::Drain {
+            // Without it, a group could not tell that it is finished until it has room for a claim.
+            self.read_overview(false).await?;
+        }
         self.merge_groups();
-        match is_routine {
-            true => self.find_dead_predecessors().await?,
-            false => self.read_overview(false).await?,
+        if is_routine {
+            self.find_dead_predecessors().await?;
+        } else if self.run.mode == Mode::Serve {
+            self.read_overview(false).await?;
         }
         Ok(maintained)
     }

@@ -85,14 +85,15 @@ pub(super) async fn survey_queues<'q>(
     Ok((probe, routes))
 }
 
-/// Returns the routes of these queues' blocked keys. If their rows are too many to read, it steps from route to route instead.
+/// Returns the routes of these queues' blocked keys. In a queue with too many such rows, it steps from route to route instead.
 pub(super) async fn key_routes(
     outbox: &Prepared,
     connection: &mut MySqlConnection,
     queues: &[Queue<&str>],
 ) -> Result<Vec<Route<String>>, sqlx::Error> {
     let mut routes = Vec::new();
-    for queues in queues.chunks(SCANNED_QUEUES) {
+    let mut lists = Vec::from_iter(queues.chunks(SCANNED_QUEUES).map(<[_]>::to_vec));
+    while let Some(mut queues) = lists.pop() {
         // Few different lengths keep the number of prepared statements low.
         let length = queues.len().next_power_of_two();
         let conditions = vec!["o.topic = ? AND o.subscriber = ?"; length].join(" OR ");
@@ -101,17 +102,21 @@ pub(super) async fn key_routes(
         for queue in queues.iter().cycle().take(length) {
             scan = scan.bind(queue.topic).bind(queue.subscriber);
         }
-        let (known, mut rows) = (routes.len(), 0);
+        let (known, mut rows) = (routes.len(), vec![0; queues.len()]);
         for row in scan.bind(SCANNED_ROWS).fetch_all(&mut *connection).await? {
-            routes.push(row.route(0)?);
-            rows += row.rows(7)?;
+            let route = row.route(0)?;
+            let queue = queues.iter().position(|it| *it == route.queue.borrowed());
+            rows[queue.unwrap_or_default()] += row.rows(7)?;
+            routes.push(route);
         }
-        if rows == SCANNED_ROWS {
+        if rows.iter().sum::<u64>() == SCANNED_ROWS
+            && let Some(largest) = (0..rows.len()).max_by_key(|n| rows[*n])
+        {
             routes.truncate(known);
             let mut db = Executor::borrowing(outbox, On::Mysql(&mut *connection));
-            for queue in queues {
-                routes.extend(db.routes(Some(*queue)).await?);
-            }
+            routes.extend(db.routes(Some(queues.remove(largest))).await?);
+            // Halve the rest, because many small queues can reach the limit too.
+            lists.extend(queues.chunks(rows.len().div_ceil(2)).map(<[_]>::to_vec));
         }
     }
     routes.retain(|route| route.blocked_key.is_some());

@@ -10,7 +10,7 @@ use outbox_tests::{
     Db, Recorder, each, eventually, on_every_database, relay,
     rng::Rng,
     scaled,
-    wait::{LONG, millis, secs},
+    wait::{LONG, millis, secs, within},
 };
 
 use crate::{
@@ -30,6 +30,8 @@ on_every_database! {
     direct: [
         a_group_that_one_relay_serves_needs_no_checks,
         an_event_waits_for_an_earlier_one_in_a_lost_lane,
+        a_drain_does_not_wait_for_the_rate_after_its_last_event,
+        a_backlog_continues_in_order_after_a_restart,
     ],
 }
 
@@ -161,9 +163,43 @@ async fn a_group_that_one_relay_serves_needs_no_checks(db: Db) {
     assert!(checks < 40, "{checks} checks");
 }
 
+async fn a_drain_does_not_wait_for_the_rate_after_its_last_event(db: Db) {
+    #[outbox::handler(rate = "1/h")]
+    async fn hourly(_: Step) {}
+    static HOURLY: Router<Recorder> = outbox::router![hourly];
+    db.publish(&step(0, "a", 1)).await;
+    let relay = relay!(db, HOURLY, Recorder::succeeding());
+    assert_eq!(
+        within(LONG, relay.drain()).await.expect("drains").delivered,
+        1
+    );
+}
+
+/// The topics claim the released rows separately, and then return to the group's claim.
+async fn a_backlog_continues_in_order_after_a_restart(db: Db) {
+    let (recorder, mut rng) = (Recorder::succeeding(), Rng::from_env());
+    let backlog = (0..6_000).map(|n| step(rng.index(16).min(3), &(n % 100).to_string(), n / 100));
+    db.publish_all(&Vec::from_iter(backlog)).await;
+    db.execute("UPDATE outbox SET fencing_token = NULL WHERE (payload->>'number')::int < 3")
+        .await;
+    let relay = relay!(db, WHOLE, recorder).spawn();
+    eventually(LONG * 4, || db.count("1 = 1"), |rows| *rows == 0).await;
+    relay.shutdown().await.expect("stops");
+    let mut next = BTreeMap::new();
+    for call in recorder.calls() {
+        assert_eq!(
+            next.insert(call.name, call.number + 1).unwrap_or(0),
+            call.number
+        );
+    }
+    let checks = calls(&db, "%undelivered AS (%").await;
+    println!("{checks} checks");
+    assert_eq!(Vec::from_iter(next.into_values()), [60; 100]);
+}
+
 async fn an_event_waits_for_every_kind_of_earlier_one(db: Db) {
     let recorder = Recorder::new(|call| async move {
-        match call.name == "failed" && call.number == 1 && call.delivery.attempt() == 1 {
+        match call.name.starts_with("failed") && call.number == 1 && call.delivery.attempt() == 1 {
             true => Err(HandlerError::retry("not yet")),
             false => Ok(()),
         }
@@ -187,17 +223,15 @@ async fn an_event_waits_for_every_kind_of_earlier_one(db: Db) {
         all_delivered(&db).await;
     }
 
-    // One event is in flight when the first fails, and another arrives during the backoff.
-    db.publish_all(&pair("failed")).await;
-    eventually(
-        LONG,
-        async || numbers(&recorder, "failed"),
-        |it| !it.is_empty(),
-    )
-    .await;
-    db.publish(&step(2, "failed", 3)).await;
+    db.publish_all(&pair("failed in flight")).await;
     all_delivered(&db).await;
-    assert_eq!(numbers(&recorder, "failed"), [1, 1, 2, 3]);
+    db.publish(&step(0, "failed before", 1)).await;
+    eventually(LONG, async || relay.counts().failed, |failed| *failed == 2).await;
+    db.publish(&step(1, "failed before", 2)).await;
+    all_delivered(&db).await;
+    for name in ["failed in flight", "failed before"] {
+        assert_eq!(numbers(&recorder, name), [1, 1, 2], "{name}");
+    }
 
     each!(db, pool => db.outbox().pause(pool, "lab.a", None).await).expect("pauses");
     db.publish_all(&pair("paused")).await;

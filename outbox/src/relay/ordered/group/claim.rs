@@ -9,7 +9,10 @@ use crate::{
     Error,
     relay::{
         connection::{Connection, with_session},
-        ordered::{LaneHolder, Step, fetch::number_of, start::Leasing, topic::Merging},
+        ordered::{
+            LaneHolder, RoundKind, Step, fetch::number_of, lanes::Stop, start::Leasing,
+            topic::Merging,
+        },
         scheduler::{Claimant, Request, capacity::Room},
     },
     row::lane::{LANES, LaneKey},
@@ -18,6 +21,9 @@ use crate::{
 
 /// How long topics claim separately after they may have made a claim fail. Their own claims confine and report the failure.
 const SUSPENSION: Duration = Duration::from_secs(5);
+
+/// The same after a failure that is likely to recur, and that restarts lanes each time.
+const LONG_SUSPENSION: Duration = Duration::from_secs(60);
 
 /// How long the cheaper statement is not tried after it did not apply.
 const MERGING_FOR: Duration = Duration::from_millis(200);
@@ -36,10 +42,13 @@ enum Outcome {
 }
 
 impl LaneHolder<'_> {
-    /// Claims from each group, at the end of a round.
+    /// Claims from each group, before or after the topics' own turns.
     pub(in crate::relay::ordered) async fn claim_groups(&mut self) -> Result<Step, Error> {
         let mut step = Step::Idle(None);
-        for group in 0..self.groups.len() {
+        for group in (self.first_group..self.groups.len()).chain(0..self.first_group) {
+            if self.round == RoundKind::OutOfTurn || self.run.stop.is_cancelled() {
+                break;
+            }
             let topics = self.claimable(group);
             let wanted = array::from_fn(|lane| {
                 topics.iter().any(|&topic| {
@@ -96,6 +105,10 @@ impl LaneHolder<'_> {
         if topics.is_empty() || lanes.is_empty() {
             return Ok(nothing);
         }
+        // Both the order within a topic and the proofs depend on the blocked keys. The next round lists them.
+        if topics.iter().any(|topic| self.topics[*topic].needs_listing) {
+            return Ok(Outcome::Unfinished);
+        }
         let (room, _reserved) = self.group_room(group, topics, &lanes);
         let has_room = room.per_lane.iter().any(|limit| *limit > 0);
         let Some(_permit) = has_room
@@ -111,7 +124,11 @@ impl LaneHolder<'_> {
             .claim_group(&claim))
         {
             Ok(found) => found,
-            Err(error) => return self.separate(topics, error).map(|()| Outcome::Unfinished),
+            Err(error) => {
+                return self
+                    .separate(topics, &lanes, error)
+                    .map(|()| Outcome::Unfinished);
+            }
         };
         let needs_round = self.update_topics(topics, &claim, &found) || needs_round;
         let sizes = found.rows.iter().map(|(_, it)| it.row.bytes());
@@ -130,6 +147,7 @@ impl LaneHolder<'_> {
             });
         }
         self.count_claim(rows);
+        (self.first_group, self.groups_go_first) = (group + 1, false);
         self.claimed_in_step += rows;
         self.cool_down_after(sent, self.claimed_in_step == rows);
         if has_more {
@@ -201,16 +219,28 @@ impl LaneHolder<'_> {
     }
 
     /// Lets the topics claim separately after a failure.
-    fn separate(&mut self, topics: &[usize], error: Error) -> Result<(), Error> {
+    fn separate(&mut self, topics: &[usize], lanes: &[usize], error: Error) -> Result<(), Error> {
+        let fault = self.connection.fault(&error);
+        let may_recur = fault == Fault::Refused || (fault != Fault::Locked && error.is_timeout());
+        let until = Instant::now()
+            + if may_recur {
+                LONG_SUSPENSION
+            } else {
+                SUSPENSION
+            };
         for &topic in topics {
-            self.topics[topic].merging = Merging::Suspended(Instant::now() + SUSPENSION);
+            self.topics[topic].merging = Merging::Suspended(until);
         }
         if self.affects_all(&error) {
             return Err(error);
         }
-        if self.connection.fault(&error) != Fault::Locked {
+        if fault != Fault::Locked {
             // The claim may have committed, and returned a row that can't be read.
-            topics.iter().for_each(|topic| self.restart(*topic));
+            for state in topics.iter().map(|topic| &self.run.ordered_topics[*topic]) {
+                lanes
+                    .iter()
+                    .for_each(|lane| state.lanes.stop(*lane, Stop::Lost));
+            }
             if self.shared_failures.allow("failed claims of groups") {
                 tracing::warn!("claiming each topic of an order group separately: {error}");
             }

@@ -29,7 +29,7 @@ impl LaneHolder<'_> {
                     run.ordered_topics[*it].pending_keys(),
                 )
             }));
-            let mut found = Vec::new().into_iter();
+            let (mut found, mut failure) = (Vec::new().into_iter(), None);
             if pending.iter().any(|(_, keys)| !keys.is_empty()) {
                 match with_session!(
                     self.connection,
@@ -37,9 +37,7 @@ impl LaneHolder<'_> {
                     |session| search(&mut *session, &pending)
                 ) {
                     Ok(keys) => found = keys.into_iter(),
-                    Err(error) if self.affects_all(&error) => return Err(error),
-                    // The keys are claimed instead, and their checks report a lasting failure.
-                    Err(error) => tracing::debug!("{error}"),
+                    Err(error) => failure = Some(error),
                 }
             }
             for topic in members {
@@ -48,6 +46,12 @@ impl LaneHolder<'_> {
             }
             self.groups[group].next_search_at =
                 Instant::now() + LISTING_TIME_SHARE * began.elapsed();
+            match failure {
+                Some(error) if self.affects_all(&error) => return Err(error),
+                // The keys are claimed instead, and their checks report a lasting failure.
+                Some(error) => tracing::debug!("{error}"),
+                None => {}
+            }
         }
         Ok(())
     }

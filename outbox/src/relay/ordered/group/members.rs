@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::relay::{
     ordered::{LaneHolder, fan_out::Readers, room::Load, topic::Merging},
     scheduler::{
-        capacity::{LaneDemand, Room},
+        capacity::{LaneDemand, MIN_SHARE, Room},
         memory::Reservation,
     },
     setup::served::Served,
@@ -16,6 +16,9 @@ use crate::relay::{
 /// If a lane has no room for this long although a call could start, one topic's rows may be filling it. The topics then also claim
 /// separately, each within its own limits.
 const LONGEST_FULL: Duration = Duration::from_secs(2);
+
+/// The same for one topic, if the lane's rows wait for one of its messages. They were claimed while the topic was left out.
+const LONGEST_AWAITED: Duration = Duration::from_millis(250);
 
 impl<'r> LaneHolder<'r> {
     pub(super) fn served(&self, topic: usize) -> &'r Served {
@@ -45,7 +48,7 @@ impl<'r> LaneHolder<'r> {
                 && !served.availability.is_unavailable()
                 && run.peers.step_back(run.setup.ordered[topic].first).allowance() == usize::MAX
                 // One handler's limits must not slow the others down.
-                && (has_one_handler || served.allowance() > 0)
+                && (has_one_handler || served.allowance() >= MIN_SHARE)
         });
         if topics.len() < 2 {
             topics.clear();
@@ -55,19 +58,23 @@ impl<'r> LaneHolder<'r> {
 
     /// Decides, for the round that begins, which topics leave their lanes to their group.
     pub(in crate::relay::ordered) fn merge_groups(&mut self) {
-        self.topics
-            .iter_mut()
-            .for_each(|holding| holding.is_merged = false);
         for group in 0..self.groups.len() {
-            let mut full_since = self.groups[group].full_since.iter().flatten();
-            let is_stuck = self.run.slots.free() > 0
-                && full_since.any(|since| since.elapsed() >= LONGEST_FULL);
+            let full_for = self.groups[group]
+                .full_since
+                .map(|since| since.map(|it| it.elapsed()).unwrap_or_default());
+            let is_stuck =
+                self.run.slots.free() > 0 && full_for.iter().any(|it| *it >= LONGEST_FULL);
             for topic in self.claimable(group) {
+                let is_awaited = full_for.iter().enumerate().any(|(lane, full_for)| {
+                    *full_for >= LONGEST_AWAITED
+                        && self.run.gate.awaits(self.served(topic).topic, lane)
+                });
                 let holding = &mut self.topics[topic];
                 if holding.overview.is_some_and(|it| it.needs_probe) {
                     holding.merging = Merging::LeftOut;
                 }
-                holding.is_merged = holding.merging == Merging::Possible && !is_stuck;
+                holding.is_merged =
+                    holding.merging == Merging::Possible && !is_stuck && !is_awaited;
                 if holding.is_merged {
                     holding.due.clear();
                 }

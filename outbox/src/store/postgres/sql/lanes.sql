@@ -37,6 +37,9 @@ WHERE l.topic = ANY(ARRAY[asked.topic]) AND (l.subscriber, l.lane) = (asked.subs
 -- All rows are locked first, so that none is renewed or settled while others are restored. Looking them up by id locks them in the
 -- same order as a settle does. The outer conditions match no index, which forces that lookup.
 --
+-- A claim whose reply was lost can commit while this statement waits for the lane. The snapshot lacks its changes, but `leased_until`
+-- then differs from `seen`, and the caller has to try again.
+--
 -- The statement does not wait for a row, because a frozen process can keep it locked in a handler's transaction indefinitely.
 --
 -- An unwritten row was in flight if the lane's row lists it in `in_flight`. The lane's lease applies to such rows, unless the caller
@@ -45,13 +48,16 @@ WHERE l.topic = ANY(ARRAY[asked.topic]) AND (l.subscriber, l.lane) = (asked.subs
 -- An ordered message is dead-lettered after a third crash in a row, but only a crash during its isolated run may count, and that run
 -- sets `unsettled = 2`. After any other third crash, the row gets its attempt back.
 WITH found AS MATERIALIZED (
-    SELECT asked.*, left_over.* FROM (
+    SELECT asked.*, left_over.ids, GREATEST(left_over.until, held.retry_at) AS until FROM (
         SELECT topic COLLATE "C" AS topic, subscriber COLLATE "C" AS subscriber, lane, token, earlier_token, n
         FROM unnest($1::text[], $2::text[], $3::smallint[], $4::uuid[], $5::uuid[])
             WITH ORDINALITY AS listed (topic, subscriber, lane, token, earlier_token, n)
         ORDER BY 1, 2, 3) AS asked
     LEFT JOIN LATERAL (
-        SELECT l.in_flight, CASE WHEN l.fencing_token = asked.earlier_token THEN NULL ELSE l.leased_until END AS leased_until
+        SELECT l.in_flight, CASE WHEN l.fencing_token = asked.earlier_token THEN NULL ELSE l.leased_until END AS leased_until,
+            CASE WHEN l.leased_until IS DISTINCT FROM (SELECT seen.leased_until FROM "public"."outbox_lanes" AS seen
+                WHERE (seen.topic, seen.subscriber, seen.lane) = (asked.topic, asked.subscriber, asked.lane))
+                THEN statement_timestamp() + interval '1 millisecond' END AS retry_at
         FROM "public"."outbox_lanes" AS l WHERE (l.topic, l.subscriber, l.lane) = (asked.topic, asked.subscriber, asked.lane)
         FOR NO KEY UPDATE) AS held ON true,
     LATERAL (

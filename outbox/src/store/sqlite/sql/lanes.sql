@@ -47,13 +47,11 @@ WHERE (topic, subscriber, lane) = (?1, ?2, 0) AND unsettled > 0 AND state IN ('p
 --
 -- An ordered message is dead-lettered after a third crash in a row, but only a crash during its isolated run may count, and that run
 -- sets `unsettled = 2`. After any other third crash, the row gets its attempt back.
-UPDATE "main"."outbox"
+UPDATE "main"."outbox" INDEXED BY "outbox_leases"
 SET state = 'pending', unsettled = 0, fencing_token = NULL, leased_until = NULL,
     attempts = attempts - (lane > 0 AND unsettled = 1 AND attempts - ifnull(json_extract(errors, '$[#-1].attempt'), 0) = 3)
-WHERE rowid IN (
-    SELECT o.rowid FROM json_each(?1) AS asked CROSS JOIN "main"."outbox" AS o INDEXED BY "outbox_leases"
-    WHERE o.topic = asked.value->>0 AND o.subscriber = asked.value->>1 AND o.lane = asked.value->>2
-        AND o.unsettled > 0 AND o.state IN ('pending', 'processing'));
+WHERE (topic, subscriber, lane) IN (SELECT value->>0, value->>1, value->>2 FROM json_each(?1))
+    AND unsettled > 0 AND state IN ('pending', 'processing');
 
 -- name: mark_isolated
 -- Records that the isolated run of a claimed row begins, so that `restore` counts a crash.
