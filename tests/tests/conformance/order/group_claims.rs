@@ -192,8 +192,6 @@ async fn a_backlog_continues_in_order_after_a_restart(db: Db) {
             call.number
         );
     }
-    let checks = calls(&db, "%undelivered AS (%").await;
-    println!("{checks} checks");
     assert_eq!(Vec::from_iter(next.into_values()), [60; 100]);
 }
 
