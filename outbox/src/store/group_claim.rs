@@ -1,11 +1,11 @@
-//! A claim from the lanes of several topics of an order group. It takes only unwritten rows, so only Postgres has it.
+//! A claim from the lanes of several topics of an order group. Only Postgres has it.
 //!
 //! From each lane, it takes the earliest rows of all topics together. It therefore leaves no earlier row of a claimed key behind, apart
 //! from those in keys' queues and in the topics that it does not merge.
 
 #![cfg_attr(
     not(feature = "postgres"),
-    expect(dead_code, reason = "only Postgres claims without writing rows")
+    expect(dead_code, reason = "only Postgres claims a group as one")
 )]
 
 use std::{ops::RangeInclusive, time::Duration};
@@ -27,6 +27,8 @@ pub(crate) struct GroupClaim {
     pub(crate) limit: u32,
     /// See [`Claim::bytes`](super::Claim::bytes).
     pub(crate) bytes: u32,
+    /// The fencing token for the rows that have none.
+    pub(crate) token: Uuid,
     pub(crate) lease: Duration,
     pub(crate) cutoff: Option<DbTime>,
     /// It is worth trying the cheaper statement, which takes all waiting rows or none.
@@ -52,7 +54,7 @@ pub(crate) struct GroupMember {
 pub(crate) struct GroupRows {
     /// In due order.
     pub(crate) rows: Vec<(usize, OrderedRow)>,
-    /// The other topics are paused, have an outage or subscribers, or have written rows in these lanes or outside all lanes.
+    /// The other topics are paused, have an outage or subscribers, or have rows without a lane or of several variants.
     pub(crate) merged: Vec<usize>,
     /// The topics with a row of a version that the relay does not read. If there is one, nothing was claimed.
     pub(crate) unreadable: Vec<usize>,

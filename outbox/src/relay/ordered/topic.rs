@@ -108,7 +108,7 @@ impl LastTurn {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Merging {
     Possible,
-    /// The topic is withheld, or has written rows. Each claim of the group checks that again.
+    /// The topic is withheld, or has unusual rows. Each claim of the group checks that again.
     LeftOut,
     /// The topic may have made the claim fail, and is not listed in it before this time.
     Suspended(Instant),

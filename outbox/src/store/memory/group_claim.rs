@@ -1,17 +1,17 @@
 //! The claim from several topics of an order group.
 
-use super::table::{Row, Table};
+use super::{Locked, table::Table};
 use crate::{
     row::route::Queue,
-    store::{GroupClaim, GroupMember, GroupRows, claim::BytesLeft},
+    store::{GroupClaim, GroupRows, claim::BytesLeft},
 };
 
 impl Table {
-    pub(super) fn claim_group(&mut self, claim: &GroupClaim) -> GroupRows {
+    pub(super) fn claim_group(&mut self, claim: &GroupClaim) -> Result<GroupRows, Locked> {
         let (members, snapshot, until) =
             (&claim.members, self.snapshot(), self.deadline(claim.lease));
         let merged =
-            Vec::from_iter((0..members.len()).filter(|n| self.is_merged(&members[*n], claim)));
+            Vec::from_iter((0..members.len()).filter(|n| !self.paused.contains(members[*n].topic)));
         let holds = |n: usize, lane| {
             self.holds(
                 claim.relay,
@@ -27,9 +27,12 @@ impl Table {
                 let (member, mut rows) = (&members[n], self.of(Queue::published(members[n].topic)));
                 rows.retain(|row| {
                     row.lane == Some(lane)
-                        && row.is_unwritten()
-                        && member.watermarks[lane].is_some_and(|at| at <= row.due_at)
-                        && !member.in_flight[lane].contains(&row.id)
+                        && row.is_waiting()
+                        && row.blocked_key.is_none()
+                        && member.watermarks[lane].is_some_and(|at| {
+                            !row.is_unwritten()
+                                || (at <= row.due_at && !member.in_flight[lane].contains(&row.id))
+                        })
                 });
                 rows.truncate(member.depth as usize);
                 ends.extend(
@@ -57,11 +60,20 @@ impl Table {
             if rank >= claim.limit as usize {
                 result.has_more[lane] = true;
             } else if result.unreadable.is_empty() && left.takes(row.bytes()) && holds(n, lane) {
-                result
-                    .rows
-                    .push((n, row.in_order(self.now, Some(snapshot))));
+                if row.is_locked && !row.is_unwritten() {
+                    return Err(Locked);
+                }
                 cells.push(((n, lane), row.id));
             }
+        }
+        for &((n, _), id) in &cells {
+            let row = self.row(id);
+            if !row.is_unwritten() {
+                row.lease(claim.token, 1, until);
+            }
+            result
+                .rows
+                .push((n, row.in_order(snapshot.at, Some(snapshot))));
         }
         cells.sort();
         for cell in cells.chunk_by(|one, other| one.0 == other.0) {
@@ -74,27 +86,13 @@ impl Table {
             row.group.as_deref() == Some(claim.group)
                 && merged.iter().all(|n| members[*n].topic != *topic)
         }));
-        GroupRows {
+        Ok(GroupRows {
             are_others_empty: others
                 .iter()
                 .all(|(topic, _)| self.of(Queue::published(topic)).is_empty()),
             is_split: !others.is_empty(),
             merged,
             ..result
-        }
-    }
-
-    fn is_merged(&self, member: &GroupMember, claim: &GroupClaim) -> bool {
-        let is_written = |row: &Row| {
-            row.is_waiting()
-                && !row.is_unwritten()
-                && row.blocked_key.is_none()
-                && claim.lanes.iter().any(|it| Some(it.0) == row.lane)
-        };
-        !self.paused.contains(member.topic)
-            && !self
-                .of(Queue::published(member.topic))
-                .into_iter()
-                .any(is_written)
+        })
     }
 }

@@ -369,7 +369,7 @@ impl Lanes for Connected {
     }
 
     async fn claim_group(&mut self, claim: &GroupClaim) -> Result<GroupRows, sqlx::Error> {
-        self.run(|table| table.claim_group(claim)).await
+        self.run_locking(|table| table.claim_group(claim)).await
     }
 
     async fn spread(&mut self, _: Queue<&str>, _: u32) -> Result<u64, sqlx::Error> {

@@ -106,7 +106,9 @@ impl Connected {
             &self.outbox.postgres().in_order.group.merge,
             claim,
             cells.collect(),
-        );
+        )
+        .bind(claim.token)
+        .bind(NEVER);
         self.run_for_each(query, |row| {
             let lane = || lane_of_column(row.small(LANE)?).ok_or(sqlx::Error::RowNotFound);
             match row.try_get_unchecked(KIND)? {

@@ -158,9 +158,7 @@ async fn a_group_that_one_relay_serves_needs_no_checks(db: Db) {
         assert_eq!(numbers(&recorder, &key.to_string()), Vec::from_iter(0..102));
     }
     relay.shutdown().await.expect("stops");
-    // If the machine stalls for seconds, the topics claim separately for a moment.
-    let checks = calls(&db, "%undelivered AS (%").await;
-    assert!(checks < 40, "{checks} checks");
+    assert_eq!(calls(&db, "%undelivered AS (%").await, 0);
 }
 
 async fn a_drain_does_not_wait_for_the_rate_after_its_last_event(db: Db) {
@@ -175,7 +173,7 @@ async fn a_drain_does_not_wait_for_the_rate_after_its_last_event(db: Db) {
     );
 }
 
-/// The topics claim the released rows separately, and then return to the group's claim.
+/// A shutdown releases its prefetched rows, which lose their tokens.
 async fn a_backlog_continues_in_order_after_a_restart(db: Db) {
     let (recorder, mut rng) = (Recorder::succeeding(), Rng::from_env());
     let backlog = (0..6_000).map(|n| step(rng.index(16).min(3), &(n % 100).to_string(), n / 100));
@@ -193,6 +191,7 @@ async fn a_backlog_continues_in_order_after_a_restart(db: Db) {
         );
     }
     assert_eq!(Vec::from_iter(next.into_values()), [60; 100]);
+    assert_eq!(calls(&db, "%undelivered AS (%").await, 0);
 }
 
 async fn an_event_waits_for_every_kind_of_earlier_one(db: Db) {

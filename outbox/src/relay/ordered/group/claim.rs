@@ -3,6 +3,7 @@
 use std::{array, time::Duration};
 
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::places::Proof;
 use crate::{
@@ -54,7 +55,7 @@ impl LaneHolder<'_> {
                 topics.iter().any(|&topic| {
                     let overview = self.topics[topic].overview;
                     self.is_open(topic, lane)
-                        && overview.is_none_or(|it| it.unwritten.contains(lane))
+                        && overview.is_none_or(|it| it.needs_probe || it.unwritten.contains(lane))
                 })
             });
             for (since, is_wanted) in self.groups[group].full_since.iter_mut().zip(wanted) {
@@ -91,7 +92,10 @@ impl LaneHolder<'_> {
     ) -> Result<Outcome, Error> {
         let (run, lanes) = (
             self.run,
-            Vec::from_iter((0..LANES).filter(|lane| wanted[*lane])),
+            Vec::from_iter(
+                (0..LANES)
+                    .filter(|lane| !self.is_recovering(group, topics, *lane) && wanted[*lane]),
+            ),
         );
         // A topic that has dropped out since the round began needs a turn of its own.
         let has_dropped_out =
@@ -212,6 +216,7 @@ impl LaneHolder<'_> {
                 .collect(),
             limit: number_of(room.rows),
             bytes: room.bytes,
+            token: Uuid::new_v4(),
             lease: run.setup.config.lease,
             cutoff: self.cutoff,
             expects_few: self.groups[group].expects_few_from <= Instant::now(),

@@ -5,7 +5,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::relay::{
-    ordered::{LaneHolder, fan_out::Readers, room::Load, topic::Merging},
+    Mode,
+    ordered::{Lane, LaneHolder, fan_out::Readers, room::Load, topic::Merging},
     scheduler::{
         capacity::{LaneDemand, MIN_SHARE, Room},
         memory::Reservation,
@@ -13,7 +14,7 @@ use crate::relay::{
     setup::served::Served,
 };
 
-/// If a lane has no room for this long although a call could start, one topic's rows may be filling it. The topics then also claim
+/// If a lane has no room for this long although a call could start, one handler's rows may be filling it. The topics then also claim
 /// separately, each within its own limits.
 const LONGEST_FULL: Duration = Duration::from_secs(2);
 
@@ -25,17 +26,34 @@ impl<'r> LaneHolder<'r> {
         &self.run.setup.served[self.run.setup.ordered[topic].first]
     }
 
+    fn has_one_handler(&self, group: usize) -> bool {
+        let members = &self.groups[group].members;
+        let first = &self.served(members[0]).limiter;
+        members
+            .iter()
+            .all(|it| self.served(*it).limiter.is_sibling_of(first))
+    }
+
+    /// Whether the lane should wait for a topic in which it is being restored, as the lane of one topic would. Rows that went ahead would
+    /// block their keys, which is slow to undo. The wait ends after a lease, because a locked row can delay a restore indefinitely.
+    pub(super) fn is_recovering(&mut self, group: usize, topics: &[usize], lane: usize) -> bool {
+        let is_recovering = self.run.mode == Mode::Serve
+            && topics.iter().any(|&topic| {
+                matches!(self.topics[topic].lanes[lane], Lane::Taken(_) | Lane::Held)
+                    && !self.is_open(topic, lane)
+            });
+        let since = &mut self.groups[group].recovering_since[lane];
+        *since = is_recovering.then(|| since.unwrap_or_else(Instant::now));
+        since.is_some_and(|since| since.elapsed() < self.run.setup.config.lease)
+    }
+
     /// The topics to list in the group's claim, or none if there are fewer than two.
     pub(super) fn claimable(&self, group: usize) -> Vec<usize> {
+        let has_one_handler = self.has_one_handler(group);
         let (run, group, now) = (self.run, &self.groups[group], Instant::now());
         if !group.subscriber.is_empty() || !run.setup.store.has_unprobed_claims() {
             return Vec::new();
         }
-        let first = &self.served(group.members[0]).limiter;
-        let has_one_handler = group
-            .members
-            .iter()
-            .all(|it| self.served(*it).limiter.is_sibling_of(first));
         let mut topics = group.members.clone();
         topics.retain(|&topic| {
             let (holding, served) = (&self.topics[topic], self.served(topic));
@@ -62,17 +80,15 @@ impl<'r> LaneHolder<'r> {
             let full_for = self.groups[group]
                 .full_since
                 .map(|since| since.map(|it| it.elapsed()).unwrap_or_default());
-            let is_stuck =
-                self.run.slots.free() > 0 && full_for.iter().any(|it| *it >= LONGEST_FULL);
+            let is_stuck = !self.has_one_handler(group)
+                && self.run.slots.free() > 0
+                && full_for.iter().any(|it| *it >= LONGEST_FULL);
             for topic in self.claimable(group) {
                 let is_awaited = full_for.iter().enumerate().any(|(lane, full_for)| {
                     *full_for >= LONGEST_AWAITED
                         && self.run.gate.awaits(self.served(topic).topic, lane)
                 });
                 let holding = &mut self.topics[topic];
-                if holding.overview.is_some_and(|it| it.needs_probe) {
-                    holding.merging = Merging::LeftOut;
-                }
                 holding.is_merged =
                     holding.merging == Merging::Possible && !is_stuck && !is_awaited;
                 if holding.is_merged {

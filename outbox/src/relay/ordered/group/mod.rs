@@ -29,6 +29,8 @@ pub(super) struct Group {
     expects_few_from: Instant,
     load: Arc<GroupLoad>,
     prefetch: [LanePrefetch; LANES],
+    /// Since when each lane has been waiting for a restore or a restart in one of the topics.
+    recovering_since: [Option<Instant>; LANES],
     /// Since when each lane has had no room.
     full_since: [Option<Instant>; LANES],
 }
@@ -63,6 +65,7 @@ impl Group {
                     }),
                     prefetch: [LanePrefetch::new(Instant::now(), LANES); LANES],
                     full_since: [None; LANES],
+                    recovering_since: [None; LANES],
                 });
             }
             groups[index].members.push(topic);

@@ -1,4 +1,4 @@
--- The claims of `unwritten.sql` for several topics of the order group $1.
+-- The claims from the lanes of several topics of the order group $1. See `in_order.sql` for written and unwritten rows.
 --
 -- $2 to $6 describe the topics: their names, their lanes' tokens, how many rows to read from each of their lanes, and the versions that
 -- the relay reads. $7 and $8 list the lanes and their limits. A *cell* is one lane of one topic, and the cells are numbered lane by
@@ -46,23 +46,28 @@ UNION ALL
 SELECT {{snapshot_columns}}, NULL, NULL, NULL, (SELECT ARRAY(SELECT cell FROM recorded) FROM applies);
 
 -- name: merge
--- Takes the earliest rows of each lane. $9 has each cell's watermark.
+-- Takes the earliest rows of each lane. $9 has each cell's watermark, which is $18 for a cell that must not be read.
 --
--- `member` leaves out the topics that are withheld or have written rows. `seen` merges the first rows of the others. If all rows that
--- were read from a cell are among them, the cell may have more, so `horizon` ends the lane there. A row of an unknown version cancels
--- the claim.
+-- `member` leaves out the topics that are withheld, or have rows without a lane. It also leaves out those whose written rows in one cell
+-- differ in their variant, because the index then does not have them in due order. `seen` merges the first rows of the others. If it has
+-- as many rows of a cell as were read, the cell may have more, so `horizon` ends the lane there. A row of an unknown version, or one in a
+-- backoff, cancels the claim.
 --
--- `recorded` is the claim, as in `unwritten.sql`. The column `kind` tells the results apart:
+-- `recorded` claims the unwritten rows, and `written` the others, with the token $17. The column `kind` tells the results apart:
 --
 -- * `row`: a message, which is claimed only if its cell is listed in `lane`;
--- * `lane`: the recorded topics of a lane, whether the lane may have more rows, and whether the relay holds it in all merged topics;
+-- * `lane`: the recorded topics of a lane, whether the lane may have more rows, and whether the relay holds it in all merged topics
+--   and has missed no written row;
 -- * `group`: the snapshot, the number of topics in the group, the merged ones, those with an unknown version, and whether the
 --   handler's other queues in the group are empty.
 WITH listed AS MATERIALIZED (
     SELECT ARRAY(SELECT "public"."outbox_queue_hash"(topic, '') FROM unnest($2::text[]) AS topic) AS hashes,
         ARRAY(SELECT topic FROM "public"."outbox_topics" WHERE order_group = $1) AS recorded
 ), member AS MATERIALIZED (
-    SELECT m.topic COLLATE "C" AS topic, m.n::int FROM unnest($2::text[]) WITH ORDINALITY AS m (topic, n)
+    SELECT m.topic COLLATE "C" AS topic, m.n::int, first.lane IS NOT NULL AS has_written
+    FROM unnest($2::text[]) WITH ORDINALITY AS m (topic, n) LEFT JOIN LATERAL (
+        SELECT o.lane FROM "public"."outbox" AS o WHERE {{queue_hash_is(m.topic, '')}} AND {{is_waiting}}
+        ORDER BY o.lane LIMIT 1) AS first ON true
     WHERE NOT ARRAY[m.topic COLLATE "C", '*'] && ARRAY(
             SELECT topic FROM "public"."outbox_pauses" WHERE subscriber = ''
             UNION ALL
@@ -73,31 +78,41 @@ WITH listed AS MATERIALIZED (
             SELECT o.topic COLLATE "C" FROM "public"."outbox" AS o
             WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = ANY((SELECT hashes FROM listed)::bigint[])
                 AND o.lane = 0 AND o.unsettled > 0)
-        AND (NOT EXISTS (SELECT FROM "public"."outbox" AS o
-                WHERE "public"."outbox_queue_hash"(o.topic, o.subscriber) = ANY((SELECT hashes FROM listed)::bigint[]) AND {{is_waiting}})
-            OR (SELECT true FROM unnest(0::smallint || $7::smallint[]) AS asked (lane), LATERAL (
-                    SELECT FROM "public"."outbox" AS o
-                    WHERE {{queue_hash_is(m.topic, '')}} AND (o.lane, o.blocked_key) = (asked.lane, 0) AND {{is_waiting}}
-                    ORDER BY o.version LIMIT 1) AS written
-                LIMIT 1) IS NULL)
+        AND (first.lane IS NULL OR first.lane > 0 AND NOT EXISTS (SELECT FROM unnest($7::smallint[]) AS asked (lane) WHERE (
+            SELECT o.version * 64::bigint + o.sealed::int * 32 + o.share FROM "public"."outbox" AS o
+            WHERE {{queue_hash_is(m.topic, '')}} AND (o.lane, o.blocked_key) = (asked.lane, 0) AND {{is_waiting}}
+            ORDER BY o.version, o.sealed, o.share LIMIT 1
+        ) <> (
+            SELECT o.version * 64::bigint + o.sealed::int * 32 + o.share FROM "public"."outbox" AS o
+            WHERE {{queue_hash_is(m.topic, '')}} AND (o.lane, o.blocked_key) = (asked.lane, 0) AND {{is_waiting}}
+            ORDER BY o.version DESC, o.sealed DESC, o.share DESC LIMIT 1)))
 ), seen AS MATERIALIZED (
     SELECT place.lane, place.most, merged.n, merged.cell, merged.id, merged.address,
-        merged.version NOT BETWEEN ($5::int[])[merged.n] AND ($6::int[])[merged.n] AS is_unknown,
+        merged.version NOT BETWEEN ($5::int[])[merged.n] AND ($6::int[])[merged.n]
+            OR merged.retry_at > statement_timestamp() AS is_unknown,
         row_number() OVER (ORDER BY merged.available_at, merged.seq, merged.id ROWS UNBOUNDED PRECEDING) AS rank
     FROM unnest($7::smallint[], $8::bigint[]) WITH ORDINALITY AS place (lane, most, n), LATERAL (
         SELECT m.n, m.cell, first.* FROM (SELECT *, (place.n::int - 1) * cardinality($2) + n AS cell FROM member) AS m, LATERAL (
-            SELECT o.id, o.ctid AS address, o.available_at, o.seq, o.version FROM "public"."outbox" AS o
+            (SELECT o.id, o.ctid AS address, o.available_at, o.seq, o.version, o.retry_at FROM "public"."outbox" AS o
+            WHERE m.has_written AND ($9::timestamptz[])[m.cell] < $18 AND {{queue_hash_is(m.topic, '')}}
+                AND (o.topic COLLATE "C", o.subscriber, o.lane, o.blocked_key) = (m.topic, '', place.lane, 0)
+                AND {{is_waiting}} AND o.available_at <= LEAST(statement_timestamp(), $12)
+            ORDER BY o.version, o.sealed, o.share, o.available_at, o.seq, o.id
+            LIMIT ($4::bigint[])[m.n])
+            UNION ALL
+            (SELECT o.id, o.ctid, o.available_at, o.seq, o.version, NULL FROM "public"."outbox" AS o
             WHERE (o.topic COLLATE "C", o.subscriber, o.lane) = (m.topic, '', place.lane)
                 AND o.state = 'pending' AND o.fencing_token IS NOT NULL
                 AND o.available_at >= ($9::timestamptz[])[m.cell] AND o.available_at <= LEAST(statement_timestamp(), $12)
                 AND o.id NOT IN (SELECT unnest($10::uuid[]))
             ORDER BY o.available_at, o.seq, o.id
-            LIMIT ($4::bigint[])[m.n]) AS first
+            LIMIT ($4::bigint[])[m.n])) AS first
         ORDER BY first.available_at, first.seq, first.id
         LIMIT place.most) AS merged
 ), horizon AS MATERIALIZED (
-    SELECT lane, min(last) FILTER (WHERE found = $4[n]) AS rank, sum(found) = min(most) OR max(last) > $13::bigint AS is_full
-    FROM (SELECT lane, most, n, count(*) AS found, max(rank) AS last FROM seen GROUP BY lane, most, n) AS cells
+    SELECT lane, min(deepest) AS rank, sum(found) = min(most) OR max(last) > $13::bigint AS is_full
+    FROM (SELECT lane, most, n, count(*) AS found, max(rank) AS last, (array_agg(rank ORDER BY rank))[$4[n]] AS deepest
+        FROM seen GROUP BY lane, most, n) AS cells
     GROUP BY lane
 ), sized AS MATERIALIZED (
     SELECT seen.n, seen.cell, row.* FROM seen, LATERAL (
@@ -109,7 +124,16 @@ WITH listed AS MATERIALIZED (
     SELECT * FROM sized LIMIT {{rows_that_fit($14, $13)}}
 ), recorded AS (
     {{record_cells(fitting)}}
-    RETURNING claimed.n, l.lane
+    RETURNING claimed.n, claimed.cell, l.lane
+), written AS (
+    UPDATE "public"."outbox" AS o
+    SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $17, claimed_by = $16,
+        leased_until = statement_timestamp() + $15, retry_at = NULL
+    WHERE o.id = ANY(ARRAY(SELECT id FROM fitting WHERE fencing_token IS NULL AND cell = ANY(ARRAY(SELECT cell FROM recorded))))
+        AND o.state || '' = 'pending' AND o.unsettled + 0 = 0 AND o.subscriber || '' = '' AND (o.topic = ANY($2)) IS TRUE
+    RETURNING o.id, o.key, o.payload, o.headers, o.attempts, o.created_at, o.available_at, o.message_id, o.expires_from,
+        o.expires_after_ms, o.on_expiry, o.dedup_window_ms, o.ctid, o.version, {{last_failed_attempt}}, o.sealed, o.seq, o.fencing_token,
+        o.lane, text 'row', array_position($2, o.topic)
 ), others AS MATERIALIZED (
     SELECT topics, recorded, ARRAY(
         SELECT "public"."outbox_queue_hash"(topic, '') FROM unnest(topics) AS topic
@@ -121,11 +145,14 @@ WITH listed AS MATERIALIZED (
 SELECT id, key, payload, headers, attempts, created_at, available_at, message_id, expires_from, expires_after_ms, on_expiry,
     dedup_window_ms, address, version, failed, sealed, seq, fencing_token, lane,
     'row' AS kind, n, NULL::int[] AS topics, NULL::int[] AS unknown, NULL::boolean AS is_complete
-FROM fitting
+FROM fitting WHERE fencing_token IS NOT NULL
+UNION ALL
+SELECT *, NULL, NULL, NULL FROM written
 UNION ALL
 SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, is_full OR rank IS NOT NULL, NULL, NULL, lane,
     'lane', NULL, ARRAY(SELECT n FROM recorded WHERE recorded.lane = horizon.lane), NULL,
-    NOT EXISTS (SELECT FROM member AS m WHERE (
+    horizon.lane <> ALL(ARRAY(SELECT lane FROM fitting WHERE fencing_token IS NULL AND id NOT IN (SELECT id FROM written)))
+    AND NOT EXISTS (SELECT FROM member AS m WHERE (
         SELECT l.holder = $16 AND l.fencing_token = $3[m.n] AND l.held_until > statement_timestamp() FROM "public"."outbox_lanes" AS l
         WHERE (l.topic, l.subscriber, l.lane) = (m.topic, '', horizon.lane)) IS NOT TRUE)
 FROM horizon
