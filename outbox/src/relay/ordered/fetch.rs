@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::{
     LaneHolder, Step, Topic, fan_out::Readers, lanes::Stop, start::lease_all, topic::LastTurn,
+    unprobed::Members,
 };
 use crate::{
     Error,
@@ -24,10 +25,8 @@ use crate::{
 pub(super) enum ClaimKind {
     /// Lanes in which a probe found rows.
     Lanes,
-    /// Lanes for which publishers announced rows, or in which an earlier claim left some.
+    /// Lanes that probably have rows, or in which an earlier claim left some.
     UnprobedLanes,
-    /// All lanes of a busy topic, without a probe.
-    BusyLanes,
     /// The queues of blocked keys.
     KeyQueues,
     /// The first message in a key's queue, for its isolated run.
@@ -43,14 +42,6 @@ pub(super) struct Claimed {
     pub(super) keys: HashSet<LaneKey>,
     /// The claim has reached its limit in bytes, so any lane or key may have more rows.
     pub(super) is_cut: bool,
-}
-
-/// The result of a turn of a topic's due lanes.
-#[derive(Debug)]
-pub(super) struct Turn {
-    step: Step,
-    /// One of the lanes returned no rows.
-    pub(super) has_empty_lane: bool,
 }
 
 impl ClaimKind {
@@ -88,26 +79,19 @@ impl LaneHolder<'_> {
         if !has_due_keys && holding.is_merged {
             return Ok(round.or_at(blocked_keys.next));
         }
-        if !has_due_keys && let Some(due) = self.due_by_overview(topic) {
-            return Ok(self
-                .claim_by_overview(topic, due)
-                .await?
-                .or_at(blocked_keys.next));
+        if !has_due_keys && let Some(lanes) = self.begin_unprobed(topic) {
+            let outcome = self.claim_unprobed(Members::Lone(topic), lanes).await?;
+            return Ok(self.step_after(outcome).or_at(blocked_keys.next));
         }
-        let kind = if holding.is_merged
+        let holding = &self.topics[topic];
+        let probes = holding.due.is_empty()
             || holding.overview.is_some()
-            || holding.probed_at.elapsed() >= self.poll
-        {
+            || holding.probed_at.elapsed() >= self.poll;
+        let kind = if probes {
             ClaimKind::Lanes
-        } else if !holding.due.is_empty() {
-            ClaimKind::UnprobedLanes
-        } else if self.expects_rows(topic) {
-            self.topics[topic].due = Vec::from_iter(0..LANES);
-            ClaimKind::BusyLanes
         } else {
-            ClaimKind::Lanes
+            ClaimKind::UnprobedLanes
         };
-        let probes = kind == ClaimKind::Lanes;
         if probes {
             round = self.probe(topic).await?;
             blocked_keys = state.due(&self.run.in_flight, Instant::now());
@@ -131,7 +115,7 @@ impl LaneHolder<'_> {
                 .await?,
         );
         if self.topics[topic].lanes_go_first {
-            round = round.and(self.claim_lanes(topic, kind).await?.step);
+            round = round.and(self.claim_lanes(topic, kind).await?);
             // If the lanes found no room, keep the next room for them, unless rows of their own are using it.
             let is_scarce = blocked_keys.is_busy || served.availability.is_unavailable();
             if !(self.topics[topic].lanes_go_first && is_scarce) {
@@ -145,7 +129,7 @@ impl LaneHolder<'_> {
                 self.claim_blocked(topic, blocked_keys.keys, ClaimKind::KeyQueues)
                     .await?,
             );
-            round = round.and(self.claim_lanes(topic, kind).await?.step);
+            round = round.and(self.claim_lanes(topic, kind).await?);
         }
         if !probes && self.topics[topic].due.is_empty() {
             // The claims may have stopped at rows without a lane, which only a probe finds.
@@ -163,7 +147,7 @@ impl LaneHolder<'_> {
         &mut self,
         topic: usize,
         kind: ClaimKind,
-    ) -> Result<Turn, Error> {
+    ) -> Result<Step, Error> {
         let mut due = std::mem::take(&mut self.topics[topic].due);
         due.retain(|lane| self.is_open(topic, *lane) && !self.topics[topic].is_merged);
         let (holding, sent) = (&mut self.topics[topic], Instant::now());
@@ -235,10 +219,12 @@ impl LaneHolder<'_> {
         if round == Step::Again && holding.readers == Readers::One {
             self.cool_down_after(sent, is_first);
         }
-        Ok(Turn {
-            step: round,
-            has_empty_lane,
-        })
+        Ok(round)
+    }
+
+    /// Whether the claim collects what has arrived during a cooldown. Empty lanes are then expected.
+    pub(super) fn is_after_cooldown(&self, kind: ClaimKind) -> bool {
+        self.has_cooled_down && kind == ClaimKind::UnprobedLanes
     }
 
     /// Records that a claim from lanes has returned rows, and whether it was the first of this step.
@@ -274,7 +260,7 @@ impl LaneHolder<'_> {
         let error = match claimed {
             Ok(claimed) => {
                 backoffs.retain(|scan| !asked.contains(scan));
-                if !fans_out && kind != ClaimKind::BusyLanes && !claimed.is_cut {
+                if !fans_out && !self.is_after_cooldown(kind) && !claimed.is_cut {
                     self.topics[topic].stalls.claimed(&asked, &claimed);
                 }
                 return Ok(Some(claimed));
@@ -323,7 +309,7 @@ impl LaneHolder<'_> {
             token: Uuid::new_v4(),
             lease: self.run.setup.config.lease,
             cutoff: self.cutoff,
-            is_unprobed: matches!(kind, ClaimKind::UnprobedLanes | ClaimKind::BusyLanes),
+            is_unprobed: kind == ClaimKind::UnprobedLanes,
         };
         let sent = Instant::now();
         let rows = with_session!(self.connection, "claiming messages", |session| session

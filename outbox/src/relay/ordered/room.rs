@@ -94,6 +94,7 @@ impl<'r> LaneHolder<'r> {
         kind: ClaimKind,
         is_idle: bool,
     ) -> Room {
+        let is_after_cooldown = self.is_after_cooldown(kind);
         let (run, holding) = (self.run, &mut self.topics[topic]);
         let route = run.setup.ordered[topic].first;
         let served = &run.setup.served[route];
@@ -106,7 +107,7 @@ impl<'r> LaneHolder<'r> {
             in_flight: load.lanes.total(),
             allowance: run.allowance(route),
             // After a cooldown, the claim is as large as it is going to be.
-            may_wait: !is_idle && !matches!(kind, ClaimKind::KeyQueues | ClaimKind::BusyLanes),
+            may_wait: !is_idle && !is_after_cooldown && kind != ClaimKind::KeyQueues,
             updates_rows: kind != ClaimKind::KeyQueues
                 && lanes.iter().any(|lane| holding.written[*lane]),
         });

@@ -11,8 +11,12 @@ use crate::{
     relay::{
         connection::{Connection, with_session},
         ordered::{
-            LaneHolder, RoundKind, Step, fetch::number_of, lanes::Stop, start::Leasing,
+            LaneHolder, RoundKind, Step,
+            fetch::number_of,
+            lanes::Stop,
+            start::Leasing,
             topic::Merging,
+            unprobed::{Members, Outcome},
         },
         scheduler::{Claimant, Request, capacity::Room},
     },
@@ -32,16 +36,6 @@ const MERGING_FOR: Duration = Duration::from_millis(200);
 /// Lower limit on [`GroupMember::depth`].
 const LEAST_DEPTH: usize = 8;
 
-/// How a group's turn has ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Outcome {
-    /// There were no rows, or there was no room.
-    Nothing,
-    AllRows,
-    /// Another round has more to do.
-    Unfinished,
-}
-
 impl LaneHolder<'_> {
     /// Claims from each group, before or after the topics' own turns.
     pub(in crate::relay::ordered) async fn claim_groups(&mut self) -> Result<Step, Error> {
@@ -51,45 +45,31 @@ impl LaneHolder<'_> {
                 break;
             }
             let topics = self.claimable(group);
-            let wanted = array::from_fn(|lane| {
-                topics.iter().any(|&topic| {
-                    let overview = self.topics[topic].overview;
-                    self.is_open(topic, lane)
-                        && overview.is_none_or(|it| it.needs_probe || it.unwritten.contains(lane))
-                })
-            });
+            let wanted = self.likely_lanes(&topics);
             for (since, is_wanted) in self.groups[group].full_since.iter_mut().zip(wanted) {
                 *since = since.filter(|_| is_wanted);
             }
-            step = step.and(match self.claim_group(group, &topics, wanted).await? {
-                Outcome::Nothing => Step::Idle(
-                    topics
-                        .iter()
-                        .filter_map(|it| self.served(*it).refilled())
-                        .min(),
-                ),
-                outcome => self.step_after(outcome == Outcome::AllRows),
-            });
+            step = step.and(
+                match self.claim_unprobed(Members::Group(group), wanted).await? {
+                    Outcome::Nothing => Step::Idle(
+                        topics
+                            .iter()
+                            .filter_map(|it| self.served(*it).refilled())
+                            .min(),
+                    ),
+                    outcome => self.step_after(outcome),
+                },
+            );
         }
         Ok(step)
     }
 
-    /// Claims from the lanes for which publishers have announced rows. Returns false if a full round has to follow.
-    pub(in crate::relay::ordered) async fn claim_announced_group(
+    pub(in crate::relay::ordered) async fn claim_group(
         &mut self,
         group: usize,
-        lanes: [bool; LANES],
-    ) -> Result<bool, Error> {
-        let topics = self.claimable(group);
-        Ok(self.claim_group(group, &topics, lanes).await? == Outcome::AllRows)
-    }
-
-    async fn claim_group(
-        &mut self,
-        group: usize,
-        topics: &[usize],
         wanted: [bool; LANES],
     ) -> Result<Outcome, Error> {
+        let topics = &self.claimable(group);
         let (run, lanes) = (
             self.run,
             Vec::from_iter(
