@@ -269,7 +269,7 @@ impl LaneHolder<'_> {
         needs_turn
     }
 
-    /// Starts the rows, each with its proof if there is one. The statement does not see the keys' queues, but the holder of a lane knows them.
+    /// Starts the rows, each with its proof if there is one. The statement does not see the keys' queues, but a lane's holder knows them.
     fn start_merged(
         &self,
         topics: &[usize],

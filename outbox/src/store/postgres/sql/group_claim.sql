@@ -149,8 +149,8 @@ FROM fitting WHERE fencing_token IS NOT NULL
 UNION ALL
 SELECT *, NULL, NULL, NULL FROM written
 UNION ALL
-SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, is_full OR rank IS NOT NULL, NULL, NULL, lane,
-    'lane', NULL, ARRAY(SELECT n FROM recorded WHERE recorded.lane = horizon.lane), NULL,
+SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, is_full OR rank IS NOT NULL, NULL, NULL,
+    lane, 'lane', NULL, ARRAY(SELECT n FROM recorded WHERE recorded.lane = horizon.lane), NULL,
     horizon.lane <> ALL(ARRAY(SELECT lane FROM fitting WHERE fencing_token IS NULL AND id NOT IN (SELECT id FROM written)))
     AND NOT EXISTS (SELECT FROM member AS m WHERE (
         SELECT l.holder = $16 AND l.fencing_token = $3[m.n] AND l.held_until > statement_timestamp() FROM "public"."outbox_lanes" AS l
