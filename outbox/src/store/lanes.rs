@@ -6,7 +6,6 @@
 //! The order within a lane is `available_at`, then `seq`, then `id`, regardless of the rows' versions and seals.
 
 use std::{
-    collections::HashSet,
     ops::{Range, RangeInclusive},
     time::Duration,
 };
@@ -15,10 +14,7 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use super::{Claimed, DbTime, GroupClaim, GroupRows, row::Columns};
-use crate::row::{
-    lane::LaneKey,
-    route::{Queue, lane_of_column},
-};
+use crate::row::{lane::LaneKey, route::Queue};
 
 /// The operations of the connection on which a relay claims from lanes. Lanes are identified by their index, from 0 to 15.
 #[async_trait]
@@ -143,13 +139,17 @@ pub(super) fn listed_lanes(lanes: &[LaneId<'_>]) -> String {
 }
 
 /// Reads `topic`, `subscriber` and `lane` from each row, and returns the positions of those lanes in `lanes`.
+#[cfg(any(feature = "postgres", feature = "sqlite"))]
 pub(super) fn positions(
     lanes: &[LaneId<'_>],
     rows: &[impl Columns],
 ) -> Result<Vec<usize>, sqlx::Error> {
-    let mut found = HashSet::new();
+    let mut found = std::collections::HashSet::new();
     for row in rows {
-        found.insert((row.queue(0)?, lane_of_column(row.small(2)?)));
+        found.insert((
+            row.queue(0)?,
+            crate::row::route::lane_of_column(row.small(2)?),
+        ));
     }
     let is_found = |n: &usize| found.contains(&(lanes[*n].0.owned(), Some(lanes[*n].1)));
     Ok((0..lanes.len()).filter(is_found).collect())
