@@ -54,7 +54,7 @@ pub(crate) struct GroupMember {
 pub(crate) struct GroupRows {
     /// In due order.
     pub(crate) rows: Vec<(usize, OrderedRow)>,
-    /// The other topics are paused, have an outage or subscribers, or have rows without a lane or of several variants.
+    /// The topics that the claim has read. The others are withheld, or have rows without a lane or of several variants.
     pub(crate) merged: Vec<usize>,
     /// The topics with a row of a version that the relay does not read. If there is one, nothing was claimed.
     pub(crate) unreadable: Vec<usize>,

@@ -353,7 +353,7 @@ impl LaneHolder<'_> {
         }
         let maintained = self.maintain_all(is_poll).await?;
         if self.run.mode == Mode::Drain {
-            // Without it, a group could not tell that it is finished until it has room for a claim.
+            // The overview shows that a group is empty even if there is no room for a claim.
             self.read_overview(false).await?;
         }
         self.merge_groups();

@@ -30,7 +30,7 @@ const SUSPENSION: Duration = Duration::from_secs(5);
 /// The same after a failure that is likely to recur, and that restarts lanes each time.
 const LONG_SUSPENSION: Duration = Duration::from_secs(60);
 
-/// How long the cheaper statement is not tried after it did not apply.
+/// After a claim that needed a merge, the cheaper statement is skipped for this long.
 const MERGING_FOR: Duration = Duration::from_millis(200);
 
 /// Lower limit on [`GroupMember::depth`].
