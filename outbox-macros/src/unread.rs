@@ -2,14 +2,14 @@
 //!
 //! Messages, enums and handlers each get a hidden function, `__outbox_read`, which uses those of the types that they read. A router uses
 //! those of its entries. A message's function also uses a constant whose name is the text of the warning. Only that constant has the user's
-//! context, so rustc reports nothing else.
+//! context, so rustc reports nothing else. `router/check/unread.rs` of the library covers the readers that do not name a type.
 //!
 //! `#[warn(dead_code, reason = "...")]` would give a better text, but it does not compile under `forbid(dead_code)`.
 
-use std::{env, iter};
+use std::env;
 
 use proc_macro2::{Ident, Span, TokenStream};
-use quote::{ToTokens as _, format_ident, quote, quote_spanned};
+use quote::{format_ident, quote, quote_spanned};
 use syn::Generics;
 
 use crate::{
@@ -18,9 +18,6 @@ use crate::{
     span::{over, unraw},
     tools,
 };
-
-/// How many type arguments of a generic enum `reads!` follows.
-const ARGUMENTS: usize = 4;
 
 /// A type on the way from a router to a message.
 pub(crate) struct Link<'a> {
@@ -35,11 +32,15 @@ pub(crate) struct Link<'a> {
 
 impl Link<'_> {
     pub(crate) fn expand(&self) -> TokenStream {
-        self.function(None).unwrap_or_default()
+        // A generic function cannot name the inherent functions of its type arguments, which may be any messages.
+        match self.generics.type_params().next() {
+            Some(_) => topic_used(&quote!(*), over(self.ident), self.krate),
+            None => self.function(None).unwrap_or_default(),
+        }
     }
 
     /// Also warns at the type's name if it is not read. `context` is the span of any of the user's tokens.
-    pub(crate) fn with_warning(&self, context: Span) -> TokenStream {
+    pub(crate) fn with_warning(&self, version: u32, context: Span) -> TokenStream {
         let span = over(self.ident);
         let name = format_ident!(
             "no_router_reads_{}__list_a_handler_or_declare_it_read_elsewhere",
@@ -50,8 +51,9 @@ impl Link<'_> {
             return TokenStream::new();
         };
         let constant = quote_spanned!(span.resolved_at(context)=> const #name: () = (););
+        let (Self { ident, allow, .. }, private) = (self, self.krate.private(span));
         // A build of the tests may lack the router, and tests define messages that they only publish.
-        quote_spanned!(span=> #[cfg(not(test))] const _: () = { #constant #function };)
+        quote_spanned!(span=> #[cfg(not(test))] const _: () = { #constant #function #allow const _: () = #private::reads!(if #ident, #version); };)
     }
 
     /// For a type that counts as read without a router.
@@ -78,20 +80,11 @@ impl Link<'_> {
         let (impl_generics, type_generics, where_clause) = generics.split_for_impl();
         let reads =
             (!reads.is_empty()).then(|| quote_spanned!(span=> #private::reads!(#(#reads),*)));
-        let arguments = generics.type_params().next().map(|_| {
-            let given = generics.type_params().map(|it| it.ident.to_token_stream());
-            let types = given.chain(iter::repeat(quote!(()))).take(ARGUMENTS);
-            quote_spanned! {span=>
-                #[doc(hidden)]
-                pub fn __outbox_arguments(&self) -> ::core::option::Option<(#(&#types),*)> { ::core::option::Option::None }
-            }
-        });
         Some(quote_spanned! {span=>
             #allow
             impl #impl_generics #ident #type_generics #where_clause {
                 #[doc(hidden)]
                 #vis fn __outbox_read(&self) { #statement #reads }
-                #arguments
             }
         })
     }
@@ -101,6 +94,12 @@ impl Link<'_> {
 pub(crate) fn used(ty: &TokenStream, span: Span, krate: &Krate) -> TokenStream {
     let private = krate.private(span);
     quote_spanned!(span=> const _: () = #private::reads!(#ty);)
+}
+
+/// Generates an item that makes all types of a topic count as read. `which` has the arguments of `reads_topic!`.
+pub(crate) fn topic_used(which: &TokenStream, span: Span, krate: &Krate) -> TokenStream {
+    let private = krate.private(span);
+    quote_spanned!(span=> const _: () = { #private::reads_topic!(#which); };)
 }
 
 /// The visibility of the functions, or `None` if the crate has none. rustc counts a public function of an exported type as used.

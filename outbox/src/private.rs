@@ -18,7 +18,7 @@ pub use serde;
 pub use serde as if_this_conflicts_move_your_derive_below_the_attribute;
 
 pub use crate::{
-    __probe as probe, __reads as reads,
+    __probe as probe, __reads as reads, __reads_topic as reads_topic,
     decode::Undecodable,
     encode::{Encoder, encode_with},
     event::{Decoded, Messages, OwnedMessages, Pointee, Probe, ProbeDefault, Stored, Types},
@@ -36,8 +36,7 @@ pub use crate::{
             assert_previous_version, assert_valid_topic, count, flatten, limit,
             lint::{self, Lint},
             receptions::{Outbound, assert_not_forwarded_back},
-            slots,
-            unread::ReadDefault,
+            slots, unread,
             variants::{assert_not_a_message, assert_own_topic, lint_variant},
         },
     },

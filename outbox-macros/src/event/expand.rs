@@ -110,7 +110,7 @@ fn messages(event: &Event, allow: &Option<TokenStream>) -> TokenStream {
     };
     let mut tokens = messages.list(&to_list);
     let inner = wrapped.iter().map(|wrapped| unboxed(&wrapped.ty));
-    tokens.extend(messages.link(inner.map(|ty| quote!(as #ty)).collect()));
+    tokens.extend(messages.link(inner.map(|ty| quote!(#ty)).collect()));
     if generics.lifetimes().next().is_none() {
         tokens.extend(messages.decode(&to_decode, wrappers.into_iter()));
     }

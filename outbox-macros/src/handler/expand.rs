@@ -112,7 +112,7 @@ fn impls(
         allow: &None,
         reads: vec![match is_batch {
             true => quote_spanned!(span=> in <#payload as #private::PayloadOfMany>::Taken),
-            false => quote_spanned!(span=> as <#payload as #private::Payload>::Message),
+            false => quote_spanned!(span=> <#payload as #private::Payload>::Message),
         }],
     }
     .expand();

@@ -140,8 +140,18 @@ pub(super) fn unread_warning(message: &Message) -> TokenStream {
     };
     // A publisher's type is never read here, and a reader's type is never published.
     match message.is_read_elsewhere || message.role.is_some() {
+        true if message.role == Some(Role::Reader) => {
+            let (at, allow, earlier) = (krate.at(span), reader.allow, reader.always_used());
+            let viewed = unread::topic_used(
+                &quote_spanned!(span=> <#ident as #at::Message>::TOPIC),
+                span,
+                krate,
+            );
+            quote!(#earlier #allow #viewed)
+        }
         true => reader.always_used(),
         false => reader.with_warning(
+            message.version,
             event
                 .as_ref()
                 .map_or(ident.span(), |event| span::ends(event).0),

@@ -216,10 +216,10 @@ impl Line {
             Some(topic) => quote_spanned!(span=> #private::Types::topic(#topic)),
             None => quote_spanned!(span=> #private::Types::of::<#path>()),
         };
-        let used = topic
-            .is_none()
-            .then(|| unread::used(&quote!(as #path), span, krate))
-            .map(|used| quote!(#cfg #used));
+        let used = match topic {
+            Some(topic) => unread::topic_used(&quote!(#topic, 1), span, krate),
+            None => unread::used(&quote!(#path), span, krate),
+        };
         let of_sink = over(sink);
         let at_sink = krate.private(of_sink);
         Self {
@@ -227,7 +227,7 @@ impl Line {
             fallback: TokenStream::new(),
             alias: TokenStream::new(),
             part: quote_spanned!(span=> #cfg #private::Part::own(#n, *#info)),
-            check: quote!(#check #used),
+            check: quote!(#check #cfg #used),
             entry: quote_spanned!(of_sink=> #cfg #at_sink::Entry::forward::<#sink>(#info, #policy, #encoder)),
             outbound: Some(
                 quote_spanned!(of_sink=> #cfg #at_sink::Outbound::forward::<#sink>(#info)),

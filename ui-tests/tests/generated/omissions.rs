@@ -52,17 +52,6 @@ const TYPES: &[(&str, &[&str], &[&str])] = &[
         &["Old", "New", "EA"],
         &[],
     ),
-    (
-        r#"VERSIONS #[event(prefix = "b")] pub enum E { A } #[derive(Event)] pub enum Either<L: Message, R: Message> { L(L), R(R) }
-        pub type Taken = Either<New, EA>;"#,
-        &["Old", "New", "EA"],
-        &[],
-    ),
-    (
-        r#"VERSIONS #[derive(Event)] pub enum Only<M: Message> { It(M) } #[derive(Event)] pub enum Taken { A(Only<New>) }"#,
-        &["Old", "New"],
-        &[],
-    ),
 ];
 
 const VERSIONS: &str = r#"#[message(topic = "a")] pub struct Old; #[message(topic = "a", version = 2, from = Old)] pub struct New;
@@ -138,6 +127,37 @@ fn exactly_the_messages_that_no_router_reads_cause_a_warning() {
 }
 
 #[test]
+fn a_reader_that_does_not_name_the_type_counts_too() {
+    let view = r#"#[message(topic = "b", role = reader)] pub struct View; #[handler] async fn on(_: View) {}"#;
+    let generic = "#[derive(Event)] pub enum Only<M: Message> { It(M) } type Taken = Only<New>; #[handler] async fn on(_: Taken) {}";
+    let other_router = r#"mod inner { pub fn routes() -> outbox::Router<crate::Bus> { outbox::router!["b" => crate::Bus] } }"#;
+    for (items, entries, expected) in [
+        ("", r#""b" => Bus"#, &["New", "Old"][..]),
+        (other_router, r#""b" => Bus"#, &["New", "Old"]),
+        // A forward by name reads only the first version.
+        ("", r#""a" => Bus"#, &["B", "New"]),
+        (
+            "",
+            r#""c" => Bus, #[cfg(any())] "b" => Bus"#,
+            &["B", "New", "Old"],
+        ),
+        (view, "on", &["New", "Old"]),
+        (generic, "on", &[]),
+    ] {
+        let code = format!(
+            r#"use outbox::*; {SINK} {VERSIONS} const NAME: &str = "b"; #[message(topic = NAME)] struct B; {items}
+            fn main() {{ let _: Router<Bus> = router![{entries}]; }}"#
+        );
+        let warnings = warned("", &code.replace('\n', ""), Target::Program);
+        assert_eq!(
+            Vec::from_iter(warnings.iter().map(|(_, name)| name)),
+            expected,
+            "{items} {entries}"
+        );
+    }
+}
+
+#[test]
 fn the_target_and_the_manifest_decide_which_messages_need_a_reader() {
     let code = r#"#[outbox::message(topic = "a")] pub struct Exported; #[outbox::message(topic = "b")] struct Private; fn main() {}"#;
     for (manifest, target, expected) in [
@@ -165,7 +185,7 @@ fn a_program_that_forbids_dead_code_compiles() {
     let code = format!(
         r#"#![forbid(dead_code)] {SINK}
         #[outbox::message(topic = "a")] struct Handled;
-        #[outbox::message(topic = "b", read_elsewhere)] pub struct ForwardedByName;
+        #[outbox::message(topic = "b")] pub struct ForwardedByName;
         #[outbox::handler] async fn on(_: Handled) {{}}
         fn main() {{ let _: outbox::Router<Bus> = outbox::router![on, "b" => Bus]; }}"#
     );

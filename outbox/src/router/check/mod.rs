@@ -11,7 +11,7 @@ pub(crate) mod pairs;
 pub(crate) mod receptions;
 mod required;
 mod table;
-pub(crate) mod unread;
+pub mod unread;
 pub(crate) mod variants;
 
 pub(crate) use self::const_string::ConstString;
