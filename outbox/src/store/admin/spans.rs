@@ -67,14 +67,37 @@ impl Executor<'_> {
         Ok(spans.iter().flat_map(Span::routes).cloned().collect())
     }
 
+    /// The routes of exactly this queue.
+    #[cfg(feature = "mysql")]
+    pub(in crate::store) async fn routes_of_queue(
+        &mut self,
+        queue: Queue<&str>,
+    ) -> Result<Vec<Route<String>>, sqlx::Error> {
+        let after = Route::unordered(queue, BEFORE_ALL).owned();
+        let end = Route {
+            lane: Some(crate::row::lane::LANES),
+            ..after.clone()
+        };
+        let spans = self.spans_between(after, end).await?;
+        Ok(spans.iter().flat_map(Span::routes).cloned().collect())
+    }
+
     /// Lists the spans that cover a topic and its subscribers, or all topics.
     pub(super) async fn spans(&mut self, topic: Option<&str>) -> Result<Vec<Span>, sqlx::Error> {
         // Topics and subscribers are ASCII.
         let highest = "\x7f".repeat(MAX_TOPIC);
         let bound =
             |topic, subscriber| Route::unordered(Queue { topic, subscriber }, BEFORE_ALL).owned();
-        let mut after = bound(topic.unwrap_or_default(), "");
+        let after = bound(topic.unwrap_or_default(), "");
         let end = bound(topic.unwrap_or(&highest), &highest);
+        self.spans_between(after, end).await
+    }
+
+    async fn spans_between(
+        &mut self,
+        mut after: Route<String>,
+        end: Route<String>,
+    ) -> Result<Vec<Span>, sqlx::Error> {
         let (mut spans, mut ahead) = (Vec::new(), ROUTE_ROWS);
         loop {
             let ends = SQL

@@ -85,7 +85,7 @@ pub(super) async fn survey_queues<'q>(
     Ok((probe, routes))
 }
 
-/// Returns the routes of these queues' blocked keys. In a queue with too many such rows, it steps from route to route instead.
+/// Returns the routes of these queues' blocked keys. In a queue with too many such rows, it skips over the large routes instead.
 pub(super) async fn key_routes(
     outbox: &Prepared,
     connection: &mut MySqlConnection,
@@ -114,7 +114,7 @@ pub(super) async fn key_routes(
         {
             routes.truncate(known);
             let mut db = Executor::borrowing(outbox, On::Mysql(&mut *connection));
-            routes.extend(db.routes(Some(queues.remove(largest))).await?);
+            routes.extend(db.routes_of_queue(queues.remove(largest)).await?);
             // Halve the rest, because many small queues can reach the limit too.
             lists.extend(queues.chunks(rows.len().div_ceil(2)).map(<[_]>::to_vec));
         }

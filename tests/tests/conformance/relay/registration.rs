@@ -15,7 +15,8 @@ use outbox_tests::{
 };
 
 on_every_database! {
-    servers: [thousands_of_subscribers_are_registered_with_few_statements, a_start_after_a_crash_sends_few_statements],
+    servers: [thousands_of_subscribers_are_registered_with_few_statements, a_start_after_a_crash_sends_few_statements,
+        a_start_beside_long_queues_of_blocked_keys_sends_few_statements],
     mariadb: [a_start_survives_conflicts_with_other_nodes],
 }
 
@@ -86,6 +87,40 @@ async fn a_start_after_a_crash_sends_few_statements(db: Db) {
     relay.shutdown().await.expect("stops");
     let requests = proxy.requests() - before;
     assert!(requests < TOPICS, "{requests} requests");
+}
+
+/// On MySQL, the queues have more rows than one scan reads.
+async fn a_start_beside_long_queues_of_blocked_keys_sends_few_statements(db: Db) {
+    const KEYS: usize = 400;
+    let refusing = Recorder::new(|_| async { Err(HandlerError::dead_letter("refused")) });
+    let tasks = |keys: usize, number| {
+        Vec::from_iter((0..keys).map(|key| OrderedTask {
+            name: key.to_string(),
+            number,
+        }))
+    };
+    db.publish_all(&tasks(KEYS, 0)).await;
+    relay!(db, MIXED, refusing).drain().await.expect("drains");
+    let (columns, copies) = (
+        r#"topic, "key", payload, lane, blocked_key"#,
+        db.numbers(80),
+    );
+    db.execute(&format!(
+        "INSERT INTO outbox ({columns}) SELECT {columns} FROM outbox, {copies}"
+    ))
+    .await;
+
+    // Only the last key is not blocked.
+    db.publish_all(&tasks(KEYS + 1, 1)[KEYS - 2..]).await;
+    let ((proxied, proxy), recorder) = (db.behind_a_proxy().await, Recorder::succeeding());
+    let relay = relay!(proxied, MIXED, recorder; poll_interval(HARDLY_EVER));
+    let before = proxy.requests();
+    let relay = relay.spawn();
+    eventually(LONG, async || relay.counts().delivered, |rows| *rows > 0).await;
+    let requests = proxy.requests() - before;
+    eventually(LONG, || db.count("blocked_key = 0"), |rows| *rows == 0).await;
+    assert_eq!(relay.shutdown().await.expect("stops").delivered, 1);
+    assert!(requests < KEYS, "{requests} requests");
 }
 
 /// Galera reports a conflict as a deadlock. The triggers report it for the first six writes of a connection to each table.
