@@ -213,13 +213,17 @@ async fn unencrypted(catalog: &dyn Catalog) -> Result<Option<Finding>, Error> {
         Err(error) if store::is_forbidden(&error) => return Ok(None),
         clients => clients?.join(", "),
     };
+    let parameter = match catalog.dialect() {
+        Dialect::Mysql => "ssl-mode=verify_identity",
+        _ => "sslmode=verify-full",
+    };
     Ok((!clients.is_empty()).then(|| {
         Finding::warning(
             "unencrypted",
             format!(
                 "the server offers TLS, but these clients use the outbox without it: {clients}"
             ),
-            format!("{ENABLE_TLS}, and add `sslmode=verify-full` to the URL"),
+            format!("{ENABLE_TLS}, and add `{parameter}` to the URL"),
         )
     }))
 }

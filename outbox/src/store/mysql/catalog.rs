@@ -91,6 +91,24 @@ impl Catalog for Mysql {
             .await
             .context("reading the connection limits")
     }
+
+    async fn unencrypted_clients(&self) -> Result<Vec<String>, Error> {
+        const OPERATION: &str = "looking for unencrypted connections";
+        let mut connection = self.lend().await.context(OPERATION)?;
+        let clients = sqlx::query_scalar(block!("sql/catalog.sql", unencrypted_clients))
+            .bind(self.outbox.settings().table.schema())
+            // Without its closing quote, the name also matches the outbox's other tables.
+            .bind(self.table_name("outbox").trim_end_matches('`'))
+            .fetch_all(&mut *connection)
+            .await;
+        let clients = match clients {
+            // A server can hide the performance schema, or be built without it.
+            Err(sqlx::Error::Database(_)) => Vec::new(),
+            clients => clients.context(OPERATION)?,
+        };
+        connection.back();
+        Ok(clients)
+    }
 }
 
 /// Removes the quotes with which the server shows a user or a host.

@@ -11,3 +11,4 @@ mod plans;
 mod poolers;
 mod row_security;
 mod sqlite_shared_file;
+mod unencrypted;

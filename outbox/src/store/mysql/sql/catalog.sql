@@ -20,6 +20,17 @@ SELECT name FROM (SELECT CAST(IFNULL(?, DATABASE()) AS CHAR) AS name) AS own
 WHERE FALSE /*!80022 OR CAST(name AS BINARY) IN (
     SELECT CAST(schema_name AS BINARY) FROM information_schema.schemata_extensions WHERE options LIKE '%READ ONLY=1%') */;
 
+-- name: unencrypted_clients
+-- Binds the outbox's schema, and the start of its tables' names. Recognizes a session by its prepared statements. Without the performance
+-- schema, which MariaDB turns off by default, it finds none.
+SELECT DISTINCT CAST(CONCAT(t.processlist_user, ' at ', t.processlist_host) AS CHAR)
+FROM performance_schema.threads AS t JOIN performance_schema.prepared_statements_instances AS s ON s.owner_thread_id = t.thread_id
+WHERE (/*M! @@have_ssl = 'YES' OR */ LENGTH(@@ssl_cert) > 0) AND t.connection_type = 'TCP/IP'
+    AND t.processlist_user IS NOT NULL AND t.processlist_host IS NOT NULL AND t.processlist_id <> CONNECTION_ID()
+    AND (? IS NOT NULL OR CAST(t.processlist_db AS BINARY) = CAST(DATABASE() AS BINARY))
+    AND LOCATE(CAST(? AS BINARY), CAST(s.sql_text AS BINARY)) > 0
+ORDER BY 1;
+
 -- name: connection_limits
 -- A session's `max_user_connections` is its account's limit if there is one, and otherwise the server's default. Zero means no limit.
 SELECT CAST(@@max_connections AS SIGNED), CAST(@@max_user_connections AS SIGNED), CONNECTION_ID();
