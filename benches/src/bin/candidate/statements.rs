@@ -37,15 +37,10 @@ pub(crate) async fn run(job: &Job) -> Result<Value, Box<dyn Error>> {
         Work::Drain(messages) => *messages,
         work => return Err(format!("the statements are not measured for {work:?}").into()),
     };
-    let claim: Arc<str> = [named(CLAIM, "claim")?, named(CLAIM, "claimed")?]
+    let claim: Arc<str> = [named(CLAIM, "claim_many")?, named(CLAIM, "claimed")?]
         .join("\n")
         .replace("{{bytes}}", named(FRAGMENTS, "bytes")?)
-        .replace(
-            "{{rows_that_fit($12, $6)}}",
-            named(FRAGMENTS, "rows_that_fit")?,
-        )
-        .replace("<<1>>", "$12")
-        .replace("<<2>>", "$6")
+        .replace("{{in_bound_route}}", named(FRAGMENTS, "in_bound_route")?)
         .into();
     let delete = named(SETTLE, "delete")?;
     let (mut settles, claimers) = (

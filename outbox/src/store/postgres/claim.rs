@@ -22,24 +22,43 @@ use crate::{lifecycle::Retry, row::route::Route};
 
 statements!("sql/claim.sql": now, probe, together, expired, reclaim, dead_letter);
 
-/// The forms of the claim, indexed by [`Claim::is_unprobed`] and then by [`Claim::gives_way`].
+/// From this limit on, a drain uses the statement for a backlog.
+const MANY: u32 = 100;
+
+/// The forms of the claim, indexed by [`Claim::is_unprobed`].
 #[derive(Debug)]
-pub(super) struct Forms([[Arc<str>; 2]; 2]);
+pub(super) struct Forms {
+    few: [Arc<str>; 2],
+    many: [Arc<str>; 2],
+    giving_way: [Arc<str>; 2],
+}
 
 impl Forms {
     pub(super) fn new(render: impl Fn(&str) -> Arc<str>) -> Self {
-        let claim = block!("sql/claim.sql", claim);
-        let claimed = block!("sql/claim.sql", claimed);
-        Self(
-            ["", block!("sql/claim.sql", unless_withheld)].map(|withheld| {
-                ["", block!("sql/claim.sql", unless_crowded)]
-                    .map(|crowded| render(&[claim, withheld, crowded, claimed].join("\n")))
-            }),
-        )
+        let (many, claimed) = (
+            block!("sql/claim.sql", claim_many),
+            block!("sql/claim.sql", claimed),
+        );
+        let forms = |claim, crowded| {
+            ["", block!("sql/claim.sql", unless_withheld)]
+                .map(|withheld| render(&[claim, withheld, crowded, claimed].join("\n")))
+        };
+        Self {
+            few: forms(block!("sql/claim.sql", claim), ""),
+            many: forms(many, ""),
+            giving_way: forms(many, block!("sql/claim.sql", unless_crowded)),
+        }
     }
 
     fn of(&self, claim: &Claim) -> &Arc<str> {
-        &self.0[usize::from(claim.is_unprobed)][usize::from(claim.gives_way)]
+        let forms = if claim.gives_way {
+            &self.giving_way
+        } else if claim.cutoff.is_some() && claim.limit >= MANY {
+            &self.many
+        } else {
+            &self.few
+        };
+        &forms[usize::from(claim.is_unprobed)]
     }
 }
 
@@ -151,7 +170,7 @@ impl Claims for Connected {
         })
         .await?;
         for rows in &mut of_claims {
-            rows.sort_by_key(Claimed::place);
+            rows.sort_by_cached_key(Claimed::place);
         }
         Ok(of_claims)
     }

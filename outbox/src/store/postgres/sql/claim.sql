@@ -1,7 +1,7 @@
 -- The indexes of waiting and of leased rows begin with the hash of the queue; migration 7 says why. A statement that reads them
 -- compares the hash, which selects the index, and then the topic and the subscriber themselves.
 --
--- A benchmark runs `claim` and `claimed` straight from this file, and knows which fragments they use.
+-- A benchmark runs `claim_many` and `claimed` straight from this file, and knows which fragments they use.
 
 -- name: now
 SELECT statement_timestamp();
@@ -64,6 +64,31 @@ WHERE o.ctid = ANY(ARRAY(WITH sized AS MATERIALIZED (
         LIMIT $6
         FOR UPDATE SKIP LOCKED)
         SELECT ctid FROM sized LIMIT {{rows_that_fit($12, $6)}}))
+    AND o.state = 'pending' AND o.unsettled + 0 = 0;
+
+-- name: claim_many
+-- `claim` for a backlog. It costs more to initialize, but less for each small row, because it materializes nothing. In exchange, it locks
+-- all $6 rows even if fewer fit. It decompresses rows only if one of them may exceed its part of the bytes.
+UPDATE "public"."outbox" AS o
+SET state = 'processing', attempts = LEAST(o.attempts + 1, 2000000000), unsettled = 1, fencing_token = $9, claimed_by = $10,
+    leased_until = statement_timestamp() + $11
+WHERE o.ctid = ANY((
+        SELECT coalesce(CASE WHEN has_large THEN (
+            SELECT addresses[:n] FROM (
+                SELECT row_number() OVER so_far AS n,
+                    sum((SELECT {{bytes}}::float8 FROM "public"."outbox" WHERE ctid = listed.address)) OVER so_far AS total
+                FROM unnest(addresses) AS listed (address) WINDOW so_far AS (ROWS UNBOUNDED PRECEDING)) AS running
+            WHERE total >= $12::bigint LIMIT 1) END, addresses)
+        FROM (SELECT array_agg(address) AS addresses, bool_or(may_be_large) AS has_large FROM (
+            SELECT ctid AS address, pg_column_compression(payload) IS NOT NULL OR pg_column_compression(headers) IS NOT NULL
+                OR pg_column_size(payload) + coalesce(octet_length(headers::text), 0) > $12::bigint / $6 AS may_be_large
+            FROM "public"."outbox"
+            WHERE {{in_bound_route}}
+                AND state = 'pending' AND unsettled = 0 AND fencing_token IS NULL
+                AND available_at <= LEAST(statement_timestamp(), $7) AND available_at >= $8
+            ORDER BY available_at, seq, id
+            LIMIT $6
+            FOR UPDATE SKIP LOCKED) AS locked) AS due)::tid[])
     AND o.state = 'pending' AND o.unsettled + 0 = 0;
 
 -- name: unless_withheld
